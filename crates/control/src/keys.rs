@@ -29,6 +29,9 @@ const ACCEPT: Duration = Duration::from_secs(1);
 /// Time for all nodes to use a key before the old ones are forgotten.
 const USE: Duration = Duration::from_secs(3);
 
+/// A cluster that is older when it adopts its keys has been upgraded from format 1.
+const NEW: Duration = Duration::from_secs(10);
+
 /// A key in the form of the key file.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -127,8 +130,11 @@ impl GossipKeyRing {
 /// # Errors
 /// When there is no cluster.
 pub fn adopt_keys(draft: &mut Draft, keys: &[GossipKey]) -> Result<(), CommandError> {
+    let created = existing(draft)?.meta.created;
     change(draft, |ring, now| {
         if ring.keys.is_empty() {
+            // In format 1 a removed node keeps a valid key.
+            ring.request = (now.since(created) > NEW).then_some(RotationReason::NodeRemoved);
             ring.keys = keys.to_vec();
             ring.since = now;
         }

@@ -2,6 +2,7 @@
 //! transaction can have a new service, its addresses, its tasks and their nodes.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use model::Id;
 
@@ -86,6 +87,11 @@ impl Leader {
         self.reports.insert(node, task, status);
     }
 
+    /// Handles a forward step of the clock, during which no node has been silent.
+    pub fn handle_clock_step(&mut self, step: Duration) {
+        self.nodes.handle_clock_step(step);
+    }
+
     /// Handles committed changes, including those of other managers.
     pub fn handle_events(&mut self, events: &[Event]) {
         let objects = events
@@ -97,8 +103,10 @@ impl Leader {
     /// Handles a refused transaction: everything is decided again. Reports of nodes remain.
     pub fn handle_refusal(&mut self, state: &State) {
         let nodes = std::mem::take(&mut self.nodes);
+        let reports = std::mem::take(&mut self.reports);
         *self = Self {
             nodes,
+            reports,
             ..Self::new(state)
         };
     }

@@ -31,6 +31,8 @@ pub(crate) struct Nodes {
     updates: BTreeMap<Id, NodeUpdate>,
     /// Until then no node is set to down.
     outage_until: Option<Time>,
+    /// Time of the last decision.
+    decided: Time,
 }
 
 /// Signs of life of a node.
@@ -84,9 +86,16 @@ impl Nodes {
         self.liveness.entry(node).or_default().gossip = gossip;
     }
 
+    pub(crate) fn handle_clock_step(&mut self, step: Duration) {
+        for liveness in self.liveness.values_mut() {
+            liveness.heartbeat = liveness.heartbeat.after(step);
+        }
+    }
+
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
         self.sync(draft);
         let now = draft.time();
+        self.decided = now;
         for (id, update) in std::mem::take(&mut self.updates) {
             let Some(node) = draft.get::<Node>(id).cloned() else {
                 continue;
@@ -157,7 +166,9 @@ impl Nodes {
     /// The time at which the next node has been silent for too long.
     pub(crate) fn due(&self) -> Option<Time> {
         let silent = self.liveness.values().map(Liveness::end);
-        silent.min().max(self.outage_until)
+        // Nodes that are lost already need no further decision.
+        let silent = silent.filter(|end| *end > self.decided);
+        silent.chain(self.outage_until).min()
     }
 }
 
@@ -347,5 +358,23 @@ mod tests {
         world.decide(|draft| next.decide(draft));
         assert_eq!(state(&world, 1), NodeState::Ready);
         assert_eq!(state(&world, 3), NodeState::Down);
+    }
+
+    #[test]
+    fn a_step_of_the_clock_loses_no_node_and_a_lost_one_sets_no_timer() {
+        let (mut world, mut nodes) = (World::with_nodes(1), Nodes::default());
+        world.decide(|draft| nodes.decide(draft));
+        for (is_step, expected) in [(true, NodeState::Ready), (false, NodeState::Down)] {
+            world.wait(2 * HEARTBEAT_TIMEOUT);
+            if is_step {
+                nodes.handle_clock_step(2 * HEARTBEAT_TIMEOUT);
+            }
+            world.decide(|draft| nodes.decide(draft));
+            assert_eq!(
+                world.state.get::<Node>(Id::new(1)).unwrap().status.state,
+                expected
+            );
+        }
+        assert_eq!(nodes.due(), None);
     }
 }

@@ -8,6 +8,9 @@ use crate::draft::Draft;
 use crate::object::{Task, TaskState, TaskStatus};
 use crate::time::Time;
 
+/// Maximum length of a message or an error in bytes; the rest is cut off.
+const MAX_TEXT: usize = 4096;
+
 /// The latest status of each task and node until it is committed. Nodes that are not the task's are ignored.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
@@ -15,7 +18,10 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    pub(crate) fn insert(&mut self, node: Id, task: Id, status: TaskStatus) {
+    pub(crate) fn insert(&mut self, node: Id, task: Id, mut status: TaskStatus) {
+        for text in [&mut status.message, &mut status.error] {
+            text.truncate(text.floor_char_boundary(MAX_TEXT));
+        }
         self.pending.insert((task, node), status);
     }
 

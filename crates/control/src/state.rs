@@ -110,6 +110,12 @@ impl State {
         self.time
     }
 
+    /// Whether a transaction is among the recently applied ones.
+    #[must_use]
+    pub fn has_applied(&self, transaction: Id) -> bool {
+        self.recent.has(transaction)
+    }
+
     /// The format of stored and sent data. It is raised when no node needs the present one.
     #[must_use]
     pub const fn format(&self) -> Format {

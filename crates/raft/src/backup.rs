@@ -1,6 +1,7 @@
 //! Backup of the state, to create a new log from.
 
 use control::State;
+use formats::Format;
 use serde::{Deserialize, Serialize};
 
 use crate::events::Committed;
@@ -14,6 +15,19 @@ pub struct Backup {
     format: u32,
     index: u64,
     state: State,
+}
+
+/// The format numbers of a [`Backup`], which are readable whatever else a newer release has changed.
+#[derive(Debug, Deserialize)]
+pub struct BackupFormat {
+    format: u32,
+    #[serde(default)]
+    state: StateFormat,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct StateFormat {
+    format: Option<Format>,
 }
 
 /// A backup of a newer release.
@@ -36,13 +50,32 @@ impl Backup {
     /// # Errors
     /// When a newer release has written it.
     pub fn open(self) -> Result<Committed, ForeignFormat> {
-        if self.format != FORMAT {
-            return Err(ForeignFormat(self.format));
-        }
-        let (index, state) = (self.index, self.state);
-        if !state.format().is_known() {
-            return Err(ForeignFormat(state.format().number().into()));
-        }
+        let Self {
+            format,
+            index,
+            state,
+        } = self;
+        check(format, state.format())?;
         Ok(Committed { index, state })
     }
+}
+
+impl BackupFormat {
+    /// Makes sure that this release knows the formats.
+    ///
+    /// # Errors
+    /// When a newer release has written the backup.
+    pub fn check(&self) -> Result<(), ForeignFormat> {
+        check(self.format, self.state.format.unwrap_or_default())
+    }
+}
+
+fn check(backup: u32, state: Format) -> Result<(), ForeignFormat> {
+    if backup != FORMAT {
+        return Err(ForeignFormat(backup));
+    }
+    if !state.is_known() {
+        return Err(ForeignFormat(state.number().into()));
+    }
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! The clock of the replicated state. Hosts' clocks jump and differ; this one is monotonic.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use control::Time;
 use tokio::time::Instant;
@@ -21,6 +22,15 @@ impl Clock {
     pub(crate) fn set(&self, host: &dyn Host, latest: Time) {
         let now = (host.now().max(latest), Instant::now());
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = now;
+    }
+
+    /// Follows a host's clock that has been corrected forwards, or has run during a suspend; returns the step.
+    pub(crate) fn catch_up(&self, host: &dyn Host) -> Option<Duration> {
+        const TOLERANCE: Duration = Duration::from_secs(10);
+        let now = self.now();
+        let step = Some(host.now().since(now)).filter(|it| *it > TOLERANCE)?;
+        self.set(host, now);
+        Some(step)
     }
 
     pub(crate) fn now(&self) -> Time {

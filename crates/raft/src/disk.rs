@@ -55,6 +55,8 @@ pub type Work = Box<dyn FnOnce() + Send>;
 /// A lock of [`Disk::lock`].
 pub type Lock = Box<dyn std::fmt::Debug + Send + Sync>;
 
+const REMEDY: &str = "run `netctl cluster leave --force` and join again, or restore a backup if no other manager is left";
+
 /// A file of the log is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
@@ -62,7 +64,7 @@ pub enum DiskError {
     #[error("{}", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// The content is damaged, or encrypted with another key.
-    #[error("{} is damaged, or encrypted with another key", path.display())]
+    #[error("{} is damaged, or encrypted with another key: {REMEDY}", path.display())]
     Damaged { path: PathBuf },
     /// A newer release of netd has written the file.
     #[error(
@@ -72,7 +74,7 @@ pub enum DiskError {
     )]
     Newer { path: PathBuf, format: Format },
     /// The file is missing, or does not continue the other one.
-    #[error("{} is missing or too old", path.display())]
+    #[error("{} is missing or too old: {REMEDY}", path.display())]
     Missing { path: PathBuf },
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use formats::Format;
-use openraft::ServerState;
+use openraft::{RaftMetrics, ServerState};
 use tokio::sync::watch;
 use tokio::time::{self, Instant};
 
@@ -18,7 +18,7 @@ use crate::host::Host;
 use crate::transport::{Transport, Unreachable};
 use crate::wire::{Raft, Request};
 use crate::write_format::WriteFormat;
-use crate::{leadership, network};
+use crate::{leadership, network, pre_vote};
 
 /// How long members grant no vote after a message of a leader.
 pub(crate) const VOTE_LEASE: Duration = Duration::from_millis(200);
@@ -52,7 +52,7 @@ pub(crate) async fn run(
     raft: Raft,
     (transport, host): (Arc<dyn Transport>, Arc<dyn Host>),
     (write_format, durable): (WriteFormat, Durable),
-    (mut leader_seen, mut refused): (watch::Receiver<()>, watch::Receiver<u64>),
+    (mut leader_seen, mut refused): (watch::Receiver<Option<Instant>>, watch::Receiver<u64>),
 ) {
     let spread = || spread(host.random()) + disk_delay(durable.write_time());
     let mut metrics = raft.metrics();
@@ -64,7 +64,11 @@ pub(crate) async fn run(
     };
     loop {
         let follows = metrics.wait_for(|now| now.state != ServerState::Leader);
-        if follows.await.is_err() {
+        if !follows
+            .await
+            .is_ok_and(|now| now.state != ServerState::Shutdown)
+            || metrics.has_changed().is_err()
+        {
             return;
         }
         tokio::select! {
@@ -72,6 +76,7 @@ pub(crate) async fn run(
                 Ok(()) => timeout = LEASE + spread(),
                 Err(_) => return,
             },
+            () = elected(raft.metrics()) => {}
             term = refused.changed() => {
                 if term.is_err() {
                     return;
@@ -107,6 +112,13 @@ pub(crate) async fn run(
     }
 }
 
+/// Returns when this member is the leader, or openraft has ended.
+async fn elected(mut metrics: watch::Receiver<RaftMetrics<u64, String>>) {
+    let _ = metrics
+        .wait_for(|now| matches!(now.state, ServerState::Leader | ServerState::Shutdown))
+        .await;
+}
+
 /// Result of a request to a silent leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderProbe {
@@ -118,7 +130,7 @@ pub(crate) enum LeaderProbe {
     NoAnswer,
 }
 
-/// Returns after `timeout`, or earlier if the leader's process has ended; `true` if the leader still leads.
+/// Returns after `timeout` and a pre-vote, or earlier if the leader's process has ended; `true` if the leader still leads.
 async fn leader_timeout(
     raft: &Raft,
     transport: (&dyn Transport, Format),
@@ -126,8 +138,10 @@ async fn leader_timeout(
 ) -> bool {
     let begin = Instant::now();
     time::sleep(timeout.min(PROBE_DELAY)).await;
+    greet(raft, transport);
     let probed = time::timeout_at(begin + timeout, probe_leader(raft, transport)).await;
-    let limit = match probed.unwrap_or(LeaderProbe::NoAnswer) {
+    let probed = probed.unwrap_or(LeaderProbe::NoAnswer);
+    let limit = match probed {
         LeaderProbe::Leads => return true,
         LeaderProbe::Ended(place) => {
             let lease = if transport.1 >= SHORT_LEASE_SINCE {
@@ -136,12 +150,14 @@ async fn leader_timeout(
             } else {
                 LEASE
             };
-            greet(raft, transport);
             lease + CANDIDATE_INTERVAL * place + disk_delay(durable.write_time())
         }
         LeaderProbe::NoAnswer => timeout,
     };
     time::sleep_until(begin + limit.min(timeout)).await;
+    while probed == LeaderProbe::NoAnswer && !pre_vote::is_granted(raft, transport).await {
+        time::sleep(timeout.clamp(HEARTBEAT, SPREAD)).await;
+    }
     false
 }
 
@@ -165,7 +181,7 @@ pub(crate) async fn probe_leader(raft: &Raft, transport: (&dyn Transport, Format
     LeaderProbe::Ended(u32::try_from(before.count()).unwrap_or(u32::MAX))
 }
 
-/// Opens connections with the others: one of them leads soon, or this one. Where they are far away, that takes longer than a vote.
+/// Opens connections with the others: one of them may lead soon, or this one. Where they are far away, that takes longer than a vote.
 fn greet(raft: &Raft, transport: (&dyn Transport, Format)) {
     let now = raft.metrics().borrow().clone();
     let others = now.membership_config.voter_ids();

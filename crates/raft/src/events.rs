@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use control::{Event, State};
 use tokio::sync::broadcast::WeakSender;
-use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, watch};
 
 /// The state at a log index.
@@ -32,6 +32,15 @@ impl StateEvents {
     pub(crate) fn new(events: &WeakSender<StateEvent>) -> Self {
         let closed = || broadcast::channel(1).1;
         Self(events.upgrade().map_or_else(closed, |it| it.subscribe()))
+    }
+
+    /// The next event, if one is waiting.
+    pub(crate) fn try_next(&mut self) -> Option<StateEvent> {
+        match self.0.try_recv() {
+            Ok(event) => Some(event),
+            Err(TryRecvError::Lagged(_)) => Some(StateEvent::Lagged),
+            Err(TryRecvError::Empty | TryRecvError::Closed) => None,
+        }
     }
 
     /// The next event; `None` when the log is closed.

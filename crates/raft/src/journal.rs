@@ -225,6 +225,11 @@ impl Journal {
         }])
     }
 
+    /// Encrypts the file with the store's present key.
+    pub(crate) fn reseal(&self) -> Result<(), DiskError> {
+        self.wal().reseal(&self.0.store)
+    }
+
     /// Bytes of the file from the first needed frame on.
     pub(crate) fn needed_bytes(&self) -> u64 {
         self.wal().needed_bytes()

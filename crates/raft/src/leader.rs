@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use control::{Leader, Time};
+use control::{Leader, State, Time};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -47,7 +47,15 @@ async fn lead(log: &Log, term: &Leadership, reports: &mut mpsc::Receiver<NodeRep
     clock.set(&*log.host, state().time());
     let mut leader = Leader::new(&state());
     while *leadership.borrow_and_update() == *term {
-        // First, so that no node is declared down that has just sent a heartbeat.
+        if let Some(step) = clock.catch_up(&*log.host) {
+            warn!(?step, "the clock of this host has jumped forwards");
+            leader.handle_clock_step(step);
+        }
+        // One decision for all changes since the last one.
+        while let Some(event) = events.try_next() {
+            handle_event(&mut leader, event, state);
+        }
+        // Before the decision, so that no node is declared down that has just sent a heartbeat.
         while let Ok(report) = reports.try_recv() {
             handle(&mut leader, report, clock.now());
         }
@@ -65,8 +73,7 @@ async fn lead(log: &Log, term: &Leadership, reports: &mut mpsc::Receiver<NodeRep
         let due = leader.poll_timeout().map(|due| due.since(clock.now()));
         tokio::select! {
             event = events.next() => match event {
-                Some(StateEvent::Applied(events)) => leader.handle_events(&events),
-                Some(StateEvent::Lagged) => leader.handle_refusal(&state()),
+                Some(event) => handle_event(&mut leader, event, state),
                 None => return,
             },
             report = reports.recv() => match report {
@@ -76,6 +83,13 @@ async fn lead(log: &Log, term: &Leadership, reports: &mut mpsc::Receiver<NodeRep
             () = sleep(due.unwrap_or_default().max(Duration::from_millis(1))), if due.is_some() => {}
             _ = leadership.changed() => {}
         }
+    }
+}
+
+fn handle_event(leader: &mut Leader, event: StateEvent, state: impl Fn() -> State) {
+    match event {
+        StateEvent::Applied(events) => leader.handle_events(&events),
+        StateEvent::Lagged => leader.handle_refusal(&state()),
     }
 }
 

@@ -19,7 +19,7 @@
 //! |---|---|---|
 //! | the leader appends entries and sends them to followers | nothing: all disks write at the same time | `writer.rs`, `append` |
 //! | openraft uses new members | the entry with the members: openraft uses it before it is committed | `writer.rs`, `append` |
-//! | a follower acknowledges entries | the last acknowledged entry | `log.rs`, `answer` |
+//! | a follower acknowledges entries | the last acknowledged entry | `log/requests.rs`, `append` |
 //! | a member grants a vote or asks for votes | the vote | `writer.rs`, `save_vote` |
 //! | the leader sends a commit index | the entry with that index | `network.rs`, `append_entries` |
 //! | a member applies entries, and the leader answers their clients | the last of the entries | `machine.rs`, `apply` |
@@ -50,10 +50,12 @@ mod machine;
 mod manager;
 mod members;
 mod network;
+mod pre_vote;
 mod proposals;
 mod record;
 mod record_batch;
 mod recovery;
+mod rekey;
 mod seal;
 mod snapshot;
 mod start;
@@ -67,7 +69,7 @@ mod writer;
 #[cfg(test)]
 mod testing;
 
-pub use backup::{Backup, ForeignFormat};
+pub use backup::{Backup, BackupFormat, ForeignFormat};
 pub use directory::Directory;
 pub use disk::{Disk, DiskError, Lock, Work};
 pub use events::{Committed, StateEvent, StateEvents};
@@ -77,6 +79,7 @@ pub use log::{Fault, Log, ProposeError, Unavailable};
 pub use manager::{Manager, NodeReport, NotDone};
 pub use members::{ChangeError, LogMember};
 pub use recovery::{force_new_cluster, restore};
+pub use rekey::RekeyError;
 pub use seal::Key;
 pub use start::{OpenError, Settings};
 pub use transport::{Answer, Member, Transport, Unreachable};

@@ -6,25 +6,27 @@ use std::time::Duration;
 
 use control::{Event, Refusal, Transaction};
 use formats::{EncodeError, Format, Unknown};
-use openraft::error::{Fatal, ForwardToLeader, RaftError};
-use openraft::raft::AppendEntriesResponse;
+use model::Id;
+use openraft::error::{Fatal, ForwardToLeader};
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::WeakSender;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time;
+use tokio::time::{self, Instant};
 
 use crate::clock::Clock;
 use crate::durable::Durable;
+use crate::elections::LEASE;
 use crate::events::{Committed, StateEvent, StateEvents};
 use crate::host::Host;
 use crate::leadership::Leadership;
 use crate::network::{self, PendingRequest};
 use crate::proposals::Proposal;
+use crate::rekey::Rekey;
 use crate::transport::{Member, Transport};
-use crate::wire::{
-    self, AppendAnswer, Envelope, Raft, Request, SnapshotAnswer, SnapshotFault, VoteAnswer,
-};
+use crate::wire::{Raft, Request};
 use crate::write_format::WriteFormat;
+
+mod requests;
 
 /// Timeout of all operations that need a quorum.
 pub(crate) const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,8 +43,9 @@ pub struct Log {
     pub(crate) proposals: mpsc::Sender<Proposal>,
     pub(crate) state: watch::Receiver<Committed>,
     pub(crate) events: WeakSender<StateEvent>,
-    /// Signals messages of a leader to the election timer.
-    pub(crate) leader_seen: watch::Sender<()>,
+    /// Time of the leader's last message; `None` after a vote for a candidate. Each change resets the election timer.
+    pub(crate) leader_seen: watch::Sender<Option<Instant>>,
+    pub(crate) rekey: mpsc::Sender<Rekey>,
     /// Term of the last candidate whose log is behind this one.
     pub(crate) refused: watch::Sender<u64>,
     /// `true` while this manager transfers its leadership.
@@ -168,12 +171,29 @@ impl Log {
                     // The manager was about to lose its leadership, or does not know yet that it has it.
                     Err(ProposeError::Unavailable(_)) => time::sleep(PAUSE).await,
                     Ok(()) if is_leader => return Ok(()),
-                    Ok(()) => return Ok(self.barrier().await?),
+                    Ok(()) => return Ok(self.applied(transaction.id).await?),
                     refusal => return refusal,
                 }
             }
         })
         .await
+    }
+
+    /// Waits until a committed transaction is applied here. The leader's next message usually does that, two round
+    /// trips before a barrier returns; but the state remembers recent transactions only.
+    async fn applied(&self, transaction: Id) -> Result<(), Unavailable> {
+        let mut state = self.state.clone();
+        let applied = async {
+            state
+                .wait_for(|now| now.state.has_applied(transaction))
+                .await
+                .is_ok()
+        };
+        tokio::select! {
+            biased;
+            true = applied => Ok(()),
+            passed = self.barrier() => passed,
+        }
     }
 
     /// `None` if the leader has not answered; it may have committed the transaction.
@@ -255,79 +275,19 @@ impl Log {
         }
     }
 
+    /// Whether this manager is the leader, or has had a message from the leader within its lease.
+    #[must_use]
+    pub fn has_leader(&self) -> bool {
+        let seen = *self.leader_seen.borrow();
+        self.leadership.borrow().is_leader() || seen.is_some_and(|it| it.elapsed() < LEASE)
+    }
+
     fn ask(&self, member: &Member, request: Request) -> PendingRequest {
         network::ask(
             (&*self.transport, self.write_format.format()),
             member,
             request,
         )
-    }
-
-    /// Answers a request of another manager's [`Transport`] in the same format. The answer is empty if the request is
-    /// for another member.
-    pub async fn handle(&self, format: Format, request: &[u8]) -> Vec<u8> {
-        match formats::decode(format, "Envelope", request) {
-            Ok(Envelope { to, request }) if to == self.id => self.answer(format, request).await,
-            _ => Vec::new(),
-        }
-    }
-
-    async fn answer(&self, format: Format, request: Request) -> Vec<u8> {
-        let name = request.answer();
-        match request {
-            Request::Append(request) => {
-                self.leader_seen.send_replace(());
-                let last = request.entries.last().map(|entry| entry.log_id);
-                let last = last.or(request.prev_log_id);
-                let answer = self.raft.append_entries(request).await;
-                let has = match &answer {
-                    Ok(AppendEntriesResponse::Success) => last,
-                    Ok(AppendEntriesResponse::PartialSuccess(last)) => *last,
-                    Ok(AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_))
-                    | Err(_) => None,
-                };
-                if let Some(last) = has
-                    && self.durable.wait_for(last.index).await.is_err()
-                {
-                    return Vec::new();
-                }
-                let answer: AppendAnswer = answer.map_err(drop);
-                wire::encode(format, name, &answer)
-            }
-            Request::Snapshot(request) => {
-                self.leader_seen.send_replace(());
-                let answer = self.raft.install_snapshot(request).await;
-                let answer: SnapshotAnswer = answer.map_err(|error| match error {
-                    RaftError::APIError(error) => SnapshotFault::APIError(error),
-                    RaftError::Fatal(_) => SnapshotFault::Fatal,
-                });
-                wire::encode(format, name, &answer)
-            }
-            Request::Vote(request) => {
-                let (term, last) = (request.vote.leader_id().term, request.last_log_id);
-                let answer = self.raft.vote(request).await;
-                if let Ok(answer) = &answer {
-                    if answer.vote_granted {
-                        self.leader_seen.send_replace(());
-                    } else if answer.last_log_id > last {
-                        self.refused.send_replace(term);
-                    }
-                }
-                let answer: VoteAnswer = answer.map_err(drop);
-                wire::encode(format, name, &answer)
-            }
-            Request::ReadIndex => wire::encode(format, name, &self.read_index_here().await),
-            Request::Propose(transaction) => {
-                let transaction = transaction.at(self.clock.now());
-                wire::encode(format, name, &self.propose(transaction).await.map(drop))
-            }
-            // The first release does not answer this.
-            Request::Presence if format == Format::FIRST => Vec::new(),
-            Request::Presence => {
-                let leads = self.leadership.borrow().is_leader();
-                wire::encode(format, name, &leads)
-            }
-        }
     }
 
     /// Waits for a leader; returns it unless it is this manager.

@@ -83,6 +83,10 @@ impl Machine {
         self.snapshots.saved()
     }
 
+    pub(crate) fn snapshots(&self) -> Snapshots {
+        self.snapshots.clone()
+    }
+
     pub(crate) fn missing(&self) -> DiskError {
         self.snapshots.missing()
     }

@@ -149,11 +149,11 @@ impl RaftNetwork<Types> for MemberClient {
         let same = under_way.take();
         let same = same.filter(|(before, request)| *before == sent && is_usable(request));
         let member = (&*self.transport, self.write_format.format());
-        let send = || ask(member, &self.to, Request::Append(request));
+        let send = || ask(member, &self.to, Request::Append(request.into()));
         let (_, request) = under_way.insert(same.unwrap_or_else(|| (sent, send())));
         let answer: Answered<AppendAnswer> = request.answered().await;
         *under_way = None;
-        answer?.map_err(|()| no_answer())
+        answer?.map(Into::into).map_err(|()| no_answer())
     }
 
     async fn install_snapshot(
@@ -161,10 +161,13 @@ impl RaftNetwork<Types> for MemberClient {
         request: InstallSnapshotRequest<Types>,
         _: RPCOption,
     ) -> Answered<InstallSnapshotResponse<u64>, InstallSnapshotError> {
-        let answer: SnapshotAnswer = self.ask(Request::Snapshot(request)).answered().await?;
-        answer.map_err(|fault| match fault {
+        let answer: SnapshotAnswer = self
+            .ask(Request::Snapshot(request.into()))
+            .answered()
+            .await?;
+        answer.map(Into::into).map_err(|fault| match fault {
             SnapshotFault::APIError(error) => {
-                RemoteError::new(self.to.id, RaftError::APIError(error)).into()
+                RemoteError::new(self.to.id, RaftError::APIError(error.into())).into()
             }
             SnapshotFault::Fatal => no_answer(),
         })
@@ -175,8 +178,8 @@ impl RaftNetwork<Types> for MemberClient {
         request: VoteRequest<u64>,
         _: RPCOption,
     ) -> Answered<VoteResponse<u64>> {
-        let answer: VoteAnswer = self.ask(Request::Vote(request)).answered().await?;
-        answer.map_err(|()| no_answer())
+        let answer: VoteAnswer = self.ask(Request::Vote(request.into())).answered().await?;
+        answer.map(Into::into).map_err(|()| no_answer())
     }
 
     /// Shorter than the election timeout, so that a member that returns does not start an election.

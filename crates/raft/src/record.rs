@@ -4,10 +4,11 @@ use formats::{DecodeError, Format};
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use crate::wire::{self, Entry, LogId, Vote};
+use crate::wire::{self, Entry, LogId, Vote, entry};
 
 /// A change of the log. Later records take precedence.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
 pub(crate) enum Record {
     /// The manager has voted, or knows the leader of a term.
     Vote(Vote),
@@ -54,6 +55,41 @@ impl Record {
             | Self::Cut(_)
             | Self::Committed(_)
             | Self::Purged(_) => None,
+        }
+    }
+}
+
+/// A record without openraft's types.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Record")]
+enum Stored {
+    Vote(entry::Vote),
+    Entry(entry::Entry),
+    Cut(u64),
+    Committed(Option<entry::LogId>),
+    Purged(entry::LogId),
+}
+
+impl From<Record> for Stored {
+    fn from(record: Record) -> Self {
+        match record {
+            Record::Vote(vote) => Self::Vote(vote.into()),
+            Record::Entry(entry) => Self::Entry(entry.into()),
+            Record::Cut(index) => Self::Cut(index),
+            Record::Committed(last) => Self::Committed(last.map(Into::into)),
+            Record::Purged(last) => Self::Purged(last.into()),
+        }
+    }
+}
+
+impl From<Stored> for Record {
+    fn from(record: Stored) -> Self {
+        match record {
+            Stored::Vote(vote) => Self::Vote(vote.into()),
+            Stored::Entry(entry) => Self::Entry(entry.into()),
+            Stored::Cut(index) => Self::Cut(index),
+            Stored::Committed(last) => Self::Committed(last.map(Into::into)),
+            Stored::Purged(last) => Self::Purged(last.into()),
         }
     }
 }

@@ -7,7 +7,11 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 
 /// AES-256-GCM key (NIST SP 800-38D). A random nonce follows the ciphertext.
 #[derive(Clone)]
-pub struct Key(LessSafeKey);
+pub struct Key {
+    present: LessSafeKey,
+    /// These only decrypt.
+    former: Vec<LessSafeKey>,
+}
 
 impl Key {
     /// Length of the secret in bytes.
@@ -16,7 +20,18 @@ impl Key {
     #[must_use]
     pub fn new(secret: &[u8; Self::LENGTH]) -> Self {
         let key = UnboundKey::new(&AES_256_GCM, secret);
-        Self(LessSafeKey::new(key.expect("it has the right length")))
+        Self {
+            present: LessSafeKey::new(key.expect("it has the right length")),
+            former: Vec::new(),
+        }
+    }
+
+    /// This key, which also decrypts all that `other` does.
+    #[must_use]
+    pub fn or(mut self, other: Self) -> Self {
+        self.former.push(other.present);
+        self.former.extend(other.former);
+        self
     }
 
     /// Encrypts and authenticates data.
@@ -27,7 +42,7 @@ impl Key {
         random.expect("the kernel has random numbers");
         let unique = Nonce::assume_unique_for_key(nonce);
         let sealed = self
-            .0
+            .present
             .seal_in_place_append_tag(unique, Aad::empty(), &mut content);
         sealed.expect("it is shorter than 64 GiB");
         content.extend(nonce);
@@ -36,13 +51,20 @@ impl Key {
 
     /// Decrypts data; `None` if it was encrypted with another key, or has changed.
     #[must_use]
-    pub fn unseal(&self, mut sealed: Vec<u8>) -> Option<Vec<u8>> {
-        let (text, nonce) = sealed.split_last_chunk_mut()?;
-        let nonce = Nonce::assume_unique_for_key(*nonce);
-        let content = self.0.open_in_place(nonce, Aad::empty(), text);
-        let length = content.ok()?.len();
-        sealed.truncate(length);
-        Some(sealed)
+    pub fn unseal(&self, sealed: &[u8]) -> Option<Vec<u8>> {
+        let (text, nonce) = sealed.split_last_chunk()?;
+        [&self.present]
+            .into_iter()
+            .chain(&self.former)
+            .find_map(|key| {
+                let (mut text, nonce) = (text.to_vec(), Nonce::assume_unique_for_key(*nonce));
+                let length = key
+                    .open_in_place(nonce, Aad::empty(), &mut text)
+                    .ok()?
+                    .len();
+                text.truncate(length);
+                Some(text)
+            })
     }
 }
 
@@ -61,14 +83,14 @@ mod tests {
         let key = Key::new(&[1; 32]);
         let sealed = key.seal(b"content".to_vec());
         assert!(!sealed.windows(7).any(|it| it == b"content"));
-        assert_eq!(key.unseal(sealed.clone()).as_deref(), Some(&b"content"[..]));
+        assert_eq!(key.unseal(&sealed).as_deref(), Some(&b"content"[..]));
         assert_ne!(sealed, key.seal(b"content".to_vec()), "nonces differ");
-        assert_eq!(Key::new(&[2; 32]).unseal(sealed.clone()), None);
+        assert_eq!(Key::new(&[2; 32]).unseal(&sealed), None);
         for place in 0..sealed.len() {
             let mut changed = sealed.clone();
             changed[place] ^= 1;
-            assert_eq!(key.unseal(changed), None);
-            assert_eq!(key.unseal(sealed[..place].to_vec()), None);
+            assert_eq!(key.unseal(&changed), None);
+            assert_eq!(key.unseal(&sealed[..place]), None);
         }
     }
 }

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::disk::DiskError;
 use crate::store::Store;
-use crate::wire::{LogId, SnapshotMeta};
+use crate::wire::{LogId, SnapshotMeta, entry};
 
 const FILE: &str = "snapshot";
 
@@ -48,7 +48,8 @@ impl Snapshots {
     }
 
     pub(crate) fn read(&self) -> Result<Option<StoredSnapshot>, DiskError> {
-        let stored: Option<StoredSnapshot> = self.store.read(FILE, NAME)?;
+        let stored: Option<(entry::SnapshotMeta, Vec<u8>)> = self.store.read(FILE, NAME)?;
+        let stored = stored.map(|(meta, state)| (meta.into(), state));
         if let Some((meta, _)) = &stored {
             self.set_saved(meta);
         }
@@ -75,9 +76,21 @@ impl Snapshots {
         if *newest > meta.last_log_id {
             return Ok(());
         }
-        self.store.replace(FILE, (format, NAME), &(meta, state))?;
+        let stored = (entry::SnapshotMeta::from(meta.clone()), state);
+        self.store.replace(FILE, (format, NAME), &stored)?;
         *newest = meta.last_log_id;
         self.set_saved(meta);
         Ok(())
+    }
+
+    /// Encrypts the file with the store's present key.
+    pub(crate) fn reseal(&self) -> Result<(), DiskError> {
+        let _writing = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        match self.store.read_raw(FILE)? {
+            Some(sealed) => self
+                .store
+                .replace_raw(FILE, &self.store.reseal(FILE, &sealed)?),
+            None => Ok(()),
+        }
     }
 }

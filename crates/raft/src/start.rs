@@ -17,6 +17,7 @@ use crate::log_size;
 use crate::machine::Machine;
 use crate::network::Network;
 use crate::proposals;
+use crate::rekey;
 use crate::seal::Key;
 use crate::store::Store;
 use crate::transport::Transport;
@@ -72,7 +73,8 @@ impl Log {
         drop(store);
         let Settings { id, host, .. } = settings;
         let write_format = journal.write_format().clone();
-        let mut writer = Writer::start(id, journal);
+        let mut writer = Writer::start(id, journal.clone());
+        let snapshots = machine.snapshots();
         let is_long = writer.is_long();
         writer.set_saved(machine.saved());
         let durable = writer.durable().clone();
@@ -106,6 +108,7 @@ impl Log {
             id,
             clock: Clock::new(&*host),
             host,
+            rekey: rekey::start(&raft, journal, snapshots),
             raft,
             transport,
             leadership,

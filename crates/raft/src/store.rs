@@ -18,7 +18,7 @@ use crate::wire;
 #[derive(Clone, Debug)]
 pub(crate) struct Store {
     disk: Arc<dyn Disk>,
-    key: Key,
+    key: watch::Sender<Key>,
     lock: Arc<FileLock>,
 }
 
@@ -40,6 +40,7 @@ impl Store {
             _lock: lock,
             closed,
         });
+        let key = watch::Sender::new(key);
         Ok(Self { disk, key, lock })
     }
 
@@ -61,10 +62,26 @@ impl Store {
         DiskError::Missing { path }
     }
 
+    fn key(&self) -> Key {
+        self.key.borrow().clone()
+    }
+
+    /// Encrypts with this key from now on.
+    pub(crate) fn set_key(&self, key: Key) {
+        self.key.send_replace(key);
+    }
+
+    /// Encrypts data of the file `name` again, with the present key. Its length stays.
+    pub(crate) fn reseal(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, DiskError> {
+        let (key, (format, sealed)) = (self.key(), formats::read_label(sealed));
+        let packed = key.unseal(sealed).ok_or_else(|| self.damaged(name))?;
+        Ok(formats::label(format, key.seal(packed)))
+    }
+
     /// Compresses and encrypts data of a format. The format itself can be read without the key.
     pub(crate) fn seal(&self, format: Format, content: Vec<u8>) -> Vec<u8> {
         let packed = formats::pack(format, content);
-        formats::label(format, self.key.seal(packed))
+        formats::label(format, self.key().seal(packed))
     }
 
     /// Decrypts data of the file `name`, and returns its format; `None` if it is damaged, or was encrypted with another
@@ -79,7 +96,7 @@ impl Store {
             let path = self.path(name);
             return Err(DiskError::Newer { path, format });
         }
-        let packed = self.key.unseal(sealed.to_vec());
+        let packed = self.key().unseal(sealed);
         let content = packed.and_then(|it| formats::unpack(format, it, usize::MAX));
         Ok(content.map(|it| (format, it)))
     }

@@ -159,6 +159,20 @@ impl Wal {
         Ok((entries.into_values().collect(), bytes))
     }
 
+    /// Encrypts the file with the store's present key. All frames keep their places.
+    pub(crate) fn reseal(&self, store: &Store) -> Result<(), DiskError> {
+        let mut bytes = store.read_part(FILE, 0..self.length)?;
+        let mut rest = &mut *bytes;
+        while !rest.is_empty() {
+            let sealed = frame::content(rest).ok_or_else(|| store.damaged(FILE))?;
+            let resealed = frame::encode(&store.reseal(FILE, sealed)?);
+            let (frame, later) = rest.split_at_mut(resealed.len());
+            frame.copy_from_slice(&resealed);
+            rest = later;
+        }
+        store.replace_raw(FILE, &bytes)
+    }
+
     /// Offset of the first frame that is needed.
     fn start(&self) -> u64 {
         let first = self.places.values().next();

@@ -1,16 +1,21 @@
 //! Types in the log and in messages between managers.
+//!
+//! openraft is built without serde: its types cannot reach a file or a socket, and a new release of it changes no format.
 
 use std::io::Cursor;
 use std::sync::Arc;
 
 use control::{Event, Refusal, Transaction};
 use formats::{Format, Unknown};
-use openraft::error::InstallSnapshotError;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteRequest, VoteResponse,
-};
 use serde::{Deserialize, Serialize};
+
+pub(crate) mod entry;
+mod message;
+
+use message::{
+    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotError, InstallSnapshotRequest,
+    InstallSnapshotResponse, VoteRequest, VoteResponse,
+};
 
 openraft::declare_raft_types!(
     /// openraft's type parameters. The node of a member is its address.
@@ -32,10 +37,9 @@ pub(crate) type StorageError = openraft::StorageError<u64>;
 /// Events of a transaction, or the reason why it was refused.
 pub(crate) type Outcome = Result<Arc<[Event]>, Refusal>;
 
-/// Outcomes of an entry's transactions. openraft requires a serializable type, though outcomes never leave the manager.
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// Outcomes of an entry's transactions.
+#[derive(Debug, Default)]
 pub(crate) struct Outcomes {
-    #[serde(skip)]
     pub(crate) all: Vec<Outcome>,
 }
 
@@ -48,15 +52,17 @@ pub(crate) struct Envelope {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<u64>),
-    Snapshot(InstallSnapshotRequest<Types>),
+    Append(AppendEntriesRequest),
+    Vote(VoteRequest),
+    Snapshot(InstallSnapshotRequest),
     /// Index that must be applied before a linearizable read.
     ReadIndex,
     /// Proposal of a follower.
     Propose(Transaction),
     /// Whether the member runs, and is the leader. Unlike the other requests it has no effect.
     Presence,
+    /// Whether the member has no leader either. It has no effect.
+    PreVote,
 }
 
 impl Request {
@@ -68,18 +74,18 @@ impl Request {
             Self::Snapshot(_) => "SnapshotAnswer",
             Self::ReadIndex => "ReadIndexAnswer",
             Self::Propose(_) => "ProposeAnswer",
-            Self::Presence => "PresenceAnswer",
+            Self::Presence | Self::PreVote => "PresenceAnswer",
         }
     }
 }
 
 /// `Err` if the other log has stopped.
-pub(crate) type AppendAnswer = Result<AppendEntriesResponse<u64>, ()>;
-pub(crate) type VoteAnswer = Result<VoteResponse<u64>, ()>;
-pub(crate) type SnapshotAnswer = Result<InstallSnapshotResponse<u64>, SnapshotFault>;
+pub(crate) type AppendAnswer = Result<AppendEntriesResponse, ()>;
+pub(crate) type VoteAnswer = Result<VoteResponse, ()>;
+pub(crate) type SnapshotAnswer = Result<InstallSnapshotResponse, SnapshotFault>;
 
 /// A part of a snapshot was refused.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) enum SnapshotFault {
     /// It is not the next part.
     APIError(InstallSnapshotError),
@@ -107,7 +113,9 @@ mod tests {
         let texts = ["subnet", "range", "pools", "subnets", "from"];
         let mut tracer = Tracer::new(&texts.map(|field| (field, "10.0.0.0/8")));
         tracer.add::<Record>("Record").unwrap();
-        tracer.add::<(SnapshotMeta, Vec<u8>)>("Snapshot").unwrap();
+        tracer
+            .add::<(entry::SnapshotMeta, Vec<u8>)>("Snapshot")
+            .unwrap();
         tracer.add::<control::State>("State").unwrap();
         tracer.add::<Envelope>("Envelope").unwrap();
         tracer.add::<AppendAnswer>("AppendAnswer").unwrap();

@@ -7,12 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft::{Directory, Disk as _};
-use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair, PublicKeyData as _};
 use ring::hkdf::{HKDF_SHA256, KeyType, Salt};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-use crate::certificate::{BadCertificate, Certificate, Identity};
+use crate::certificate::{BadCertificate, Certificate, Identity, subject};
 
 const ROOT: &str = "swarm-root-ca.crt";
 const CERTIFICATE: &str = "swarm-node.crt";
@@ -22,8 +22,7 @@ const KEY: &str = "swarm-node.key";
 const PLAIN: &str = "PRIVATE KEY";
 const LOCKED: &str = "LOCKED PRIVATE KEY";
 
-/// A node's private key. It never leaves the node. Renewed certificates have the same key, so that a crash cannot
-/// separate them.
+/// A node's private key. It never leaves the node. Each certificate has a new one.
 #[derive(Clone)]
 pub struct Key(Arc<KeyPair>);
 
@@ -32,6 +31,8 @@ pub struct Key(Arc<KeyPair>);
 pub struct Credentials {
     pub(crate) root: CertificateDer<'static>,
     pub(crate) key: Key,
+    /// Keys of other certificates. The key file has them until the certificate is on disk, and the log encrypted anew.
+    pub(crate) former: Vec<Key>,
     certificate: Certificate,
     /// Certificate of a new CA that the previous one has signed, for nodes that trust that one.
     cross_signed: Option<CertificateDer<'static>>,
@@ -55,6 +56,9 @@ pub enum BadCredentials {
     /// The private key is encrypted with another unlock key.
     #[error("invalid key provided")]
     WrongKey,
+    /// One of the files is damaged, or that of another node.
+    #[error("{KEY} does not have the key of {CERTIFICATE}")]
+    OtherKey,
     /// The certificate is not that of a node.
     #[error(transparent)]
     Certificate(#[from] BadCertificate),
@@ -84,8 +88,7 @@ impl Key {
     }
 
     /// The encryption key of the node's log, derived from this key (HKDF, RFC 5869).
-    #[must_use]
-    pub fn for_log(&self) -> raft::Key {
+    fn for_log(&self) -> raft::Key {
         struct Length;
         impl KeyType for Length {
             fn len(&self) -> usize {
@@ -108,21 +111,22 @@ impl Key {
         }
     }
 
-    fn from_pem(text: &[u8], lock: Option<&raft::Key>) -> Result<Self, BadCredentials> {
+    fn from_pem(pem: pem::Pem, lock: Option<&raft::Key>) -> Result<Self, BadCredentials> {
         let damaged = BadCredentials::Damaged(KEY);
-        let Ok(pem) = pem::parse(text) else {
-            return Err(damaged);
-        };
         let der = match (pem.tag(), lock) {
             (LOCKED, None) => return Err(BadCredentials::Locked),
             (LOCKED, Some(lock)) => {
-                let opened = lock.unseal(pem.into_contents());
+                let opened = lock.unseal(pem.contents());
                 opened.ok_or(BadCredentials::WrongKey)?
             }
             _ => pem.into_contents(),
         };
         let key = KeyPair::try_from(&PrivatePkcs8KeyDer::from(der));
         key.map(|it| Self(Arc::new(it))).map_err(|_| damaged)
+    }
+
+    fn is_that_of(&self, certificate: &[u8]) -> bool {
+        subject(certificate).1 == self.0.subject_public_key_info()
     }
 
     pub(crate) fn der(&self) -> PrivatePkcs8KeyDer<'static> {
@@ -146,6 +150,7 @@ impl Credentials {
         Ok(Self {
             root: root.into(),
             key,
+            former: Vec::new(),
             certificate: Certificate::read(chain.next().ok_or(BadCertificate)?)?,
             cross_signed: chain.next(),
         })
@@ -182,6 +187,22 @@ impl Credentials {
         &self.key
     }
 
+    /// The encryption key of the node's log.
+    #[must_use]
+    pub fn log_key(&self) -> raft::Key {
+        let former = self.former.iter().map(Key::for_log);
+        former.fold(self.key.for_log(), raft::Key::or)
+    }
+
+    /// The same credentials without former keys; `None` if there are none.
+    #[must_use]
+    pub fn without_former_keys(&self) -> Option<Self> {
+        (!self.former.is_empty()).then(|| Self {
+            former: Vec::new(),
+            ..self.clone()
+        })
+    }
+
     /// Loads credentials from a directory; `lock` decrypts the private key.
     ///
     /// # Errors
@@ -196,14 +217,22 @@ impl Credentials {
             let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
             all.map_err(|_| BadCredentials::Damaged(name))
         };
-        let key = Key::from_pem(&read(KEY)?, lock)?;
+        let keys = pem::parse_many(read(KEY)?).map_err(|_| BadCredentials::Damaged(KEY))?;
+        let keys = keys.into_iter().map(|it| Key::from_pem(it, lock));
+        let mut former = keys.collect::<Result<Vec<_>, _>>()?;
         let root = certificates(ROOT)?.pop();
         let root = root.ok_or(BadCredentials::Damaged(ROOT))?.to_vec();
-        let chain = certificates(CERTIFICATE)?
+        let chain: Chain = certificates(CERTIFICATE)?
             .iter()
             .map(|it| it.to_vec())
             .collect();
-        Ok(Self::new(root, chain, key)?)
+        let own = chain.first().ok_or(BadCredentials::Damaged(CERTIFICATE))?;
+        let place = former.iter().position(|key| key.is_that_of(own));
+        let key = former.remove(place.ok_or(BadCredentials::OtherKey)?);
+        Ok(Self {
+            former,
+            ..Self::new(root, chain, key)?
+        })
     }
 
     /// The identity in a directory's certificate, which is readable without the private key.
@@ -225,7 +254,9 @@ impl Credentials {
     /// When a file cannot be written.
     pub fn save(&self, directory: &Path, lock: Option<&raft::Key>) -> io::Result<()> {
         let directory = Directory::new(directory);
-        directory.replace(KEY, self.key.to_pem(lock).as_bytes())?;
+        let keys = [&self.key].into_iter().chain(&self.former);
+        let keys: String = keys.map(|key| key.to_pem(lock)).collect();
+        directory.replace(KEY, keys.as_bytes())?;
         directory.replace(ROOT, pem(&self.root).as_bytes())?;
         let chain: Vec<_> = self.chain().iter().map(|it| pem(it)).collect();
         directory.replace(CERTIFICATE, chain.concat().as_bytes())

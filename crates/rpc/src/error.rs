@@ -34,8 +34,11 @@ pub enum Error {
     #[error("connection closed")]
     Closed,
     /// The answer is malformed.
-    #[error("not an answer")]
+    #[error("malformed message")]
     Malformed,
+    /// A message exceeds the limit of its service.
+    #[error("message is longer than {limit} bytes")]
+    TooLarge { limit: usize },
     /// The connection has failed.
     #[error("connection lost")]
     Io(#[source] io::Error),

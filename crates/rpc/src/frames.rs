@@ -1,15 +1,27 @@
 //! Frames on a byte stream: length in four bytes, little-endian, then the message, which may be compressed.
 
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use formats::{Format, Unknown};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tracing::warn;
 
 use crate::error::Error;
 use crate::message::Message;
+use crate::quota::Quota;
 use crate::tls::Stream;
 
 const HEAD: usize = size_of::<u32>();
 /// Buffers grow in such steps as data arrives, whatever length the peer has announced.
 const STEP: usize = 64 << 10;
+
+static REFUSED: AtomicU64 = AtomicU64::new(0);
+
+/// Number of oversized and malformed messages that this process has refused.
+pub fn refused_messages() -> u64 {
+    REFUSED.load(Ordering::Relaxed)
+}
 
 /// Reads messages.
 #[derive(Debug)]
@@ -17,6 +29,8 @@ pub(crate) struct FrameReader {
     from: ReadHalf<Stream>,
     read: Vec<u8>,
     limit: usize,
+    quota: Option<Quota>,
+    peer: Option<SocketAddr>,
     format: Format,
 }
 
@@ -29,32 +43,48 @@ pub(crate) struct FrameWriter {
 
 /// Splits a stream for messages of a format and up to `limit` bytes.
 pub(crate) fn split(stream: Stream, format: Format, limit: usize) -> (FrameReader, FrameWriter) {
+    let peer = stream.get_ref().0.peer_addr().ok();
     let (from, to) = tokio::io::split(stream);
     let reader = FrameReader {
         from,
         read: Vec::new(),
         limit,
+        quota: None,
+        peer,
         format,
     };
     (reader, FrameWriter { to, format })
 }
 
 impl FrameReader {
+    pub(crate) fn limit_rate(&mut self, quota: Quota) {
+        self.quota = Some(quota);
+    }
+
     /// Reads the next message. Dropping the future loses no data.
     pub(crate) async fn bytes(&mut self) -> Result<Vec<u8>, Error> {
+        if let Some(quota) = &self.quota {
+            quota.ready().await;
+        }
+        let limit = self.limit;
         loop {
             let missing = match self.read.first_chunk::<HEAD>() {
                 None => HEAD - self.read.len(),
                 Some(length) => {
                     let length = usize::try_from(u32::from_le_bytes(*length));
                     let length = length.ok().filter(|it| *it <= self.limit);
-                    let end = HEAD + length.ok_or(Error::Malformed)?;
+                    let end =
+                        HEAD + length.ok_or_else(|| self.refuse(Error::TooLarge { limit }))?;
                     if self.read.len() >= end {
                         let rest = self.read.split_off(end);
                         let mut message = std::mem::replace(&mut self.read, rest);
                         message.drain(..HEAD);
                         let message = formats::unpack(self.format, message, self.limit);
-                        return message.ok_or(Error::Malformed);
+                        let message = message.ok_or_else(|| self.refuse(Error::Malformed))?;
+                        if let Some(quota) = &self.quota {
+                            quota.charge(message.len());
+                        }
+                        return Ok(message);
                     }
                     end - self.read.len()
                 }
@@ -68,7 +98,16 @@ impl FrameReader {
 
     pub(crate) async fn next<T: Message>(&mut self) -> Result<T, Error> {
         let bytes = self.bytes().await?;
-        formats::decode(self.format, T::NAME, &bytes).map_err(|_| Error::Malformed)
+        formats::decode(self.format, T::NAME, &bytes).map_err(|_| self.refuse(Error::Malformed))
+    }
+
+    /// Counts a refused message. The log has fewer and fewer of them.
+    fn refuse(&self, error: Error) -> Error {
+        let count = REFUSED.fetch_add(1, Ordering::Relaxed) + 1;
+        if count.is_power_of_two() {
+            warn!(peer = ?self.peer, %error, count, "a message is refused, and its connection closed");
+        }
+        error
     }
 }
 

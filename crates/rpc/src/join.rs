@@ -45,16 +45,20 @@ pub async fn join(address: &str, token: &JoinToken) -> Result<Credentials, Error
     Credentials::new(root, chain, key).map_err(|_| Error::Malformed)
 }
 
-/// Requests the next certificate of this node.
+/// Requests the next certificate of this node, for a new key.
 ///
 /// # Errors
 /// When the node was removed, or the manager is unreachable.
 pub async fn renew(address: &str, tls: &Tls, present: &Credentials) -> Result<Credentials, Error> {
     let service = (Service::Certificate, Format::known());
     let connection = open(address, &tls.current(), service).await?;
-    let key = present.key.clone();
+    let key = Key::generate();
     let chain = ask(connection, None, &key).await?;
-    Credentials::new(present.root.to_vec(), chain, key).map_err(|_| Error::Malformed)
+    let next = Credentials::new(present.root.to_vec(), chain, key);
+    let mut next = next.map_err(|_| Error::Malformed)?;
+    next.former.push(present.key.clone());
+    next.former.extend_from_slice(&present.former);
+    Ok(next)
 }
 
 async fn ask(

@@ -25,6 +25,7 @@ mod frames;
 mod join;
 mod log_transport;
 mod message;
+mod quota;
 mod root_ca;
 mod server;
 mod service;
@@ -43,6 +44,7 @@ pub use certificate::{BadCertificate, Certificate, Identity, digest, subject, su
 pub use credentials::{BadCredentials, Chain, Credentials, Key, pem, read_pem};
 pub use error::{Denied, Error};
 pub use external::{ExternalError, sign};
+pub use frames::refused_messages;
 pub use join::{Applicant, join, renew};
 pub use log_transport::LogTransport;
 pub use message::Message;

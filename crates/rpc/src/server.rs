@@ -22,6 +22,7 @@ use crate::error::{Denied, Error};
 use crate::frames::{self, FrameReader, FrameWriter};
 use crate::join::Applicant;
 use crate::message::Application;
+use crate::quota::Quotas;
 use crate::service::Service;
 use crate::session::{
     FromManager, FromNode, MessageReceiver, MessageSender, NODE_TIMEOUT, Session,
@@ -43,7 +44,7 @@ pub trait Services: Send + Sync + 'static {
     /// Whether a node belongs to the cluster: its certificate is valid for longer than its membership.
     fn knows(&self, node: &Identity) -> bool;
 
-    /// Whether a node is a manager. Followers accept all: their state may be behind.
+    /// Whether a node is a manager. A manager without a leader accepts all: its state may be behind.
     fn is_manager(&self, node: &Identity) -> bool;
 
     /// Answers a request of another manager's log, in the same format.
@@ -117,13 +118,15 @@ pub trait Services: Send + Sync + 'static {
 /// Accepts connections. When this is dropped, all connections are closed.
 pub async fn serve(listener: TcpListener, tls: Tls, services: Arc<impl Services>) {
     let mut connections = JoinSet::new();
+    let quotas = Quotas::default();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((tcp, from)) => {
                     let (current, services) = (tls.current(), services.clone());
+                    let quotas = quotas.clone();
                     connections.spawn(async move {
-                        let ended = handle_connection(tcp, from.ip(), &current, &*services).await;
+                        let ended = handle_connection(tcp, from.ip(), &current, &quotas, &*services).await;
                         if let Err(error) = ended {
                             debug!(%from, %error, "a connection was closed");
                         }
@@ -143,6 +146,7 @@ async fn handle_connection(
     tcp: TcpStream,
     address: IpAddr,
     current: &Current,
+    quotas: &Quotas,
     services: &impl Services,
 ) -> Result<(), Error> {
     tcp.set_nodelay(true)?;
@@ -153,8 +157,13 @@ async fn handle_connection(
     let (service, format) = agreed(&stream).ok_or(Error::Version)?;
     let certificate = peer(&stream);
     let node = certificate.as_ref().map(|it| it.identity);
-    let (reader, mut writer) = frames::split(stream, format, service.question_limit());
+    let (mut reader, mut writer) = frames::split(stream, format, service.question_limit());
     let admitted = admit(service, node.as_ref(), current, services);
+    let quota = node.map(|it| quotas.connect(it.node)).transpose();
+    let admitted = admitted.and(quota.as_ref().map(drop).map_err(|it| *it));
+    if let (Service::Session, Ok(Some(quota))) = (service, &quota) {
+        reader.limit_rate(quota.clone());
+    }
     writer.send(&admitted).await?;
     match (service, certificate) {
         _ if admitted.is_err() => writer.close().await,

@@ -84,7 +84,7 @@ impl Service {
     pub(crate) const fn question_limit(self) -> usize {
         match self {
             // Nodes send descriptions and statuses.
-            Self::Session => 16 << 20,
+            Self::Session => 1 << 20,
             Self::Certificate | Self::Log | Self::TaskLogs | Self::Blobs | Self::Tunnels => {
                 self.limit()
             }

@@ -248,6 +248,27 @@ async fn a_worker_that_is_promoted_goes_on_with_its_next_certificate() {
     assert!(ask(&tls, &address).await.is_ok());
 }
 
+#[tokio::test]
+async fn a_crash_while_the_key_is_replaced_leaves_certificate_and_log_usable() {
+    let cluster = Cluster::new(1);
+    let address = cluster.manager("127.77.1.41").await;
+    let old = cluster.credentials(7, Role::Manager, now());
+    let new = renew(&address, &Tls::new(&old).unwrap(), &old)
+        .await
+        .unwrap();
+    let logs = [&old, &new].map(|it| it.log_key().seal(vec![7]));
+    assert_eq!(old.log_key().unseal(&logs[1]), None);
+    let directory = tempfile::tempdir().unwrap();
+    new.save(directory.path(), None).unwrap();
+    for written in [&old, &new] {
+        let certificate = crate::pem(&written.certificate().der);
+        std::fs::write(directory.path().join("swarm-node.crt"), certificate).unwrap();
+        let read = Credentials::load(directory.path(), None).unwrap();
+        Tls::new(&read).unwrap();
+        assert!(logs.iter().all(|it| read.log_key().unseal(it).is_some()));
+    }
+}
+
 #[test]
 fn credentials_read_back_from_their_files() {
     let directory = tempfile::tempdir().unwrap();
@@ -269,8 +290,8 @@ fn a_locked_key_is_of_no_use_without_the_right_one() {
     assert!(matches!(load(None), Err(BadCredentials::Locked)));
     assert!(matches!(load(Some(&other)), Err(BadCredentials::WrongKey)));
     let read = load(Some(&lock)).unwrap();
-    let log = read.key().for_log().seal(vec![7]);
-    assert_eq!(credentials.key().for_log().unseal(log), Some(vec![7]));
+    let log = read.log_key().seal(vec![7]);
+    assert_eq!(credentials.log_key().unseal(&log), Some(vec![7]));
     let identity = Credentials::identity_in(directory.path()).unwrap();
     assert_eq!(identity, credentials.certificate().identity);
 }

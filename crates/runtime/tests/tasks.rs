@@ -205,7 +205,6 @@ async fn a_task_that_takes_too_much_memory_is_killed() {
     let task = host.start(task).await;
     task.wait().await.unwrap();
     let status = task.status().unwrap();
-    assert_eq!(status.unlimited, [""; 0]);
     assert!(status.end.unwrap().out_of_memory);
 }
 
@@ -216,7 +215,6 @@ async fn a_task_is_held_to_its_number_of_processes() {
     task.resources.limit_pids = 4;
     let task = host.start(task).await;
     task.wait().await.unwrap();
-    assert_eq!(task.status().unwrap().unlimited, [""; 0]);
     assert_eq!(said(&log(&task), "stdout").count(), 0, "it has started all");
 }
 

@@ -26,11 +26,11 @@ const CONTROLLERS: [&str; 3] = ["memory", "cpu", "pids"];
 const PERIOD_US: u64 = 100_000;
 
 /// Makes the groups of a task: one of version 2, and those of version 1 that its limits need, as moving a process
-/// into a group takes the kernel some 10 ms. Tells them, and which limits none of them holds it to.
+/// into a group takes the kernel some 10 ms.
 ///
 /// # Errors
-/// When one cannot be made; then none is left.
-pub fn create(name: &str, limits: &Limits) -> io::Result<(Vec<PathBuf>, Vec<String>)> {
+/// When one cannot be made, or a limit cannot be applied; then none is left.
+pub fn create(name: &str, limits: &Limits) -> io::Result<Vec<PathBuf>> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
     let own = fs::read_to_string("/proc/self/cgroup")?;
     let settings = settings(limits);
@@ -49,18 +49,11 @@ pub fn create(name: &str, limits: &Limits) -> io::Result<(Vec<PathBuf>, Vec<Stri
         }
         groups.push(group);
     }
-    let unlimited = settings
-        .into_iter()
-        .filter(|(_, files)| {
-            !groups.iter().any(|group| {
-                files
-                    .iter()
-                    .any(|(file, value)| fs::write(group.join(file), value).is_ok())
-            })
-        })
-        .map(|(controller, _)| controller.to_owned())
-        .collect();
-    Ok((groups, unlimited))
+    if let Err(error) = limit(&groups, limits) {
+        remove(&groups)?;
+        return Err(error);
+    }
+    Ok(groups)
 }
 
 /// The path of a container's group, as its runtime takes it: from the top of each hierarchy.
@@ -240,8 +233,15 @@ type Files = Vec<(&'static str, String)>;
 /// # Errors
 /// When the kernel refuses one, or no group can hold them to it.
 pub fn limit(groups: &[PathBuf], limits: &Limits) -> io::Result<()> {
-    for (limit, _, files) in all_settings(limits) {
-        let mut error = (limit > 0).then(|| io::Error::from(io::ErrorKind::Unsupported));
+    // Version 1 refuses a memory limit above that of memory and swap.
+    limit_swap(groups, 0);
+    for (limit, controller, files) in all_settings(limits) {
+        let mut error = (limit > 0).then(|| {
+            io::Error::new(
+                io::ErrorKind::Unsupported,
+                "this host has no cgroup controller for it",
+            )
+        });
         for (file, value) in files {
             // Without a limit, each version has its own word for that.
             let value = if limit > 0 {
@@ -260,10 +260,27 @@ pub fn limit(groups: &[PathBuf], limits: &Limits) -> io::Result<()> {
             }
         }
         if let Some(error) = error {
-            return Err(error);
+            let text = format!("limit {controller}: {error}");
+            return Err(io::Error::new(error.kind(), text));
         }
     }
+    limit_swap(groups, limits.memory_bytes);
     Ok(())
+}
+
+/// Allows as much swap as memory, as Docker does; 0 is no limit.
+pub fn limit_swap(groups: &[PathBuf], memory_bytes: u64) {
+    let values = match memory_bytes {
+        0 => ["max".to_owned(), "-1".to_owned()],
+        bytes => [bytes, bytes.saturating_mul(2)].map(|it| it.to_string()),
+    };
+    let files = ["memory.swap.max", "memory.memsw.limit_in_bytes"];
+    for (file, value) in files.into_iter().zip(values) {
+        for group in groups {
+            // Kernels without swap accounting have neither file.
+            let _ = fs::write(group.join(file), &value);
+        }
+    }
 }
 
 /// The files that hold a task to its limits, by controller: those of version 2 and those of version 1.

@@ -159,7 +159,7 @@ pub struct Status {
     pub end: Option<End>,
     /// Its control groups.
     pub groups: Vec<PathBuf>,
-    /// Limits that this host cannot hold it to: `memory`, `cpu`, `pids`.
+    /// Limits without which a release before 0.6 has started it: `memory`, `cpu`, `pids`.
     pub unlimited: Vec<String>,
 }
 

@@ -68,7 +68,7 @@ pub(crate) fn execute(directory: &Path) -> Result<()> {
     let mut status = Status::default();
     if task.container.is_none() {
         let groups = cgroup::create(&task.group, &task.limits);
-        (status.groups, status.unlimited) = groups.context("make control groups")?;
+        status.groups = groups.context("make control groups")?;
     }
     let path = directory.join(shim::STATUS);
     // It lives until the status is on disk: the end of a connection says that.

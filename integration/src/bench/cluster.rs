@@ -107,7 +107,8 @@ fn leader_kill_at(site: Site, effort: &Effort) -> Result<Vec<Row>> {
         wait::until(PATIENCE, "an order is taken", || {
             let order = ["cluster", "update", "--label", &label];
             lab.netctl(&other, &order).is_ok()
-        })?;
+        })
+        .with_context(|| keep_logs(&lab))?;
         took.push(begin.elapsed().as_secs_f64());
         lab.start(&leader)?;
         lab.wait_managers(site.managers().into())?;
@@ -121,6 +122,21 @@ fn leader_kill_at(site: Site, effort: &Effort) -> Result<Vec<Row>> {
             ..Row::absolute("leader-kill", &site.variant("median"), middle, "s")
         },
     ])
+}
+
+/// Copies the logs of all nodes, which are removed with the lab, and says where to.
+fn keep_logs(lab: &Lab) -> String {
+    let copy = || {
+        let directory = tempfile::TempDir::with_prefix("netd-logs-")?.keep();
+        for node in lab.nodes() {
+            std::fs::copy(lab.log(&node), directory.join(format!("{node}.log")))?;
+        }
+        std::io::Result::Ok(directory)
+    };
+    match copy() {
+        Ok(directory) => format!("the nodes' logs are in {}", directory.display()),
+        Err(error) => format!("the nodes' logs are lost: {error}"),
+    }
 }
 
 /// From the death of a machine to the replacement of its task.

@@ -66,18 +66,24 @@ fn locked_manager_waits_for_its_key_while_ports_answer() -> Result<()> {
     let _alone = alone();
     let mut lab = three("lock")?;
     lab.serve_web(3, &[])?;
+    let certificate = data_dir(&lab, "n2")?.join("cluster/certificates/swarm-node.crt");
+    let plain = fs::read(&certificate)?;
     lab.netctl("n1", &["cluster", "update", "--autolock"])?;
     let file = data_dir(&lab, "n2")?.join("cluster/certificates/swarm-node.key");
     let read = || fs::read_to_string(&file).unwrap_or_default();
-    wait::until(REPLACED, "n2 is locked", || read().contains("LOCKED"))?;
-    let locked = read();
+    let has_new_key = |before: &[u8]| {
+        fs::read(&certificate).is_ok_and(|it| it != before)
+            && read().matches("BEGIN LOCKED").count() == 1
+    };
+    wait::until(REPLACED, "n2 is locked", || has_new_key(&plain))?;
+    let locked = fs::read(&certificate)?;
     let first = lab.netctl("n1", &["cluster", "unlock-key", "-q"])?;
     let key = lab.netctl("n3", &["cluster", "unlock-key", "-q", "--rotate"])?;
     ensure!(
         first != key && key.starts_with("SWMKEY-1-"),
         "{first} {key}"
     );
-    wait::until(REPLACED, "n2 is locked anew", || read() != locked)?;
+    wait::until(REPLACED, "n2 is locked anew", || has_new_key(&locked))?;
     lab.kill("n2")?;
     lab.start("n2")?;
     let state = ["cluster", "inspect", "--format", "{{.State}}"];

@@ -12,6 +12,7 @@ mod losses;
 mod registry;
 mod standalone;
 mod subnets;
+mod trust;
 mod under_load;
 
 use std::collections::BTreeSet;

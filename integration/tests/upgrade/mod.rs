@@ -3,6 +3,7 @@
 
 mod modified;
 mod releases;
+mod stored;
 
 use std::collections::BTreeMap;
 use std::fs;

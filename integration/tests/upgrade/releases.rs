@@ -70,12 +70,15 @@ fn cluster_of_an_earlier_release_is_upgraded_without_interruption() -> Result<()
     }
     let now = identifiers(&lab)?;
     ensure!(now == tasks, "tasks were replaced: {tasks:?}, now {now:?}");
-    let known = lab.netctl("n2", &["secret", "ls", "-q"])?;
-    let known = known.lines().count();
+    let known = lab.netctl("n2", &["secret", "ls", "--format", "{{.Name}}"])?;
+    let known: BTreeSet<_> = known.lines().collect();
+    let lost: Vec<_> = acknowledged
+        .iter()
+        .filter(|it| !known.contains(it.as_str()))
+        .collect();
     ensure!(
-        acknowledged.len() > 10 && known >= acknowledged.len(),
-        "{} secrets were acknowledged, {known} are known",
-        acknowledged.len()
+        acknowledged.len() > 10 && lost.is_empty(),
+        "{lost:?} of {acknowledged:?} are lost"
     );
     lab.down()
 }

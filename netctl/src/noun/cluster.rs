@@ -17,6 +17,7 @@ impl Shown for Membership {
             state: "active".to_owned(),
             role: Role::Manager,
             error: String::new(),
+            refused_messages: 0,
             managers: vec!["192.0.2.11:2377".to_owned()],
             cluster: Some(Cluster {
                 id,
@@ -63,7 +64,7 @@ fn format(cluster: &Cluster) -> String {
     )
 }
 
-/// What people read of it.
+/// The lines of `cluster inspect`.
 pub(crate) fn describe(membership: &Membership) -> Vec<String> {
     let mut lines = vec![format!("State:\t{}", membership.state)];
     if membership.node_id.is_empty() {
@@ -75,6 +76,10 @@ pub(crate) fn describe(membership: &Membership) -> Vec<String> {
         format!("Cluster:\t{}", membership.cluster_id),
         format!("Managers at:\t{}", cell::list(&membership.managers)),
     ]);
+    if membership.refused_messages > 0 {
+        let count = membership.refused_messages;
+        lines.push(format!("Refused:\t{count} oversized or malformed messages"));
+    }
     if !membership.error.is_empty() {
         lines.push(format!("Error:\t{}", membership.error));
     }

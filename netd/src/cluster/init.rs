@@ -9,7 +9,7 @@ use control::ca::{CaKey, Signer, Signing, Trust, UnlockKey};
 use control::command::{
     add_node, create_cluster, register_manager, remove_other_managers, reset_other_nodes,
 };
-use control::{Cluster, Draft, Encryption, Manager, Node, Reachability};
+use control::{Cluster, Draft, Manager, Node, Reachability};
 use model::Id;
 use model::spec::{Availability, ClusterSpec, NodeSpec, Role};
 use raft::{Committed, NotDone};
@@ -104,15 +104,7 @@ fn first_node(
     let root = ca.certificate().to_vec();
     let credentials = Credentials::new(root, vec![certificate], key)?;
     let id = random_member_id();
-    let record = NodeRecord {
-        advertise: addresses.advertise,
-        listen: addresses.listen,
-        raft: Some(id),
-        managers: vec![addresses.advertise.to_string()],
-        gossip: None,
-        renamed: None,
-        encryption: Encryption::default(),
-    };
+    let record = NodeRecord::new(addresses, Some(id), vec![addresses.advertise.to_string()]);
     Ok((LocalNode::new(record, credentials)?, id))
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::Encryption;
 use control::ca::JoinToken;
 use model::spec::Role;
 use rpc::{Credentials, Denied};
@@ -37,15 +36,7 @@ pub(super) async fn join(
     let addresses = Addresses::choose(context, request.address, Some(&manager)).await?;
     context.observe_host().await;
     let is_manager = credentials.certificate().identity.role == Role::Manager;
-    let record = NodeRecord {
-        advertise: addresses.advertise,
-        listen: addresses.listen,
-        raft: is_manager.then(random_member_id),
-        managers,
-        gossip: None,
-        renamed: None,
-        encryption: Encryption::default(),
-    };
+    let record = NodeRecord::new(addresses, is_manager.then(random_member_id), managers);
     let node = LocalNode::new(record, credentials).map_err(|error| host(error.into()))?;
     let saved = dir.remove().and_then(|()| dir.save(&node));
     saved.map_err(|error| host(error.into()))?;

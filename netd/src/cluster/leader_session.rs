@@ -56,6 +56,8 @@ pub(super) struct LeaderUpdates {
     ca: watch::Sender<Option<(Vec<u8>, KeyId)>>,
     /// Encrypted networks, and the keys of all nodes.
     encryption: watch::Sender<Option<Encryption>>,
+    /// Reason why managers refuse this node; empty unless they do.
+    problem: watch::Sender<String>,
     pub(super) assignment: watch::Sender<Arc<Assignment>>,
 }
 
@@ -66,6 +68,7 @@ pub(super) struct UpdateReceivers {
     pub(super) gossip: watch::Receiver<Option<(GossipSettings, String)>>,
     pub(super) ca: watch::Receiver<Option<(Vec<u8>, KeyId)>>,
     pub(super) encryption: watch::Receiver<Option<Encryption>>,
+    pub(super) problem: watch::Receiver<String>,
     pub(super) assignment: watch::Receiver<Arc<Assignment>>,
 }
 
@@ -76,6 +79,7 @@ impl LeaderUpdates {
             gossip: watch::Sender::default(),
             ca: watch::Sender::default(),
             encryption: watch::Sender::default(),
+            problem: watch::Sender::default(),
             assignment: watch::Sender::default(),
         }
     }
@@ -86,6 +90,7 @@ impl LeaderUpdates {
             gossip: self.gossip.subscribe(),
             ca: self.ca.subscribe(),
             encryption: self.encryption.subscribe(),
+            problem: self.problem.subscribe(),
             assignment: self.assignment.subscribe(),
         }
     }
@@ -168,11 +173,22 @@ impl LeaderSession {
                 Ok(()) => {}
                 Err(error) => {
                     debug!(address, %error, "no session with this manager");
+                    self.report_refusal(&error);
                     self.check_removal(&error, &mut progress);
                 }
             }
             collecting(&mut self.reports, &mut progress, sleep(delay)).await;
             delay = (delay * 2).min(MAX_DELAY);
+        }
+    }
+
+    /// Reports an error that lasts until the operator acts, once.
+    fn report_refusal(&self, error: &Error) {
+        if matches!(error, Error::Expired | Error::OtherCluster | Error::Version) {
+            let problem = format!("no session with a manager: {error}");
+            if self.updates.problem.send_replace(problem.clone()) != problem {
+                warn!("{problem}");
+            }
         }
     }
 
@@ -301,6 +317,7 @@ impl LeaderSession {
                 let tasks = assignment.tasks().count();
                 info!(tasks, "the leader has sent the node's assignment");
                 progress.removed_since = None;
+                self.updates.problem.send_replace(String::new());
                 self.updates.assignment.send_replace(Arc::new(assignment));
             }
             FromManager::Difference(difference) => self

@@ -89,6 +89,10 @@ impl ManagerRuntime {
         &self.manager
     }
 
+    pub(super) const fn log(&self) -> &Log {
+        &self.log
+    }
+
     /// Initialises a new log with this manager as its only member.
     pub(super) async fn init(&self) -> Result<(), Unavailable> {
         self.log.init(self.member.clone()).await
@@ -120,7 +124,7 @@ pub(super) enum ManagerEvent {
 pub(super) fn settings(dir: &StateDir, node: &LocalNode, id: u64) -> Settings {
     Settings {
         disk: Arc::new(Directory::new(dir.log())),
-        key: node.credentials.key().for_log(),
+        key: node.credentials.log_key(),
         id,
         host: Arc::new(Machine),
     }

@@ -100,7 +100,7 @@ impl Member {
         let task = MemberTask {
             context: context.clone(),
             dir: dir.clone(),
-            renewal: Renewal::new(&node.credentials),
+            renewal: Renewal::new(&node),
             is_named: node.record.gossip.is_some(),
             node,
             executor,
@@ -174,6 +174,7 @@ impl MemberTask {
                 }
                 Ok(()) = self.received.encryption.changed() => self.handle_encryption(),
                 Ok(()) = self.received.ca.changed(), if !is_renewing => self.handle_ca(),
+                Ok(()) = self.received.problem.changed() => {}
                 Ok(()) = self.received.gossip.changed() => self.handle_gossip(),
                 Ok(()) = self.received.managers.changed() => {
                     let managers = self.received.managers.borrow_and_update().clone();
@@ -209,7 +210,10 @@ impl MemberTask {
             managers: self.node.record.managers.clone(),
             is_active: self.is_active,
             is_locked: false,
-            problem: self.manager.problem().to_owned(),
+            problem: match self.manager.problem() {
+                "" => self.received.problem.borrow().clone(),
+                problem => problem.to_owned(),
+            },
         };
         self.context.status.send_if_modified(|known| {
             let is_new = known.as_ref() != Some(&status);

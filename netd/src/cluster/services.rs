@@ -52,12 +52,16 @@ impl Services for ManagerServices {
 
     fn is_manager(&self, node: &Identity) -> bool {
         let state = self.manager.state();
-        // A follower's state may be behind, and the entries it lacks may come from a manager that it does not know yet.
-        if !self.manager.leads() || state.cluster().is_none() {
+        if state
+            .get::<Node>(node.node)
+            .is_some_and(|it| it.role == Role::Manager)
+        {
             return true;
         }
-        let node = state.get::<Node>(node.node);
-        node.is_some_and(|it| it.role == Role::Manager)
+        // Without a leader that it knows, this manager may be behind: the entries it lacks may come from a new one.
+        let leader = self.log.leader().filter(|_| self.log.has_leader());
+        let mut managers = state.all::<Node>().filter_map(|it| it.manager.as_ref());
+        !managers.any(|it| Some(it.raft) == leader)
     }
 
     async fn log(&self, format: Format, request: Vec<u8>) -> Vec<u8> {

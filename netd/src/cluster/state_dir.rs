@@ -12,7 +12,11 @@ use raft::{Directory, Disk as _};
 use rpc::{BadCredentials, Credentials, Identity, Tls};
 use serde::{Deserialize, Serialize};
 
+use super::address::Addresses;
+
 const RECORD: &str = "node.json";
+/// Raised only by a change that earlier releases would misread: they ignore added fields.
+const RECORD_FORMAT: u32 = 1;
 const KEYS: &str = "gossip.key";
 
 /// Directory with the files of the node's membership.
@@ -22,6 +26,15 @@ pub(super) struct StateDir(PathBuf);
 /// The node in its cluster, besides its credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NodeRecord {
+    /// [`RECORD_FORMAT`]; 0 in files of releases before 0.6.
+    #[serde(default)]
+    format: u32,
+    /// Identifier of the cluster; empty in files of releases before 0.6.
+    #[serde(default)]
+    cluster: String,
+    /// Whether the private key has been on disk without the present unlock key.
+    #[serde(default)]
+    pub(super) needs_new_key: bool,
     /// Address at which other nodes reach this one; the port is that of its manager.
     pub(super) advertise: SocketAddr,
     /// Address at which the node listens as a manager.
@@ -61,6 +74,12 @@ pub(super) enum StateDirError {
     /// The record cannot be read.
     #[error("read {}", file.display())]
     Record { file: PathBuf, source: io::Error },
+    /// A newer release has written the record.
+    #[error("{} has format {format}: start a newer release of netd", file.display())]
+    Newer { file: PathBuf, format: u32 },
+    /// Record and certificate name different clusters.
+    #[error("{} belongs to another cluster than the node's certificate", file.display())]
+    OtherCluster { file: PathBuf },
 }
 
 /// This node as a member of its cluster.
@@ -79,7 +98,25 @@ impl StateDirError {
     pub(super) const fn credentials(&self) -> Option<&BadCredentials> {
         match self {
             Self::Credentials { source, .. } => Some(source),
-            Self::Record { .. } => None,
+            Self::Record { .. } | Self::Newer { .. } | Self::OtherCluster { .. } => None,
+        }
+    }
+}
+
+impl NodeRecord {
+    /// A node that has had no session yet.
+    pub(super) fn new(addresses: Addresses, raft: Option<u64>, managers: Vec<String>) -> Self {
+        Self {
+            format: RECORD_FORMAT,
+            cluster: String::new(),
+            needs_new_key: false,
+            advertise: addresses.advertise,
+            listen: addresses.listen,
+            raft,
+            managers,
+            gossip: None,
+            renamed: None,
+            encryption: Encryption::default(),
         }
     }
 }
@@ -90,8 +127,13 @@ impl LocalNode {
         credentials: Credentials,
     ) -> Result<Self, BadCredentials> {
         let tls = Tls::new(&credentials)?;
+        let cluster = tls.identity().cluster.to_string();
         Ok(Self {
-            record,
+            record: NodeRecord {
+                format: RECORD_FORMAT,
+                cluster,
+                ..record
+            },
             credentials,
             tls,
             lock: None,
@@ -125,11 +167,12 @@ impl StateDir {
     /// Loads the membership; `None` if the node is in no cluster. `lock` decrypts the private key, if it is encrypted.
     pub(super) fn load(&self, lock: Option<UnlockKey>) -> Result<Option<LocalNode>, StateDirError> {
         let directory = self.certificates();
-        // Certificates are written last and removed first.
-        if !directory.exists() {
+        // Certificates are written last. A manager that has lost them keeps its log: the next cluster would erase it.
+        let has_log = self.record().exists() && self.log().exists();
+        if !directory.exists() && !has_log {
             return Ok(None);
         }
-        let record = self.read_record()?;
+        let (record, _) = self.load_record()?;
         let credentials = Credentials::load(&directory, encryption(lock.as_ref()).as_ref());
         let node = credentials.and_then(|it| LocalNode::new(record, it));
         match node {
@@ -139,9 +182,23 @@ impl StateDir {
     }
 
     fn read_record(&self) -> Result<NodeRecord, StateDirError> {
-        let file = self.record();
-        let read = || Ok(serde_json::from_slice(&fs::read(&file)?)?);
-        read().map_err(|source| StateDirError::Record { file, source })
+        #[derive(Deserialize)]
+        struct Head {
+            #[serde(default)]
+            format: u32,
+        }
+        let unreadable = |source| StateDirError::Record {
+            file: self.record(),
+            source,
+        };
+        let text = fs::read(self.record()).map_err(unreadable)?;
+        if let Ok(Head { format }) = serde_json::from_slice(&text)
+            && format > RECORD_FORMAT
+        {
+            let file = self.record();
+            return Err(StateDirError::Newer { file, format });
+        }
+        serde_json::from_slice(&text).map_err(|error| unreadable(error.into()))
     }
 
     /// Loads the parts that are readable without the private key.
@@ -150,7 +207,12 @@ impl StateDir {
         let identity = Credentials::identity_in(&directory);
         let identity =
             identity.map_err(|source| StateDirError::Credentials { directory, source })?;
-        Ok((self.read_record()?, identity))
+        let record = self.read_record()?;
+        if !record.cluster.is_empty() && record.cluster != identity.cluster.to_string() {
+            let file = self.record();
+            return Err(StateDirError::OtherCluster { file });
+        }
+        Ok((record, identity))
     }
 
     /// Saves a new membership: the node is in the cluster from here on, also after a crash.
@@ -202,6 +264,7 @@ impl StateDir {
     /// Removes the membership: the node is in no cluster from here on.
     pub(super) fn remove(&self) -> io::Result<()> {
         ignore_missing(fs::remove_dir_all(self.certificates()))?;
+        ignore_missing(fs::remove_file(self.record()))?;
         ignore_missing(fs::remove_dir_all(&self.0))
     }
 
@@ -247,17 +310,15 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let dir = StateDir::of(directory.path());
         let address = "192.0.2.1:2377".parse().unwrap();
-        let record = NodeRecord {
+        let addresses = Addresses {
             advertise: address,
             listen: address,
-            raft: None,
-            managers: Vec::new(),
-            gossip: None,
-            renamed: None,
-            encryption: Encryption::default(),
         };
+        let record = NodeRecord::new(addresses, None, Vec::new());
         dir.save_record(&record).unwrap();
         assert!(dir.load(None).unwrap().is_none());
+        fs::create_dir(dir.log()).unwrap();
+        assert!(dir.load(None).is_err(), "unless it has a log");
         dir.remove().unwrap();
         dir.remove().unwrap();
     }

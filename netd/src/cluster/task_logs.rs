@@ -4,7 +4,8 @@ mod merge;
 mod reader;
 mod sender;
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -37,9 +38,16 @@ pub(super) struct LogBroker {
 struct State {
     /// Nodes with a session on this manager.
     sessions: BTreeMap<Id, Session>,
-    /// Requests whose node has not connected yet, with the node and the receiver of its events.
-    pending: BTreeMap<u64, (Id, mpsc::Sender<LogEvent>)>,
+    /// Requests whose node has not connected yet.
+    pending: BTreeMap<u64, Pending>,
     last_request: u64,
+}
+
+#[derive(Debug)]
+struct Pending {
+    node: Id,
+    tasks: BTreeSet<Id>,
+    query: mpsc::Sender<LogEvent>,
 }
 
 #[derive(Debug)]
@@ -70,7 +78,7 @@ impl LogBroker {
     pub(super) fn unregister(&self, node: Id) {
         let mut state = self.state();
         state.sessions.retain(|_, it| !it.requests.is_closed());
-        state.pending.retain(|_, (of, _)| *of != node);
+        state.pending.retain(|_, it| it.node != node);
     }
 
     /// Forwards a node's events until the stream ends or the query is closed.
@@ -80,19 +88,25 @@ impl LogBroker {
         request: u64,
         mut receiver: MessageReceiver<LogEvent>,
     ) {
-        let pending = self.state().pending.remove(&request);
-        let Some((_, query)) = pending.filter(|(of, _)| *of == node) else {
-            return;
+        let Pending { tasks, query, .. } = match self.state().pending.entry(request) {
+            Entry::Occupied(it) if it.get().node == node => it.remove(),
+            Entry::Occupied(_) | Entry::Vacant(_) => return,
         };
         loop {
             let event = tokio::select! {
                 event = receiver.next() => event,
                 () = query.closed() => return,
             };
-            let event = event.unwrap_or_else(|error| LogEvent::Missing {
+            let mut event = event.unwrap_or_else(|error| LogEvent::Missing {
                 node,
                 reason: error.to_string(),
             });
+            // A node reports on itself and its own tasks only.
+            match &mut event {
+                LogEvent::Lines(lines) => lines.retain(|it| tasks.contains(&it.task)),
+                LogEvent::Missing { node: named, .. } => *named = node,
+                LogEvent::CaughtUp | LogEvent::End => {}
+            }
             let is_last = matches!(event, LogEvent::Missing { .. } | LogEvent::End);
             if query.send(event).await.is_err() || is_last {
                 return;
@@ -132,11 +146,18 @@ impl LogBroker {
         let mut state = self.state();
         state.last_request += 1;
         request.id = state.last_request;
-        let id = request.id;
+        let (id, tasks) = (request.id, request.tasks.clone());
         let reason = match state.sessions.get(&node) {
             Some(session) if session.format < LOGS_SINCE => "it runs an earlier release of netd",
             Some(session) if session.requests.try_send(request).is_ok() => {
-                state.pending.insert(id, (node, events));
+                state.pending.insert(
+                    id,
+                    Pending {
+                        node,
+                        tasks,
+                        query: events,
+                    },
+                );
                 return Source::new(node, stream);
             }
             Some(_) | None => "it has no session with the leader",

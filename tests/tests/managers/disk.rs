@@ -24,7 +24,12 @@ pub(crate) struct Disk {
 
 #[derive(Debug)]
 struct Content {
+    /// The page cache.
     files: BTreeMap<String, Vec<u8>>,
+    /// Length on the disk of files whose end is in the page cache only.
+    synced: BTreeMap<String, usize>,
+    /// Whether the process is killed between its next write and the fsync.
+    is_doomed: bool,
     starts: u32,
     /// After how many more writes the power goes.
     power: Option<u32>,
@@ -36,6 +41,8 @@ impl Disk {
     pub(crate) fn new(seed: u64) -> Self {
         let content = Content {
             files: BTreeMap::new(),
+            synced: BTreeMap::new(),
+            is_doomed: false,
             starts: 0,
             power: None,
             is_full: false,
@@ -56,6 +63,11 @@ impl Disk {
         self.content().power = Some(writes);
     }
 
+    /// Kills the process between its next write and the fsync: the next process reads what the disk does not have.
+    pub(crate) fn kill_before_sync(&self) {
+        self.content().is_doomed = true;
+    }
+
     pub(crate) fn fill(&self, is_full: bool) {
         self.content().is_full = is_full;
     }
@@ -63,13 +75,21 @@ impl Disk {
     /// Whether it does all that it is asked for.
     pub(crate) fn is_well(&self) -> bool {
         let content = self.content();
-        content.starts == self.starts && content.power.is_none() && !content.is_full
+        content.starts == self.starts
+            && content.power.is_none()
+            && !content.is_full
+            && !content.is_doomed
     }
 
     /// The disk after the machine was started anew. Whoever still has the old one can do nothing with it.
     pub(crate) fn start(&self) -> Self {
         let mut content = self.content();
-        content.power = None;
+        content.is_doomed = false;
+        if content.power.take().is_some() {
+            for (name, length) in std::mem::take(&mut content.synced) {
+                content.files.get_mut(&name).unwrap().truncate(length);
+            }
+        }
         content.starts += 1;
         Self {
             content: self.content.clone(),
@@ -146,6 +166,7 @@ impl raft::Disk for Disk {
     fn replace(&self, name: &str, file: &[u8]) -> io::Result<()> {
         self.write(|content, progress| {
             if progress == Progress::All {
+                content.synced.remove(name);
                 content.files.insert(name.to_owned(), file.to_vec());
             }
         })
@@ -167,8 +188,16 @@ impl raft::Disk for Disk {
             };
             let file = content.files.get_mut(name).unwrap();
             file.truncate(usize::try_from(end).unwrap());
+            let before = file.len();
             file.extend(more);
-        })
+            if content.is_doomed {
+                content.synced.entry(name.to_owned()).or_insert(before);
+                content.starts += 1;
+            } else if progress == Progress::All {
+                content.synced.remove(name);
+            }
+        })?;
+        self.running().map(drop)
     }
 
     fn run(&self, work: raft::Work) -> Pin<Box<dyn Future<Output = ()> + Send>> {

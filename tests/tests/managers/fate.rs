@@ -30,7 +30,7 @@ pub(crate) async fn strike(world: &World) {
 fn blow(world: &World, chance: &mut Rng) {
     let (manager, agent) = (chance.below(MANAGERS), MANAGERS + chance.below(AGENTS));
     let tell = |what: &str| world.story().tell(format_args!("- {what}"));
-    match chance.below(12) {
+    match chance.below(13) {
         0 => {
             tell(&format!("manager {manager} is killed"));
             world.kill(manager);
@@ -82,6 +82,10 @@ fn blow(world: &World, chance: &mut Rng) {
         10 => {
             tell("the network is slow");
             world.network().latency = Duration::from_millis(40);
+        }
+        11 => {
+            tell("all managers are killed before an fsync");
+            (0..MANAGERS).for_each(|place| world.disk(place).kill_before_sync());
         }
         _ => {
             tell("gossip takes everybody for dead");

@@ -77,7 +77,7 @@ const PROGRAMS: &[Program] = &[
         "upgrade",
         INTEGRATION,
         NODES,
-        &["upgrade::", "--skip", "classic"],
+        &["upgrade::", "--skip", "classic", "--skip", "stored"],
     ),
     (
         "dns",

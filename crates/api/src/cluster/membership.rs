@@ -25,6 +25,9 @@ pub struct Membership {
     pub role: Role,
     /// What keeps it from its work; empty if nothing does.
     pub error: String,
+    /// Oversized and malformed messages of other nodes since netd was started.
+    #[serde(default)]
+    pub refused_messages: u64,
     /// Where managers are: `host:port`.
     pub managers: Vec<String>,
     /// What managers know; `null` on other nodes.

@@ -142,6 +142,9 @@ pub enum CommandError {
     /// A node has too many containers on networks, or a container is on too many.
     #[error("a node has at most 1,024 containers on networks of the cluster, each on at most 64")]
     TooManyContainers,
+    /// The names of a container would take too much room in the state.
+    #[error("a container has at most 256 aliases, and a name of at most 1,024 bytes")]
+    LongAttachment,
     /// The name is not valid in DNS.
     #[error("{name} cannot be a name on a network: {why}")]
     BadAlias { name: String, why: BadName },
@@ -223,6 +226,7 @@ impl CommandError {
             | Self::NetworkUsed { .. }
             | Self::NotAttachable { .. }
             | Self::TooManyContainers
+            | Self::LongAttachment
             | Self::PoolsUsed { .. }
             | Self::FixedVni { .. }
             | Self::ClusterEncrypts { .. }

@@ -162,6 +162,10 @@ pub fn remove_network(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
 /// Most containers that one node may have on networks, and most networks for each: more than a node has addresses for.
 const MAX_CONTAINERS: usize = 1024;
 const MAX_NETWORKS: usize = 64;
+/// Maximum number of a container's DNS names on all networks.
+const MAX_ALIASES: usize = 256;
+/// Maximum length of a container's name.
+const MAX_NAME: usize = 1024;
 
 /// A node's request for a container of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -188,6 +192,10 @@ pub fn attach_container(
     let node = draft.existing::<Node>(node)?.id;
     let tasks = draft.tasks_on(node);
     let containers = tasks.filter(|it| it.slot == Slot::Container).count();
+    let aliases: usize = wanted.networks.iter().map(|(_, it)| it.len()).sum();
+    if aliases > MAX_ALIASES || wanted.name.len() > MAX_NAME {
+        return Err(CommandError::LongAttachment);
+    }
     if containers >= MAX_CONTAINERS || wanted.networks.len() > MAX_NETWORKS {
         return Err(CommandError::TooManyContainers);
     }

@@ -145,8 +145,8 @@ pub enum TaskState {
     Ready = 384,
     /// The process has started and is not healthy yet.
     Starting = 448,
+    /// The process runs, and is healthy.
     Running = 512,
-    /// It works.
     /// The process has ended with status 0.
     Complete = 576,
     /// The task was stopped.

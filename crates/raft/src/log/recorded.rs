@@ -1,6 +1,7 @@
 //! Files of earlier releases, which later releases read and continue.
 
 use std::fs;
+use std::path::Path;
 
 use control::{Draft, Secret, Service, State, Time, Transaction, command};
 use formats::Format;
@@ -115,5 +116,58 @@ async fn files_of_a_newer_release_are_named_and_left_as_they_are() {
         let text = error.to_string();
         assert!(text.contains("has format 900, and this release"), "{text}");
         assert_eq!(fs::read(&file).unwrap(), newer);
+    }
+}
+
+/// `recorded/N` has a snapshot and a log in format N. `NETD_RECORD_FORMATS=1` adds those of a new format.
+#[tokio::test]
+async fn files_of_every_later_format_open() {
+    for format in Format::known().filter(|it| *it > Format::FIRST) {
+        let kept = format!("{}/src/log/recorded/{format}", env!("CARGO_MANIFEST_DIR"));
+        let kept = Path::new(&kept);
+        if !kept.exists() && std::env::var_os("NETD_RECORD_FORMATS").is_some() {
+            record(format, kept).await;
+        }
+        let cluster = Cluster::new();
+        copy(kept, &cluster.directory(1));
+        cluster.open(1).await.unwrap();
+        let log = cluster.leader().await;
+        let state = log.state().borrow().state.clone();
+        assert_eq!(state.format(), format);
+        assert_eq!(secrets(&log), ["later", "password", "secret 7"]);
+        assert_eq!(
+            state.named::<Service>("limited").unwrap().spec,
+            limited(&state)
+        );
+    }
+}
+
+async fn record(format: Format, to: &Path) {
+    let cluster = recorded();
+    cluster.open(1).await.unwrap();
+    let log = cluster.leader().await;
+    let raise = Transaction {
+        format: Some(format),
+        ..secret(&State::default(), 7)
+    };
+    log.propose(raise).await.unwrap();
+    let Committed { index, state } = log.state().borrow().clone();
+    log.raft.trigger().snapshot().await.unwrap();
+    let mut metrics = log.raft.metrics();
+    metrics
+        .wait_for(|now| now.snapshot.is_some_and(|it| it.index >= index))
+        .await
+        .unwrap();
+    let mut draft = Draft::new(&state, Time::default(), 77);
+    command::create_service(&mut draft, limited(&state)).unwrap();
+    log.propose(draft.finish().unwrap()).await.unwrap();
+    cluster.close(1).await;
+    copy(&cluster.directory(1), to);
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir(to).unwrap();
+    for (name, _) in FIRST {
+        fs::copy(from.join(name), to.join(name)).unwrap();
     }
 }

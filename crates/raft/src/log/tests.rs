@@ -8,6 +8,7 @@ use super::*;
 use crate::elections::{LeaderProbe, probe_leader};
 use crate::testing::{Cluster, cut_off, large_secret, member, secret, secrets};
 use crate::{ChangeError, StateEvent};
+use crate::{Key, Settings};
 
 async fn add(log: &Log, number: u128) -> Result<Arc<[Event]>, ProposeError> {
     log.propose(secret(&State::default(), number)).await
@@ -298,4 +299,41 @@ async fn a_log_of_large_entries_stays_short() {
     let log = cluster.open(1).await.unwrap();
     log.barrier().await.unwrap();
     assert_eq!(secrets(&log), before);
+}
+
+#[tokio::test]
+async fn a_member_that_is_cut_off_does_not_raise_its_term() {
+    let cluster = Cluster::of(3).await;
+    let leader = cluster.leader().await;
+    let raise = Transaction {
+        format: Some(Format::NEWEST),
+        ..secret(&State::default(), 7)
+    };
+    leader.submit(raise).await.unwrap();
+    let follower = cluster.followers().await.remove(0);
+    follower.barrier().await.unwrap();
+    cluster.cut(follower.id);
+    let term = follower.raft.metrics().borrow().current_term;
+    // This takes longer than two election timeouts.
+    assert_eq!(follower.barrier().await, Err(Unavailable::NoQuorum));
+    assert_eq!(follower.raft.metrics().borrow().current_term, term);
+    cluster.heal();
+    cluster.cut(cluster.leader().await.id);
+    add(&cluster.leader().await, 8).await.unwrap();
+}
+
+#[tokio::test]
+async fn after_a_new_key_the_former_one_opens_no_file() {
+    let cluster = Cluster::of(1).await;
+    let log = cluster.leader().await;
+    add(&log, 7).await.unwrap();
+    cut_off(&log).await.unwrap();
+    add(&log, 8).await.unwrap();
+    let (former, key) = (cluster.settings(1), Key::new(&[8; Key::LENGTH]));
+    log.rekey(key.clone().or(former.key.clone())).await.unwrap();
+    add(&log, 9).await.unwrap();
+    cluster.close(1).await;
+    assert!(cluster.open(1).await.is_err());
+    cluster.open_with(Settings { key, ..former }).await.unwrap();
+    assert_eq!(secrets(&cluster.leader().await), [7, 8, 9].map(Id::new));
 }

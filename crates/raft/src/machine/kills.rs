@@ -118,20 +118,27 @@ async fn outcome(disk: &Mortal, work: impl Future<Output = ()>) -> bool {
     disk.is_dead()
 }
 
-/// Runs an attempt for each step of the work.
+/// Runs attempts for each step of the work: twenty in a long run, since threads interleave differently each time.
 async fn at_each_step<F>(attempt: fn(usize) -> F)
 where
     F: Future<Output = bool> + Send + 'static,
 {
     const STEPS: usize = 60;
-    let attempts: JoinSet<_> = (0..STEPS)
-        .map(|step| async move { (step, attempt(step).await) })
-        .collect();
-    let attempts = timeout(Duration::from_secs(60), attempts.join_all()).await;
-    let mut attempts = attempts.unwrap();
-    attempts.sort_unstable();
-    let killed = attempts.iter().filter(|(_, killed)| *killed).count();
-    assert!((6..STEPS).contains(&killed), "{attempts:?}");
+    let rounds = if std::env::var_os("NETD_TEST_LONG").is_some() {
+        20
+    } else {
+        1
+    };
+    for _ in 0..rounds {
+        let attempts: JoinSet<_> = (0..STEPS)
+            .map(|step| async move { (step, attempt(step).await) })
+            .collect();
+        let attempts = timeout(Duration::from_secs(60), attempts.join_all()).await;
+        let mut attempts = attempts.unwrap();
+        attempts.sort_unstable();
+        let killed = attempts.iter().filter(|(_, killed)| *killed).count();
+        assert!((6..STEPS).contains(&killed), "{attempts:?}");
+    }
 }
 
 #[tokio::test]

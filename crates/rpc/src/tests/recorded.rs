@@ -13,8 +13,8 @@ use crate::{GossipKeys, Message};
 /// One message per line, in hexadecimal.
 const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/session-1.txt");
 
-fn hex<T: Message>(message: &T) -> String {
-    let bytes = formats::encode(Format::FIRST, T::NAME, message, Unknown::Refuse).unwrap();
+fn hex<T: Message>(format: Format, message: &T) -> String {
+    let bytes = formats::encode(format, T::NAME, message, Unknown::Refuse).unwrap();
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -26,8 +26,8 @@ fn bytes(line: &str) -> Vec<u8> {
         .collect()
 }
 
-fn read<T: Message>(line: &str) -> T {
-    formats::decode(Format::FIRST, T::NAME, &bytes(line)).unwrap()
+fn read<T: Message>(format: Format, line: &str) -> T {
+    formats::decode(format, T::NAME, &bytes(line)).unwrap()
 }
 
 fn description() -> Description {
@@ -71,6 +71,11 @@ fn node() -> Object {
 
 #[test]
 fn messages_of_the_first_release_are_read_and_written_as_they_were() {
+    // No later format has changed these messages.
+    Format::known().for_each(check);
+}
+
+fn check(format: Format) {
     let from_node = [
         FromNode::Description(description()),
         FromNode::Heartbeat,
@@ -105,17 +110,17 @@ fn messages_of_the_first_release_are_read_and_written_as_they_were() {
     ];
     let written = from_node
         .iter()
-        .map(hex)
-        .chain(from_manager.iter().map(hex));
+        .map(|it| hex(format, it))
+        .chain(from_manager.iter().map(|it| hex(format, it)));
     let written: Vec<_> = written.collect();
     let recorded = std::fs::read_to_string(RECORDED).unwrap();
     let recorded: Vec<_> = recorded.lines().collect();
     assert_eq!(written, recorded);
     let (node, manager) = recorded.split_at(from_node.len());
     for (line, message) in node.iter().zip(from_node) {
-        assert_eq!(read::<FromNode>(line), message);
+        assert_eq!(read::<FromNode>(format, line), message);
     }
     for (line, message) in manager.iter().zip(from_manager) {
-        assert_eq!(read::<FromManager>(line), message);
+        assert_eq!(read::<FromManager>(format, line), message);
     }
 }

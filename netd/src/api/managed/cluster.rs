@@ -75,6 +75,7 @@ async fn show(State(agent): State<Handle>) -> Answer<api::cluster::Membership> {
         state: state.to_owned(),
         role: facts.role.same(),
         error: facts.problem,
+        refused_messages: rpc::refused_messages(),
         managers: facts.managers,
         cluster: manager.and_then(|it| cluster(&it)),
     }))
@@ -119,6 +120,11 @@ async fn back_up(OnManager(manager): OnManager) -> Answer<Backup> {
 
 async fn restore(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
     let wanted: Restoring = read(&body)?;
+    if let Ok(format) = serde_json::from_slice::<raft::BackupFormat>(&wanted.data.0) {
+        format
+            .check()
+            .map_err(|error| Refusal::Unusable(error.to_string()))?;
+    }
     let backup = serde_json::from_slice::<raft::Backup>(&wanted.data.0);
     let backup = backup.map_err(|error| Refusal::Unusable(format!("not a backup: {error}")))?;
     let before = backup.open();

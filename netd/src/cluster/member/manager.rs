@@ -55,6 +55,10 @@ impl ManagerSlot {
         self.runtime.as_ref().map(|it| it.manager().clone())
     }
 
+    pub(super) fn log(&self) -> Option<&raft::Log> {
+        self.runtime.as_ref().map(ManagerRuntime::log)
+    }
+
     /// Returns the next event of the runtime; never, while there is none.
     pub(super) async fn event(&mut self) -> ManagerEvent {
         match &mut self.runtime {
@@ -84,6 +88,12 @@ impl MemberTask {
     pub(super) async fn handle_manager(&mut self, event: ManagerEvent) {
         match event {
             ManagerEvent::Lock(lock) => {
+                if lock.is_some() {
+                    // Earlier copies of the disk have the present key.
+                    self.node.record.needs_new_key = true;
+                    self.save_record();
+                    self.renewal.start(&self.node);
+                }
                 self.node.lock = lock;
                 if let Err(error) = self.dir.save_credentials(&self.node) {
                     error!(%error, "this manager is not locked with the cluster's unlock key");
@@ -107,6 +117,7 @@ impl MemberTask {
                 self.manager.runtime = Some(runtime);
                 self.manager.problem.clear();
                 self.is_active |= *self.received.assignment.borrow() != Arc::default();
+                self.forget_former_keys().await;
             }
             Err(error) => self.manager.retry(format_args!("{error:#}")),
         }

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use super::{MemberTask, RETRY};
+use crate::agent::chain;
 use crate::cluster::state_dir::LocalNode;
 use crate::host::{now, random};
 
@@ -22,9 +23,13 @@ pub(super) struct Renewal {
 }
 
 impl Renewal {
-    pub(super) fn new(credentials: &Credentials) -> Self {
+    pub(super) fn new(node: &LocalNode) -> Self {
         Self {
-            due: due(credentials),
+            due: if node.record.needs_new_key {
+                now()
+            } else {
+                due(&node.credentials)
+            },
             request: JoinSet::new(),
         }
     }
@@ -77,7 +82,32 @@ impl MemberTask {
             return error!("the certificate is not renewed: {error:#}");
         }
         self.renewal.due = due(&self.node.credentials);
+        self.node.record.needs_new_key = false;
         self.take_role().await;
+        self.forget_former_keys().await;
+    }
+
+    /// Encrypts the log with the present key, and removes all others from the disk.
+    pub(super) async fn forget_former_keys(&mut self) {
+        let Some(next) = self.node.credentials.without_former_keys() else {
+            return;
+        };
+        if self.role() == Role::Manager {
+            // This is done again when the log has been opened.
+            let Some(log) = self.manager.log() else {
+                return;
+            };
+            if let Err(error) = log.rekey(self.node.credentials.log_key()).await {
+                return warn!(
+                    error = chain(&error),
+                    "the node's former key still opens older parts of the log"
+                );
+            }
+        }
+        self.node.credentials = next;
+        if let Err(error) = self.dir.save_credentials(&self.node) {
+            warn!(%error, "the node's former key stays on disk");
+        }
     }
 
     /// Trusts the CA that the managers trust, and requests a certificate from the CA that signs now.

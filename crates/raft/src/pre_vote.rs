@@ -1,0 +1,49 @@
+//! Pre-vote (Ongaro, "Consensus: Bridging Theory and Practice", §9.6), which openraft 0.9 lacks.
+//!
+//! A member that is cut off, or has stalled, must not raise its term: the leader would step down as soon as it hears of
+//! that term. So a member becomes a candidate only if a quorum has no leader either.
+
+use std::collections::BTreeSet;
+
+use formats::Format;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use crate::elections::LEASE;
+use crate::log::QUORUM_TIMEOUT;
+use crate::transport::Transport;
+use crate::wire::{Raft, Request};
+use crate::{leadership, network};
+
+/// The first format with [`Request::PreVote`].
+const SINCE: Format = Format::new(6);
+
+/// Whether this member may become a candidate.
+pub(crate) async fn is_granted(raft: &Raft, transport: (&dyn Transport, Format)) -> bool {
+    if transport.1 < SINCE {
+        return true;
+    }
+    let now = raft.metrics().borrow().clone();
+    let members = now.membership_config.membership();
+    let others = members.voter_ids().filter(|it| *it != now.id);
+    let mut answers = JoinSet::new();
+    for other in others.filter_map(|it| leadership::member(&now, it)) {
+        let mut request = network::ask(transport, &other, Request::PreVote);
+        answers.spawn(async move { (other.id, request.answer::<bool>().await) });
+    }
+    let is_quorum = |granted: &BTreeSet<u64>| {
+        let mut sets = members.get_joint_config().iter();
+        sets.all(|voters| 2 * voters.intersection(granted).count() > voters.len())
+    };
+    let mut granted = BTreeSet::from([now.id]);
+    let mut deadline = Instant::now() + QUORUM_TIMEOUT;
+    while !is_quorum(&granted) {
+        match timeout_at(deadline, answers.join_next()).await {
+            Ok(Some(Ok((id, Ok(Some(true)))))) => drop(granted.insert(id)),
+            // This member may agree next time: a silent one must not delay that.
+            Ok(Some(_)) => deadline = deadline.min(Instant::now() + LEASE),
+            Ok(None) | Err(_) => return false,
+        }
+    }
+    true
+}

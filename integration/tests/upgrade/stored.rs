@@ -1,0 +1,79 @@
+//! Today's netd on the files of the first release. `616c3d2/` has those of a throwaway cluster with two managers and a
+//! worker, whose certificates are valid until 2036, and its services as that release showed them.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::lab::{Lab, Mode, Spec, TIMEOUT};
+use integration::{binaries, can_make_labs, command, wait};
+use serde_json::Value;
+
+fn recorded(name: &str) -> String {
+    format!(
+        "{}/tests/upgrade/616c3d2/{name}",
+        env!("CARGO_MANIFEST_DIR")
+    )
+}
+
+#[test]
+fn cluster_of_the_first_release_opens_complete() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let netd = binaries::find("netd")?.display().to_string();
+    command::run(
+        &netd,
+        &[
+            "check",
+            "--static",
+            &recorded("topology.toml"),
+            "--node",
+            "n1",
+        ],
+    )?;
+    command::run(&netd, &["check", "--config", &recorded("netd.toml")])?;
+    // The name determines the nodes' addresses, which are in the files.
+    let mut lab = Lab::up(Spec {
+        mode: Mode::Plain,
+        ..Spec::new("fx", 3)
+    })?;
+    let directory = lab.file("").display().to_string();
+    command::run(
+        "tar",
+        &["-C", &directory, "-xzf", &recorded("state.tar.gz")],
+    )?;
+    lab.start_all()?;
+    lab.wait_tasks("web", 3)?;
+    let inspect = |kind: &str, name: &str| -> Result<Value> {
+        let text = lab.netctl("n2", &[kind, "inspect", name, "--format", "{{json .}}"])?;
+        Ok(serde_json::from_str(&text)?)
+    };
+    for line in fs::read_to_string(recorded("services.json"))?.lines() {
+        let then: Value = serde_json::from_str(line)?;
+        let now = inspect("service", then["Name"].as_str().context("a name")?)?;
+        ensure!(contains(&now["Spec"], &then["Spec"]), "{then} is now {now}");
+    }
+    let then = serde_json::from_slice(&fs::read(recorded("config.json"))?)?;
+    ensure!(contains(&inspect("config", "app.conf")?, &then));
+    inspect("secret", "dbpass")?;
+    let url = format!("http://{}:8080/", lab.underlay().node(2)[0]);
+    wait::until(TIMEOUT, "the published port answers", || {
+        command::run_inside(&lab.namespace("client"), "curl", &["-sfm2", &url]).is_ok()
+    })?;
+    lab.netctl(
+        "n1",
+        &["node", "update", "--label-add", "after=upgrade", "n3"],
+    )?;
+    lab.down()
+}
+
+/// Whether `now` is `then`, but for added fields.
+fn contains(now: &Value, then: &Value) -> bool {
+    match (now, then) {
+        (_, Value::Object(then)) => then.iter().all(|(name, it)| contains(&now[name], it)),
+        (Value::Array(now), Value::Array(then)) => {
+            now.len() == then.len() && now.iter().zip(then).all(|(now, then)| contains(now, then))
+        }
+        _ => now == then,
+    }
+}
