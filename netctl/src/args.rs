@@ -33,23 +33,23 @@ json, split, join, title, lower, upper, pad, truncate. Field names are those of 
 
 Exit status: 0 done, 1 refused or failed, 2 wrong usage.";
 
-/// Shows what netd, the cluster's network daemon, does, and tells it what to do.
+/// Inspect and control netd, the cluster's network daemon.
 #[derive(Debug, Parser)]
 #[command(name = "netctl", version, after_help = ABOUT_FORMAT, arg_required_else_help = true)]
 pub(crate) struct Args {
     /// Socket of the netd to ask [env: NETCTL_SOCKET, NETD_SOCKET] [default: /run/netd/netd.sock]
     ///
-    /// May be given several times: the first is asked, `trace` asks the others what happens there.
+    /// Repeatable: commands use the first socket; `trace` also queries the others.
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Vec<PathBuf>,
-    /// Show what a manager knows, though too few others are reachable to say whether that is the newest
+    /// Read a manager's state without a quorum; it may be out of date
     #[arg(long, global = true)]
     pub(crate) stale: bool,
     #[command(subcommand)]
     pub(crate) noun: Noun,
 }
 
-/// What the command is about.
+/// Top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Noun {
     /// The node as a whole: state, underlay, topology, problems, counts
@@ -57,16 +57,16 @@ pub(crate) enum Noun {
         #[command(flatten)]
         format: FormatArg,
     },
-    /// The cluster as a whole: found one, join it, leave it
+    /// Create, join, leave and configure the cluster
     #[command(subcommand)]
     Cluster(ClusterVerb),
-    /// Nodes as managers see them: what they are to do
+    /// Nodes of the cluster: role, availability, labels
     #[command(subcommand)]
     Node(NodeVerb),
     /// Containers and commands that the cluster keeps running
     #[command(subcommand)]
     Service(ServiceVerb),
-    /// What runs where for services, and what has run
+    /// Running and ended tasks of services
     #[command(subcommand)]
     Task(TaskVerb),
     /// Start a new container on this node
@@ -113,41 +113,41 @@ pub(crate) enum Noun {
     /// Dropped packets, counted by reason
     #[command(subcommand)]
     Drop(DropVerb),
-    /// Nodes as they have found each other; has one leave
+    /// Gossip members: list, inspect, leave
     #[command(subcommand)]
     Member(MemberVerb),
     /// Show whether every node knows what the others have changed
     ///
-    /// Every change on a node (an endpoint that appears, drains or goes) gives the node's records another
-    /// version, which the others hear by gossip. Who has an older one is named, with the time that it has
-    /// been behind; who does not answer is silent.
+    /// Every change on a node (an endpoint is added, drained or removed) raises the version of its records, which
+    /// spread by gossip. Nodes with an older version are listed with their lag; nodes that do not answer are shown as
+    /// silent.
     Convergence {
         #[command(flatten)]
         list: ListArgs,
     },
-    /// Names that tasks ask for: what they lead to, and what became of queries
+    /// DNS for tasks: resolve names, show query counters
     #[command(subcommand)]
     Dns(DnsVerb),
     /// The key that nodes encrypt their gossip with
     #[command(subcommand)]
     Key(KeyVerb),
-    /// Look for what is wrong with this host: kernel, settings, firewall, ports, underlay, tables
+    /// Check this host: kernel, settings, firewall, ports, underlay, eBPF maps
     ///
-    /// Ends with status 1 when something fails.
+    /// Exits with status 1 when something fails.
     Doctor {
         #[command(flatten)]
         filter: doctor::Filter,
         #[command(flatten)]
         format: FormatArg,
     },
-    /// Tell what would become of a packet: which lookups, which verdicts, on each node
+    /// Trace a packet: lookups and verdicts on each node
     ///
-    /// Nothing is sent unless --send says so. What other nodes do is read from their tables when their
-    /// sockets are given, too; else it is what this node expects.
+    /// Sends nothing without --send. Reads the eBPF maps of other nodes if their sockets are given; otherwise this node
+    /// predicts their steps.
     ///
-    /// With --send a real packet follows the explanation: a TCP connection that is closed as soon as it
-    /// stands, or a datagram that says "netd probe". Each program that meets it notes what it does; that is
-    /// shown, with microseconds since it was sent, and compared with the explanation.
+    /// With --send a real packet follows the explanation: a TCP connection that is closed once established, or a
+    /// datagram containing "netd probe". Each program on its path records an event. Events are shown with microseconds
+    /// since sending, and compared with the explanation.
     Trace {
         #[command(flatten)]
         ends: trace::Ends,
@@ -156,21 +156,21 @@ pub(crate) enum Noun {
     },
     /// Print a completion script for a shell
     Completion {
-        /// The shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
     /// Write the manual into a directory, a page for each command
     #[command(hide = true)]
     Manual {
-        /// The directory
+        /// Output directory
         directory: PathBuf,
     },
 }
 
-/// What can be done with objects that have names.
+/// Subcommands for objects that have names.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verbs<F: clap::Args> {
-    /// List them
+    /// List objects
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
@@ -178,9 +178,9 @@ pub(crate) enum Verbs<F: clap::Args> {
         #[command(flatten)]
         list: ListArgs,
     },
-    /// Show everything about some of them
+    /// Show details of the named objects
     Inspect {
-        /// Name, ID or the beginning of an ID
+        /// Name, ID or ID prefix
         #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
         #[command(flatten)]
@@ -188,16 +188,16 @@ pub(crate) enum Verbs<F: clap::Args> {
     },
 }
 
-/// What can be done with endpoints.
+/// Subcommands for endpoints.
 #[derive(Debug, Subcommand)]
 pub(crate) enum EndpointVerb {
     #[command(flatten)]
     Known(Verbs<endpoint::Filter>),
     /// Give an endpoint no new connections, on any node
     ///
-    /// It keeps those that it has, and gets new ones only where its service has no other endpoint that takes
-    /// them. Once all nodes have confirmed, its task can be stopped as soon as its connections have ended. Who
-    /// has not confirmed within two seconds is named, and the exit status is 1.
+    /// The endpoint keeps its connections, and gets new ones only if its service has no other ready endpoint. Once all
+    /// nodes have confirmed and its connections have ended, its task can be stopped. Nodes that do not confirm within
+    /// two seconds are listed, and the exit status is 1.
     ///
     /// An endpoint is drained by the netd of its own node: --socket names another one.
     Drain(Changed),
@@ -208,33 +208,33 @@ pub(crate) enum EndpointVerb {
 /// The endpoint that is changed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Changed {
-    /// Name, ID or the beginning of an ID
+    /// Name, ID or ID prefix
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) format: FormatArg,
 }
 
-/// What can be done with members.
+/// Subcommands for members.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MemberVerb {
     #[command(flatten)]
     Known(Verbs<NoFilter>),
-    /// Have the node that is asked leave the cluster, and end its netd
+    /// Make this node leave the cluster, and stop its netd
     ///
-    /// Its endpoints are drained first. The others know that it has left, and do not take it for dead.
+    /// Its endpoints are drained first. Other nodes mark it as left, not as dead.
     Leave {
         #[command(flatten)]
         format: FormatArg,
     },
 }
 
-/// What can be done with names.
+/// Subcommands for names.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DnsVerb {
-    /// Show what a task is answered that asks for a name
+    /// Resolve a name as a task would
     ///
-    /// Ends with status 1 when there is no such name.
+    /// Exits with status 1 when there is no such name.
     Query {
         #[command(flatten)]
         lookup: dns::Lookup,
@@ -248,20 +248,20 @@ pub(crate) enum DnsVerb {
     },
 }
 
-/// What can be done with the key.
+/// Subcommands for the key.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyVerb {
-    /// Give all nodes a new one, without an interruption
+    /// Rotate the gossip key on all nodes without interruption
     Rotate {
         #[command(flatten)]
         format: FormatArg,
     },
 }
 
-/// What can be done with published ports.
+/// Subcommands for published ports.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PortVerb {
-    /// List them
+    /// List published ports
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
@@ -271,10 +271,10 @@ pub(crate) enum PortVerb {
     },
 }
 
-/// What can be done with flows.
+/// Subcommands for flows.
 #[derive(Debug, Subcommand)]
 pub(crate) enum FlowVerb {
-    /// List them
+    /// List flows
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
@@ -287,7 +287,7 @@ pub(crate) enum FlowVerb {
     },
 }
 
-/// What can be done with dropped packets.
+/// Subcommands for dropped packets.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DropVerb {
     /// List the reasons that occurred
@@ -308,7 +308,7 @@ pub(crate) enum DropVerb {
 pub(crate) struct ListArgs {
     #[command(flatten)]
     pub(crate) format: FormatArg,
-    /// Show only what identifies each
+    /// Show only identifiers
     #[arg(short, long, conflicts_with = "format")]
     pub(crate) quiet: bool,
     /// Do not shorten long cells
@@ -319,7 +319,7 @@ pub(crate) struct ListArgs {
 /// How an answer is shown.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FormatArg {
-    /// How to show it: table, json, or a Go template
+    /// Output format: table, json, or a Go template
     #[arg(short, long, value_name = "FORMAT")]
     pub(crate) format: Option<String>,
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::output::Width;
 
-/// What an absent value looks like.
+/// Placeholder for an absent value.
 const NONE: &str = "-";
 
 /// Longest cell that a table shows unless asked for everything, in characters.

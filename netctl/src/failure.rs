@@ -26,19 +26,19 @@ pub(crate) enum Failure {
     Incomplete,
     /// Checks of the host fail; each was named already.
     #[error("something fails")]
-    Unwell,
+    ChecksFailed,
     /// Not every node has confirmed a change; those were named already.
     #[error("some nodes have not confirmed it")]
     Unconfirmed,
     /// A name has no answer; why was told already.
     #[error("the name does not resolve")]
     Unresolved,
-    /// Managers have stopped an update, and wait for somebody to decide.
+    /// Managers have paused an update until the operator decides.
     #[error(
-        "the update has stopped: {0}; `netctl service update` goes on, `netctl service rollback` back"
+        "the update has stopped: {0}; resume with `netctl service update` or revert with `netctl service rollback`"
     )]
     Halted(String),
-    /// What was waited for will not come.
+    /// The awaited state will not be reached.
     #[error("{0}")]
     Over(String),
     /// A trace begins on a node whose netd cannot be asked.
@@ -73,13 +73,13 @@ impl Failure {
     /// How the process ends, and what it says before.
     pub(crate) fn outcome(&self) -> (ExitCode, Option<String>) {
         match self {
-            // Whoever reads has seen enough, as in `netctl flow ls | head -1`.
+            // The reader closed the pipe, as in `netctl flow ls | head -1`.
             Self::Output(OutputError::Write(error))
                 if error.kind() == io::ErrorKind::BrokenPipe =>
             {
                 (ExitCode::SUCCESS, None)
             }
-            Self::Incomplete | Self::Unwell | Self::Unconfirmed | Self::Unresolved => {
+            Self::Incomplete | Self::ChecksFailed | Self::Unconfirmed | Self::Unresolved => {
                 (ExitCode::from(1), None)
             }
             Self::Exit(code) => (ExitCode::from(*code), None),

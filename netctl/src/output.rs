@@ -13,10 +13,10 @@ use serde::Serialize;
 
 use table::Aligner;
 
-/// What `--format` asks for.
+/// Value of `--format`.
 #[derive(Debug)]
 pub(crate) enum Format {
-    /// What people read.
+    /// Human-readable output.
     Human,
     /// `json`: one object a line in lists, one array of all objects in `inspect`.
     Json,
@@ -62,7 +62,7 @@ pub(crate) trait Row: Shown {
     /// One text for each column.
     fn cells(&self, width: Width) -> Vec<String>;
 
-    /// What `--quiet` shows.
+    /// The identifier that `--quiet` shows.
     fn reference(&self) -> String;
 }
 

@@ -3,8 +3,8 @@
 mod cluster;
 mod managed;
 
-pub(crate) use cluster::ClusterOrder;
-pub(crate) use managed::{LogStyle, LogsOf, Order, TasksOf, Wait};
+pub(crate) use cluster::ClusterRequest;
+pub(crate) use managed::{LogStyle, LogsOf, Mutation, TasksOf, Wait};
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -30,11 +30,11 @@ pub(crate) struct Request {
     pub(crate) stale: bool,
     /// Where those of other nodes do.
     pub(crate) others: Vec<PathBuf>,
-    /// What is asked.
+    /// The operation to run.
     pub(crate) question: Question,
 }
 
-/// What is asked, and how the answer is shown.
+/// An operation and its output format.
 #[derive(Debug)]
 pub(crate) enum Question {
     /// The node as a whole.
@@ -49,25 +49,25 @@ pub(crate) enum Question {
     WatchFlows(flow::Filter, Style),
     /// Drops, until interrupted.
     WatchDrops(drops::Filter, Style),
-    /// What is wrong with the host.
+    /// Host checks.
     Doctor(doctor::Filter, Style),
-    /// What a name is answered with.
+    /// A DNS lookup.
     Resolve(dns::Lookup, Format),
-    /// What became of tasks' queries for names.
+    /// DNS query counters.
     DnsCounts(Format),
     /// Something that all nodes are to do.
     Change(Change, Format),
     /// Something that managers are to do.
-    Order(Order),
+    Mutation(Mutation),
     /// Something about the cluster as a whole, or the node's place in it.
-    Cluster(ClusterOrder),
+    Cluster(ClusterRequest),
     /// Something about images of the node.
     Image(ImageVerb),
     /// Something about volumes of the node.
     Volume(VolumeVerb),
     /// Something about containers of the node.
     Container(ContainerVerb),
-    /// What would become of a packet.
+    /// A packet trace.
     Trace(trace::Ends, Format),
     /// Nothing: the completion script of this shell.
     Completion(clap_complete::Shell),
@@ -92,7 +92,7 @@ pub(crate) enum List {
     Drops(drops::Filter),
     /// Every member of the cluster.
     Members,
-    /// Who has the newest of each node.
+    /// Convergence of each node's records.
     Convergence,
     /// Every node that managers know.
     Nodes,
@@ -114,7 +114,7 @@ pub(crate) enum List {
     Processes(String),
     /// Files that a container has changed.
     Changes(String),
-    /// What these containers use, or all.
+    /// Resource usage of these containers, or of all.
     Usage(Vec<String>),
 }
 
@@ -175,7 +175,7 @@ impl Request {
             .unwrap_or_else(|| api::path::SOCKET.into());
         let question = match args.noun {
             Noun::Status { format } => Question::Status(format.read()?),
-            Noun::Cluster(verb) => Question::Cluster(cluster::order(verb)?),
+            Noun::Cluster(verb) => Question::Cluster(cluster::request(verb)?),
             Noun::Node(verb) => managed::nodes(verb)?,
             Noun::Service(verb) => managed::services(verb)?,
             Noun::Task(verb) => managed::tasks(verb)?,

@@ -25,7 +25,7 @@ mod copy;
 mod image;
 mod login;
 mod logs;
-mod order;
+mod mutation;
 mod probe;
 mod progress;
 mod stream;
@@ -65,7 +65,11 @@ pub(crate) async fn run(request: Request, out: &mut impl Write) -> Result<(), Fa
             let fails = findings.iter().any(|it| it.verdict == Verdict::Fail);
             findings.retain(|it| filter.takes(it));
             Listing::new(&style).show(&findings, out)?;
-            if fails { Err(Failure::Unwell) } else { Ok(()) }
+            if fails {
+                Err(Failure::ChecksFailed)
+            } else {
+                Ok(())
+            }
         }
         Question::Resolve(lookup, format) => resolve(&client, lookup, &format, out).await,
         Question::DnsCounts(format) => {
@@ -73,18 +77,18 @@ pub(crate) async fn run(request: Request, out: &mut impl Write) -> Result<(), Fa
             Ok(single(&counts, &format, dns::describe_counts, out)?)
         }
         Question::Change(what, format) => change::change(&client, &what, &format, out).await,
-        Question::Order(order) => order::carry_out(&client, order, out).await,
-        Question::Image(verb) => until_interrupted(image::carry_out(&client, verb, out)).await,
-        Question::Volume(verb) => until_interrupted(volume::carry_out(&client, verb, out)).await,
+        Question::Mutation(mutation) => mutation::execute(&client, mutation, out).await,
+        Question::Image(verb) => until_interrupted(image::execute(&client, verb, out)).await,
+        Question::Volume(verb) => until_interrupted(volume::execute(&client, verb, out)).await,
         // Ctrl-C is for the container.
         Question::Container(ContainerVerb::Run(run)) => {
             container::start_new(&client, *run, out).await
         }
         Question::Container(ContainerVerb::Exec(args)) => container::exec(&client, args).await,
         Question::Container(verb) => {
-            until_interrupted(container::carry_out(&client, verb, out)).await
+            until_interrupted(container::execute(&client, verb, out)).await
         }
-        Question::Cluster(order) => cluster::carry_out(&client, order, out).await,
+        Question::Cluster(request) => cluster::execute(&client, request, out).await,
         Question::Trace(ends, format) => {
             let others = request.others.into_iter().map(Client::new).collect();
             let trace = match ends.sending() {
@@ -139,7 +143,7 @@ async fn follow(
         }
     }
     while let Some(next) = trace.next.take() {
-        // Each is asked once: whoever comes back to a node goes round in circles.
+        // Query each node once: a second visit means a loop.
         let Some(client) = clients.remove(&next.node) else {
             trace.next = Some(next);
             break;
@@ -198,7 +202,7 @@ async fn list(
         List::Nodes => show(client.nodes().await?, |_| true, style, out),
         List::Services => show(client.services().await?, |_| true, style, out),
         List::Tasks(of, filter) => {
-            let rows = order::tasks(client, of).await?;
+            let rows = mutation::tasks(client, of).await?;
             show(rows, |row| filter.takes(row), style, out)
         }
         List::Secrets => show(client.secrets().await?, |_| true, style, out),
@@ -318,7 +322,7 @@ async fn inspect_all(
     }
 }
 
-/// What was found of the objects asked for, and why the others were not.
+/// The objects found, and the errors for the others.
 struct Found<T> {
     objects: Vec<T>,
     refusals: Vec<String>,

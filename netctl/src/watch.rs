@@ -105,14 +105,14 @@ impl Pace {
 pub(crate) struct FlowEvent {
     /// When it was noticed.
     time: Timestamp,
-    /// What happened.
+    /// Kind of change.
     event: Event,
     /// The flow, as it was last seen.
     #[serde(flatten)]
     flow: Flow,
 }
 
-/// What happened to a flow.
+/// A change of a flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Event {
@@ -137,7 +137,7 @@ impl Event {
     }
 }
 
-/// What tells one flow from another.
+/// Identity of a flow.
 type FlowKey = (
     String,
     String,
@@ -152,7 +152,7 @@ struct FlowTracker {
 }
 
 impl FlowTracker {
-    /// What happened since the last call, in the order of the flows; those gone come last.
+    /// Returns the changes since the last call in flow order, removals last.
     fn update(&mut self, flows: Vec<Flow>, time: Timestamp) -> Vec<FlowEvent> {
         let first = self.known.is_none();
         let mut gone = self.known.take().unwrap_or_default();

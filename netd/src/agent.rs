@@ -1,7 +1,7 @@
 //! The driver: one loop that brings this node to what the topology says, and tells what it did.
 //!
 //! The file is edited, a signal comes, an interface of the node changes, time passes: each leads to
-//! one pass of [`node::NodeAgent`], which ends with a new [`State`] for whoever asks. Questions about
+//! one pass of [`node::NodeAgent`], which ends by publishing a new [`State`]. Questions about
 //! flows, drops and loads are answered between passes, since one task owns the data plane.
 
 mod answer;
@@ -42,7 +42,7 @@ use crate::config::Gossip;
 use crate::containers::Containers;
 use crate::images::Images;
 
-/// What others hold of the agent. Clones share it: each request of the local API makes some.
+/// Handle to the agent. Clones share it: each request of the local API makes some.
 #[derive(Clone, Debug)]
 pub(crate) struct Handle(Arc<Parts>);
 
@@ -71,7 +71,7 @@ pub(crate) struct Parts {
     pub(crate) cluster: watch::Receiver<Option<members::Cluster>>,
     /// Has the daemon end.
     pub(crate) end: Arc<Notify>,
-    /// What tasks are told about names.
+    /// DNS lookups from a task's view.
     pub(crate) names: crate::dns::Lookup,
     /// The manager on this node, while it has one.
     pub(crate) manager: watch::Receiver<Option<Manager>>,
@@ -83,12 +83,12 @@ pub(crate) struct Parts {
     pub(crate) containers: Containers,
 }
 
-/// What managers say of this node.
+/// Desired state of this node, set by the managers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Standing {
     /// How it finds the others; `None` outside a cluster. Another value, be it equal, has it begin anew.
     pub(crate) gossip: Option<Arc<Gossip>>,
-    /// What it has itself; `None` until that is known.
+    /// This node's part of the topology; `None` until known.
     pub(crate) part: Option<Arc<raw::Topology>>,
     /// Whether that is about to be known.
     pub(crate) is_part_coming: bool,

@@ -11,7 +11,7 @@ use toml::de::{DeTable, DeValue};
 pub(crate) struct Mistake {
     /// Line, from 1.
     pub(crate) line: usize,
-    /// What is wrong.
+    /// Description of the problem.
     pub(crate) message: String,
 }
 

@@ -14,7 +14,7 @@ mod watch;
 
 pub(crate) use desired::desired;
 pub(crate) use load::{LoadError, Loaded, load, unfit};
-pub(crate) use newcomers::Newcomers;
+pub(crate) use newcomers::NewBackends;
 pub(crate) use own::Own;
 pub(crate) use spare::spare;
 pub(crate) use watch::Watch;

@@ -54,7 +54,7 @@ pub enum Verdict {
     Refusal(Vec<u8>, Fault),
     /// Forward the query: the name is not one of ours.
     Forward,
-    /// Drop the query: there is nobody to answer to.
+    /// Drop the query without a reply.
     Drop(Fault),
 }
 

@@ -1,4 +1,4 @@
-//! Queues of outgoing messages: a slow member delays nobody else.
+//! Queues of outgoing messages: a slow member does not delay the others.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What can be done with the cluster as a whole, and with a node's place in it.
+//! Subcommands for the cluster as a whole, and with a node's place in it.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,68 +14,68 @@ use super::value::{Pair, label, seconds, signing_server};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterVerb {
-    /// Make a cluster of this node, which is its first manager
+    /// Create a cluster with this node as its first manager
     Init(Init),
-    /// Make this node one of a cluster's
+    /// Join this node to a cluster
     ///
-    /// What it becomes, worker or manager, the token says.
+    /// The token determines the role: worker or manager.
     Join(Join),
     /// Take this node out of its cluster; its tasks end
     Leave {
-        /// Leave also if a manager is lost by it
+        /// Leave even if this node is a manager
         #[arg(short, long)]
         force: bool,
     },
-    /// Show how this node stands in its cluster, and what managers know of that
+    /// Show this node's membership and the managers' view of the cluster
     Inspect {
         #[command(flatten)]
         format: FormatArg,
     },
-    /// Change what holds for the whole cluster
+    /// Change cluster-wide settings
     Update(Common),
-    /// Write down all that managers keep, secrets and the authority's key included
+    /// Back up the cluster state, including secrets and the CA key
     Backup {
-        /// The file, which only its owner can read
+        /// Backup file to write, readable only by its owner
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
-    /// Make a cluster of this node that has all that another had
+    /// Create a cluster on this node from a backup
     ///
-    /// Nodes of the other are shown as down. Those that are to come along leave their cluster and join this one.
+    /// Nodes of the old cluster are shown as down. To move one, make it leave the old cluster and join this one.
     Restore {
-        /// What `netctl cluster backup` has written
+        /// File written by `netctl cluster backup`
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
         place: Place,
     },
-    /// Have a locked manager go on, after netd was started anew
+    /// Unlock a manager after a restart of netd
     Unlock {
-        /// What `netctl cluster unlock-key` has shown [default: read from standard input]
+        /// Key shown by `netctl cluster unlock-key` [default: read from standard input]
         #[arg(value_name = "KEY")]
         key: Option<String>,
     },
-    /// Show what managers need after a restart
+    /// Show the key that unlocks managers after a restart
     UnlockKey {
-        /// Make another key, and the old one worthless
+        /// Create a new unlock key and invalidate the old one
         #[arg(long)]
         rotate: bool,
         /// Show only the key
         #[arg(short, long)]
         quiet: bool,
     },
-    /// Show the certificate of the cluster's own authority, or have another take its place
+    /// Show the cluster's CA certificate, or rotate the CA
     Ca {
-        /// Make another authority, and give all nodes certificates from it
+        /// Create a new CA and reissue the certificates of all nodes
         ///
-        /// Nodes go on to understand each other meanwhile. Tokens to join are others afterwards. A node that is gone
-        /// for good has to be removed before the new authority can take over.
+        /// Nodes stay connected during the rotation. Join tokens change. The rotation cannot complete until permanently
+        /// lost nodes are removed.
         #[arg(long)]
         rotate: bool,
-        /// Have a server that speaks cfssl's protocol sign for the new authority; managers do not have its key
+        /// Signing server (cfssl protocol) for the new CA; managers do not hold its key
         #[arg(long, value_name = "URL", requires_all = ["rotate", "ca_cert"], value_parser = signing_server)]
         external_ca: Option<String>,
-        /// Certificate of the new authority, as PEM
+        /// Certificate of the new CA, as PEM
         #[arg(long, value_name = "FILE", requires = "external_ca")]
         ca_cert: Option<PathBuf>,
         #[command(flatten)]
@@ -83,10 +83,10 @@ pub(crate) enum ClusterVerb {
     },
     /// Show how nodes join the cluster
     Token {
-        /// What they become: worker or manager
+        /// Role of joining nodes: worker or manager
         #[arg(value_name = "ROLE")]
         role: Role,
-        /// Make another token, and the old one worthless
+        /// Create a new join token and invalidate the old one
         #[arg(long)]
         rotate: bool,
         /// Show only the token
@@ -95,7 +95,7 @@ pub(crate) enum ClusterVerb {
     },
 }
 
-/// A cluster that is to be.
+/// Options of `cluster init`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Init {
     #[command(flatten)]
@@ -103,11 +103,11 @@ pub(crate) struct Init {
     /// Whether this node takes tasks: active, pause or drain
     #[arg(long, value_name = "WORD", default_value = "active")]
     pub(crate) availability: Availability,
-    /// Where networks get their subnets from, as far as no node uses them; may be repeated
+    /// Address pool for the subnets of networks, except ranges that a node uses; may be repeated
     /// [default: 10.0.0.0/8, then 172.16.0.0/12, 192.168.0.0/16 and 100.64.0.0/10]
     #[arg(long, value_name = "CIDR")]
     pub(crate) default_addr_pool: Vec<IpNetwork>,
-    /// Length of the prefixes of those subnets [default: 24]
+    /// Prefix length of subnets from the address pools [default: 24]
     #[arg(long, value_name = "BITS")]
     pub(crate) default_addr_pool_mask_length: Option<u8>,
     /// UDP port of VXLAN [default: 4789]
@@ -115,55 +115,55 @@ pub(crate) struct Init {
     pub(crate) data_path_port: Option<u16>,
     #[command(flatten)]
     pub(crate) common: Common,
-    /// Go on with the cluster that this manager is in, without the other managers
+    /// Recover the cluster with this node as its only manager
     ///
-    /// For when most managers are lost for good. Everything that this one knows is kept. A manager that comes back is
-    /// a worker; most of them together would be another cluster.
+    /// Use when the quorum is permanently lost. This manager's state is kept. A manager that returns becomes a worker;
+    /// a quorum of the old managers would form a separate cluster.
     #[arg(long)]
     pub(crate) force_new_cluster: bool,
 }
 
-/// A node that is to join.
+/// Options of `cluster join`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Join {
-    /// What `netctl cluster token` shows on a manager
+    /// Join token, shown by `netctl cluster token` on a manager
     #[arg(long, value_name = "TOKEN", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) token: String,
     #[command(flatten)]
     pub(crate) place: Place,
-    /// Where a manager is, with a port if that is not 2377; more of them are tried one after the other
+    /// Address of a manager, with a port unless it is 2377; several are tried in order
     #[arg(required = true, value_name = "ADDRESS", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) managers: Vec<String>,
 }
 
-/// Where this node is.
+/// Addresses of this node.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Place {
-    /// Address by which others reach this node, or its interface, with a port if it is another than the one
-    /// listened at [default: the one by which it reaches them]
+    /// Address or interface at which other nodes reach this one, with a port if it differs from the listening port
+    /// [default: the source address towards them]
     #[arg(long, value_name = "ADDRESS|INTERFACE[:PORT]")]
     pub(crate) advertise_addr: Option<String>,
-    /// Where managers listen [default: port 2377 of all addresses]
+    /// Listening address of a manager [default: port 2377 of all addresses]
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub(crate) listen_addr: Option<SocketAddr>,
 }
 
-/// What holds for the whole cluster, and can change.
+/// Mutable cluster-wide settings.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Common {
-    /// How many ended tasks of each slot are kept to be looked at; below 0 all [default: 5]
+    /// Ended tasks to keep per slot; negative keeps all [default: 5]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub(crate) task_history_limit: Option<i64>,
     /// How long certificates of nodes are valid, as in 720h; at least 1h [default: 2160h]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub(crate) cert_expiry: Option<u64>,
-    /// Encrypt what managers have on disk with a key that they need after a restart
+    /// Encrypt the managers' state on disk, and require the unlock key after a restart
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) autolock: Option<bool>,
     /// Encrypt packets between nodes on all networks, and those of published ports
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) encrypted: Option<bool>,
-    /// Note about the cluster
+    /// Cluster label
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<Pair>,
 }

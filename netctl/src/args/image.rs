@@ -1,4 +1,4 @@
-//! What can be done with images.
+//! Subcommands for images.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 
 use super::{NoFilter, Verbs};
 
-/// What can be done with images.
+/// Subcommands for images.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImageVerb {
     #[command(flatten)]
@@ -21,7 +21,7 @@ pub(crate) enum ImageVerb {
         /// The archive, which may be compressed [default: standard input]
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
-        /// The same
+        /// Archive to load, as an alternative to the positional argument
         #[arg(short, long, value_name = "FILE", conflicts_with = "file")]
         input: Option<PathBuf>,
     },
@@ -41,23 +41,24 @@ pub(crate) enum ImageVerb {
         /// File to write [default: standard output]
         #[arg(short, long, value_name = "FILE")]
         output: Option<PathBuf>,
-        /// Name, ID or the beginning of an ID
+        /// Name, ID or ID prefix
         #[arg(required = true, value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
         images: Vec<String>,
     },
     /// Give an image another name
     Tag {
-        /// Name, ID or the beginning of an ID
+        /// Name, ID or ID prefix
         image: String,
         /// The new name
         name: String,
     },
     /// Remove names of images; an image goes with its last name, unless a task uses it
     Rm {
-        /// Name, ID or the beginning of an ID
+        /// Name, ID or ID prefix
         #[arg(required = true, value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
         images: Vec<String>,
-        /// Also the last name of an image that a container uses, and all names by an ID; its files stay until the container goes
+        /// Remove an image even if a container uses it, and all names of an ID; files stay until the container is
+        /// removed
         #[arg(short, long)]
         force: bool,
     },
@@ -72,7 +73,7 @@ pub(crate) enum ImageVerb {
 /// An image and the login for its registry.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Transfer {
-    /// Its name: nginx, or example.com:5000/app:1.2
+    /// Image name: nginx, or example.com:5000/app:1.2
     pub(crate) name: String,
     /// User of the registry [default: that of `docker login`]
     #[arg(long, value_name = "NAME", requires = "password_file")]

@@ -1,4 +1,4 @@
-//! What can be done with what managers keep.
+//! Subcommands for what managers keep.
 
 use std::path::PathBuf;
 
@@ -12,10 +12,10 @@ use super::value::{Pair, Tail, label, millis, pair, since, subnet, tail};
 use super::{ListArgs, NoFilter, Verbs, service};
 use crate::noun::task;
 
-/// Objects by what people call them.
+/// Objects by name or ID.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Names {
-    /// Name, ID or the beginning of an ID
+    /// Name, ID or ID prefix
     #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) names: Vec<String>,
 }
@@ -31,12 +31,12 @@ pub(crate) struct Tasks {
     pub(crate) list: ListArgs,
 }
 
-/// What can be done with networks.
+/// Subcommands for networks.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NetworkVerb {
     #[command(flatten)]
     Known(Verbs<NoFilter>),
-    /// Make a network, which every node has as soon as a task there is on it
+    /// Create a network; a node sets it up when one of its tasks needs it
     Create(NetworkArgs),
     /// Give a network other subnets, or switch its encryption, while everything on it runs
     ///
@@ -44,45 +44,45 @@ pub(crate) enum NetworkVerb {
     /// Software that has noted its own address needs `netctl service update --force`.
     #[command(group(ArgGroup::new("change").args(["subnet", "encrypted"]).required(true).multiple(true)))]
     Update {
-        /// Name, ID or the beginning of an ID
+        /// Name, ID or ID prefix
         #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// Subnet in the place of the present one of its family, at least as large
+        /// New subnet, at least as large as the current one of its address family
         #[arg(long, value_name = "CIDR", value_parser = subnet)]
         subnet: Vec<api::cluster::SubnetSpec>,
-        /// Encrypt packets between nodes; open connections go on
+        /// Encrypt packets between nodes; open connections are kept
         #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
         encrypted: Option<bool>,
     },
-    /// Remove networks that nothing is on
+    /// Remove unused networks
     Rm(Names),
-    /// Put a container of this node on one more network; one that runs, on a network of this node
+    /// Connect a container of this node to a network; a running container only to a network of this node
     Connect(Connect),
-    /// Take a container of this node from a network
+    /// Disconnect a container of this node from a network
     Disconnect {
-        /// The network
+        /// Network to disconnect from
         #[arg(value_name = "NETWORK", value_parser = NonEmptyStringValueParser::new())]
         network: String,
-        /// Name, ID or the beginning of an ID
+        /// Name, ID or ID prefix
         #[arg(value_name = "CONTAINER", value_parser = NonEmptyStringValueParser::new())]
         container: String,
     },
-    /// Give a node a place on an attachable network, to run commands there by hand
+    /// Create an attachment: a namespace on an attachable network, for running commands manually
     Attach(Attach),
-    /// Take such places back
+    /// Remove attachments
     Detach(Names),
 }
 
-/// A place on a network.
+/// Options of `network attach`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Attach {
-    /// The network
+    /// Network to attach to
     #[arg(value_name = "NETWORK")]
     pub(crate) network: String,
-    /// What others on the network call it
+    /// Name of the attachment on the network
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
-    /// The node [default: the one that is asked]
+    /// Node of the attachment [default: this node]
     #[arg(
         long,
         value_name = "NODE",
@@ -92,7 +92,7 @@ pub(crate) struct Attach {
     pub(crate) node: String,
 }
 
-/// A network that is to be.
+/// Options of `network create`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NetworkArgs {
     /// Name, unique in the cluster
@@ -103,54 +103,54 @@ pub(crate) struct NetworkArgs {
     /// Part of the subnet that tasks get their addresses from [default: all of it]
     #[arg(long, value_name = "CIDR", value_parser = subnet, requires = "subnet")]
     pub(crate) ip_range: Vec<api::cluster::SubnetSpec>,
-    /// Have IPv6, too
+    /// Enable IPv6
     #[arg(long)]
     pub(crate) ipv6: bool,
-    /// Have it on this node only, for `netctl run --network`; needs no cluster
+    /// Create the network on this node only, for `netctl run --network`; needs no cluster
     #[arg(long)]
     pub(crate) local: bool,
-    /// Give tasks no way out of the cluster
+    /// Block traffic from tasks to destinations outside the cluster
     #[arg(long)]
     pub(crate) internal: bool,
-    /// Let tasks of no service be on it
+    /// Allow tasks that belong to no service
     #[arg(long)]
     pub(crate) attachable: bool,
     /// Encrypt packets between nodes
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value = "false",
         default_missing_value = "true", hide_default_value = true, conflicts_with = "local")]
     pub(crate) encrypted: bool,
-    /// Make it the network of published ports
+    /// Use the network for published ports
     #[arg(long)]
     pub(crate) ingress: bool,
-    /// Upper bound of its MTU [default: what the underlay leaves]
+    /// Maximum MTU of the network [default: derived from the underlay]
     #[arg(long, value_name = "BYTES")]
     pub(crate) mtu: Option<u16>,
     /// VXLAN network identifier [default: any that is free]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) vni: Option<u32>,
-    /// Note about it
+    /// Network label
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<Pair>,
 }
 
-/// What can be done with nodes.
+/// Subcommands for nodes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeVerb {
     #[command(flatten)]
     Known(Verbs<NoFilter>),
     /// Show the tasks of nodes
     Ps(Tasks),
-    /// Change what nodes do
+    /// Change the role, availability or labels of nodes
     Update(NodeArgs),
-    /// Make nodes managers
+    /// Promote workers to managers
     Promote(Names),
-    /// Make managers workers
+    /// Demote managers to workers
     Demote(Names),
     /// Remove nodes that are down
     Rm {
         #[command(flatten)]
         of: Names,
-        /// Remove them though they may come back
+        /// Remove nodes even if they may return
         #[arg(short, long)]
         force: bool,
     },
@@ -159,19 +159,19 @@ pub(crate) enum NodeVerb {
 /// How nodes are changed.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct NodeArgs {
-    /// Name, ID or the beginning of an ID
+    /// Name, ID or ID prefix
     #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) names: Vec<String>,
-    /// Whether they take tasks: active, pause (keep those they have) or drain (give them away)
+    /// Node availability: active, pause (no new tasks) or drain (move tasks away)
     #[arg(long, value_name = "WORD")]
     pub(crate) availability: Option<Availability>,
-    /// What they are: worker or manager
+    /// Node role: worker or manager
     #[arg(long, value_name = "WORD")]
     pub(crate) role: Option<Role>,
-    /// Note about them, for constraints: node.labels.NAME==VALUE
+    /// Set a node label, for constraints: node.labels.NAME==VALUE
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label_add: Vec<Pair>,
-    /// Remove a note
+    /// Remove a node label
     #[arg(long, value_name = "NAME")]
     pub(crate) label_rm: Vec<String>,
 }
@@ -179,7 +179,7 @@ pub(crate) struct NodeArgs {
 /// Whether to wait.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Detach {
-    /// Return at once, not when all is as it is to be
+    /// Return immediately instead of waiting for convergence
     #[arg(
         short,
         long,
@@ -191,12 +191,12 @@ pub(crate) struct Detach {
         action = clap::ArgAction::Set
     )]
     pub(crate) detach: bool,
-    /// Longest time to wait; then the command fails, and what it has begun goes on [default: no limit]
+    /// Maximum time to wait; then the command fails, but the operation continues [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     pub(crate) timeout: Option<u64>,
 }
 
-/// What can be done with services.
+/// Subcommands for services.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceVerb {
     #[command(flatten)]
@@ -213,15 +213,15 @@ pub(crate) enum ServiceVerb {
     Logs(Logs),
     /// Give services more or fewer tasks
     Scale {
-        /// The service, and how many tasks it is to have
+        /// Service and its desired number of tasks
         #[arg(required = true, value_name = "NAME=REPLICAS", value_parser = pair::<u64>)]
         scales: Vec<Pair<u64>>,
         #[command(flatten)]
         detach: Detach,
     },
-    /// Make a service what it was before its last change
+    /// Revert the last change of a service
     Rollback {
-        /// Name, ID or the beginning of an ID
+        /// Name, ID or ID prefix
         #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         name: String,
         #[command(flatten)]
@@ -231,7 +231,7 @@ pub(crate) enum ServiceVerb {
     Rm(Names),
 }
 
-/// What can be done with tasks.
+/// Subcommands for tasks.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TaskVerb {
     #[command(flatten)]
@@ -245,7 +245,7 @@ pub(crate) enum TaskVerb {
 /// Logs to show.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Logs {
-    /// Name, ID or the beginning of an ID
+    /// Name, ID or ID prefix
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
     /// Continue with new lines
@@ -260,29 +260,29 @@ pub(crate) struct Logs {
     /// Show the time of each line
     #[arg(short, long)]
     pub(crate) timestamps: bool,
-    /// How to show it: table, json, or a Go template
+    /// Output format: table, json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     pub(crate) format: Option<String>,
 }
 
-/// What can be done with secrets and configs.
+/// Subcommands for secrets and configs.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DataVerb {
     #[command(flatten)]
     Known(Verbs<NoFilter>),
-    /// Make one of a file; it cannot change afterwards
+    /// Create an immutable secret or config from a file
     Create {
         /// Name, unique among its kind
         name: String,
-        /// The file; - for standard input
+        /// File with the contents; - for standard input
         file: PathBuf,
-        /// Note about it
+        /// Label of the secret or config
         #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
         label: Vec<Pair>,
         /// Fill in templates for each task: {{.Node.Hostname}}, {{secret "key"}}, {{config "site"}}, {{env "PORT"}}
         #[arg(long)]
         template: bool,
     },
-    /// Remove those that no service has
+    /// Remove secrets or configs that no service uses
     Rm(Names),
 }

@@ -16,16 +16,16 @@ pub(super) use lists::{Variables, all_variables, env_file, ports, variable};
 pub(super) use settings::HealthArgs;
 use settings::Settings;
 
-/// A service that is to be.
+/// Options of `service create`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
     /// Name, unique in the cluster: one label of DNS
     #[arg(long)]
     name: String,
-    /// How many tasks: replicated, global (one on each node), or either as a job, whose tasks end
+    /// Service mode: replicated, global (one task per node), or either as a job, whose tasks run to completion
     #[arg(long, value_name = "WORD", default_value = "replicated")]
     mode: ModeWord,
-    /// Most tasks of a job at a time [default: all]
+    /// Maximum concurrent tasks of a job [default: all]
     #[arg(long, value_name = "NUMBER")]
     max_concurrent: Option<u64>,
     /// Publish a port: 8080:80, 53:53/udp, a range 8000-8010:80-90, or published=8080,target=80 with any of
@@ -33,7 +33,7 @@ pub(crate) struct Create {
     /// algorithm=NAME, affinity=SECONDS, return=via|dsr
     #[arg(short, long, value_name = "PORT", value_parser = ports)]
     publish: Vec<Ports>,
-    /// Network to be on: app, or name=app,alias=db
+    /// Network to attach tasks to: app, or name=app,alias=db
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network: Vec<NetworkUse>,
     /// Variable of the tasks' environment; without =VALUE it has the value of the shell
@@ -42,7 +42,7 @@ pub(crate) struct Create {
     /// File with variables, one a line; those of --env take precedence
     #[arg(long, value_name = "FILE", value_parser = env_file)]
     env_file: Vec<Variables>,
-    /// What nodes have to be: node.role==worker, node.labels.disk!=slow
+    /// Placement constraint: node.role==worker, node.labels.disk!=slow
     #[arg(long, value_name = "CONSTRAINT")]
     constraint: Vec<String>,
     /// Spread tasks over the values of a label: spread=node.labels.rack
@@ -54,10 +54,10 @@ pub(crate) struct Create {
     /// Config that tasks can read: site, or source=site,target=/etc/site.conf
     #[arg(long, value_name = "CONFIG", value_parser = data)]
     config: Vec<DataUse>,
-    /// Note about the service
+    /// Service label
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = label)]
     label: Vec<Pair>,
-    /// Note about its tasks
+    /// Label of the service's tasks
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     container_label: Vec<Pair>,
     #[command(flatten)]
@@ -73,7 +73,7 @@ pub(crate) struct Create {
     pub(crate) with_registry_auth: bool,
     #[command(flatten)]
     pub(crate) detach: Detach,
-    /// Command of its tasks, with arguments [default with --image: that of the image]
+    /// Task command and arguments [default with --image: that of the image]
     #[arg(
         required_unless_present = "image",
         trailing_var_arg = true,
@@ -128,7 +128,7 @@ enum ModeWord {
 }
 
 impl Create {
-    /// What is meant.
+    /// Builds the service spec.
     pub(crate) fn spec(self) -> ServiceSpec {
         let mut spec = ServiceSpec {
             name: self.name,
@@ -158,40 +158,40 @@ impl Create {
 /// How a service is changed.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Update {
-    /// Name, ID or the beginning of an ID
+    /// Name, ID or ID prefix
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
     /// Replace all tasks, though nothing else has changed
     #[arg(long)]
     force: bool,
-    /// Publish more ports, or the same ones in another way
+    /// Add or change a published port
     #[arg(long, value_name = "PORT", value_parser = ports)]
     publish_add: Vec<Ports>,
-    /// Stop publishing the port that leads to this one of the tasks
+    /// Remove a published port by its target port
     #[arg(long, value_name = "TARGET")]
     publish_rm: Vec<u16>,
-    /// Join a network, or give it other aliases there
+    /// Attach a network, or change the service's aliases on it
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network_add: Vec<NetworkUse>,
     /// Leave a network
     #[arg(long, value_name = "NETWORK")]
     network_rm: Vec<String>,
-    /// Set a variable; without =VALUE it has the value of the shell
+    /// Set an environment variable; without =VALUE it has the value of the shell
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
     env_add: Vec<Variables>,
-    /// Remove a variable
+    /// Remove an environment variable
     #[arg(long, value_name = "NAME")]
     env_rm: Vec<String>,
-    /// Add a constraint
+    /// Add a placement constraint
     #[arg(long, value_name = "CONSTRAINT")]
     constraint_add: Vec<String>,
-    /// Remove a constraint
+    /// Remove a placement constraint
     #[arg(long, value_name = "CONSTRAINT")]
     constraint_rm: Vec<String>,
-    /// Add a preference
+    /// Add a placement preference
     #[arg(long, value_name = "PREFERENCE", value_parser = preference)]
     placement_pref_add: Vec<String>,
-    /// Remove a preference
+    /// Remove a placement preference
     #[arg(long, value_name = "PREFERENCE", value_parser = preference)]
     placement_pref_rm: Vec<String>,
     /// Add a secret, or give it another target
@@ -206,10 +206,10 @@ pub(crate) struct Update {
     /// Remove a config
     #[arg(long, value_name = "NAME")]
     config_rm: Vec<String>,
-    /// Set a note about the service
+    /// Set a service label
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     label_add: Vec<Pair>,
-    /// Remove a note
+    /// Remove a service label
     #[arg(long, value_name = "NAME")]
     label_rm: Vec<String>,
     #[command(flatten)]
@@ -223,7 +223,7 @@ pub(crate) struct Update {
     pub(crate) with_registry_auth: bool,
     #[command(flatten)]
     pub(crate) detach: Detach,
-    /// What its tasks run, with arguments [default: what they run now]
+    /// Task command and arguments [default: unchanged]
     #[arg(trailing_var_arg = true, value_name = "COMMAND")]
     command: Vec<String>,
 }

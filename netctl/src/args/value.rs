@@ -10,9 +10,9 @@ use api::{PortMode, Protocol, Timestamp};
 /// A name with a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pair<T = String> {
-    /// What is before the first `=`.
+    /// Text before the first `=`.
     pub(crate) name: String,
-    /// What is behind it.
+    /// Text after the first `=`.
     pub(crate) value: T,
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn pair<T: FromStr<Err: Display>>(text: &str) -> Result<Pair<T>, Stri
     })
 }
 
-/// A note without `=` is an empty one.
+/// A label without `=` has an empty value.
 pub(crate) fn label(text: &str) -> Result<Pair, String> {
     if text.contains('=') {
         return pair(text);
@@ -210,7 +210,7 @@ pub(super) fn fields(text: &str) -> Result<Vec<(&str, &str)>, String> {
 
 pub(super) fn number<T: FromStr>(text: &str) -> Result<T, String> {
     text.parse()
-        .map_err(|_| format!("{text} is no such number"))
+        .map_err(|_| format!("{text} is not a valid number"))
 }
 
 pub(super) fn read_protocol(text: &str) -> Result<Protocol, String> {

@@ -1,4 +1,4 @@
-//! What can be done with volumes.
+//! Subcommands for volumes.
 
 use api::VolumeSpec;
 use clap::Subcommand;
@@ -7,7 +7,7 @@ use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use super::value::{Pair, label, pair};
 use super::{NoFilter, Verbs};
 
-/// What can be done with volumes.
+/// Subcommands for volumes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeVerb {
     #[command(flatten)]
@@ -19,7 +19,7 @@ pub(crate) enum VolumeVerb {
     Create(Create),
     /// Remove volumes with their files
     Rm {
-        /// Names
+        /// Volume names
         #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
     },
@@ -27,7 +27,7 @@ pub(crate) enum VolumeVerb {
     ///
     /// Volumes of services whose tasks run on other nodes just now go, too.
     Prune {
-        /// Say that volumes with names go, too: here all have one
+        /// Include named volumes; every volume of netd has a name
         #[arg(short, long, required = true)]
         all: bool,
     },
@@ -39,13 +39,13 @@ pub(crate) struct Create {
     /// Name, unique on the node [default: a random one]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: Option<String>,
-    /// Who stores it
+    /// Volume driver
     #[arg(short, long, default_value = "local", value_parser = PossibleValuesParser::new(["local"]))]
     driver: String,
-    /// What is mounted there: type, device and o
+    /// Mount option of the volume: type, device or o
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = pair::<String>)]
     opt: Vec<Pair>,
-    /// Label
+    /// Volume label
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = label)]
     label: Vec<Pair>,
 }

@@ -113,7 +113,7 @@ pub(super) fn mount(mount: &Mount) -> String {
     }
 }
 
-/// What a task or container may use.
+/// Formats the resource limits of a task or container.
 pub(super) fn limits(resources: &Resources) -> Vec<String> {
     let cpus = resources.limit_nano_cpus as f64 / 1e9;
     let all = [
@@ -131,7 +131,7 @@ pub(super) fn limits(resources: &Resources) -> Vec<String> {
     stated.map(|(_, text)| text).collect()
 }
 
-/// What people read of one container.
+/// Describes one container.
 pub(crate) fn describe(container: &Container) -> Vec<String> {
     let task = &container.spec.task;
     let settings = task.container.as_ref();
@@ -213,7 +213,7 @@ impl Row for Process {
     }
 }
 
-/// What a container uses, and its share of a processor.
+/// Resource usage of a container, with its CPU share.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Rate {

@@ -41,7 +41,7 @@ impl Row for Data {
     }
 }
 
-/// What people read of one; text that a config has is shown as it is.
+/// Describes a secret or config; a config's text is shown verbatim.
 pub(crate) fn describe(data: &Data) -> Vec<String> {
     let label = |(name, value): (&String, &String)| format!("{name}={value}");
     let labels: Vec<_> = data.labels.iter().map(label).collect();

@@ -8,14 +8,14 @@ use clap::builder::NonEmptyStringValueParser;
 use crate::cell;
 use crate::output::{Shown, align};
 
-/// What is asked.
+/// Arguments of `dns query`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Lookup {
     /// A service, an endpoint, an alias: web, web.app, tasks.web, _http._tcp.web; or an address, whose name
     /// is looked for
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     name: String,
-    /// Answer as this endpoint's task is answered, which knows the names of its own networks only
+    /// Resolve as this endpoint's task, which sees only the names of its own networks
     #[arg(
         long,
         value_name = "ENDPOINT",
@@ -29,7 +29,7 @@ pub(crate) struct Lookup {
 }
 
 impl Lookup {
-    /// What netd is asked. An address stands for the name under which DNS keeps it.
+    /// Builds the API request. An address becomes its reverse lookup name.
     pub(crate) fn question(self) -> DnsQuestion {
         let (name, usual) = match self.name.parse() {
             Ok(address) => (reverse(address), "PTR"),
@@ -80,7 +80,7 @@ pub(crate) const fn resolves(answer: &DnsAnswer) -> bool {
     matches!(answer.status, DnsStatus::NoError | DnsStatus::Forwarded)
 }
 
-/// What people read, and what reads dig's output: the status is a comment there.
+/// Formats the answer like dig, with the status as a comment.
 pub(crate) fn describe(answer: &DnsAnswer) -> Vec<String> {
     let meaning = match answer.status {
         DnsStatus::NoError if answer.records.is_empty() => {
@@ -91,10 +91,8 @@ pub(crate) fn describe(answer: &DnsAnswer) -> Vec<String> {
         }
         DnsStatus::NoError => String::new(),
         DnsStatus::NxDomain => " (there is no such name)".to_owned(),
-        DnsStatus::ServFail => {
-            " (no name of the cluster's, and nobody outside may be asked)".to_owned()
-        }
-        DnsStatus::Refused => " (such questions are not answered)".to_owned(),
+        DnsStatus::ServFail => " (not a cluster name, and forwarding is not allowed)".to_owned(),
+        DnsStatus::Refused => " (unsupported query)".to_owned(),
         DnsStatus::Forwarded => {
             " (no name of the cluster's: the node's own resolvers would be asked)".to_owned()
         }
@@ -123,7 +121,7 @@ impl Shown for DnsCounts {
     }
 }
 
-/// What people read of the counts; reasons that never occurred are left out.
+/// Describes the counts; reasons that never occurred are left out.
 pub(crate) fn describe_counts(counts: &DnsCounts) -> Vec<String> {
     let refused = counts.refused.iter().filter(|(_, count)| **count > 0);
     let refused: Vec<_> = refused

@@ -9,7 +9,7 @@ use crate::output::{Row, Shown, Width};
 /// Which findings are shown.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Filter {
-    /// Only what is not as it should be
+    /// Only checks that found a problem
     #[arg(long)]
     problems: bool,
 }
@@ -37,7 +37,7 @@ impl Shown for Finding {
 impl Row for Finding {
     const HEADERS: &'static [&'static str] = &["CHECK", "ABOUT", "VERDICT", "FINDING"];
 
-    /// What to do stands behind what was found: whoever reads the one wants the other.
+    /// Puts the remedy right after the finding.
     fn cells(&self, _width: Width) -> Vec<String> {
         let advice = match self.advice.as_str() {
             "" => String::new(),

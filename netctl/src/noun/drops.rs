@@ -14,7 +14,7 @@ pub(crate) struct Filter {
     /// Only this reason (may be given several times)
     #[arg(long, value_name = "NAME")]
     reason: Vec<String>,
-    /// Reasons that never occurred, too
+    /// Include drop reasons that never occurred
     #[arg(short, long)]
     all: bool,
 }

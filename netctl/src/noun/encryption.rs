@@ -27,7 +27,7 @@ impl Shown for Encryption {
     }
 }
 
-/// What people read of it.
+/// Describes the encryption state.
 pub(crate) fn describe(encryption: &Encryption) -> Vec<String> {
     let Encryption {
         implementation,

@@ -93,7 +93,7 @@ impl Row for Endpoint {
     }
 }
 
-/// What people read of one endpoint.
+/// Describes one endpoint.
 pub(crate) fn describe(endpoint: &Endpoint) -> Vec<String> {
     align(&[
         format!("ID:\t{}", endpoint.id),
@@ -133,7 +133,7 @@ impl Shown for Acknowledged {
     }
 }
 
-/// What people read of an endpoint's new state. It is drained when all nodes have said so.
+/// Describes an endpoint's new state. It is drained when all nodes have said so.
 pub(crate) fn describe_state(change: &Acknowledged) -> Vec<String> {
     let state = match change.state {
         EndpointState::Draining if change.missing.is_empty() => "drained",

@@ -45,7 +45,7 @@ struct Place {
 
 /// A text that is no [`Place`].
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("wants an address like 10.0.1.11, 10.0.1.11:80, fd00::1 or [fd00::1]:80")]
+#[error("expected an address like 10.0.1.11, 10.0.1.11:80, fd00::1 or [fd00::1]:80")]
 struct NoPlace;
 
 impl FromStr for Place {

@@ -15,7 +15,7 @@ impl Shown for KeyRotation {
     }
 }
 
-/// What people read.
+/// Describes a key rotation.
 pub(crate) fn describe(rotated: &KeyRotation) -> Vec<String> {
     let told = cell::confirmed(rotated.members, &rotated.missing, rotated.after_ms);
     vec![format!("rotated: {told}")]

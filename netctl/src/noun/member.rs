@@ -66,7 +66,7 @@ pub(crate) fn find<'a>(members: &'a [Member], wanted: &str) -> Option<&'a Member
     exact.or_else(|| begin_so.next().filter(|_| begin_so.next().is_none()))
 }
 
-/// What people read of one member at the moment `now`.
+/// Describes one member at the moment `now`.
 pub(crate) fn describe(member: &Member, now: SystemTime) -> Vec<String> {
     let mut lines = align(&[
         format!("ID:\t{}", member.id),
@@ -116,7 +116,7 @@ impl Shown for Departure {
     }
 }
 
-/// What people read of a node that leaves.
+/// Describes a node that leaves.
 pub(crate) fn describe_departure(left: &Departure) -> Vec<String> {
     let told = cell::confirmed(left.members, &left.missing, left.after_ms);
     let Departure {

@@ -67,7 +67,7 @@ impl Shown for NetworkDetail {
     }
 }
 
-/// What people read of one network.
+/// Describes one network.
 pub(crate) fn describe(detail: &NetworkDetail) -> Vec<String> {
     let network = &detail.network;
     let encrypted = match (network.encrypted, detail.encryption_pending) {

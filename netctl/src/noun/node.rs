@@ -64,7 +64,7 @@ impl Row for Node {
     }
 }
 
-/// What people read of one node.
+/// Describes one node.
 pub(crate) fn describe(node: &Node) -> Vec<String> {
     let list = |labels: &Labels| {
         let labels = labels.iter().map(|(name, value)| format!("{name}={value}"));

@@ -50,7 +50,7 @@ impl Shown for Port {
     }
 }
 
-/// Whose backends answer, and where if not everywhere: `host n1,n2 192.0.2.1`.
+/// Formats the publish mode, with nodes and address if restricted: `host n1,n2 192.0.2.1`.
 fn place(port: &Port) -> String {
     let addresses: Vec<String> = port.addresses.iter().map(ToString::to_string).collect();
     let words = [

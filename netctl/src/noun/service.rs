@@ -109,7 +109,7 @@ fn ports(service: &Service) -> Vec<String> {
     service.ports.iter().map(port).collect()
 }
 
-/// What people read of one service.
+/// Describes one service.
 pub(crate) fn describe(service: &Service) -> Vec<String> {
     let (spec, task) = (&service.spec, &service.spec.task);
     let label = |(name, value): (&String, &String)| format!("{name}={value}");

@@ -70,7 +70,7 @@ impl Shown for Status {
     }
 }
 
-/// What people read of a node's status at the moment `now`.
+/// Describes a node's status at the moment `now`.
 pub(crate) fn describe(status: &Status, now: SystemTime) -> Vec<String> {
     let counts = &status.counts;
     let lines = [

@@ -8,13 +8,13 @@ use api::cluster::{Task, TaskNetwork};
 use crate::cell;
 use crate::output::{Row, Shown, Width, align};
 
-/// What a task can be wanted to be.
+/// Desired states of a task.
 const STATES: [&str; 5] = ["ready", "running", "complete", "shutdown", "remove"];
 
 /// Which tasks are listed.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Filter {
-    /// Only tasks that are to be in this state
+    /// Only tasks with this desired state
     #[arg(long, value_name = "STATE", value_parser = STATES)]
     desired_state: Option<String>,
 }
@@ -87,7 +87,7 @@ impl Row for Task {
     }
 }
 
-/// What people read of one task.
+/// Describes one task.
 pub(crate) fn describe(task: &Task) -> Vec<String> {
     let mut lines = vec![
         format!("ID:\t{}", task.id),

@@ -1,6 +1,6 @@
 //! A traced packet: the arguments of `netctl trace`, and the text that tells its way.
 //!
-//! What the tables say is told hop by hop with each lookup. What became of a real packet follows,
+//! Shows the predicted path hop by hop with each map lookup. The events of a real packet follow,
 //! each program once, timed from its sending, and last whether both agree. Nothing is asked or
 //! compared here: that is `run`'s.
 
@@ -10,13 +10,13 @@ use api::{Hop, Next, Probe, Sighting, SightingKind, Step, Trace, TraceQuestion, 
 
 use crate::output::{Shown, align};
 
-/// What is traced.
+/// Arguments of `trace`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Ends {
-    /// Who sends: an endpoint's name, a node's, an address in a network, or a client's address outside
+    /// Source: an endpoint, a node, an address in a network, or an external client's address
     #[arg(value_name = "SRC")]
     source: String,
-    /// Where to: a service, an endpoint, a node or an address, and a port, as in web:80
+    /// Destination: a service, an endpoint, a node or an address, and a port, as in web:80
     #[arg(value_name = "DST:PORT")]
     destination: String,
     /// The protocol
@@ -33,10 +33,10 @@ pub(crate) struct Ends {
         hide_default_value = true
     )]
     network: String,
-    /// Send a real packet from SRC, a task or a node, and tell what the programs made of it
+    /// Send a real packet from SRC, a task or a node, and show its trace events
     #[arg(long)]
     send: bool,
-    /// How many seconds its answer is waited for, 1 to 30
+    /// Seconds to wait for a reply to the sent packet, 1 to 30
     #[arg(long, value_name = "N", default_value_t = 2, requires = "send",
         value_parser = clap::value_parser!(u64).range(1..=30))]
     timeout: u64,
@@ -48,7 +48,7 @@ impl Ends {
         self.send.then(|| Duration::from_secs(self.timeout))
     }
 
-    /// What netd is asked.
+    /// Builds the API request.
     pub(crate) fn question(self) -> TraceQuestion {
         TraceQuestion {
             source: self.source,
@@ -92,7 +92,7 @@ impl Shown for Trace {
     }
 }
 
-/// What people read.
+/// Describes a trace.
 pub(crate) fn describe(trace: &Trace) -> Vec<String> {
     let mut lines = vec![format!("{}: {}", trace.name, trace.id)];
     for hop in &trace.hops {

@@ -94,7 +94,7 @@ impl Row for Vip {
     }
 }
 
-/// What people read of one VIP.
+/// Describes one VIP.
 pub(crate) fn describe(vip: &Vip) -> Vec<String> {
     let mut lines = align(&[
         format!("ID:\t{}", vip.id),

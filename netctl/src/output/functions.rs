@@ -2,7 +2,7 @@
 
 use gtmpl_ng::{Func, FuncError, Value};
 
-/// What templates may call besides Go's own.
+/// Template functions besides Go's built-in ones.
 pub(super) const FUNCTIONS: &[(&str, Func)] = &[
     ("json", json),
     ("split", split),
@@ -99,7 +99,7 @@ fn truncate(arguments: &[Value]) -> Result<Value, FuncError> {
     Ok(text.chars().take(length).collect::<String>().into())
 }
 
-/// What stands in a header for an element of a list.
+/// Header text for an element of a list.
 fn element(arguments: &[Value]) -> Result<Value, FuncError> {
     match arguments {
         [Value::Array(elements), ..] if elements.len() == 1 => Ok(elements[0].clone()),
@@ -108,7 +108,7 @@ fn element(arguments: &[Value]) -> Result<Value, FuncError> {
     }
 }
 
-/// What stands in a header for a value, whatever is made of the value.
+/// Header text for a value, regardless of the function applied to it.
 fn word(arguments: &[Value]) -> Result<Value, FuncError> {
     let element = element(arguments)?;
     if let Value::Object(fields) = &element

@@ -21,7 +21,7 @@ pub(crate) enum TemplateError {
     NoField {
         /// The name.
         field: String,
-        /// What the object has.
+        /// Fields of the object.
         fields: Vec<String>,
     },
     /// It does something with a value that the value does not allow.
@@ -39,7 +39,7 @@ impl Template {
         })
     }
 
-    /// What it gives for one object.
+    /// Renders the template for one object.
     pub(crate) fn render(&self, object: &serde_json::Value) -> Result<String, TemplateError> {
         self.rows
             .render(&Context::from(to_value(object)))

@@ -1,4 +1,4 @@
-//! What is meant by the verbs of the cluster as a whole.
+//! Translates `cluster` subcommands into requests.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use crate::output::{Format, TemplateError};
 
 /// Something about the cluster as a whole, or the node's place in it.
 #[derive(Debug)]
-pub(crate) enum ClusterOrder {
+pub(crate) enum ClusterRequest {
     /// Make one of the node.
     Found(Founding),
     /// Make the node one of its.
@@ -45,41 +45,41 @@ pub(crate) enum ClusterOrder {
     },
     /// Show the token for a role.
     Token {
-        /// What newcomers become by it.
+        /// Role of joining nodes.
         role: Role,
-        /// Whether the old one is to let nobody in any more.
+        /// Whether to invalidate the old token.
         rotate: bool,
         /// Whether only the token is shown.
         quiet: bool,
     },
 }
 
-pub(super) fn order(verb: ClusterVerb) -> Result<ClusterOrder, TemplateError> {
+pub(super) fn request(verb: ClusterVerb) -> Result<ClusterRequest, TemplateError> {
     Ok(match verb {
-        ClusterVerb::Init(it) => ClusterOrder::Found(founding(it)),
+        ClusterVerb::Init(it) => ClusterRequest::Found(founding(it)),
         ClusterVerb::Join(Join {
             token,
             place,
             managers,
-        }) => ClusterOrder::Join(Joining {
+        }) => ClusterRequest::Join(Joining {
             managers,
             token,
             place: node_place(place),
         }),
-        ClusterVerb::Leave { force } => ClusterOrder::Leave(force),
-        ClusterVerb::Inspect { format } => ClusterOrder::Inspect(format.read()?),
-        ClusterVerb::Update(common) => ClusterOrder::Update(spec(common)),
-        ClusterVerb::Backup { file } => ClusterOrder::BackUp(file),
-        ClusterVerb::Restore { file, place } => ClusterOrder::Restore(file, node_place(place)),
-        ClusterVerb::Unlock { key } => ClusterOrder::Unlock(key),
-        ClusterVerb::UnlockKey { rotate, quiet } => ClusterOrder::UnlockKey { rotate, quiet },
-        ClusterVerb::Ca { rotate: false, .. } => ClusterOrder::Authority,
+        ClusterVerb::Leave { force } => ClusterRequest::Leave(force),
+        ClusterVerb::Inspect { format } => ClusterRequest::Inspect(format.read()?),
+        ClusterVerb::Update(common) => ClusterRequest::Update(spec(common)),
+        ClusterVerb::Backup { file } => ClusterRequest::BackUp(file),
+        ClusterVerb::Restore { file, place } => ClusterRequest::Restore(file, node_place(place)),
+        ClusterVerb::Unlock { key } => ClusterRequest::Unlock(key),
+        ClusterVerb::UnlockKey { rotate, quiet } => ClusterRequest::UnlockKey { rotate, quiet },
+        ClusterVerb::Ca { rotate: false, .. } => ClusterRequest::Authority,
         ClusterVerb::Ca {
             external_ca,
             ca_cert,
             detach,
             ..
-        } => ClusterOrder::ReplaceAuthority {
+        } => ClusterRequest::ReplaceAuthority {
             by: external_ca.zip(ca_cert),
             wait: detach.into(),
         },
@@ -87,7 +87,7 @@ pub(super) fn order(verb: ClusterVerb) -> Result<ClusterOrder, TemplateError> {
             role,
             rotate,
             quiet,
-        } => ClusterOrder::Token {
+        } => ClusterRequest::Token {
             role,
             rotate,
             quiet,

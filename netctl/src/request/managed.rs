@@ -1,4 +1,4 @@
-//! What is meant by the verbs of what managers keep.
+//! Translates subcommands for managed objects into requests.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use crate::args::service::Update;
 use crate::args::value::Pair;
 use crate::output::{Format, Style, TemplateError, Width};
 
-/// Something that managers are to do.
+/// A change to managed objects.
 #[derive(Debug)]
-pub(crate) enum Order {
+pub(crate) enum Mutation {
     /// Make a network.
     CreateNetwork(NetworkSpec),
     /// Give a network other subnets.
@@ -32,7 +32,7 @@ pub(crate) enum Order {
     Attach(Attaching),
     /// Make a service.
     CreateService {
-        /// What it is to be.
+        /// Spec of the new service.
         spec: Box<ServiceSpec>,
         /// Whether nodes get the login for the registry.
         has_login: bool,
@@ -47,14 +47,14 @@ pub(crate) enum Order {
         name: String,
         /// Notes about it.
         labels: Labels,
-        /// What it is made of; `-` is standard input.
+        /// File with the contents; `-` is standard input.
         file: PathBuf,
         /// Whether its templates are filled in.
         template: bool,
     },
     /// Change a service.
     UpdateService {
-        /// What of it, and whose it is.
+        /// The service's name and the changes.
         update: Box<Update>,
         /// Whether it is so at the end.
         wait: Wait,
@@ -100,7 +100,7 @@ impl From<Detach> for Wait {
     }
 }
 
-/// Whose tasks are listed.
+/// Filter for a task list.
 #[derive(Debug)]
 pub(crate) enum TasksOf {
     /// Everybody's.
@@ -114,7 +114,7 @@ pub(crate) enum TasksOf {
 pub(super) fn networks(verb: NetworkVerb) -> Result<Question, TemplateError> {
     Ok(match verb {
         NetworkVerb::Known(verb) => named(verb, Named::Network, |_all| List::Networks)?,
-        NetworkVerb::Create(it) => Question::Order(Order::CreateNetwork(network(it))),
+        NetworkVerb::Create(it) => Question::Mutation(Mutation::CreateNetwork(network(it))),
         NetworkVerb::Update {
             name,
             subnet,
@@ -124,26 +124,28 @@ pub(super) fn networks(verb: NetworkVerb) -> Result<Question, TemplateError> {
                 subnets: subnet,
                 encrypted,
             };
-            Question::Order(Order::UpdateNetwork(name, change))
+            Question::Mutation(Mutation::UpdateNetwork(name, change))
         }
         NetworkVerb::Connect(it) => {
             let container = it.container.clone();
-            Question::Order(Order::Connect(container, it.connecting()))
+            Question::Mutation(Mutation::Connect(container, it.connecting()))
         }
         NetworkVerb::Disconnect { network, container } => {
-            Question::Order(Order::Disconnect(container, network))
+            Question::Mutation(Mutation::Disconnect(container, network))
         }
         NetworkVerb::Attach(Attach {
             network,
             name,
             node,
-        }) => Question::Order(Order::Attach(Attaching {
+        }) => Question::Mutation(Mutation::Attach(Attaching {
             network,
             node,
             name,
         })),
-        NetworkVerb::Detach(of) => Question::Order(Order::Remove(path::ATTACHMENTS, of.names)),
-        NetworkVerb::Rm(of) => Question::Order(Order::Remove(path::NETWORKS, of.names)),
+        NetworkVerb::Detach(of) => {
+            Question::Mutation(Mutation::Remove(path::ATTACHMENTS, of.names))
+        }
+        NetworkVerb::Rm(of) => Question::Mutation(Mutation::Remove(path::NETWORKS, of.names)),
     })
 }
 
@@ -153,14 +155,14 @@ pub(super) fn nodes(verb: NodeVerb) -> Result<Question, TemplateError> {
         role: Some(role),
         ..NodeArgs::default()
     };
-    Ok(Question::Order(match verb {
+    Ok(Question::Mutation(match verb {
         NodeVerb::Known(verb) => return named(verb, Named::Node, |_all| List::Nodes),
         NodeVerb::Ps(tasks) => return tasks_of(tasks, TasksOf::Nodes),
-        NodeVerb::Update(change) => Order::UpdateNodes(change),
-        NodeVerb::Promote(of) => Order::UpdateNodes(role(of.names, Role::Manager)),
-        NodeVerb::Demote(of) => Order::UpdateNodes(role(of.names, Role::Worker)),
-        NodeVerb::Rm { of, force: false } => Order::Remove(path::NODES, of.names),
-        NodeVerb::Rm { of, force: true } => Order::ForceRemoveNodes(of.names),
+        NodeVerb::Update(change) => Mutation::UpdateNodes(change),
+        NodeVerb::Promote(of) => Mutation::UpdateNodes(role(of.names, Role::Manager)),
+        NodeVerb::Demote(of) => Mutation::UpdateNodes(role(of.names, Role::Worker)),
+        NodeVerb::Rm { of, force: false } => Mutation::Remove(path::NODES, of.names),
+        NodeVerb::Rm { of, force: true } => Mutation::ForceRemoveNodes(of.names),
     }))
 }
 
@@ -210,28 +212,28 @@ pub(super) fn logs(args: Logs, of: fn(String) -> LogsOf) -> Result<Question, Tem
 }
 
 pub(super) fn services(verb: ServiceVerb) -> Result<Question, TemplateError> {
-    Ok(Question::Order(match verb {
+    Ok(Question::Mutation(match verb {
         ServiceVerb::Known(verb) => return named(verb, Named::Service, |_all| List::Services),
         ServiceVerb::Ps(tasks) => return tasks_of(tasks, TasksOf::Services),
         ServiceVerb::Logs(it) => return logs(it, LogsOf::Service),
-        ServiceVerb::Create(it) => Order::CreateService {
+        ServiceVerb::Create(it) => Mutation::CreateService {
             wait: it.detach.into(),
             has_login: it.with_registry_auth,
             spec: Box::new(it.spec()),
         },
-        ServiceVerb::Update(update) => Order::UpdateService {
+        ServiceVerb::Update(update) => Mutation::UpdateService {
             wait: update.detach.into(),
             update,
         },
-        ServiceVerb::Scale { scales, detach } => Order::Scale {
+        ServiceVerb::Scale { scales, detach } => Mutation::Scale {
             scales,
             wait: detach.into(),
         },
-        ServiceVerb::Rollback { name, detach } => Order::RollBack {
+        ServiceVerb::Rollback { name, detach } => Mutation::RollBack {
             name,
             wait: detach.into(),
         },
-        ServiceVerb::Rm(of) => Order::Remove(path::SERVICES, of.names),
+        ServiceVerb::Rm(of) => Mutation::Remove(path::SERVICES, of.names),
     }))
 }
 
@@ -248,21 +250,21 @@ fn data(
     collection: &'static str,
     (kind, list): (Named, fn() -> List),
 ) -> Result<Question, TemplateError> {
-    Ok(Question::Order(match verb {
+    Ok(Question::Mutation(match verb {
         DataVerb::Known(verb) => return named(verb, kind, |_all| list()),
         DataVerb::Create {
             name,
             file,
             label,
             template,
-        } => Order::CreateData {
+        } => Mutation::CreateData {
             collection,
             name,
             labels: labels(label),
             file,
             template,
         },
-        DataVerb::Rm(of) => Order::Remove(collection, of.names),
+        DataVerb::Rm(of) => Mutation::Remove(collection, of.names),
     }))
 }
 

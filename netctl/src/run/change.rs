@@ -1,4 +1,4 @@
-//! What changes something on all nodes: asks for it, and tells who has not confirmed.
+//! Requests cluster-wide changes and reports nodes that have not confirmed.
 
 use std::io::Write;
 

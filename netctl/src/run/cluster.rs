@@ -11,29 +11,29 @@ use api::cluster::{
     Succession, UnlockKey,
 };
 
-use super::order::{TRIES, read, say};
+use super::mutation::{TRIES, read, say};
 use super::progress;
 use crate::failure::Failure;
 use crate::noun::cluster;
 use crate::output::single;
-use crate::request::{ClusterOrder, Wait};
+use crate::request::{ClusterRequest, Wait};
 
-pub(super) async fn carry_out(
+pub(super) async fn execute(
     client: &Client,
-    order: ClusterOrder,
+    request: ClusterRequest,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let lines = match order {
-        ClusterOrder::Found(founding) => {
+    let lines = match request {
+        ClusterRequest::Found(founding) => {
             let node = client.found(&founding).await?;
             let (tokens, place) = (client.join_tokens().await?, client.membership().await?);
             let mut lines = vec![
-                format!("Cluster founded: this node ({}) is its manager.", node.id),
+                format!("Cluster created: this node ({}) is its manager.", node.id),
                 String::new(),
             ];
             lines.extend(how_to_join(Role::Worker, &tokens, &place));
             lines.push(String::new());
-            lines.push("How managers join, `netctl cluster token manager` says.".to_owned());
+            lines.push("To add a manager, run `netctl cluster token manager`.".to_owned());
             let unlock = client.unlock_key().await?;
             if !unlock.key.is_empty() {
                 lines.push(String::new());
@@ -41,26 +41,29 @@ pub(super) async fn carry_out(
             }
             lines
         }
-        ClusterOrder::Join(joining) => {
+        ClusterRequest::Join(joining) => {
             client.join(&joining).await?;
             let role = client.membership().await?.role.as_str();
             vec![format!("This node has joined the cluster as a {role}.")]
         }
-        ClusterOrder::Leave(force) => {
+        ClusterRequest::Leave(force) => {
             client.leave_cluster(force).await?;
             vec!["This node has left the cluster.".to_owned()]
         }
-        ClusterOrder::Inspect(format) => {
+        ClusterRequest::Inspect(format) => {
             let membership = client.membership().await?;
             return Ok(single(&membership, &format, cluster::describe, out)?);
         }
-        ClusterOrder::BackUp(file) => {
+        ClusterRequest::BackUp(file) => {
             let Backup { data } = client.back_up().await?;
             write_secret(&file, &data.0)?;
-            let what = format!("{} bytes: keep them as you keep your keys.", data.0.len());
+            let what = format!(
+                "{} bytes: the backup contains keys, store it securely.",
+                data.0.len()
+            );
             vec![what]
         }
-        ClusterOrder::Restore(file, place) => {
+        ClusterRequest::Restore(file, place) => {
             let data = Contents(read(&file)?);
             let node = client.restore(&Restoring { place, data }).await?;
             vec![format!(
@@ -68,14 +71,14 @@ pub(super) async fn carry_out(
                 node.id
             )]
         }
-        ClusterOrder::Unlock(key) => {
+        ClusterRequest::Unlock(key) => {
             let typed = || read(Path::new("-"));
             let key = key.map_or_else(typed, |key| Ok(key.into_bytes()))?;
             let key = String::from_utf8_lossy(&key).trim().to_owned();
             client.unlock(&UnlockKey { key }).await?;
             vec!["This manager is unlocked.".to_owned()]
         }
-        ClusterOrder::UnlockKey { rotate, quiet } => {
+        ClusterRequest::UnlockKey { rotate, quiet } => {
             let unlock = if rotate {
                 client.rotate_unlock_key().await?
             } else {
@@ -87,9 +90,9 @@ pub(super) async fn carry_out(
                 (false, false) => how_to_unlock(&unlock),
             }
         }
-        ClusterOrder::Update(spec) => vec![update(client, &spec).await?.id],
-        ClusterOrder::Authority => vec![client.authority().await?.certificate],
-        ClusterOrder::ReplaceAuthority { by, wait } => {
+        ClusterRequest::Update(spec) => vec![update(client, &spec).await?.id],
+        ClusterRequest::Authority => vec![client.authority().await?.certificate],
+        ClusterRequest::ReplaceAuthority { by, wait } => {
             let by = by.map_or_else(|| Ok(Succession::default()), succession)?;
             let mut authority = client.replace_authority(&by).await?;
             if let Wait::ForAll(limit) = wait {
@@ -97,7 +100,7 @@ pub(super) async fn carry_out(
             }
             vec![authority.certificate]
         }
-        ClusterOrder::Token {
+        ClusterRequest::Token {
             role,
             rotate,
             quiet,
@@ -146,7 +149,7 @@ fn how_to_unlock(unlock: &UnlockKey) -> Vec<String> {
         String::new(),
         format!("    {}", unlock.key),
         String::new(),
-        "Keep it where you keep passwords: without it no manager can be started again.".to_owned(),
+        "Store the key securely: managers cannot restart without it.".to_owned(),
     ]
 }
 

@@ -7,8 +7,8 @@ use api::{Client, ClientError, Container, ContainerSpec, ImagePull, RestartPolic
 
 use tokio::time::{Instant, sleep};
 
-use super::order::say;
-use super::stream::{End, INTERRUPT, Manner, TERMINATE, converse, passed_signals};
+use super::mutation::say;
+use super::stream::{End, INTERRUPT, StreamOptions, TERMINATE, converse, passed_signals};
 use super::{copy, each, image, login};
 use crate::args::container::{AlterVerb, ContainerVerb, ExecArgs, Pull, Run};
 use crate::failure::Failure;
@@ -28,7 +28,7 @@ const MAX_ENDINGS: usize = 3;
 const INTERRUPTED: u8 = 130;
 
 /// Does what was asked, and prints the names of containers.
-pub(super) async fn carry_out(
+pub(super) async fn execute(
     client: &Client,
     verb: ContainerVerb,
     out: &mut impl Write,
@@ -109,10 +109,10 @@ pub(super) async fn carry_out(
                 let why = "You cannot attach to a stopped container, start it first";
                 return Err(Failure::Over(why.to_owned()));
             }
-            let manner = manner(&container.spec);
-            manner.check()?;
+            let stream_options = stream_options(&container.spec);
+            stream_options.check()?;
             let streams = client.attach_container(&name).await?;
-            ended(converse(streams, manner).await?)
+            ended(converse(streams, stream_options).await?)
         }
         ContainerVerb::Exec(args) => exec(client, args).await,
         ContainerVerb::Alter(verb) => alter(client, verb, out).await,
@@ -164,9 +164,9 @@ fn stop(args: crate::args::container::Stop) -> (Vec<String>, Stop) {
     (args.names.names, Stop { signal, grace_ms })
 }
 
-fn manner(spec: &ContainerSpec) -> Manner {
+fn stream_options(spec: &ContainerSpec) -> StreamOptions {
     let container = spec.task.container.as_ref();
-    Manner {
+    StreamOptions {
         is_interactive: spec.open_stdin,
         ends_input: spec.stdin_once,
         has_terminal: container.is_some_and(|it| it.tty),
@@ -184,16 +184,16 @@ fn ended(end: End) -> Result<(), Failure> {
 /// Runs a command in a container.
 pub(super) async fn exec(client: &Client, args: ExecArgs) -> Result<(), Failure> {
     let exec = args.exec();
-    let manner = Manner {
+    let stream_options = StreamOptions {
         is_interactive: args.interactive,
         ends_input: true,
         has_terminal: exec.tty,
     };
-    manner.check()?;
+    stream_options.check()?;
     let streams = client.exec(&args.name, &exec).await?;
     let talk = async {
         tokio::select! {
-            end = converse(streams, manner) => end,
+            end = converse(streams, stream_options) => end,
             _ = tokio::signal::ctrl_c() => Err(Failure::Exit(INTERRUPTED)),
         }
     };
@@ -217,7 +217,7 @@ pub(super) async fn start_new(
     let mut spec = create.spec();
     spec.stdin_once = spec.open_stdin && !detach;
     if !detach {
-        manner(&spec).check()?;
+        stream_options(&spec).check()?;
     }
     let outcome = async {
         let id = make(client, &spec, pull).await?;
@@ -250,7 +250,7 @@ pub(super) async fn start_new(
         return say(&[id], out);
     };
     let mut signals = passed_signals().map_err(Failure::Start)?;
-    let talk = converse(streams, manner(&spec));
+    let talk = converse(streams, stream_options(&spec));
     tokio::pin!(talk);
     let mut endings = 0;
     loop {
@@ -268,7 +268,7 @@ pub(super) async fn start_new(
                 let _ = client.signal_container(&id, signal).await;
                 endings += usize::from([INTERRUPT, TERMINATE].contains(&signal));
                 if endings == MAX_ENDINGS {
-                    let text = format!("left container {id} as it is: it goes on after {MAX_ENDINGS} signals");
+                    let text = format!("left container {id} as it is: still running after {MAX_ENDINGS} signals");
                     return Err(Failure::Over(text));
                 }
             }
@@ -290,7 +290,7 @@ fn code(reason: &str) -> u8 {
     }
 }
 
-/// What containers use: asked twice, for the processor time between.
+/// Samples the resource usage of containers twice, to compute CPU rates.
 pub(super) async fn usage(client: &Client, names: Vec<String>) -> Result<Vec<Rate>, Failure> {
     let names = if names.is_empty() {
         let all = client.all_containers().await?;

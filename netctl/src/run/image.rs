@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use api::{Client, ClientError, Image, ImagePull, PullEvent, PullEvents};
 
-use super::order::{read, say};
+use super::mutation::{read, say};
 use super::{each, login};
 use crate::args::image::{ImageVerb, Transfer};
 use crate::cell;
@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::output::OutputError;
 
 /// Does what was asked, and prints the names of images.
-pub(super) async fn carry_out(
+pub(super) async fn execute(
     client: &Client,
     verb: ImageVerb,
     out: &mut impl Write,
@@ -115,7 +115,7 @@ fn archive(file: Option<PathBuf>) -> Result<Box<dyn Read + Send>, Failure> {
     }
 }
 
-/// What is asked of a registry, with the login that `docker login` has left unless one is given.
+/// Builds a registry request; credentials default to those of `docker login`.
 fn with_login(wanted: Transfer) -> Result<ImagePull, Failure> {
     let Transfer {
         name,
@@ -173,6 +173,6 @@ async fn follow(mut events: PullEvents, name: &str) -> Result<Image, Failure> {
         }
     }
     Err(Failure::Over(
-        "netd has ended before the image was there".to_owned(),
+        "netd stopped before the image was complete".to_owned(),
     ))
 }

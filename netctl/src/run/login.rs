@@ -1,4 +1,4 @@
-//! What `docker login` has stored about registries.
+//! Registry credentials stored by `docker login`.
 
 use std::collections::BTreeMap;
 use std::env;

@@ -24,7 +24,7 @@ struct Watcher {
     node: String,
 }
 
-/// What the tables say, or why they say nothing.
+/// The path predicted from the eBPF maps, or why there is none.
 enum Explained {
     Trace(Box<Trace>),
     /// It begins on this node, whose netd cannot be asked.
@@ -80,8 +80,7 @@ fn some_port() -> u16 {
     PORTS.start + random % (PORTS.end - PORTS.start)
 }
 
-/// What does not stand in the tables is no reason not to send; what is wrong with the question is told by
-/// whoever is asked to watch.
+/// A missing prediction does not prevent sending; the watch request reports invalid arguments.
 async fn explain(
     first: &Client,
     others: &[Client],
@@ -138,7 +137,7 @@ async fn collect(watchers: &[Watcher]) -> Result<Vec<Sighting>, Failure> {
     }
 }
 
-/// What was sent and seen, by which nodes.
+/// The probe and the events that nodes recorded.
 struct Seen {
     sent: ProbeSent,
     sightings: Vec<Sighting>,

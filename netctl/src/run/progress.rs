@@ -1,4 +1,4 @@
-//! Waits until services are what they are to be, and says how far they are.
+//! Waits for services to converge and shows their progress.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -35,9 +35,9 @@ pub(super) async fn follow(
         }
         Ok(())
     };
-    let goes_on = format!("; it goes on: {}", hint(services));
+    let timeout_hint = format!("; still updating: {}", hint(services));
     tokio::select! {
-        ended = within(limit, &goes_on, all) => ended,
+        ended = within(limit, &timeout_hint, all) => ended,
         interrupted = tokio::signal::ctrl_c() => {
             interrupted.map_err(Failure::Start)?;
             Line::default().show(&format!("still updating: {}\n", hint(services)));
@@ -91,7 +91,7 @@ pub(super) async fn network(
     }
 }
 
-/// Waits until somebody can enter an attachment.
+/// Waits until an attachment's namespace can be entered.
 pub(super) async fn attachment(client: &Client, id: &str) -> Result<Task, Failure> {
     let begin = Instant::now();
     loop {
@@ -111,7 +111,7 @@ pub(super) async fn attachment(client: &Client, id: &str) -> Result<Task, Failur
             } else {
                 task.error
             };
-            let why = format!("{} is not there after {SILENCE:?}: {why}", task.name);
+            let why = format!("{} is not ready after {SILENCE:?}: {why}", task.name);
             return Err(Failure::Over(why));
         }
         time::sleep(PAUSE).await;
@@ -137,7 +137,7 @@ async fn converge(client: &Client, service: &str) -> Result<(), Failure> {
                 failed.extend(progress.failed.iter().cloned());
                 if progress.is_hopeless(failed.len()) {
                     line.end();
-                    return Err(Failure::Over(progress.despair()));
+                    return Err(Failure::Over(progress.failure_message()));
                 }
                 match progress.over {
                     Some(why) if over.elapsed() > 2 * STEADY => {
@@ -162,7 +162,7 @@ pub(super) async fn succession(
     client: &Client,
     limit: Option<Duration>,
 ) -> Result<Authority, Failure> {
-    within(limit, "; it goes on", renewal(client)).await
+    within(limit, "; still rotating the CA", renewal(client)).await
 }
 
 async fn renewal(client: &Client) -> Result<Authority, Failure> {
@@ -192,8 +192,8 @@ struct Progress {
     wanted: u64,
     /// Whether older ones are being replaced.
     is_replacing: bool,
-    /// What the last task that failed or waits has to say.
-    hindrance: Option<String>,
+    /// Error of the latest failed or pending task.
+    last_error: Option<String>,
     /// Identifiers of tasks that have failed since the service was changed.
     failed: Vec<String>,
     /// Why managers do not go on by themselves.
@@ -241,7 +241,7 @@ impl Progress {
             done,
             wanted,
             is_replacing: matches!(state, "updating" | "rollback_started"),
-            hindrance: hindered.map(|it| format!("{}: {}", it.name, it.error)),
+            last_error: hindered.map(|it| format!("{}: {}", it.name, it.error)),
             failed,
             halt: halt.map(|it| it.message.clone()),
             over: over.map(|it| format!("{} has ended and is not started again", it.name)),
@@ -258,8 +258,8 @@ impl Progress {
         failed >= MOST_FAILURES.max(each.saturating_mul(FAILURES_EACH))
     }
 
-    fn despair(&self) -> String {
-        let last = self.hindrance.as_deref().unwrap_or_default();
+    fn failure_message(&self) -> String {
+        let last = self.last_error.as_deref().unwrap_or_default();
         let name = &self.name;
         format!("tasks of {name} keep failing: {last}; see `netctl service ps {name}`")
     }
@@ -274,8 +274,8 @@ impl fmt::Display for Progress {
         if self.is_replacing {
             f.write_str(", older ones are being replaced")?;
         }
-        match &self.hindrance {
-            Some(hindrance) if !self.is_done() => write!(f, "; {hindrance}"),
+        match &self.last_error {
+            Some(last_error) if !self.is_done() => write!(f, "; {last_error}"),
             _ => Ok(()),
         }
     }
@@ -369,7 +369,11 @@ mod tests {
             ..progress
         };
         assert!(!alone.is_hopeless(4) && alone.is_hopeless(5));
-        assert!(alone.despair().contains("web.1: non-zero exit (3); see"));
+        assert!(
+            alone
+                .failure_message()
+                .contains("web.1: non-zero exit (3); see")
+        );
     }
 
     #[test]

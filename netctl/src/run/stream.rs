@@ -24,9 +24,9 @@ const NO_TERMINAL: &str = "the input device is not a TTY";
 pub(super) const INTERRUPT: &str = "INT";
 pub(super) const TERMINATE: &str = "TERM";
 
-/// What is passed on besides output.
+/// Selects what is forwarded besides output.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Manner {
+pub(super) struct StreamOptions {
     /// Whether standard input is.
     pub(super) is_interactive: bool,
     /// Whether its input ends with this program's.
@@ -35,7 +35,7 @@ pub(super) struct Manner {
     pub(super) has_terminal: bool,
 }
 
-impl Manner {
+impl StreamOptions {
     /// Makes sure that there is a terminal if one is to be passed on: the process would wait for its keys.
     pub(super) fn check(self) -> Result<(), Failure> {
         if self.has_terminal && self.is_interactive && !io::stdin().is_terminal() {
@@ -94,19 +94,19 @@ impl Drop for Raw {
 /// Passes on input and output until the process ends.
 pub(super) async fn converse(
     (input, output): (InputStream, OutputStream),
-    manner: Manner,
+    stream_options: StreamOptions,
 ) -> Result<End, Failure> {
-    let is_terminal = manner.has_terminal && io::stdin().is_terminal();
-    let _raw = (is_terminal && manner.is_interactive)
+    let is_terminal = stream_options.has_terminal && io::stdin().is_terminal();
+    let _raw = (is_terminal && stream_options.is_interactive)
         .then(Raw::new)
         .transpose()
         .map_err(Failure::Start)?;
     let resized = signal(SignalKind::window_change()).map_err(Failure::Start)?;
-    let keys = manner.is_interactive.then(read_input);
+    let keys = stream_options.is_interactive.then(read_input);
     // A process that reads nothing may write all the same.
     tokio::select! {
         end = listen(output) => end,
-        () = speak(input, (keys, manner.ends_input), is_terminal.then_some(resized)) => Ok(End::Detached),
+        () = speak(input, (keys, stream_options.ends_input), is_terminal.then_some(resized)) => Ok(End::Detached),
     }
 }
 

@@ -1,4 +1,4 @@
-mod orders;
+mod mutations;
 
 use super::*;
 use std::path::{Path, PathBuf};
@@ -281,7 +281,7 @@ async fn answer(mut stream: UnixStream) {
     let mut words = request.split(' ');
     let is_posted = words.next() == Some("POST");
     let path = words.next().unwrap();
-    let ordered = is_posted.then(|| orders::answer(path)).flatten();
+    let ordered = is_posted.then(|| mutations::answer(path)).flatten();
     let (status, body) = ordered.or_else(|| body(path)).map_or_else(
         || {
             (

@@ -5,12 +5,12 @@ use std::io::Write;
 use api::Client;
 
 use super::each;
-use super::order::say;
+use super::mutation::say;
 use crate::args::volume::VolumeVerb;
 use crate::failure::Failure;
 
 /// Does what was asked, and prints the names of volumes.
-pub(super) async fn carry_out(
+pub(super) async fn execute(
     client: &Client,
     verb: VolumeVerb,
     out: &mut impl Write,

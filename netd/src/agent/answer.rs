@@ -59,7 +59,7 @@ pub(super) fn answer(
 
 fn refuse(question: Question) {
     let why = || Unanswered::Dataplane("it is not open".to_owned());
-    // Whoever has stopped waiting misses nothing.
+    // The caller may have stopped waiting.
     match question {
         Question::Flows(to) => drop(to.send(Err(why()))),
         Question::FlowCount(to) => drop(to.send(Err(why()))),
@@ -76,7 +76,7 @@ fn refuse(question: Question) {
 }
 
 fn send<T>(to: Answer<T>, result: Result<T, impl Error>) {
-    // Whoever has stopped waiting misses nothing.
+    // The caller may have stopped waiting.
     drop(to.send(result.map_err(|error| Unanswered::Dataplane(chain(&error)))));
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn chain(error: &dyn Error) -> String {
     text
 }
 
-/// What the data plane uses of this host.
+/// Host resources that the data plane uses.
 pub(super) fn applied(status: &Status) -> Option<Applied> {
     let underlay = status.underlay.as_ref()?;
     Some(Applied {

@@ -134,7 +134,7 @@ pub(super) async fn succeed(socket: &Path) -> Result<Server, BindError> {
     }
 }
 
-/// What may explain that something is not permitted.
+/// Describes the privileges that may explain a permission error.
 fn privileges() -> String {
     match rustix::process::geteuid() {
         user if user.is_root() => "open the local API".to_owned(),
@@ -171,10 +171,10 @@ struct Inputs {
     edits: Option<Watch>,
     /// Containers that only this node has.
     local: watch::Receiver<Arc<LocalPart>>,
-    /// What managers say; `None` where a file does.
+    /// Desired state from the managers; `None` with a topology file.
     standing: Option<watch::Receiver<Standing>>,
     questions: mpsc::Receiver<Question>,
-    /// Somebody has asked over the API that the daemon end.
+    /// Signals a shutdown requested over the API.
     end: Arc<Notify>,
 }
 
@@ -232,7 +232,7 @@ fn follow_file(config: &Config) -> Result<Option<Watch>> {
 /// # Errors
 /// When the other nodes are not heard any more.
 async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members::Ended> {
-    let news = agent.news();
+    let audit_trigger = agent.audit_trigger();
     let mut garbage = time::interval(GARBAGE_INTERVAL);
     garbage.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut loads = time::interval(LOADS_INTERVAL);
@@ -258,14 +258,14 @@ async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members
                 let local = inputs.local.borrow_and_update().clone();
                 agent.follow_local(local).await;
             }
-            () = news.notified() => agent.audit().await,
+            () = audit_trigger.notified() => agent.audit().await,
             () = time::sleep_until(next) => agent.pass().await,
             _ = garbage.tick() => agent.collect_garbage(),
             _ = loads.tick() => agent.share_loads().await,
             question = inputs.questions.recv() => match question {
                 Some(question) => agent.answer(question),
                 None => {
-                    error!("nobody can ask any more");
+                    error!("the API is unavailable");
                     return Ok(());
                 }
             },

@@ -30,7 +30,7 @@ pub(crate) enum Unanswered {
     Dataplane(String),
 }
 
-/// What the agent is asked, and where the answer goes.
+/// A request to the agent, with its reply channel.
 #[derive(Debug)]
 pub(crate) enum Question {
     /// Every flow that has not expired.
@@ -41,15 +41,15 @@ pub(crate) enum Question {
     Drops(Answer<Vec<Drop>>),
     /// Connections of each backend, by its number.
     Loads(Answer<BTreeMap<u32, Load>>),
-    /// What the data plane has made for tasks and attached to interfaces.
+    /// Objects that the data plane has created for tasks and attached to interfaces.
     Attached(Answer<Attached>),
-    /// What `doctor` looks at.
+    /// Input for `doctor`.
     Subject(Answer<dataplane::CheckInput>),
-    /// What would become of a packet.
+    /// Predict the path of a packet.
     Trace(TraceOrigin, Packet, Answer<PacketPath>),
-    /// Have the packets of a client noted, for so long; `false` when somebody else's are.
+    /// Trace a client's packets for a duration; `false` while another client is traced.
     Watch(ProbeFilter, Duration, Answer<bool>),
-    /// What was noted since.
+    /// Trace events recorded since then.
     Sightings(Answer<Vec<TraceEvent>>),
     /// Have an endpoint of this node drain, or take part again; told when all nodes have applied it.
     Drain(
@@ -95,17 +95,17 @@ impl Live {
         self.ask(Question::Loads).await
     }
 
-    /// What the data plane has made for tasks and attached to interfaces.
+    /// Lists the objects that the data plane has created for tasks and attached to interfaces.
     pub(crate) async fn attached(&self) -> Result<Attached, Unanswered> {
         self.ask(Question::Attached).await
     }
 
-    /// What `doctor` looks at.
+    /// Collects the input for `doctor`.
     pub(crate) async fn subject(&self) -> Result<dataplane::CheckInput, Unanswered> {
         self.ask(Question::Subject).await
     }
 
-    /// What would become of a packet on this node.
+    /// Predicts the path of a packet on this node.
     pub(crate) async fn trace(
         &self,
         place: TraceOrigin,
@@ -123,7 +123,7 @@ impl Live {
         self.ask(|to| Question::Watch(filter, time, to)).await
     }
 
-    /// What the programs have noted of a client, and no longer do.
+    /// Stops tracing a client and returns its events.
     pub(crate) async fn sightings(&self) -> Result<Vec<TraceEvent>, Unanswered> {
         self.ask(Question::Sightings).await
     }
@@ -178,7 +178,7 @@ pub(crate) struct Flow {
     pub(crate) protocol: u8,
     /// The client, as the server sees it.
     pub(crate) client: SocketAddr,
-    /// What the client dialled; `None` for a flow that is not translated.
+    /// Address that the client dialled; `None` for a flow that is not translated.
     pub(crate) frontend: Option<SocketAddr>,
     /// The number of the backend, 0 for a flow that is not translated.
     pub(crate) backend: u32,
@@ -244,7 +244,7 @@ pub(crate) struct Drop {
     pub(crate) number: u32,
     /// Its name: `no-backend`.
     pub(crate) reason: &'static str,
-    /// What it means.
+    /// Human-readable explanation.
     pub(crate) description: &'static str,
     /// How often, since the data plane was made.
     pub(crate) count: u64,
@@ -282,7 +282,7 @@ pub(crate) struct Load {
     pub(crate) total: u64,
 }
 
-/// What the data plane has made.
+/// Objects created by the data plane.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attached {
     /// The programs, by name, with the interfaces that they are attached to.

@@ -22,11 +22,11 @@ use tracing::warn;
 use super::Standing;
 use super::answer;
 use super::live::Question;
-use super::peers::{DrainError, News, Peers};
+use super::peers::{DrainError, MergeOutcome, Peers};
 use super::state::{Applied, Audit, Load, State};
 use crate::config::{Config, Gossip};
 use crate::dns::{Lookup, Names};
-use crate::topology::{self, Loaded, Newcomers};
+use crate::topology::{self, Loaded, NewBackends};
 
 /// How soon a topology that cannot be on this host yet is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -35,19 +35,19 @@ const RETRY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct NodeAgent {
     config: Config,
-    /// What the node is called unless managers say otherwise.
+    /// Node name unless managers assign another.
     host_name: NodeName,
     since: SystemTime,
     dataplane: Option<Dataplane>,
-    /// Waits for changes that call for an audit, and wakes `news`.
+    /// Waits for changes that call for an audit, and wakes `audit_trigger`.
     listener: Option<JoinHandle<()>>,
     names: Names,
-    news: Arc<Notify>,
+    audit_trigger: Arc<Notify>,
     /// The other nodes; `None` where one file names them all, and outside a cluster.
     peers: Option<Peers>,
-    /// The same for whoever asks about them.
+    /// Publishes the gossip cluster handle.
     cluster: watch::Sender<Option<members::Cluster>>,
-    /// What managers have said last, and how the others are found by now.
+    /// Latest desired state from the managers, including peer discovery.
     standing: Standing,
     gossip: Option<Arc<Gossip>>,
     /// Until when the node waits for what managers assign to it.
@@ -57,7 +57,7 @@ pub(super) struct NodeAgent {
     conflicts: Arc<BTreeMap<EndpointName, LocalConflict>>,
     /// The topology without them, as it was taken last.
     shared: Option<Loaded>,
-    /// What a node without a cluster has: its address then, and its containers.
+    /// Address and containers of a node without a cluster.
     alone: Option<(IpAddr, Arc<LocalPart>)>,
     /// Right in itself, but not in force.
     pending: Option<Loaded>,
@@ -65,7 +65,7 @@ pub(super) struct NodeAgent {
     current: Option<Arc<Topology>>,
     load: Load,
     applied: Option<Applied>,
-    /// What came of the last time that the kernel was brought to a topology.
+    /// Result of the last attempt to apply a topology to the kernel.
     reached: Result<(), ApplyError>,
     problems: Vec<Problem>,
     refusals: Vec<Refusal>,
@@ -74,7 +74,7 @@ pub(super) struct NodeAgent {
     audit: Audit,
     state: watch::Sender<Arc<State>>,
     next: Instant,
-    newcomers: Newcomers,
+    new_backends: NewBackends,
     /// When the next backend that has come has waited long enough.
     grace_ends: Option<Instant>,
     /// When the kernel is to be looked at though there is nothing new.
@@ -110,7 +110,7 @@ impl NodeAgent {
             since,
             dataplane: None,
             listener: None,
-            news: Arc::new(Notify::new()),
+            audit_trigger: Arc::new(Notify::new()),
             cluster: watch::Sender::new(peers.as_ref().map(Peers::cluster)),
             peers,
             standing: Standing::default(),
@@ -131,7 +131,7 @@ impl NodeAgent {
             audit: Audit::default(),
             state: watch::Sender::new(Arc::new(state)),
             next: Instant::now(),
-            newcomers: Newcomers::default(),
+            new_backends: NewBackends::default(),
             grace_ends: None,
             audit_due: Instant::now(),
         }
@@ -148,11 +148,11 @@ impl NodeAgent {
     }
 
     /// Woken when the node's interfaces or addresses have changed, or something that netd has set up.
-    pub(super) fn news(&self) -> Arc<Notify> {
-        Arc::clone(&self.news)
+    pub(super) fn audit_trigger(&self) -> Arc<Notify> {
+        Arc::clone(&self.audit_trigger)
     }
 
-    /// The other nodes, for whoever asks about them.
+    /// Subscribes to the gossip cluster handle.
     pub(super) fn cluster(&self) -> watch::Receiver<Option<members::Cluster>> {
         self.cluster.subscribe()
     }
@@ -189,7 +189,7 @@ impl NodeAgent {
         self.pass().await;
     }
 
-    /// Reads the file because somebody asks for it: mistakes are told again, and the kernel is looked
+    /// Reloads the file on request: errors are logged again, and the kernel is looked
     /// at whatever the file says.
     pub(super) async fn reload_and_audit(&mut self) {
         self.load.errors.clear();
@@ -217,8 +217,8 @@ impl NodeAgent {
         self.take_standing().await;
         let is_new = match &mut self.peers {
             Some(peers) => {
-                let news = peers.join();
-                self.hear(news)
+                let merged = peers.join();
+                self.hear(merged)
             }
             None => self.is_fit(),
         };
@@ -235,7 +235,7 @@ impl NodeAgent {
             (None, _) => {}
         }
         self.publish();
-        self.next = self.patience();
+        self.next = self.deadline();
     }
 
     /// Whether the pending topology can be on this host. What cannot is told.
@@ -251,8 +251,8 @@ impl NodeAgent {
 
     /// Takes what the nodes say, which leaves out what cannot be; returns whether there is a topology to be
     /// put into force.
-    fn hear(&mut self, news: News) -> bool {
-        if let Some((loaded, refusals)) = news.cluster {
+    fn hear(&mut self, merged: MergeOutcome) -> bool {
+        if let Some((loaded, refusals)) = merged.cluster {
             for Refusal { owner, key, why } in &refusals {
                 if !self
                     .refusals
@@ -265,7 +265,7 @@ impl NodeAgent {
             self.take(loaded);
             self.refusals = refusals;
         }
-        self.refuse(news.errors);
+        self.refuse(merged.errors);
         self.pending.is_some()
     }
 
@@ -311,7 +311,7 @@ impl NodeAgent {
                 Some(dataplane) => dataplane.check_input(bpffs),
                 None => dataplane::CheckInput::bare(bpffs),
             };
-            // Whoever has stopped waiting misses nothing.
+            // The caller may have stopped waiting.
             return drop(to.send(Ok(subject)));
         }
         if let Question::Drain(endpoint, state, told, to) = question {
@@ -346,7 +346,7 @@ impl NodeAgent {
         }
     }
 
-    fn patience(&self) -> Instant {
+    fn deadline(&self) -> Instant {
         let due = self
             .grace_ends
             .map_or(self.audit_due, |end| end.min(self.audit_due));

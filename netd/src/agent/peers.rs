@@ -1,13 +1,13 @@
 //! The other nodes: what they say of themselves, and what this one tells them.
 //!
-//! What all nodes say is joined into one topology, this node's own part as its file has it now. That part is
-//! told to the others once it is in force here, so that nobody sends to a node that does not know yet; what
-//! goes is first told as draining, and goes when all have taken it out of their picks.
+//! Merges the records of all nodes and this node's current file into one topology. The local part is published only
+//! after it is applied here, so that peers never send to a node that is not ready. A backend is first published as
+//! draining, and removed once all nodes have taken it out of their backend tables.
 
-mod farewell;
 pub(crate) mod gateway;
 mod hearing;
 mod memory;
+mod pending_drain;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,9 +27,9 @@ use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
 use tracing::{debug, warn};
 
-use self::farewell::Farewell;
 use self::hearing::{Heard, said};
 use self::memory::Memory;
+use self::pending_drain::PendingDrain;
 use self::start::GossipThread;
 pub(crate) use self::start::own_address;
 use super::drains::Drains;
@@ -48,21 +48,21 @@ pub(super) struct Peers {
     /// The file, as it was last without mistakes; until then what this node has said before it was started.
     own: Own,
     mistakes: Vec<LoadError>,
-    /// What managers have assigned last, if they do, and the addresses that the host uses besides.
+    /// The managers' latest assignment, if any, and the other addresses that the host uses.
     assigned: Option<raw::Topology>,
     host: Arc<HostNetworks>,
     drains: Drains,
     memory: Memory,
     loads: Loads,
-    farewell: Option<Farewell>,
+    pending_drain: Option<PendingDrain>,
     /// Whether the node is about to leave for good.
     departs: bool,
     /// Endpoints that the kernel does not have.
     unattached: BTreeSet<String>,
-    /// Who waits until all nodes have applied what is told next.
+    /// Callers waiting for all nodes to apply the next update.
     asking: Vec<oneshot::Sender<Acknowledgement>>,
-    /// What is told at present to those who wait.
-    telling: JoinSet<Result<(), Untold>>,
+    /// Updates being published for waiting callers.
+    telling: JoinSet<Result<(), PublishError>>,
     /// `None` when everything is to be joined anew.
     joined: Option<Joined>,
     /// Whether the kernel has what was joined last.
@@ -70,7 +70,7 @@ pub(super) struct Peers {
     _thread: GossipThread,
 }
 
-/// What was joined last.
+/// The last merge.
 #[derive(Debug)]
 struct Joined {
     heard: Heard,
@@ -80,9 +80,9 @@ struct Joined {
     mark: Mark,
 }
 
-/// The others could not be told something.
+/// An update could not be published.
 #[derive(Debug)]
-struct Untold {
+struct PublishError {
     error: WriteError,
     /// Whether it was that this node leaves.
     departs: bool,
@@ -91,17 +91,17 @@ struct Untold {
 /// This node's records.
 type Records = BTreeMap<String, Body>;
 
-/// What has come of a look at everything that is known.
+/// Result of merging all known records.
 #[derive(Debug)]
-pub(super) struct News {
+pub(super) struct MergeOutcome {
     /// The cluster; `None` when nothing has changed.
     pub(super) cluster: Option<(Loaded, Vec<Refusal>)>,
-    /// What of this node's own file cannot be.
+    /// Errors in this node's own file.
     pub(super) errors: Vec<LoadError>,
 }
 
 impl Peers {
-    /// The members and their state, for whoever asks.
+    /// Handle to the members and their state.
     pub(super) fn cluster(&self) -> Cluster {
         self.cluster.clone()
     }
@@ -130,7 +130,7 @@ impl Peers {
         }
     }
 
-    /// What of the node's own part cannot be, so that it is not in force.
+    /// The error that keeps this node's own part from being applied.
     pub(super) fn mistake(&self) -> Option<&LoadError> {
         self.mistakes.first()
     }
@@ -150,7 +150,7 @@ impl Peers {
 
     /// Gives this node's tasks other ways out if another node has turned out to have theirs.
     fn make_way(&mut self) {
-        let is_settled = self.farewell.is_none();
+        let is_settled = self.pending_drain.is_none();
         if let Some(part) = self.assigned.take_if(|_| is_settled) {
             if self.gateway() == self.own.gateway() {
                 self.assigned = Some(part);
@@ -165,13 +165,13 @@ impl Peers {
         let (before, after) = (self.own.backends(), next.backends());
         let leaving: BTreeSet<_> = before.difference(&after).cloned().collect();
         if leaving.is_empty() {
-            self.farewell = None;
+            self.pending_drain = None;
             self.take(next);
             return;
         }
         let (asking, known) = oneshot::channel();
         self.asking.push(asking);
-        self.farewell = Some(Farewell {
+        self.pending_drain = Some(PendingDrain {
             next,
             leaving,
             known,
@@ -191,9 +191,9 @@ impl Peers {
     /// When this node takes no part in gossip any more, and will not until netd is started again.
     pub(super) async fn changed(&mut self) -> Result<(), Ended> {
         while self.joined.is_some() {
-            let farewell = async {
-                match &mut self.farewell {
-                    Some(farewell) => (&mut farewell.known).await,
+            let pending_drain = async {
+                match &mut self.pending_drain {
+                    Some(pending_drain) => (&mut pending_drain.known).await,
                     None => std::future::pending().await,
                 }
             };
@@ -202,16 +202,16 @@ impl Peers {
                 () = time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
                     return Ok(());
                 }
-                known = farewell => {
-                    if let Some(farewell) = self.farewell.take() {
-                        farewell.report(known.ok());
-                        self.take(farewell.next);
+                known = pending_drain => {
+                    if let Some(pending_drain) = self.pending_drain.take() {
+                        pending_drain.report(known.ok());
+                        self.take(pending_drain.next);
                     }
                     return Ok(());
                 }
                 Some(told) = self.telling.join_next() => {
-                    if let Ok(Err(Untold { error, departs })) = told {
-                        warn!(%error, "the other nodes are not told of this one's changes");
+                    if let Ok(Err(PublishError { error, departs })) = told {
+                        warn!(%error, "cannot publish this node's changes");
                         self.departs &= !departs;
                         return Ok(());
                     }
@@ -277,7 +277,7 @@ impl Peers {
     }
 
     /// Joins what everybody says, if anything of it is new.
-    pub(super) fn join(&mut self) -> News {
+    pub(super) fn join(&mut self) -> MergeOutcome {
         self.make_way();
         let snapshot = Arc::clone(&self.snapshots.borrow_and_update());
         let (records, missing) = self.records();
@@ -293,7 +293,7 @@ impl Peers {
             && last.records == records
         {
             last.mark = mark;
-            return News {
+            return MergeOutcome {
                 cluster: None,
                 errors,
             };
@@ -307,7 +307,7 @@ impl Peers {
             tellable,
             mark,
         });
-        News {
+        MergeOutcome {
             cluster: Some((loaded, joined.refusals)),
             errors,
         }
@@ -324,22 +324,22 @@ impl Peers {
         (joined, tellable)
     }
 
-    /// What this node says of itself, and what of its file cannot be.
+    /// Returns this node's records and the errors in its file.
     fn records(&self) -> (Records, Vec<LoadError>) {
         let leaves = |service: &str, endpoint: &str| {
             let pair = (service.to_owned(), endpoint.to_owned());
-            let farewell = self.farewell.as_ref();
+            let pending_drain = self.pending_drain.as_ref();
             self.departs
                 || self.drains.names().contains(endpoint)
                 || self.unattached.contains(endpoint)
-                || farewell.is_some_and(|farewell| farewell.leaving.contains(&pair))
+                || pending_drain.is_some_and(|pending_drain| pending_drain.leaving.contains(&pair))
         };
         let (part, missing) = self.own.present(leaves);
         (record::cut(part), missing)
     }
 
-    /// What was joined last is in force: tells the others this node's part of it, and that theirs is known.
-    /// Backends that are `unattached` drain; if that is news, everything is joined once more before.
+    /// Publishes this node's part of the applied merge and acknowledges the peers' parts. Backends that are
+    /// `unattached` drain; if that is a change, the merge is repeated first.
     pub(super) async fn applied(&mut self, unattached: &BTreeSet<String>) {
         let Some(mut joined) = self.joined.take() else {
             return;
@@ -363,17 +363,17 @@ impl Peers {
             let (cluster, departs) = (self.cluster.clone(), self.departs);
             self.telling.spawn(async move {
                 let told = ask(&cluster, changes, asking).await;
-                told.map_err(|error| Untold { error, departs })
+                told.map_err(|error| PublishError { error, departs })
             });
         } else if !changes.is_empty()
             && let Err(error) = self.cluster.write(changes).await
         {
-            warn!(%error, "the other nodes are not told of this one's changes");
+            warn!(%error, "cannot publish this node's changes");
         }
     }
 
-    /// What was joined last could not be put into force: whoever waits until all nodes have it hears so, and a
-    /// file that may be the remedy waits for nothing.
+    /// Handles a merge that could not be applied: notifies waiting callers, and takes a pending file at once because it
+    /// may fix the error.
     pub(super) fn failed(&mut self) {
         self.asking.clear();
         self.departs = false;
@@ -396,7 +396,7 @@ impl Peers {
         if !round.changes.is_empty()
             && let Err(error) = self.cluster.write(round.changes).await
         {
-            debug!(%error, "the other nodes are not told what this one carries");
+            debug!(%error, "cannot publish this node's loads");
         }
         round.others
     }
@@ -436,7 +436,7 @@ pub(crate) enum DrainError {
     /// One file describes all nodes.
     #[error("this node's topology file says what drains: `state = \"draining\"` in `backends`")]
     Static,
-    /// After a restart nobody would know of it.
+    /// The change would be lost on restart.
     #[error("write down which endpoints drain")]
     Unwritten(#[from] std::io::Error),
 }
@@ -449,7 +449,7 @@ async fn ask(
 ) -> Result<(), WriteError> {
     let known = cluster.write_and_wait(changes).await?;
     for told in asking {
-        // Whoever has stopped waiting misses nothing.
+        // The caller may have stopped waiting.
         let _ = told.send(known.clone());
     }
     Ok(())

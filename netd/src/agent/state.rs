@@ -1,4 +1,4 @@
-//! What the agent tells everybody else: one immutable snapshot after another.
+//! State of the agent, published as immutable snapshots.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ pub(crate) struct State {
     pub(crate) since: SystemTime,
     /// The topology file, and what became of its last reading.
     pub(crate) load: Load,
-    /// What nodes say and is not believed; empty where one file describes them all.
+    /// Rejected records; empty where one file describes all nodes.
     pub(crate) refusals: Vec<gossip::cluster::Refusal>,
     /// Whether the node waits for a cluster: there is nothing to be in place.
     pub(crate) is_idle: bool,
@@ -31,9 +31,9 @@ pub(crate) struct State {
     pub(crate) topology: Option<Arc<Topology>>,
     /// Which containers of this node have no place beside the topology, and why.
     pub(crate) conflicts: Arc<BTreeMap<EndpointName, LocalConflict>>,
-    /// What the data plane reported of itself at its last apply; `None` until one succeeded.
+    /// The data plane's report from its last apply; `None` until one succeeded.
     pub(crate) applied: Option<Applied>,
-    /// What stands in the way on this host.
+    /// Problems on this host.
     pub(crate) problems: Vec<Obstacle>,
     /// How often the kernel was found to be other than it was left.
     pub(crate) audit: Audit,
@@ -47,7 +47,7 @@ impl State {
     }
 }
 
-/// What the audits have found.
+/// Audit results.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Audit {
     /// When the last one was; `None` until there was one.
@@ -63,7 +63,7 @@ pub(crate) struct Audit {
 pub(crate) struct Repair {
     /// When it was put right.
     pub(crate) time: SystemTime,
-    /// What it was.
+    /// Human-readable description.
     pub(crate) what: String,
 }
 
@@ -90,7 +90,7 @@ pub(crate) struct Load {
     pub(crate) loaded_at: Option<SystemTime>,
     /// How many topologies have been taken, this one included.
     pub(crate) generation: u64,
-    /// What was wrong with the last reading; empty when it was taken.
+    /// Errors of the last load; empty if it was accepted.
     pub(crate) errors: Vec<LoadError>,
 }
 
@@ -99,13 +99,13 @@ pub(crate) struct Load {
 pub(crate) struct Obstacle {
     /// A short name that never changes, for scripts: `forward-policy`.
     pub(crate) code: String,
-    /// What is wrong.
+    /// Description of the problem.
     pub(crate) message: String,
-    /// What would be needed.
+    /// The unmet requirement.
     pub(crate) needed: String,
 }
 
-/// What the data plane uses of this host.
+/// Host resources that the data plane uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Applied {
     /// The interface that has this node's underlay address.

@@ -1,4 +1,4 @@
-//! What systemd is told, where it is there to hear it.
+//! Notifies systemd, if present.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) fn ready(state: &State) {
 pub(super) fn reloading() {
     match NotifyState::monotonic_usec_now() {
         Ok(now) => tell(&[NotifyState::Reloading, now]),
-        Err(error) => warn!(%error, "the service manager is not told of the reload"),
+        Err(error) => warn!(%error, "cannot notify the service manager of the reload"),
     }
 }
 

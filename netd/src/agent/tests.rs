@@ -154,11 +154,11 @@ async fn answered(
     client: &::api::Client,
     awaited: impl Fn(&::api::Status) -> bool,
 ) -> ::api::Status {
-    let patience = tokio::time::Instant::now() + Duration::from_secs(20);
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
     loop {
         match client.status().await {
             Ok(status) if awaited(&status) => return status,
-            outcome => assert!(tokio::time::Instant::now() < patience, "{outcome:?}"),
+            outcome => assert!(tokio::time::Instant::now() < deadline, "{outcome:?}"),
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -1,7 +1,7 @@
 use api::{DnsAnswer, DnsCounts, DnsQuestion, DnsRecord, DnsStatus};
 use axum::Json;
 use axum::extract::{Query, State};
-use gossip::names::question::Told;
+use gossip::names::question::TextAnswer;
 
 use super::endpoint;
 use super::refusal::Refusal;
@@ -53,7 +53,7 @@ pub(super) async fn show(
     }))
 }
 
-const fn status(told: &Told) -> DnsStatus {
+const fn status(told: &TextAnswer) -> DnsStatus {
     match told.code {
         0 => DnsStatus::NoError,
         2 => DnsStatus::ServFail,
@@ -62,7 +62,7 @@ const fn status(told: &Told) -> DnsStatus {
     }
 }
 
-fn records(told: Told) -> Vec<DnsRecord> {
+fn records(told: TextAnswer) -> Vec<DnsRecord> {
     let record = |line: gossip::names::question::Line| DnsRecord {
         name: line.name,
         ttl: line.ttl,

@@ -22,7 +22,7 @@ pub(super) async fn show(
     named(&agent, &name).await.map(Json)
 }
 
-/// The endpoint that somebody means.
+/// Finds the endpoint that a request names.
 pub(super) async fn named(agent: &Handle, wanted: &str) -> Result<Endpoint, Refusal> {
     find(endpoints(agent).await?, wanted)
 }
@@ -85,7 +85,7 @@ fn endpoint(
     }
 }
 
-/// What an endpoint is to each of its services, by their names.
+/// Backend state of an endpoint, by service name.
 type States = BTreeMap<String, BackendState>;
 
 /// The services of each endpoint that has any.

@@ -65,7 +65,7 @@ pub(super) async fn convergence(
     ))
 }
 
-/// What is held of one owner's records. The engine names those members only who hold something else.
+/// Convergence of one owner's records. The engine lists only members that differ.
 fn converged(owner: &gossip::OwnerState, members: &[&NodeName]) -> Convergence {
     let holder = |name: &&NodeName| {
         let differs = owner.members.iter().find(|it| it.member == **name);
@@ -169,7 +169,7 @@ pub(super) async fn leave(State(agent): State<Handle>) -> Result<Json<Departure>
         let text = "managers keep this node: have it leave by `netctl cluster leave`";
         return Err(Refusal::Unusable(text.to_owned()));
     }
-    // It goes on when the client hangs up: half a farewell would leave the node without any work.
+    // Continues if the client disconnects: a partial leave would leave the node without any work.
     let leaving = tokio::spawn(async move { depart(&agent).await });
     let left = leaving.await;
     left.map_err(|error| Refusal::Failed(error.to_string()))?

@@ -10,7 +10,7 @@ use model::{Backend, BackendId, Topology};
 
 use super::snapshot::INGRESS;
 
-/// What the tasks' way out of the cluster is called.
+/// Name of the tasks' egress network.
 const GATEWAY: &str = "gateway";
 
 /// The names that a topology gives.

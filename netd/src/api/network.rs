@@ -127,7 +127,7 @@ impl Named for NetworkDetail {
     }
 }
 
-/// Who is in a network.
+/// Members of a network.
 #[derive(Default)]
 struct Members {
     endpoints: Vec<String>,

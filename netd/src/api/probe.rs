@@ -12,10 +12,10 @@ use dataplane::trace::Packet;
 use super::refusal::Refusal;
 use super::snapshot::Snapshot;
 use super::trace::start::{Ends, ends};
-use super::trace::{Telling, shown};
+use super::trace::{PathFormatter, shown};
 use crate::agent::{Handle, chain};
 
-/// How long the programs go on after the wait for an answer: until whoever asked has collected.
+/// Extra tracing time after the reply timeout, for the caller to collect events.
 const MARGIN: Duration = Duration::from_secs(3);
 /// The longest wait for an answer.
 const LONGEST: Duration = Duration::from_secs(30);
@@ -126,16 +126,20 @@ fn told(ends: &Ends, sent: &DialResult) -> ProbeSent {
 
 pub(super) async fn collect(State(agent): State<Handle>) -> Result<Json<Vec<Sighting>>, Refusal> {
     let snapshot = Snapshot::of(&agent)?;
-    let telling = Telling::new(&snapshot);
+    let formatter = PathFormatter::new(&snapshot);
     let node = snapshot.state.node.to_string();
     let seen = agent.live.sightings().await?;
-    let tell = |seen: &dataplane::probe::TraceEvent| tell(&telling, node.clone(), seen);
+    let tell = |seen: &dataplane::probe::TraceEvent| tell(&formatter, node.clone(), seen);
     Ok(Json(seen.iter().map(tell).collect()))
 }
 
-fn tell(telling: &Telling<'_>, node: String, seen: &dataplane::probe::TraceEvent) -> Sighting {
-    let (verdict, reason, message) = telling.verdict(seen.outcome, &seen.packet_out);
-    let to = telling.to(seen.outcome);
+fn tell(
+    formatter: &PathFormatter<'_>,
+    node: String,
+    seen: &dataplane::probe::TraceEvent,
+) -> Sighting {
+    let (verdict, reason, message) = formatter.verdict(seen.outcome, &seen.packet_out);
+    let to = formatter.to(seen.outcome);
     Sighting {
         node,
         time_us: microseconds(seen.time),

@@ -22,7 +22,7 @@ pub(super) enum Refusal {
     NotFound {
         /// The kind of object.
         noun: &'static str,
-        /// What was asked for.
+        /// The requested name.
         name: String,
     },
     /// Several ids begin like that.
@@ -30,7 +30,7 @@ pub(super) enum Refusal {
     Ambiguous {
         /// The kind of object.
         noun: &'static str,
-        /// What was asked for.
+        /// The requested name.
         name: String,
         /// How many ids begin with it.
         matches: usize,
@@ -65,7 +65,7 @@ pub(super) enum Refusal {
     /// It would be in the way of another.
     #[error("{0}")]
     Busy(String),
-    /// What was asked for was tried, and failed.
+    /// The operation was attempted and failed.
     #[error("{0}")]
     Failed(String),
     /// Only managers know.

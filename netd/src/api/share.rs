@@ -1,4 +1,4 @@
-//! What part of new flows each backend is due.
+//! Each backend's expected share of new flows.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ impl Shares {
     }
 }
 
-/// Backends that are not ready get something only when nobody else may.
+/// Backends that are not ready get a share only if no other is eligible.
 fn divide(
     algorithm: Algorithm,
     backends: &[(BackendId, &Backend)],

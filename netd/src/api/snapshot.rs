@@ -7,7 +7,7 @@ use model::{PerFamily, ServiceId, Topology};
 use super::refusal::Refusal;
 use crate::agent::{Handle, State};
 
-/// What the ingress network is called.
+/// Name of the ingress network.
 pub(super) const INGRESS: &str = model::NetworkName::INGRESS;
 
 /// The agent's state, and the topology in it.

@@ -57,7 +57,7 @@ fn mode(agent: &Handle) -> &'static str {
     }
 }
 
-/// What only the kernel knows.
+/// Status read from the kernel.
 #[derive(Default)]
 struct Kernel {
     attached: Attached,
@@ -150,7 +150,7 @@ fn problems(state: &agent::State, silence: Option<Unanswered>) -> Vec<Problem> {
         problems.push(Problem {
             code: "no-dataplane".to_owned(),
             message: silence.to_string(),
-            needed: "netd's log says more".to_owned(),
+            needed: "see netd's log".to_owned(),
         });
     }
     problems

@@ -38,10 +38,10 @@ pub(super) async fn show(
         }
     };
     let path = agent.live.trace(place, packet).await?;
-    let telling = Telling::new(&snapshot);
-    let mut hops = vec![telling.hop(&path, packet)];
-    let next = telling.next(&path);
-    hops.extend(next.as_ref().map(|next| telling.guess(&path, next)));
+    let formatter = PathFormatter::new(&snapshot);
+    let mut hops = vec![formatter.hop(&path, packet)];
+    let next = formatter.next(&path);
+    hops.extend(next.as_ref().map(|next| formatter.guess(&path, next)));
     Ok(Json(Trace {
         id: shown(&packet),
         name,
@@ -83,13 +83,13 @@ pub(super) fn shown(packet: &Packet) -> String {
     format!("{name} {} -> {}", packet.source, packet.destination)
 }
 
-/// What a path is told with.
-pub(super) struct Telling<'a> {
+/// Context for describing a path.
+pub(super) struct PathFormatter<'a> {
     snapshot: &'a Snapshot,
     names: Names<'a>,
 }
 
-impl<'a> Telling<'a> {
+impl<'a> PathFormatter<'a> {
     pub(super) fn new(snapshot: &'a Snapshot) -> Self {
         let applied = snapshot.state.applied.as_ref();
         let encryption = applied.map(|it| it.encryption.clone()).unwrap_or_default();
@@ -189,7 +189,7 @@ impl<'a> Telling<'a> {
         })
     }
 
-    /// What is to be expected of the other node, from this one's topology.
+    /// Predicts the other node's steps from this node's topology.
     fn guess(&self, path: &PacketPath, next: &Next) -> Hop {
         let mut packet = path.packet;
         if next.question.backend != 0 {

@@ -15,21 +15,21 @@ use super::counts::{Counters, Loss};
 use super::resolvers::Source;
 use super::upstream::Upstream;
 
-/// Whom the node asks.
+/// Resolver configuration of the node.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// How many questions of one task others may be asked at a time: each takes a socket.
 const ERRANDS: usize = 64;
 
-/// What may be said at present; nothing until there is a topology in force.
-pub(super) type Said = watch::Receiver<Option<Arc<Index>>>;
+/// The current name index; `None` until a topology is applied.
+pub(super) type IndexReceiver = watch::Receiver<Option<Arc<Index>>>;
 
 /// Where tasks' views of the names come from.
 #[derive(Clone, Debug)]
 pub(super) enum Views {
     /// The topology in force, as it changes.
-    Live(Said),
-    /// What the last netd has left.
+    Live(IndexReceiver),
+    /// Names saved by the previous netd.
     Saved(Arc<Saved>),
 }
 
@@ -54,19 +54,19 @@ impl Views {
     }
 }
 
-/// What all clients share.
+/// State shared by all clients.
 #[derive(Debug)]
-pub(super) struct Desk {
+pub(super) struct ServerContext {
     pub(super) counters: Arc<Counters>,
     /// The way to the node's resolvers.
     upstream: Rc<Upstream>,
     /// Ways to the resolvers that tasks have of their own.
     others: RefCell<BTreeMap<Vec<SocketAddr>, Rc<Upstream>>>,
     /// Counts up from a random number; the order of addresses is a hash of it.
-    pub(super) chance: Cell<u64>,
+    pub(super) random: Cell<u64>,
 }
 
-impl Desk {
+impl ServerContext {
     /// `upstream` are the resolvers to ask instead of the node's own.
     pub(super) fn new(upstream: &[SocketAddr], counters: Arc<Counters>) -> Self {
         let source = Source::new(RESOLV_CONF.into(), upstream);
@@ -75,7 +75,7 @@ impl Desk {
             others: RefCell::default(),
             counters,
             // Nothing else in the standard library is as hard to foresee.
-            chance: Cell::new(RandomState::new().hash_one(0)),
+            random: Cell::new(RandomState::new().hash_one(0)),
         }
     }
 
@@ -105,10 +105,10 @@ pub(super) struct Client {
     asker: RefCell<Option<Asker>>,
     errands: Semaphore,
     upstream: Rc<Upstream>,
-    pub(super) desk: Rc<Desk>,
+    pub(super) context: Rc<ServerContext>,
 }
 
-/// What to do about a query at once.
+/// Immediate action for a query.
 pub(super) enum Reply {
     Bytes(Vec<u8>),
     /// [`Client::forward`] it.
@@ -118,33 +118,33 @@ pub(super) enum Reply {
 
 impl Client {
     /// Waits until there is anything to say.
-    pub(super) async fn new(task: TaskId, mut views: Views, desk: Rc<Desk>) -> Self {
+    pub(super) async fn new(task: TaskId, mut views: Views, context: Rc<ServerContext>) -> Self {
         views.ready().await;
         let asker = match &views {
             Views::Live(_) => None,
             Views::Saved(saved) => saved.asker(&task.namespace),
         };
         Self {
-            upstream: desk.upstream(&task),
+            upstream: context.upstream(&task),
             task,
             views: RefCell::new(views),
             asker: RefCell::new(asker),
             errands: Semaphore::new(ERRANDS),
-            desk,
+            context,
         }
     }
 
     /// Answers, and counts.
     pub(super) fn answer(&self, query: &[u8], channel: Channel) -> Reply {
         self.keep_up();
-        let counters = &self.desk.counters;
-        let chance = self.desk.chance.get();
-        self.desk.chance.set(chance.wrapping_add(1));
+        let counters = &self.context.counters;
+        let random = self.context.random.get();
+        self.context.random.set(random.wrapping_add(1));
         let asker = self.asker.borrow();
         let Some(asker) = asker.as_ref() else {
             return Reply::None;
         };
-        match asker.answer(query, channel, chance) {
+        match asker.answer(query, channel, random) {
             Verdict::Answer(reply) => {
                 counters.add(&counters.answered);
                 Reply::Bytes(reply)
@@ -163,7 +163,7 @@ impl Client {
 
     /// Has the node's resolvers answer; `None` when the task has too many such questions already.
     pub(super) async fn forward(&self, query: &[u8], channel: Channel) -> Option<Vec<u8>> {
-        let counters = &self.desk.counters;
+        let counters = &self.context.counters;
         let Ok(_errand) = self.errands.try_acquire() else {
             counters.loss(Loss::Busy);
             return None;

@@ -1,4 +1,4 @@
-//! What became of queries, in numbers.
+//! Counters of query outcomes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -49,7 +49,7 @@ pub(super) struct Counters {
     losses: [AtomicU64; Loss::ALL.len()],
 }
 
-/// What became of the queries of all tasks since netd started.
+/// Query outcomes of all tasks since netd started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     /// Answered from the topology.

@@ -91,7 +91,7 @@ fn turn(socket: &Rc<UdpSocket>, client: &Rc<Client>, batch: &mut Batch) -> io::R
     }
     if !replies.is_empty() {
         let sent = send(socket, &mut batch.told, &replies, &askers);
-        (sent..replies.len()).for_each(|_| client.desk.counters.loss(Loss::Unsent));
+        (sent..replies.len()).for_each(|_| client.context.counters.loss(Loss::Unsent));
     }
     if count < BATCH {
         return Err(io::ErrorKind::WouldBlock.into());
@@ -120,6 +120,6 @@ async fn forward(socket: Weak<UdpSocket>, client: Rc<Client>, query: Box<[u8]>, 
             .try_send_to(&reply, std::net::SocketAddrV4::from(asker).into())
             .is_err()
     {
-        client.desk.counters.loss(Loss::Unsent);
+        client.context.counters.loss(Loss::Unsent);
     }
 }

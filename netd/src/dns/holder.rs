@@ -79,7 +79,7 @@ impl Holder {
                 self.looked = Instant::now();
             }
             if identity(place) != own {
-                // Another one has the name: nobody can come here any more.
+                // Another holder owns the socket name, so this one is unreachable.
                 return Ok(());
             }
             if next == Next::End {

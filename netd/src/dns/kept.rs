@@ -1,4 +1,4 @@
-//! Answers of others that may be given again, and questions that somebody has asked already.
+//! Cache of upstream answers and in-flight queries.
 
 use std::collections::HashMap;
 use std::mem;
@@ -10,17 +10,17 @@ use tokio::sync::OnceCell;
 /// So many answers are kept, and as many older ones.
 const GENERATION: usize = 1024;
 
-/// What others have said.
+/// An upstream answer.
 #[derive(Clone, Debug)]
-pub(super) struct Told {
+pub(super) struct CachedAnswer {
     pub(super) bytes: Vec<u8>,
     pub(super) at: Instant,
     /// How long it is true.
     pub(super) life: Duration,
 }
 
-/// A question that was asked: whoever comes before there is an answer waits for the same one.
-pub(super) type Asked = Rc<OnceCell<Option<Told>>>;
+/// A forwarded query: duplicates wait for the same answer.
+pub(super) type Asked = Rc<OnceCell<Option<CachedAnswer>>>;
 
 /// Questions by their keys. The older generation goes as a whole when the younger is full; what was
 /// asked for meanwhile is in the younger.
@@ -43,7 +43,7 @@ impl Kept {
         asked
     }
 
-    /// Makes room: nobody may be told the same again.
+    /// Evicts an answer that must not be reused.
     pub(super) fn forget(&mut self, key: &[u8], asked: &Asked) {
         for generation in [&mut self.young, &mut self.old] {
             if generation.get(key).is_some_and(|it| Rc::ptr_eq(it, asked)) {
@@ -70,7 +70,7 @@ mod tests {
     }
 
     fn tell(asked: &Asked, at: Instant, life: u64) {
-        let told = Told {
+        let told = CachedAnswer {
             bytes: Vec::new(),
             at,
             life: Duration::from_secs(life),

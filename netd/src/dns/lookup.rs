@@ -1,18 +1,18 @@
-//! What a task would be told, for whoever looks into it from outside.
+//! Resolves names from a task's view, for diagnostics.
 
 use std::sync::Arc;
 
-use gossip::names::question::{self, Told};
+use gossip::names::question::{self, TextAnswer};
 use gossip::names::{Channel, Verdict};
 use model::EndpointName;
 
-use super::client::Said;
+use super::client::IndexReceiver;
 use super::counts::{Counters, Counts};
 
 /// Answers in a task's name server's place. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Lookup {
-    pub(super) said: Said,
+    pub(super) said: IndexReceiver,
     pub(super) counters: Arc<Counters>,
 }
 
@@ -31,13 +31,13 @@ pub(crate) enum Unresolved {
 }
 
 impl Lookup {
-    /// What became of tasks' queries so far.
+    /// Returns the query counters.
     pub(crate) fn counts(&self) -> Counts {
         self.counters.snapshot()
     }
 
     /// Resolves a name as the task of an endpoint would, on whichever node that is; without one, as
-    /// somebody who is on every network. `None` stands for what the node's resolvers say.
+    /// a client on every network. `None` means that the query would be forwarded upstream.
     ///
     /// # Errors
     /// See [`Unresolved`]. That there is no such name is an answer.
@@ -46,7 +46,7 @@ impl Lookup {
         name: &str,
         kind: &str,
         from: Option<&EndpointName>,
-    ) -> Result<Option<Told>, Unresolved> {
+    ) -> Result<Option<TextAnswer>, Unresolved> {
         let index = self
             .said
             .borrow()

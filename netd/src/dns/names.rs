@@ -1,4 +1,4 @@
-//! What the agent has of the name servers: it says what is in force and what is about to be.
+//! The agent's handle to the name servers: publishes the current and the pending index.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,26 +12,26 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
-use super::client::{Desk, Views};
+use super::client::{ServerContext, Views};
 use super::counts::Counters;
 use super::holder::{self, Held};
 use super::lookup::Lookup;
-use super::thread::{self, Order};
+use super::thread::{self, ServerCommand};
 
 /// The name servers of this node's tasks.
 #[derive(Debug)]
 pub(crate) struct Names {
     node: NodeName,
-    orders: mpsc::UnboundedSender<Order>,
+    commands: mpsc::UnboundedSender<ServerCommand>,
     said: watch::Sender<Option<Arc<Index>>>,
     counters: Arc<Counters>,
     served: BTreeMap<PathBuf, Served>,
     holder: holder::Client,
     /// Copies of new sockets, for the holder as soon as the kernel knows the task.
     fresh: Held,
-    /// What is in force.
+    /// Index of the applied topology.
     current: Option<Arc<Index>>,
-    /// What the kernel is being brought to.
+    /// Index of the topology being applied.
     coming: Option<Arc<Index>>,
     /// The tasks whose names are not served.
     problems: Vec<Problem>,
@@ -50,14 +50,14 @@ impl Names {
     /// `upstream` are the resolvers to ask instead of the node's own.
     pub(crate) fn start(node: NodeName, instance: &str, upstream: Vec<SocketAddr>) -> Self {
         open_many_files();
-        let (orders, received) = mpsc::unbounded_channel();
+        let (commands, received) = mpsc::unbounded_channel();
         let (said, heard) = watch::channel(None);
         let counters = Arc::new(Counters::default());
         let shared = Arc::clone(&counters);
         let holder = holder::Client::new(instance, node.clone(), upstream.clone());
         let serve = move || {
-            let desk = Desk::new(&upstream, shared);
-            if let Err(error) = thread::run(received, Views::Live(heard), desk) {
+            let context = ServerContext::new(&upstream, shared);
+            if let Err(error) = thread::run(received, Views::Live(heard), context) {
                 warn!(%error, "tasks' names are not served");
             }
         };
@@ -67,7 +67,7 @@ impl Names {
         }
         Self {
             node,
-            orders,
+            commands,
             said,
             counters,
             served: BTreeMap::new(),
@@ -83,11 +83,11 @@ impl Names {
     pub(crate) fn rename(&mut self, node: &NodeName) {
         self.node = node.clone();
         for (namespace, _) in std::mem::take(&mut self.served) {
-            self.order(Order::Leave(namespace));
+            self.submit(ServerCommand::Leave(namespace));
         }
     }
 
-    /// What keeps tasks from being served.
+    /// Problems that keep tasks from being served.
     pub(crate) fn problems(&self) -> &[Problem] {
         &self.problems
     }
@@ -138,7 +138,7 @@ impl Names {
         for namespace in over.collect::<Vec<_>>() {
             self.served.remove(&namespace);
             self.holder.release(namespace.clone());
-            self.order(Order::Leave(namespace));
+            self.submit(ServerCommand::Leave(namespace));
         }
         self.holder.release_left();
         for namespace in self.served.keys() {
@@ -183,7 +183,7 @@ impl Names {
                 let served = Served { resolver, identity };
                 self.served.insert(task.namespace.clone(), served);
                 self.fresh.insert(task.namespace.clone(), copy);
-                self.order(Order::Serve(task.clone(), sockets));
+                self.submit(ServerCommand::Serve(task.clone(), sockets));
             }
             Err(error) => {
                 let namespace = task.namespace.display();
@@ -197,9 +197,9 @@ impl Names {
         }
     }
 
-    fn order(&self, order: Order) {
+    fn submit(&self, command: ServerCommand) {
         // A thread that has ended has said why.
-        let _ = self.orders.send(order);
+        let _ = self.commands.send(command);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Whom the node itself asks for names.
+//! Upstream resolvers of the node.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr, SocketAddrV6, UdpSocket};
@@ -15,7 +15,7 @@ const PORT: u16 = 53;
 /// How long a look at the file is good for.
 const GLANCE: Duration = Duration::from_secs(1);
 
-/// What a resolv.conf(5) says.
+/// A parsed resolv.conf(5).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Resolvers {
     /// In the order in which they are to be asked.
@@ -32,7 +32,7 @@ pub(super) struct Source {
     chosen: Vec<SocketAddr>,
     said: Rc<Resolvers>,
     looked_at: Option<Instant>,
-    /// Changes when somebody writes or replaces the file.
+    /// Changes when the file is written or replaced.
     version: Option<(u64, i64, i64)>,
 }
 

@@ -17,7 +17,7 @@ use super::counts::Loss;
 const CONNECTIONS: usize = 64;
 /// How long a connection may say nothing, or take to take an answer.
 const IDLE: Duration = Duration::from_secs(10);
-/// How long nobody is accepted after the process had no room for one more.
+/// Backoff after `accept` runs out of resources.
 const REST: Duration = Duration::from_millis(100);
 
 /// Answers a task's connections. They end with this.
@@ -30,12 +30,12 @@ pub(super) async fn serve(listener: TcpListener, client: &Rc<Client>) {
             continue;
         };
         if connections.len() >= CONNECTIONS {
-            client.desk.counters.loss(Loss::Connections);
+            client.context.counters.loss(Loss::Connections);
             continue;
         }
         let client = Rc::clone(client);
         connections.spawn_local(async move {
-            // Whoever hangs up in the middle knows why.
+            // A client that disconnects early needs no error report.
             let _ = converse(stream, &client).await;
         });
     }

@@ -17,61 +17,61 @@ use tokio::task::{self, AbortHandle, LocalSet};
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::client::{Client, Desk, Views};
+use super::client::{Client, ServerContext, Views};
 use super::datagrams::{self, Batch};
 use super::streams;
 
 /// How often one looks whether a namespace still is where it was. Its sockets keep it alive, and with it
-/// interfaces that nobody wants any more.
+/// interfaces that are no longer needed.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
 
-/// What the thread is told.
+/// A command for the server thread.
 #[derive(Debug)]
-pub(super) enum Order {
+pub(super) enum ServerCommand {
     /// Serve a task, by these sockets and no older ones.
     Serve(TaskId, ResolverSockets),
     /// Serve it no more.
     Leave(PathBuf),
 }
 
-/// Serves tasks until nobody gives orders any more.
+/// Serves tasks until the command channel closes.
 pub(super) fn run(
-    orders: mpsc::UnboundedReceiver<Order>,
+    commands: mpsc::UnboundedReceiver<ServerCommand>,
     views: Views,
-    desk: Desk,
+    context: ServerContext,
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let floor = Floor {
         views,
-        desk: Rc::new(desk),
+        context: Rc::new(context),
         batch: Rc::new(RefCell::new(Batch::new())),
         served: BTreeMap::new(),
     };
-    LocalSet::new().block_on(&runtime, floor.follow(orders));
+    LocalSet::new().block_on(&runtime, floor.follow(commands));
     Ok(())
 }
 
 /// Everybody who is served, and what they have in common.
 struct Floor {
     views: Views,
-    desk: Rc<Desk>,
+    context: Rc<ServerContext>,
     batch: Rc<RefCell<Batch>>,
     served: BTreeMap<PathBuf, AbortHandle>,
 }
 
 impl Floor {
-    async fn follow(mut self, mut orders: mpsc::UnboundedReceiver<Order>) {
-        while let Some(order) = orders.recv().await {
-            match order {
-                Order::Serve(task, sockets) => {
+    async fn follow(mut self, mut commands: mpsc::UnboundedReceiver<ServerCommand>) {
+        while let Some(command) = commands.recv().await {
+            match command {
+                ServerCommand::Serve(task, sockets) => {
                     self.leave(&task.namespace);
                     let namespace = task.namespace.clone();
                     let serving = self.serve(task, sockets);
                     self.served.insert(namespace, serving);
                 }
-                Order::Leave(namespace) => self.leave(&namespace),
+                ServerCommand::Leave(namespace) => self.leave(&namespace),
             }
         }
     }
@@ -82,14 +82,14 @@ impl Floor {
     }
 
     fn serve(&self, task: TaskId, sockets: ResolverSockets) -> AbortHandle {
-        let (views, desk, batch) = (
+        let (views, context, batch) = (
             self.views.clone(),
-            Rc::clone(&self.desk),
+            Rc::clone(&self.context),
             Rc::clone(&self.batch),
         );
         let serving = async move {
             let namespace = task.namespace.clone();
-            let client = Rc::new(Client::new(task, views, desk).await);
+            let client = Rc::new(Client::new(task, views, context).await);
             if let Err(error) = serve(&namespace, sockets, &client, &batch).await {
                 let namespace = namespace.display();
                 warn!(%namespace, %error, "a task's names are not served");

@@ -1,8 +1,7 @@
 //! Questions that the node's own resolvers answer: passed on as they came, from the node's namespace.
 //!
-//! Each goes out by a socket of its own, so that its port is as hard to guess as its number. Whoever asks
-//! what somebody is asking already waits for the same answer; a resolver that asks its clients in turn,
-//! and so in the end us, asks itself no more than once.
+//! Each query uses its own socket, so that its port is as hard to guess as its ID. Duplicates of an in-flight query
+//! wait for the same answer, which also ends a forwarding loop after one round.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -16,7 +15,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 use super::counts::{Counters, Loss};
-use super::kept::{Kept, Told};
+use super::kept::{CachedAnswer, Kept};
 use super::resolvers::{Resolvers, Source};
 use super::streams;
 
@@ -24,7 +23,7 @@ use super::streams;
 const TRIES: usize = 3;
 /// How long an answer is waited for each time. All tries together take less than the 5 seconds after
 /// which tasks' own resolvers ask again.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The way to the node's resolvers.
 #[derive(Debug)]
@@ -80,7 +79,7 @@ impl Upstream {
         let ask = async || {
             let bytes = self.ask(&resolvers.servers, query, channel).await?;
             let (at, life) = (Instant::now(), relay::life(&bytes));
-            Some(Told { bytes, at, life })
+            Some(CachedAnswer { bytes, at, life })
         };
         let told = match relay::key(query, channel) {
             Some(key) => {
@@ -114,7 +113,7 @@ impl Upstream {
         for number in 0..tries {
             let server = (first + number) % servers.len();
             let exchange = self.exchange(servers[server], query, channel);
-            let Ok(Ok(reply)) = timeout(PATIENCE, exchange).await else {
+            let Ok(Ok(reply)) = timeout(QUERY_TIMEOUT, exchange).await else {
                 continue;
             };
             self.is_silent.set(false);
@@ -123,14 +122,14 @@ impl Upstream {
                 return Some(reply);
             }
             last = Some(reply);
-            // Whoever has failed to find it will fail again.
+            // A resolver that has failed on this name will fail again.
             if number + 1 >= servers.len() {
                 break;
             }
         }
         if last.is_none() {
             self.is_silent.set(true);
-            // It may be the name that nobody answers, so the order stays, unless some were not asked.
+            // The name may be at fault, so keep the resolver order unless some were not tried.
             if servers.len() > tries {
                 self.best.set((first + tries) % servers.len());
             }
@@ -223,7 +222,7 @@ mod tests {
             for _ in 0..2 {
                 assert!(!ask(&upstream, "slow.example").await.0);
                 let (is_answered, time) = ask(&upstream, "quick.example").await;
-                assert!(is_answered && time < PATIENCE, "after {time:?}");
+                assert!(is_answered && time < QUERY_TIMEOUT, "after {time:?}");
             }
         };
         LocalSet::new().run_until(test).await;

@@ -14,7 +14,7 @@ use model::{
     Topology, Vni,
 };
 
-/// What the kernel of a node should look like; `None` when the topology has no such node.
+/// Desired kernel state of a node; `None` when the topology has no such node.
 pub(crate) fn desired(topology: &Topology, node: &NodeName) -> Option<Desired> {
     let this = topology.nodes.get(node)?;
     let part = Part { topology, node };

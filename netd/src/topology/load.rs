@@ -44,7 +44,7 @@ pub(crate) struct LoadError {
     pub(crate) file: PathBuf,
     /// The line, from 1; 0 when the file as a whole is meant.
     pub(crate) line: usize,
-    /// What is wrong.
+    /// Description of the problem.
     pub(crate) message: String,
 }
 
@@ -112,7 +112,7 @@ fn check(file: &Path, text: &str, node: Option<&NodeName>) -> Result<Loaded, Vec
     Err(errors)
 }
 
-/// What is wrong with the namespace of an endpoint that the node should have, in a file that has
+/// Checks the namespace of an endpoint that the node should have, in a file that has
 /// other mistakes as well.
 fn missing_namespace(endpoint: &raw::Endpoint, node: &NodeName) -> Option<(usize, String)> {
     if endpoint.node.given()?.value != node.as_str() {
@@ -132,8 +132,7 @@ fn namespace_line(endpoint: &raw::Endpoint) -> Option<(EndpointName, usize)> {
     Some((name, endpoint.namespace.given()?.line))
 }
 
-/// What of the topology cannot be on this host: a node of another name, a namespace that is not
-/// there. Empty when everything can.
+/// Returns the conflicts between the topology and this host: a different node name, a missing namespace.
 pub(crate) fn unfit(loaded: &Loaded, node: &NodeName) -> Vec<LoadError> {
     let error = |line, message| LoadError {
         file: loaded.file.clone(),

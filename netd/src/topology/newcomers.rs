@@ -1,8 +1,7 @@
 //! Backends that have just come, on other nodes.
 //!
-//! Every node reads the file for itself, one a little later than the other. Whoever picks a backend that
-//! its own node does not know yet sends clients into a void that they leave after a second, when TCP
-//! repeats its SYN. So a new backend waits until its node has had time to read.
+//! Nodes read the file at slightly different times. A SYN sent to a backend that its own node does not know yet is
+//! lost, and TCP retransmits it after a second. So a new backend waits until its node has had time to read.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -24,12 +23,12 @@ struct Place {
 
 /// The backends on other nodes, between two passes.
 #[derive(Debug, Default)]
-pub(crate) struct Newcomers {
+pub(crate) struct NewBackends {
     /// `None` before the first pass: what the file names then was there before this process.
     known: Option<BTreeMap<u32, Place>>,
 }
 
-impl Newcomers {
+impl NewBackends {
     /// Takes backends that have just come out of the services that have others. Returns when the next
     /// one has waited long enough.
     pub(crate) fn hold_back(&mut self, desired: &mut Desired, now: Instant) -> Option<Instant> {
@@ -110,12 +109,12 @@ mod tests {
     }
 
     #[test]
-    fn newcomers_do_not_wait_where_there_are_no_others() {
-        let (now, mut newcomers) = (Instant::now(), Newcomers::default());
-        newcomers.hold_back(&mut smaller(), now);
+    fn new_backends_do_not_wait_where_there_are_no_others() {
+        let (now, mut new_backends) = (Instant::now(), NewBackends::default());
+        new_backends.hold_back(&mut smaller(), now);
         let mut desired = backends(true);
         assert!(picked(&desired).iter().any(|picked| !picked.is_empty()));
-        assert_eq!(newcomers.hold_back(&mut desired, now), Some(now + GRACE));
+        assert_eq!(new_backends.hold_back(&mut desired, now), Some(now + GRACE));
         assert_eq!(desired, backends(true));
     }
 
@@ -123,20 +122,20 @@ mod tests {
     fn what_was_there_before_the_process_does_not_wait() {
         let mut desired = part();
         assert_eq!(
-            Newcomers::default().hold_back(&mut desired, Instant::now()),
+            NewBackends::default().hold_back(&mut desired, Instant::now()),
             None
         );
         assert_eq!(desired, part());
     }
 
     #[test]
-    fn a_newcomer_waits_once_where_there_are_others() {
-        let (now, mut newcomers) = (Instant::now(), Newcomers::default());
+    fn a_new_backend_waits_once_where_there_are_others() {
+        let (now, mut new_backends) = (Instant::now(), NewBackends::default());
         let mut desired = smaller();
-        newcomers.hold_back(&mut desired, now);
+        new_backends.hold_back(&mut desired, now);
         assert_eq!(desired, smaller());
         let mut desired = part();
-        assert_eq!(newcomers.hold_back(&mut desired, now), Some(now + GRACE));
+        assert_eq!(new_backends.hold_back(&mut desired, now), Some(now + GRACE));
         assert_eq!(
             desired.backends,
             part().backends,
@@ -150,22 +149,22 @@ mod tests {
             assert_eq!(*held, if old.is_empty() { whole } else { old });
         }
         let mut desired = part();
-        assert_eq!(newcomers.hold_back(&mut desired, now + GRACE), None);
+        assert_eq!(new_backends.hold_back(&mut desired, now + GRACE), None);
         assert_eq!(desired, part());
         let mut desired = part();
-        assert_eq!(newcomers.hold_back(&mut desired, now), None);
+        assert_eq!(new_backends.hold_back(&mut desired, now), None);
     }
 
     #[test]
     fn one_that_moves_to_another_node_waits_again() {
-        let (now, mut newcomers) = (Instant::now(), Newcomers::default());
-        newcomers.hold_back(&mut part(), now);
+        let (now, mut new_backends) = (Instant::now(), NewBackends::default());
+        new_backends.hold_back(&mut part(), now);
         let mut moved = part();
         for endpoint in moved.endpoints.values_mut() {
             if let Location::Node(node) = &mut endpoint.location {
                 *node = "192.0.2.13".parse().unwrap();
             }
         }
-        assert_eq!(newcomers.hold_back(&mut moved, now), Some(now + GRACE));
+        assert_eq!(new_backends.hold_back(&mut moved, now), Some(now + GRACE));
     }
 }

@@ -17,7 +17,7 @@ use crate::document::Mistake;
 /// Stands for a file where there is none.
 const ASSIGNMENT: &str = "the node's assignment";
 
-/// What this node says of itself: its file, completed and free of errors.
+/// This node's part of the topology: its file, completed and validated.
 #[derive(Clone, Debug)]
 pub(crate) struct Own {
     file: PathBuf,
@@ -61,7 +61,7 @@ impl Own {
         Err(errors)
     }
 
-    /// What managers have assigned to the node, in the place of a file.
+    /// Uses the managers' assignment instead of a file.
     ///
     /// # Errors
     ///
@@ -84,7 +84,7 @@ impl Own {
         }
     }
 
-    /// What the node has said before, in the place of a file that has not been read yet.
+    /// Uses the node's saved records until the file has been read.
     pub(crate) fn remembered(file: &Path, said: raw::Topology, place: &Place) -> Self {
         let part = if said.nodes.is_empty() {
             // Nothing can be wrong with a file that says nothing.
@@ -98,7 +98,7 @@ impl Own {
         }
     }
 
-    /// What is checked.
+    /// The part to validate.
     #[cfg(test)]
     pub(crate) const fn part(&self) -> &raw::Topology {
         &self.part
@@ -123,8 +123,8 @@ impl Own {
         backends
     }
 
-    /// What the node can say now: endpoints whose namespace is not there are left out, and told. `drains` says
-    /// of a service and an endpoint behind it whether it is on its way out.
+    /// Returns the part that can be published now; endpoints without a namespace are omitted and reported. `drains`
+    /// decides whether an endpoint of a service is draining.
     pub(crate) fn present(
         &self,
         drains: impl Fn(&str, &str) -> bool,

@@ -1,4 +1,4 @@
-//! What the host needs for itself.
+//! Resources reserved for the host.
 
 use dataplane::Desired;
 use model::HostNetworks;

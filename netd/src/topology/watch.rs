@@ -12,7 +12,7 @@ use tokio::time::{self, Instant};
 /// How long a file has to be left alone before it counts as written: editors write in steps.
 const QUIET: Duration = Duration::from_millis(50);
 /// After this long an edit is told even if more follow.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MAX_DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// Watches the directory of a file, so that editors which replace the file are noticed too.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl Watch {
                 let now = Instant::now();
                 self.settling = Some(Settling {
                     quiet: now + QUIET,
-                    latest: now + PATIENCE,
+                    latest: now + MAX_DEBOUNCE,
                 });
                 continue;
             };
@@ -86,7 +86,7 @@ impl Watch {
 struct Settling {
     /// If nothing more is written.
     quiet: Instant,
-    /// Whatever is written.
+    /// Deadline regardless of further writes.
     latest: Instant,
 }
 

@@ -132,7 +132,7 @@ fn who_leaves_before_his_table_is_known_is_not_brought_back_either() {
 }
 
 #[test]
-fn a_farewell_that_comes_late_does_not_end_the_next_life() {
+fn a_leave_that_comes_late_does_not_end_the_next_life() {
     let mut net = Net::new(&["a", "b"]);
     net.write("a", &[("web", "1")]);
     let life = net.node("a").life();

@@ -9,7 +9,7 @@ use super::LARGEST_DATAGRAM;
 
 /// An answer, as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct TextAnswer {
     /// Response code: 0 for an existing name, 3 for a missing one.
     pub code: u16,
     /// Records of the answer, including aliases.
@@ -46,7 +46,7 @@ pub fn query(name: &str, kind: &str) -> Option<Vec<u8>> {
 
 /// Parses an answer; `None` if it is malformed.
 #[must_use]
-pub fn read(reply: &[u8]) -> Option<Told> {
+pub fn read(reply: &[u8]) -> Option<TextAnswer> {
     let reply = Message::from_vec(reply).ok()?;
     let records = reply.answers.iter().map(|record| Line {
         name: record.name.to_ascii(),
@@ -54,7 +54,7 @@ pub fn read(reply: &[u8]) -> Option<Told> {
         kind: record.record_type().to_string(),
         data: record.data.to_string(),
     });
-    Some(Told {
+    Some(TextAnswer {
         code: reply.metadata.response_code.into(),
         records: records.collect(),
     })

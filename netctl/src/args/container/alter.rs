@@ -12,7 +12,7 @@ use super::super::managed::Names;
 use super::super::value::nano_cpus;
 use super::restart;
 
-/// What changes containers, or is made of them.
+/// Subcommands that change or export containers.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlterVerb {
     /// Write an archive of a container's files, without what is mounted in it
@@ -21,10 +21,10 @@ pub(crate) enum AlterVerb {
     Commit(CommitArgs),
     /// Give a container another name
     Rename {
-        /// Name, ID or the beginning of an ID
+        /// Name, ID or ID prefix
         #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// The name to give
+        /// New name of the container
         #[arg(value_name = "NEW", value_parser = NonEmptyStringValueParser::new())]
         new: String,
     },
@@ -35,16 +35,16 @@ pub(crate) enum AlterVerb {
 /// Settings that can change while a container runs. Those that are not given stay.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Update {
-    /// Most memory: 64m; 0 for all
+    /// Memory limit: 64m; 0 for unlimited
     #[arg(short, long, value_name = "BYTES", value_parser = parse_size)]
     memory: Option<u64>,
-    /// Most processors: 0.5; 0 for all
+    /// CPU limit: 0.5; 0 for unlimited
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     cpus: Option<u64>,
-    /// Most processes and threads; 0 for any number
+    /// Maximum processes and threads; 0 for unlimited
     #[arg(long, value_name = "NUMBER")]
     pids_limit: Option<u64>,
-    /// When it is started again: no, on-failure, on-failure:3, always or unless-stopped
+    /// Restart policy: no, on-failure, on-failure:3, always or unless-stopped
     #[arg(long, value_name = "POLICY", value_parser = restart)]
     pub(crate) restart: Option<(RestartPolicy, u64)>,
     #[command(flatten)]
@@ -65,7 +65,7 @@ impl Update {
 /// An image that is to be made of a container.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CommitArgs {
-    /// Name, ID or the beginning of an ID
+    /// Name, ID or ID prefix
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
     /// Name of the image [default: none, it is known by its ID]
@@ -74,7 +74,7 @@ pub(crate) struct CommitArgs {
     /// Instruction of a Dockerfile that says how its containers run: 'CMD ["nginx"]'
     #[arg(short, long, value_name = "INSTRUCTION")]
     change: Vec<String>,
-    /// Who has made it
+    /// Author of the image
     #[arg(
         short,
         long,
@@ -83,7 +83,7 @@ pub(crate) struct CommitArgs {
         hide_default_value = true
     )]
     author: String,
-    /// What has changed
+    /// Commit message
     #[arg(
         short,
         long,
@@ -92,13 +92,13 @@ pub(crate) struct CommitArgs {
         hide_default_value = true
     )]
     message: String,
-    /// Have the processes of the container go on meanwhile; its files may not fit together then
+    /// Do not pause the container during the commit; its files may be inconsistent
     #[arg(long)]
     no_pause: bool,
 }
 
 impl CommitArgs {
-    /// What is meant.
+    /// Builds the API request.
     pub(crate) fn commit(self) -> Commit {
         Commit {
             name: self.image,
@@ -116,7 +116,7 @@ pub(crate) struct Export {
     /// File for the archive [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// Name, ID or the beginning of an ID
+    /// Name, ID or ID prefix
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
 }
@@ -124,22 +124,22 @@ pub(crate) struct Export {
 /// One more network for a container.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Connect {
-    /// Further name of the container there
+    /// Alias of the container on the network
     #[arg(long, value_name = "NAME")]
     alias: Vec<String>,
-    /// Its address there [default: any that is free]
+    /// Address of the container on the network [default: any that is free]
     #[arg(long, value_name = "ADDRESS")]
     ip: Option<IpAddr>,
-    /// The network
+    /// Network to connect to
     #[arg(value_name = "NETWORK", value_parser = NonEmptyStringValueParser::new())]
     network: String,
-    /// Name, ID or the beginning of an ID
+    /// Name, ID or ID prefix
     #[arg(value_name = "CONTAINER", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) container: String,
 }
 
 impl Connect {
-    /// What is meant.
+    /// Builds the API request.
     pub(crate) fn connecting(self) -> Connecting {
         Connecting {
             network: self.network,

@@ -37,7 +37,7 @@ pub(in crate::args) struct ContainerLists {
     /// tmpfs-size=BYTES, tmpfs-mode=MODE
     #[arg(long, value_name = "MOUNT", value_parser = mount)]
     mount: Vec<Mount>,
-    /// Further group of the containers' user
+    /// Supplementary group of the containers' user
     #[arg(long, alias = "group-add", value_name = "GROUP")]
     group: Vec<String>,
     /// Name for /etc/hosts: NAME:ADDRESS
@@ -58,7 +58,7 @@ pub(in crate::args) struct ContainerLists {
     /// Name server for names outside of the cluster [default: those of the node]
     #[arg(long, value_name = "ADDRESS")]
     dns: Vec<IpAddr>,
-    /// Where output goes: json-file, local, none, journald or syslog [default: json-file]
+    /// Log driver: json-file, local, none, journald or syslog [default: json-file]
     #[arg(long, value_name = "NAME")]
     log_driver: Option<String>,
     /// Option of the log driver: max-size=10m, max-file=3, syslog-address=udp://192.0.2.1:514
@@ -70,19 +70,19 @@ pub(in crate::args) struct ContainerLists {
     /// Device of the host: /dev/fuse, or /dev/sda:/dev/xvda:r
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     device: Vec<Device>,
-    /// no-new-privileges, or seccomp=unconfined for all system calls that the capabilities allow
+    /// Security option: no-new-privileges, or seccomp=unconfined for all system calls that the capabilities allow
     #[arg(long, value_name = "OPTION")]
     security_opt: Vec<SecurityOption>,
-    /// host for the processes of the host [default: the container's own]
+    /// PID namespace: host shares that of the host [default: the container's own]
     #[arg(long, value_name = "MODE")]
     pid: Option<HostMode>,
-    /// host for the host's shared memory [default: the container's own]
+    /// IPC namespace: host shares that of the host [default: the container's own]
     #[arg(long, value_name = "MODE")]
     ipc: Option<HostMode>,
     /// Size of /dev/shm [default: 64m]
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     shm_size: Option<u64>,
-    /// From -1000 to 1000: what is killed first when the host has no memory left
+    /// OOM score adjustment, -1000 to 1000; higher is killed first
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     oom_score_adj: Option<i32>,
 }
@@ -95,7 +95,7 @@ enum SecurityOption {
     Unfiltered,
 }
 
-/// Whose processes or memory a container has.
+/// Namespace mode for `--pid` and `--ipc`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum HostMode {
     Host,
@@ -285,7 +285,7 @@ fn ulimit(text: &str) -> Result<Pair<Ulimit>, String> {
         "-1" | "unlimited" => Ok(u64::MAX),
         _ => text
             .parse()
-            .map_err(|_| format!("{text} is no such number")),
+            .map_err(|_| format!("{text} is not a valid number")),
     };
     let value = Ulimit {
         soft: number(soft)?,

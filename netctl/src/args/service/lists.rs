@@ -30,7 +30,7 @@ pub(in crate::args) fn ports(text: &str) -> Result<Ports, String> {
         && published.len() != targets.len()
     {
         return Err(
-            "both ranges have the same number of ports, such as 8000-8010:80-90".to_owned(),
+            "both ranges must have the same number of ports, such as 8000-8010:80-90".to_owned(),
         );
     }
     let mut published = published.into_iter().flatten();
@@ -47,7 +47,7 @@ fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (number(first)?, number(last)?);
     if first == 0 || first > last {
-        return Err(format!("{text} is no range of ports"));
+        return Err(format!("{text} is not a port range"));
     }
     Ok(first..=last)
 }
@@ -59,7 +59,7 @@ pub(in crate::args) fn variable(text: &str) -> Result<Variables, String> {
         None => (text, env::var(text).ok()),
     };
     if name.is_empty() || name.contains(char::is_whitespace) {
-        return Err(format!("`{name}` is no name of a variable"));
+        return Err(format!("`{name}` is not a valid variable name"));
     }
     let set = value.map(|value| format!("{name}={value}"));
     Ok(Variables(set.into_iter().collect()))
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(read, ["DB_HOST=db", "DB_NAME=the shop"]);
         fs::write(&path, "A=1\nB C=2\n").unwrap();
         let error = env_file(path.to_str().unwrap()).unwrap_err();
-        assert_eq!(error, "line 2: `B C` is no name of a variable");
+        assert_eq!(error, "line 2: `B C` is not a valid variable name");
         assert!(env_file("/no/such/file").is_err());
     }
 }

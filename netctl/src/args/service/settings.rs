@@ -15,31 +15,31 @@ const ALGORITHMS: [&str; 12] = [
 /// Options that have one value. Those that are not given change nothing.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Settings {
-    /// How many tasks [default: 1]
+    /// Number of tasks [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(super) replicas: Option<u64>,
-    /// What tasks take for their host's name, such as {{.Node.Hostname}}
+    /// Host name of tasks, such as {{.Node.Hostname}}
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
-    /// Who tasks run as: a name or number, with a group behind a colon [default: root]
+    /// User of tasks: a name or UID, optionally followed by :GROUP [default: root]
     #[arg(short, long, value_name = "USER")]
     user: Option<String>,
-    /// Where tasks start [default: /]
+    /// Working directory of tasks [default: /]
     #[arg(short, long, value_name = "DIRECTORY")]
     workdir: Option<String>,
-    /// Signal that asks tasks to end [default: SIGTERM]
+    /// Signal that stops tasks [default: SIGTERM]
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// How long they may take to end before they are killed [default: 10s]
+    /// Time for a task to stop before it is killed [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     stop_grace_period: Option<u64>,
-    /// Most tasks on one node [default: any number]
+    /// Maximum tasks per node [default: unlimited]
     #[arg(long, value_name = "NUMBER")]
     replicas_max_per_node: Option<u64>,
-    /// What the service's name stands for: vip, or dnsrr for its tasks' addresses [default: vip]
+    /// Resolution of the service's name: vip, or dnsrr for its tasks' addresses [default: vip]
     #[arg(long, value_name = "WORD")]
     endpoint_mode: Option<EndpointMode>,
-    /// How its VIP picks a task [default: rr]
+    /// Load-balancing algorithm of the service's VIP [default: rr]
     #[arg(long, value_name = "NAME", value_parser = ALGORITHMS)]
     algorithm: Option<String>,
     /// How long a client stays with its task after its last new connection [default: 0]
@@ -59,60 +59,60 @@ pub(super) struct Settings {
 
 #[derive(Clone, Debug, clap::Args)]
 struct ResourceArgs {
-    /// Most processors that a task may use: 0.5 [default: all]
+    /// CPU limit per task: 0.5 [default: unlimited]
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     limit_cpu: Option<u64>,
-    /// Most memory: 64m [default: all]
+    /// Memory limit per task: 64m [default: unlimited]
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     limit_memory: Option<u64>,
-    /// Most processes and threads [default: any number]
+    /// Maximum processes and threads per task [default: unlimited]
     #[arg(long, value_name = "NUMBER")]
     limit_pids: Option<u64>,
-    /// Processors that a node has to have left for a task [default: 0]
+    /// CPUs reserved per task [default: 0]
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     reserve_cpu: Option<u64>,
-    /// Memory that a node has to have left [default: 0]
+    /// Memory reserved per task [default: 0]
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     reserve_memory: Option<u64>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
 struct RestartArgs {
-    /// When another task takes the place of one that has ended: none, on-failure or any [default: any]
+    /// Condition for restarting a task: none, on-failure or any [default: any]
     #[arg(long, value_name = "WORD")]
     restart_condition: Option<RestartCondition>,
-    /// How long after [default: 5s]
+    /// Delay before a restart [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     restart_delay: Option<u64>,
-    /// How often at most [default: always]
+    /// Maximum restarts [default: unlimited]
     #[arg(long, value_name = "NUMBER")]
     restart_max_attempts: Option<u64>,
-    /// The time in which attempts count [default: ever]
+    /// Time window in which restarts are counted [default: unlimited]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     restart_window: Option<u64>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
 pub(in crate::args) struct HealthArgs {
-    /// Command that ends with 0 if a task works
+    /// Health check command; exit status 0 means healthy
     #[arg(long, value_name = "COMMAND")]
     health_cmd: Option<String>,
-    /// Time between two of them [default: 30s]
+    /// Time between health checks [default: 30s]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     health_interval: Option<u64>,
-    /// How long one may take [default: 30s]
+    /// Timeout of a health check [default: 30s]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     health_timeout: Option<u64>,
-    /// After how many failures in a row a task does not work [default: 3]
+    /// Consecutive failed health checks that make a task unhealthy [default: 3]
     #[arg(long, value_name = "NUMBER")]
     health_retries: Option<u32>,
-    /// How long after the start failures do not count [default: 0]
+    /// Start period, in which failed health checks do not count [default: 0]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     health_start_period: Option<u64>,
-    /// Time between two until then [default: 5s]
+    /// Time between health checks during the start period [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     health_start_interval: Option<u64>,
-    /// Take tasks for working as soon as they run
+    /// Disable health checks: running tasks count as healthy
     #[arg(long, conflicts_with = "health_cmd")]
     no_healthcheck: bool,
 }
@@ -121,22 +121,22 @@ macro_rules! policies {
     ($($name:ident $prefix:literal)*) => {$(
         #[derive(Clone, Debug, clap::Args)]
         struct $name {
-            /// How many tasks are replaced at a time; 0 is all [default: 1]
+            #[arg(help = concat!("During ", $prefix, ": maximum tasks replaced at a time; 0 is all [default: 1]"))]
             #[arg(id = concat!($prefix, "-parallelism"), long = concat!($prefix, "-parallelism"), value_name = "NUMBER")]
             parallelism: Option<u64>,
-            /// How long to wait after each [default: 0]
+            #[arg(help = concat!("During ", $prefix, ": delay between task replacements [default: 0]"))]
             #[arg(id = concat!($prefix, "-delay"), long = concat!($prefix, "-delay"), value_name = "TIME", value_parser = millis)]
             delay: Option<u64>,
-            /// How long a new task is watched for failure [default: 5s]
+            #[arg(help = concat!("During ", $prefix, ": time to monitor each new task for failure [default: 5s]"))]
             #[arg(id = concat!($prefix, "-monitor"), long = concat!($prefix, "-monitor"), value_name = "TIME", value_parser = millis)]
             monitor: Option<u64>,
-            /// What happens when too many fail: pause, continue or rollback [default: pause]
+            #[arg(help = concat!("During ", $prefix, ": action when too many new tasks fail: pause, continue or rollback [default: pause]"))]
             #[arg(id = concat!($prefix, "-failure-action"), long = concat!($prefix, "-failure-action"), value_name = "WORD")]
             failure_action: Option<FailureAction>,
-            /// The share of tasks that may fail, 0 to 1 [default: 0]
+            #[arg(help = concat!("During ", $prefix, ": tolerated ratio of failed tasks, 0 to 1 [default: 0]"))]
             #[arg(id = concat!($prefix, "-max-failure-ratio"), long = concat!($prefix, "-max-failure-ratio"), value_name = "SHARE")]
             max_failure_ratio: Option<f32>,
-            /// What goes first: stop-first or start-first [default: stop-first]
+            #[arg(help = concat!("During ", $prefix, ": order of task replacement: stop-first or start-first [default: stop-first]"))]
             #[arg(id = concat!($prefix, "-order"), long = concat!($prefix, "-order"), value_name = "WORD")]
             order: Option<UpdateOrder>,
         }

@@ -1,7 +1,7 @@
 use super::*;
 use serde_json::json;
 
-/// What Go gives for the same template and a struct of the same fields.
+/// Expects Go's output for the same template and a struct of the same fields.
 #[test]
 fn templates_give_what_go_gives() {
     let cases = [

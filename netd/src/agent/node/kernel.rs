@@ -106,17 +106,17 @@ impl NodeAgent {
         };
         let mut events = dataplane.events().map_err(|error| error.problems)?;
         let mut tampering = dataplane.tampering().map_err(|error| error.problems)?;
-        let news = self.news();
+        let audit_trigger = self.audit_trigger();
         self.listener = Some(tokio::spawn(async move {
             let followed = async {
                 while events.changed().await.is_some() {
                     info!("the node's interfaces have changed");
-                    news.notify_one();
+                    audit_trigger.notify_one();
                 }
             };
             let watched = async {
                 while tampering.changed().await.is_some() {
-                    news.notify_one();
+                    audit_trigger.notify_one();
                 }
             };
             // Whichever ends, both begin anew with the next pass.
@@ -173,7 +173,7 @@ impl NodeAgent {
         desired.encryption = (*self.standing.encryption).clone();
         desired.ingress_from = self.config.ingress_from.iter().collect();
         if self.peers.is_none() {
-            self.grace_ends = self.newcomers.hold_back(&mut desired, Instant::now());
+            self.grace_ends = self.new_backends.hold_back(&mut desired, Instant::now());
         }
         self.names.prepare(topology, &mut desired).await;
         let outcome = dataplane.apply(&desired).await;
@@ -184,11 +184,11 @@ impl NodeAgent {
     }
 }
 
-/// Without gossip nobody tells what other nodes carry, and what they have told before does not hold.
+/// Clears the loads of other nodes, which are stale without gossip.
 fn forget_others(dataplane: &Dataplane) {
     if let Err(error) = dataplane.set_remote_loads(&BTreeMap::new()) {
         let error = answer::chain(&error);
-        warn!(error, "what other nodes have carried is not forgotten");
+        warn!(error, "cannot clear the loads of other nodes");
     }
 }
 

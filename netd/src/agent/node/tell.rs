@@ -1,4 +1,4 @@
-//! What the agent says of itself: in the log once, and to whoever asks.
+//! Publishes the agent's state and logs each change once.
 
 use std::sync::Arc;
 use std::time::SystemTime;

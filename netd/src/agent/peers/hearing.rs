@@ -13,7 +13,7 @@ use model::NodeName;
 use super::Records;
 use super::memory::Memory;
 
-/// What tells one state of the others' records from another: of each owner the last version, how many
+/// Fingerprint of the peers' records: of each owner the last version, how many
 /// records there are, whether it lives, how many are remembered from before the start, and whether any are.
 pub(super) type Heard = BTreeMap<NodeName, (u64, usize, Option<Presence>, usize, bool)>;
 
@@ -67,7 +67,7 @@ fn dead_since(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Option<I
     }
 }
 
-/// What has been heard of others than this node.
+/// Records received from other nodes.
 pub(super) fn heard(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Heard {
     let remembered = |name| memory.of(name, snapshot).map_or(0, BTreeMap::len);
     let mut heard: Heard = memory

@@ -1,7 +1,7 @@
-//! What the other nodes have said, remembered over restarts.
+//! Records of other nodes, persisted across restarts.
 //!
-//! A netd that has just started has heard nobody yet, while its kernel still leads to everybody. Until it
-//! has, what was heard before holds.
+//! After a restart the kernel still routes to all peers, but netd has no gossip from them yet. The saved records apply
+//! until it has.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,15 +19,15 @@ use tracing::warn;
 use super::Records;
 use super::hearing::standing;
 
-/// How long after the start nodes that nobody speaks of may still be about to be heard of.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// Time after the start for gossip to rediscover saved nodes.
+const REDISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Shortest time between two writes: a crash forgets what was heard in it.
 const REST: Duration = Duration::from_secs(1);
 
 /// Tells one start of the host from another.
 const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
-/// What the file holds, behind [`record::VERSION`].
+/// File contents after [`record::VERSION`].
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Contents {
     /// The start of the host in which it was written.
@@ -36,10 +36,10 @@ struct Contents {
     tables: BTreeMap<String, (u64, BTreeMap<String, Vec<u8>>)>,
 }
 
-/// What tells whether there is something new to write.
-type Standings = BTreeMap<NodeName, (u64, usize)>;
+/// Fingerprint that detects unsaved changes.
+type RecordVersions = BTreeMap<NodeName, (u64, usize)>;
 
-/// What was heard.
+/// Saved records of peers.
 #[derive(Debug)]
 pub(super) struct Memory {
     node: NodeName,
@@ -50,7 +50,7 @@ pub(super) struct Memory {
     pub(super) started: Instant,
     until: Instant,
     /// When something was written last, and what had been heard then.
-    written: Option<(Instant, Standings)>,
+    written: Option<(Instant, RecordVersions)>,
     /// Whether more has been heard since.
     is_behind: bool,
 }
@@ -61,7 +61,7 @@ impl Memory {
     pub(super) fn load(state_dir: &Path, node: &NodeName) -> Self {
         let file = state_dir.join(dataplane::DAEMON_STATE_DIR).join("peers");
         let contents = read(&file).unwrap_or_else(|error| {
-            warn!(file = %file.display(), %error, "what other nodes have said before is not known");
+            warn!(file = %file.display(), %error, "cannot read the saved records of other nodes");
             Contents::default()
         });
         let table = |(name, (version, records)): (String, (u64, BTreeMap<_, Vec<u8>>))| {
@@ -78,7 +78,7 @@ impl Memory {
             file,
             before,
             started,
-            until: started + PATIENCE,
+            until: started + REDISCOVERY_TIMEOUT,
             written: None,
             is_behind: false,
         }
@@ -88,7 +88,7 @@ impl Memory {
     pub(super) fn erase(&self) {
         match fs::remove_file(&self.file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                warn!(file = %self.file.display(), %error, "what other nodes have said stays on disk");
+                warn!(file = %self.file.display(), %error, "cannot remove the saved records of other nodes");
             }
             Ok(()) | Err(_) => {}
         }
@@ -102,14 +102,14 @@ impl Memory {
         fades.into_iter().chain(is_written).min()
     }
 
-    /// What a node has said before, as long as not all of it has been heard again.
+    /// Saved records of a node, until all have been received again.
     pub(super) fn of(&self, node: &NodeName, snapshot: &Snapshot) -> Option<&Records> {
         let (version, records) = self.before.get(node)?;
         let heard = snapshot.tables.get(node).map_or(0, |table| table.version());
         (heard < *version).then_some(records)
     }
 
-    /// What a node has said before.
+    /// Saved records of a node.
     pub(super) fn records(&self, node: &NodeName) -> Records {
         let before = self.before.get(node);
         before
@@ -127,7 +127,7 @@ impl Memory {
         self.before.keys()
     }
 
-    /// Forgets what nobody has said again, once there was time for it and somebody to say it.
+    /// Expires unconfirmed records once the timeout has passed and a peer could have confirmed them.
     pub(super) fn fade(&mut self, has_company: bool) {
         if Instant::now() < self.until {
             return;
@@ -135,7 +135,7 @@ impl Memory {
         if has_company {
             self.before.clear();
         } else {
-            self.until = Instant::now() + PATIENCE;
+            self.until = Instant::now() + REDISCOVERY_TIMEOUT;
         }
     }
 
@@ -143,7 +143,7 @@ impl Memory {
     pub(super) fn keep(&mut self, snapshot: &Snapshot, is_last: bool) {
         let each = snapshot.tables.iter();
         let standings = each.map(|(name, table)| (name.clone(), standing(table)));
-        let standings: Standings = standings.collect();
+        let standings: RecordVersions = standings.collect();
         let written = self.written.as_ref();
         self.is_behind = false;
         if written.is_some_and(|(_, last)| *last == standings) {
@@ -155,7 +155,7 @@ impl Memory {
         }
         self.written = Some((Instant::now(), standings));
         if let Err(error) = self.write(snapshot) {
-            warn!(file = %self.file.display(), %error, "what other nodes say is not written down");
+            warn!(file = %self.file.display(), %error, "cannot save the records of other nodes");
         }
     }
 
@@ -187,7 +187,7 @@ impl Memory {
     }
 }
 
-/// What another version has written is not understood, and heard again soon.
+/// Ignores files of another version; gossip soon restores their contents.
 fn read(file: &Path) -> io::Result<Contents> {
     let bytes = match fs::read(file) {
         Ok(bytes) => bytes,

@@ -102,7 +102,7 @@ impl Peers {
             drains,
             memory,
             loads: Loads::new(config.node.clone()),
-            farewell: None,
+            pending_drain: None,
             departs: false,
             unattached: BTreeSet::new(),
             asking: Vec::new(),
@@ -154,7 +154,7 @@ fn with_remembered(seeds: &Discovery, memory: &Memory) -> Discovery {
     Discovery::Static(seeds)
 }
 
-/// The keys; a node that joins nobody makes them if there are none.
+/// Loads the keys; a node without seeds creates them if there are none.
 fn keys(file: &Path, seeds: &Discovery) -> Result<KeyRing> {
     let is_first = matches!(seeds, Discovery::Static(seeds) if seeds.is_empty());
     if file.exists() {

@@ -64,7 +64,7 @@ async fn take_out(manager: Manager, name: &str, removal: Removal) -> Answer<Refe
     Ok(reference(removing.await?))
 }
 
-/// Who keeps the log.
+/// Members of the Raft log.
 struct Seats {
     leader: Option<u64>,
     voters: BTreeSet<u64>,

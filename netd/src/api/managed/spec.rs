@@ -12,7 +12,7 @@ pub(super) use told::{platform, wire_node, wire_service};
 /// The network of the nodes themselves, as containers of services name it.
 const HOST: &str = "host";
 
-/// What means the same in another crate's words.
+/// Conversion to the equivalent type of another crate.
 pub(super) trait Same<T> {
     /// Those words.
     fn same(self) -> T;

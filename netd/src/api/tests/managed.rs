@@ -1,4 +1,4 @@
-//! What a manager is asked for, with a real one that keeps the state of a cluster with one node.
+//! Tests of the manager API against a real single-node cluster.
 
 use api::ClientError;
 use api::cluster::{

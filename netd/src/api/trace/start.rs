@@ -22,14 +22,14 @@ pub(super) enum Start {
     Elsewhere(String),
 }
 
-/// Who sends.
+/// Sender of the packet.
 enum Source<'a> {
     Task(&'a EndpointName, &'a Endpoint),
     Node(&'a NodeName, &'a Node),
     Outside(IpAddr),
 }
 
-/// Who sends a probe, and where to.
+/// Source and destination of a probe.
 #[derive(Debug)]
 pub(in crate::api) struct Ends {
     /// The node that the sender is on.
@@ -43,7 +43,7 @@ pub(in crate::api) struct Ends {
     pub(in crate::api) own: Option<[IpAddr; 2]>,
     /// The port that it sends from; never 0.
     pub(in crate::api) port: u16,
-    /// What it dials.
+    /// Address that the sender dials.
     pub(in crate::api) target: SocketAddr,
 }
 

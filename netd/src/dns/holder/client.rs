@@ -1,5 +1,5 @@
-//! netd's side: what an earlier netd has left, and a thread that keeps the holder up to date. Nobody waits for
-//! the holder, and one that was lost is replaced and told everything again.
+//! netd's side: sockets inherited from the previous netd, and a thread that updates the holder. Callers never block on
+//! the holder; a lost one is replaced and resynchronised.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
@@ -30,25 +30,25 @@ use crate::dns::thread::LOOK;
 
 /// Where holders are found.
 const DIRECTORY: &str = "/run/netd";
-/// What follows the instance in the name of its holder's socket.
+/// Suffix after the instance in the holder's socket name.
 const SUFFIX: &str = ".names";
 
 /// Saving names takes at most one part in so many of the thread's time, however often they change.
 const PAUSES: u32 = 10;
 
 /// How long the holder may take for an answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The holder of an instance, as netd has it.
 #[derive(Debug)]
 pub(crate) struct Client {
-    orders: mpsc::Sender<Order>,
-    /// What an earlier netd has left.
+    commands: mpsc::Sender<HolderCommand>,
+    /// Sockets inherited from the previous netd.
     left: Held,
 }
 
 #[derive(Debug)]
-enum Order {
+enum HolderCommand {
     Hold(PathBuf, ResolverSockets),
     Release(PathBuf),
     /// These names are in force.
@@ -64,7 +64,7 @@ impl Client {
             Ok((holder, left)) => (Some(holder), left),
             Err(_) => (None, Held::default()),
         };
-        let (orders, received) = mpsc::channel();
+        let (commands, received) = mpsc::channel();
         let keeper = Keeper {
             place,
             holder,
@@ -81,7 +81,7 @@ impl Client {
         if let Err(error) = thread.spawn(move || keeper.follow(&received)) {
             warn!(%error, "queries for names are refused while netd restarts");
         }
-        Self { orders, left }
+        Self { commands, left }
     }
 
     /// The sockets of a task that an earlier netd has opened.
@@ -91,29 +91,29 @@ impl Client {
 
     /// Has these held as well, in place of earlier ones of that namespace.
     pub(crate) fn hold(&self, namespace: PathBuf, sockets: ResolverSockets) {
-        self.order(Order::Hold(namespace, sockets));
+        self.submit(HolderCommand::Hold(namespace, sockets));
     }
 
     /// Lets go of a task's sockets.
     pub(crate) fn release(&self, namespace: PathBuf) {
-        self.order(Order::Release(namespace));
+        self.submit(HolderCommand::Release(namespace));
     }
 
     /// Has these names answered while netd is away.
     pub(crate) fn remember(&self, names: Arc<Index>) {
-        self.order(Order::Remember(names));
+        self.submit(HolderCommand::Remember(names));
     }
 
-    /// Lets go of what an earlier netd has left and nobody has taken.
+    /// Releases inherited sockets that are still unclaimed.
     pub(crate) fn release_left(&mut self) {
         let left = std::mem::take(&mut self.left);
         left.iter()
             .for_each(|(namespace, _)| self.release(namespace.to_owned()));
     }
 
-    fn order(&self, order: Order) {
+    fn submit(&self, command: HolderCommand) {
         // A thread that could not start has said so.
-        let _ = self.orders.send(order);
+        let _ = self.commands.send(command);
     }
 }
 
@@ -123,7 +123,7 @@ struct Keeper {
     holder: Option<OwnedFd>,
     /// The holder, if this netd has started it.
     process: Option<Child>,
-    /// What it is to have.
+    /// Sockets that the holder should have.
     held: Held,
     /// When there was none to be had.
     failed: Option<Instant>,
@@ -140,19 +140,19 @@ struct Keeper {
 }
 
 impl Keeper {
-    fn follow(mut self, orders: &mpsc::Receiver<Order>) {
+    fn follow(mut self, commands: &mpsc::Receiver<HolderCommand>) {
         loop {
-            match orders.recv_timeout(self.patience()) {
-                Ok(Order::Hold(namespace, sockets)) => {
+            match commands.recv_timeout(self.command_timeout()) {
+                Ok(HolderCommand::Hold(namespace, sockets)) => {
                     self.tell(|holder| message::hold(holder, &namespace, &sockets));
                     self.held.insert(namespace, sockets);
                     self.ensure();
                 }
-                Ok(Order::Release(namespace)) => {
+                Ok(HolderCommand::Release(namespace)) => {
                     self.tell(|holder| message::release(holder, &namespace));
                     self.held.take(&namespace);
                 }
-                Ok(Order::Remember(names)) => self.unsaved = Some(names),
+                Ok(HolderCommand::Remember(names)) => self.unsaved = Some(names),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
@@ -165,8 +165,8 @@ impl Keeper {
         }
     }
 
-    /// How long an order may be waited for.
-    fn patience(&self) -> Duration {
+    /// Timeout for the next command.
+    fn command_timeout(&self) -> Duration {
         if self.unsaved.is_some() && self.holder.is_some() {
             self.due.saturating_duration_since(Instant::now()).min(LOOK)
         } else {
@@ -174,7 +174,7 @@ impl Keeper {
         }
     }
 
-    /// Writes the names down for the holder, if it is there: without one nobody would remove them.
+    /// Saves the names only if a holder runs, because the holder removes the file.
     fn save(&mut self) {
         if self.holder.is_none() {
             return;
@@ -258,8 +258,8 @@ fn has_gone(holder: &OwnedFd) -> bool {
 /// Connects to the holder, and takes what it has.
 pub(super) fn meet(place: &Path) -> io::Result<(OwnedFd, Held)> {
     let holder = socket()?;
-    set_socket_timeout(&holder, Timeout::Recv, Some(PATIENCE))?;
-    set_socket_timeout(&holder, Timeout::Send, Some(PATIENCE))?;
+    set_socket_timeout(&holder, Timeout::Recv, Some(REPLY_TIMEOUT))?;
+    set_socket_timeout(&holder, Timeout::Send, Some(REPLY_TIMEOUT))?;
     connect(&holder, &SocketAddrUnix::new(place)?)?;
     let mut left = Held::default();
     loop {

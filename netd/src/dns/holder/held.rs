@@ -7,7 +7,7 @@ use dataplane::ResolverSockets;
 
 use crate::dns::thread::identity;
 
-/// Sockets that nobody reads, each pair as long as its namespace is where it was: they would keep it alive.
+/// Idle socket pairs. Each is dropped when its namespace leaves its path, or it would keep the namespace alive.
 #[derive(Debug, Default)]
 pub(crate) struct Held(BTreeMap<PathBuf, One>);
 

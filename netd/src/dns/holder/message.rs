@@ -1,4 +1,4 @@
-//! What netd and the holder say to each other, a packet each: a letter, then a namespace's path.
+//! Messages between netd and the holder, a packet each: a letter, then a namespace's path.
 
 use std::ffi::OsStr;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -25,7 +25,7 @@ const END: u8 = b'e';
 pub(super) enum Message {
     /// These sockets are in this namespace.
     Hold(PathBuf, ResolverSockets),
-    /// Nobody needs those of this namespace any more.
+    /// The sockets of this namespace are no longer needed.
     Release(PathBuf),
     /// To netd: that was all. To the holder: it is not needed any more.
     End,

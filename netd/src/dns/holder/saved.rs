@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use model::NodeName;
 use serde::{Deserialize, Serialize};
 
-/// What the file begins with. A holder of another build leaves other formats alone.
+/// First byte of the file. A holder of another build ignores other formats.
 const FORMAT: u8 = 1;
-/// What follows the instance in the file's name.
+/// Suffix after the instance in the file name.
 pub(super) const SUFFIX: &str = ".saved";
 
-/// What the holder has to know to answer in netd's place.
+/// Data that the holder needs to answer in netd's place.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Names {
     pub(super) node: NodeName,

@@ -10,14 +10,14 @@ use tokio::sync::mpsc;
 
 use super::held::Held;
 use super::saved::{self, Names};
-use crate::dns::client::{Desk, Views};
+use crate::dns::client::{ServerContext, Views};
 use crate::dns::counts::Counters;
-use crate::dns::thread::{self, Order};
+use crate::dns::thread::{self, ServerCommand};
 
 /// A thread that serves the tasks whose sockets are held. It ends with this.
 #[derive(Debug)]
 pub(super) struct Serving {
-    orders: mpsc::UnboundedSender<Order>,
+    commands: mpsc::UnboundedSender<ServerCommand>,
     /// The namespaces that are still served.
     served: BTreeSet<PathBuf>,
 }
@@ -31,7 +31,7 @@ impl Serving {
             views,
         } = Names::read(&saved::path(place))?;
         let views = Views::Saved(Arc::new(Saved::read(&views).ok()?));
-        let (orders, received) = mpsc::unbounded_channel();
+        let (commands, received) = mpsc::unbounded_channel();
         let mut served = BTreeSet::new();
         for (namespace, sockets) in held.iter() {
             served.insert(namespace.to_owned());
@@ -39,24 +39,26 @@ impl Serving {
                 node: node.clone(),
                 namespace: namespace.to_owned(),
             };
-            orders
-                .send(Order::Serve(task, sockets.try_clone().ok()?))
+            commands
+                .send(ServerCommand::Serve(task, sockets.try_clone().ok()?))
                 .ok()?;
         }
         let serve = move || {
-            let desk = Desk::new(&upstream, Arc::new(Counters::default()));
+            let context = ServerContext::new(&upstream, Arc::new(Counters::default()));
             // Without a thread queries wait, as they do without names.
-            let _ = thread::run(received, views, desk);
+            let _ = thread::run(received, views, context);
         };
         let thread = std::thread::Builder::new().name("dns".to_owned());
         thread.spawn(serve).ok()?;
-        Some(Self { orders, served })
+        Some(Self { commands, served })
     }
 
     /// Serves a task no more; returns whether none is left.
     pub(super) fn leave(&mut self, namespace: &Path) -> bool {
         // A thread that has ended serves nothing.
-        let _ = self.orders.send(Order::Leave(namespace.to_owned()));
+        let _ = self
+            .commands
+            .send(ServerCommand::Leave(namespace.to_owned()));
         self.served.remove(namespace);
         self.served.is_empty()
     }

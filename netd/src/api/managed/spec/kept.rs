@@ -45,7 +45,7 @@ pub(crate) enum BadSpec {
     Alias {
         /// As it was given.
         alias: String,
-        /// What is wrong with it.
+        /// The validation error.
         source: BadName,
     },
     /// A constraint is none.
@@ -136,7 +136,7 @@ pub(in crate::api::managed) fn node(spec: wire::NodeSpec) -> NodeSpec {
     }
 }
 
-/// What a container of one node runs, and what it may use. Such a container has no secrets or configs.
+/// Converts the command and limits of a local container, which has no secrets or configs.
 pub(crate) fn local_task(spec: &wire::TaskSpec) -> Result<(Process, Resources), BadSpec> {
     let (add, drop) = (spec.cap_add.as_deref(), spec.cap_drop.as_deref());
     let capabilities = Capabilities::read(add.unwrap_or_default(), drop.unwrap_or_default())?;
@@ -204,7 +204,7 @@ fn process(spec: &wire::TaskSpec, capabilities: Capabilities) -> Process {
     }
 }
 
-/// What a task may do as root. Where nodes of release 0.1 may run it, there is only one answer.
+/// Capabilities of a task. Only one set is valid if nodes of release 0.1 may run it.
 fn capabilities(state: &State, spec: &wire::TaskSpec) -> Result<Capabilities, BadCapability> {
     let (add, drop) = (spec.cap_add.as_deref(), spec.cap_drop.as_deref());
     if add.or(drop).is_none() && state.format() == Format::FIRST {

@@ -98,7 +98,7 @@ fn task(state: &State, spec: &TaskSpec) -> wire::TaskSpec {
     }
 }
 
-/// What nodes run on: `linux/amd64`.
+/// Formats a platform: `linux/amd64`.
 pub(in crate::api::managed) fn platform(it: &Platform) -> String {
     format!("{}/{}", it.os, it.architecture)
 }

@@ -1,4 +1,4 @@
-//! Backends that take leave before they are taken out of this node's file.
+//! Drains backends that were removed from this node's file.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +11,15 @@ use crate::topology::Own;
 /// The next version of the file, which lacks backends that the last one had: until all nodes know that they
 /// drain, the last one holds.
 #[derive(Debug)]
-pub(super) struct Farewell {
+pub(super) struct PendingDrain {
     pub(super) next: Own,
     /// Services, each with an endpoint that no longer backs it.
     pub(super) leaving: BTreeSet<(String, String)>,
     pub(super) known: oneshot::Receiver<Acknowledgement>,
 }
 
-impl Farewell {
-    /// Says how it went.
+impl PendingDrain {
+    /// Logs the outcome.
     pub(super) fn report(&self, known: Option<Acknowledgement>) {
         let names: BTreeSet<_> = self
             .leaving

@@ -1,4 +1,4 @@
-//! What managers are to do: has it done, and says what has become of it.
+//! Sends mutations to the managers and prints the results.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -13,35 +13,35 @@ use crate::args::managed::NodeArgs;
 use crate::args::service::Update;
 use crate::failure::Failure;
 use crate::output::OutputError;
-use crate::request::{Order, TasksOf, Wait};
+use crate::request::{Mutation, TasksOf, Wait};
 
-/// How often a change is tried that others come before.
+/// Maximum attempts on version conflicts.
 pub(super) const TRIES: usize = 10;
 
-/// Has it done. What was made is named by its identifier, everything else as it was typed.
-pub(super) async fn carry_out(
+/// Runs a mutation. Prints the ID of a created object, and other names as typed.
+pub(super) async fn execute(
     client: &Client,
-    order: Order,
+    mutation: Mutation,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let mut until = Wait::No;
-    let made = match order {
-        Order::CreateNetwork(spec) => client.create_network(&spec).await?,
-        Order::UpdateNetwork(name, change) => {
+    let made = match mutation {
+        Mutation::CreateNetwork(spec) => client.create_network(&spec).await?,
+        Mutation::UpdateNetwork(name, change) => {
             let updated = client.update_network(&name, &change).await?;
             progress::network(client, &updated.id, &change).await?;
             return say(&[name], out);
         }
-        Order::Connect(container, wanted) => {
+        Mutation::Connect(container, wanted) => {
             client.connect_container(&container, &wanted).await?;
             return say(&[container], out);
         }
-        Order::Disconnect(container, network) => {
+        Mutation::Disconnect(container, network) => {
             client.disconnect_container(&container, &network).await?;
             return say(&[container], out);
         }
-        Order::Attach(attaching) => return attach(client, &attaching, out).await,
-        Order::CreateService {
+        Mutation::Attach(attaching) => return attach(client, &attaching, out).await,
+        Mutation::CreateService {
             mut spec,
             has_login,
             wait,
@@ -52,7 +52,7 @@ pub(super) async fn carry_out(
             }
             client.create_service(&spec).await?
         }
-        Order::CreateData {
+        Mutation::CreateData {
             collection,
             name,
             labels,
@@ -67,19 +67,19 @@ pub(super) async fn carry_out(
             };
             client.create_data(collection, &spec).await?
         }
-        Order::UpdateService { update, wait } => {
+        Mutation::UpdateService { update, wait } => {
             until = wait;
             update_service(client, &update).await?
         }
-        Order::RollBack { name, wait } => {
+        Mutation::RollBack { name, wait } => {
             until = wait;
             client.roll_back(&name).await?
         }
-        Order::UpdateNodes(change) => {
+        Mutation::UpdateNodes(change) => {
             let update = async |name: &str| done(update_node(client, name, &change).await, name);
             return each(&change.names, update).await?.tell(out);
         }
-        Order::Scale { scales, wait } => {
+        Mutation::Scale { scales, wait } => {
             let names: Vec<_> = scales.iter().map(|it| it.name.clone()).collect();
             let scale = async |name: &str| {
                 let wanted = scales.iter().rfind(|it| it.name == name);
@@ -90,11 +90,11 @@ pub(super) async fn carry_out(
             each(&names, scale).await?.tell(out)?;
             return finish(client, wait, &names).await;
         }
-        Order::Remove(collection, names) => {
+        Mutation::Remove(collection, names) => {
             let remove = async |name: &str| done(client.remove(collection, name).await, name);
             return each(&names, remove).await?.tell(out);
         }
-        Order::ForceRemoveNodes(names) => {
+        Mutation::ForceRemoveNodes(names) => {
             let remove = async |name: &str| done(client.force_remove_node(name).await, name);
             return each(&names, remove).await?.tell(out);
         }
@@ -158,7 +158,7 @@ pub(super) async fn tasks(client: &Client, of: TasksOf) -> Result<Vec<Task>, Fai
     Ok(tasks)
 }
 
-/// What to say of something that is done.
+/// Maps a successful answer to `text`.
 fn done(answer: Result<Reference, ClientError>, text: &str) -> Result<String, ClientError> {
     answer.map(|_| text.to_owned())
 }
