@@ -38,6 +38,14 @@ pub(crate) enum Failure {
         "the update has stopped: {0}; resume with `netctl service update` or revert with `netctl service rollback`"
     )]
     Halted(String),
+    /// Managers have rolled back an update.
+    #[error("update of {service} failed: {reason}; see `netctl service ps {service}`")]
+    RolledBack {
+        /// Name of the service.
+        service: String,
+        /// The managers' status message, with the last task error if known.
+        reason: String,
+    },
     /// The awaited state will not be reached.
     #[error("{0}")]
     Over(String),
@@ -87,6 +95,7 @@ impl Failure {
             Self::Client(_)
             | Self::Output(_)
             | Self::Halted(_)
+            | Self::RolledBack { .. }
             | Self::Over(_)
             | Self::Elsewhere(_)
             | Self::NotStarted(_)

@@ -8,6 +8,7 @@ use api::cluster::{
 };
 use api::{Client, ClientError};
 
+use super::progress::Goal;
 use super::{Found, each, login, progress};
 use crate::args::managed::NodeArgs;
 use crate::args::service::Update;
@@ -25,6 +26,7 @@ pub(super) async fn execute(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let mut until = Wait::No;
+    let mut goal = Goal::NewSpec;
     let made = match mutation {
         Mutation::CreateNetwork(spec) => client.create_network(&spec).await?,
         Mutation::UpdateNetwork(name, change) => {
@@ -73,6 +75,7 @@ pub(super) async fn execute(
         }
         Mutation::RollBack { name, wait } => {
             until = wait;
+            goal = Goal::Rollback;
             client.roll_back(&name).await?
         }
         Mutation::UpdateNodes(change) => {
@@ -88,7 +91,7 @@ pub(super) async fn execute(
                 done(scaled, &format!("{name} scaled to {replicas}"))
             };
             each(&names, scale).await?.tell(out)?;
-            return finish(client, wait, &names).await;
+            return finish(client, wait, goal, &names).await;
         }
         Mutation::Remove(collection, names) => {
             let remove = async |name: &str| done(client.remove(collection, name).await, name);
@@ -101,7 +104,7 @@ pub(super) async fn execute(
     };
     let made = [made.id];
     say(&made, out)?;
-    finish(client, until, &made).await
+    finish(client, until, goal, &made).await
 }
 
 /// Returns when the place can be entered, and says how.
@@ -128,9 +131,14 @@ async fn attach(
     say(&lines, out)
 }
 
-async fn finish(client: &Client, wait: Wait, services: &[String]) -> Result<(), Failure> {
+async fn finish(
+    client: &Client,
+    wait: Wait,
+    goal: Goal,
+    services: &[String],
+) -> Result<(), Failure> {
     match wait {
-        Wait::ForAll(limit) => progress::follow(client, services, limit).await,
+        Wait::ForAll(limit) => progress::follow(client, services, goal, limit).await,
         Wait::No => Ok(()),
     }
 }

@@ -23,15 +23,25 @@ const MOST_FAILURES: usize = 5;
 /// The same for each task of a service that has several.
 const FAILURES_EACH: usize = 3;
 
+/// The outcome that a command requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// The service runs the submitted spec; a rollback is a failure.
+    NewSpec,
+    /// The service runs its previous spec.
+    Rollback,
+}
+
 /// Waits for one service after the other, for `limit` at most. To interrupt it is no failure.
 pub(super) async fn follow(
     client: &Client,
     services: &[String],
+    goal: Goal,
     limit: Option<Duration>,
 ) -> Result<(), Failure> {
     let all = async {
         for service in services {
-            converge(client, service).await?;
+            converge(client, service, goal).await?;
         }
         Ok(())
     };
@@ -118,7 +128,8 @@ pub(super) async fn attachment(client: &Client, id: &str) -> Result<Task, Failur
     }
 }
 
-async fn converge(client: &Client, service: &str) -> Result<(), Failure> {
+async fn converge(client: &Client, service: &str, goal: Goal) -> Result<(), Failure> {
+    let mut rollback = RollbackWatch::default();
     let mut line = Line::default();
     let mut failed = BTreeSet::new();
     let [mut heard, mut since, mut over] = [Instant::now(); 3];
@@ -127,6 +138,10 @@ async fn converge(client: &Client, service: &str) -> Result<(), Failure> {
             Ok(progress) => {
                 heard = Instant::now();
                 line.show(&progress.to_string());
+                if let Some(failure) = rollback.observe(&progress, goal) {
+                    line.end();
+                    return Err(failure);
+                }
                 if let Some(why) = progress.halt {
                     line.end();
                     return Err(Failure::Halted(why));
@@ -200,6 +215,37 @@ struct Progress {
     halt: Option<String>,
     /// Why it stays as it is, unless something newer is about to begin.
     over: Option<String>,
+    /// Status message of a running or completed rollback.
+    rollback: Option<String>,
+}
+
+/// Keeps the cause of a rollback across polls: managers overwrite the status message on completion.
+#[derive(Default)]
+struct RollbackWatch {
+    message: Option<String>,
+    task_error: Option<String>,
+}
+
+impl RollbackWatch {
+    /// Returns a failure once an unrequested rollback has completed.
+    ///
+    /// Every change of a service resets its update status, so an earlier rollback is never seen here.
+    fn observe(&mut self, progress: &Progress, goal: Goal) -> Option<Failure> {
+        if progress.last_error.is_some() {
+            self.task_error.clone_from(&progress.last_error);
+        }
+        let current = progress.rollback.as_ref()?;
+        let message = self.message.get_or_insert_with(|| current.clone());
+        if goal == Goal::Rollback || progress.is_replacing {
+            return None;
+        }
+        let reason = match &self.task_error {
+            Some(error) => format!("{message} ({error})"),
+            None => message.clone(),
+        };
+        let service = progress.name.clone();
+        Some(Failure::RolledBack { service, reason })
+    }
 }
 
 /// Whether a task has ended such that no other takes its place.
@@ -236,6 +282,8 @@ impl Progress {
         let update = service.update.as_ref();
         let state = update.map_or("", |it| it.state.as_str());
         let halt = update.filter(|_| matches!(state, "paused" | "rollback_paused"));
+        let rollback =
+            update.filter(|_| matches!(state, "rollback_started" | "rollback_completed"));
         Self {
             name: service.name.clone(),
             done,
@@ -245,6 +293,7 @@ impl Progress {
             failed,
             halt: halt.map(|it| it.message.clone()),
             over: over.map(|it| format!("{} has ended and is not started again", it.name)),
+            rollback: rollback.map(|it| it.message.clone()),
         }
     }
 
@@ -381,6 +430,33 @@ mod tests {
         let halt = |state| Progress::of(&service(3, Some(state)), &[]).halt;
         assert_eq!(halt("paused").as_deref(), Some("a task failed early"));
         assert_eq!(halt("updating"), None);
+    }
+
+    #[test]
+    fn a_rollback_fails_unless_it_was_requested() {
+        let fails = |state, goal| {
+            let progress = Progress::of(&service(3, Some(state)), &[]);
+            RollbackWatch::default().observe(&progress, goal).is_some()
+        };
+        assert!(fails("rollback_completed", Goal::NewSpec));
+        assert!(!fails("rollback_completed", Goal::Rollback));
+        assert!(!fails("completed", Goal::NewSpec));
+    }
+
+    #[test]
+    fn an_automatic_rollback_reports_its_cause() {
+        let tasks = [task("failed", "non-zero exit (3)")];
+        let started = Progress::of(&service(2, Some("rollback_started")), &tasks);
+        let mut completed = service(3, Some("rollback_completed"));
+        completed.update.as_mut().unwrap().message = String::from("rollback completed");
+        let completed = Progress::of(&completed, &[]);
+
+        let mut watch = RollbackWatch::default();
+        assert!(watch.observe(&started, Goal::NewSpec).is_none());
+        let (code, message) = watch.observe(&completed, Goal::NewSpec).unwrap().outcome();
+        assert_eq!(code, std::process::ExitCode::from(1));
+        let reason = "a task failed early (web.1: non-zero exit (3))";
+        assert!(message.unwrap().contains(reason));
     }
 
     #[test]
