@@ -19,6 +19,7 @@ pub struct Registry {
     server: Process,
     namespace: String,
     address: SocketAddr,
+    log: PathBuf,
 }
 
 impl Registry {
@@ -49,6 +50,7 @@ impl Registry {
             server,
             namespace,
             address,
+            log: directory.join("log"),
         })
     }
 
@@ -65,6 +67,18 @@ impl Registry {
             command::run_inside(&self.namespace, "skopeo", &push).is_ok()
         })?;
         Ok(image)
+    }
+
+    /// The number of blobs that this lab's registries have sent.
+    ///
+    /// # Errors
+    /// When their log cannot be read.
+    pub fn downloads(&self) -> Result<usize> {
+        let is_download = |line: &&str| line.contains("\"GET /v2/") && line.contains("/blobs/");
+        Ok(fs::read_to_string(&self.log)?
+            .lines()
+            .filter(is_download)
+            .count())
     }
 
     /// Ends the registry.

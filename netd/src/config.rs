@@ -66,6 +66,8 @@ pub(crate) struct Config {
     /// `registry_mirror`, `insecure_registry`: how registries of images are reached, each a list of hosts with commas between
     /// them. Certificates of their authorities are in the usual directories ([`CERTIFICATES`]).
     pub(crate) registries: images::Settings,
+    /// `oci_runtime`: name or path of the program that starts containers. Default: crun or runc.
+    pub(crate) oci_runtime: Option<String>,
     /// `docker_socket`: where the local API listens, too, for programs that look for Docker there. Default: nowhere.
     pub(crate) docker_socket: Option<PathBuf>,
     /// `docker_address`, `docker_certificates`: where Docker's clients on other machines are answered, and the directory with
@@ -249,6 +251,7 @@ impl Given {
                 dns,
                 ingress_from,
                 registries,
+                oci_runtime: self.text("oci_runtime").filter(|it| !it.is_empty()),
                 docker_socket,
                 docker_remote,
                 docker_cluster,

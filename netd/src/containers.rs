@@ -100,9 +100,14 @@ impl Containers {
     ///
     /// # Errors
     /// When the state directory cannot be read.
-    pub(crate) fn open(state: &Path, instance: &str, images: Images) -> Result<Self> {
+    pub(crate) fn open(
+        state: &Path,
+        instance: &str,
+        images: Images,
+        runtime: Option<String>,
+    ) -> Result<Self> {
         let directory = state.join(CONTAINERS);
-        let executor = Executor::new(shim(), state.join(RUNNING));
+        let executor = Executor::new(shim(), state.join(RUNNING)).with_runtime(runtime);
         let mut running: BTreeMap<Id, Running> = executor.adopt()?.into_iter().collect();
         let mut all = BTreeMap::new();
         for (id, record) in record::load(&directory)? {
@@ -138,6 +143,11 @@ impl Containers {
             }
         }
         Ok(containers)
+    }
+
+    /// The program that starts containers.
+    pub(crate) fn runtime(&self) -> Result<runtime::OciRuntime, runtime::NoRuntime> {
+        self.0.executor.runtime()
     }
 
     /// Gives a container that runs the networks that it had before.
@@ -334,7 +344,7 @@ impl Containers {
             return Ok(Some(image));
         }
         let name: Name = name.parse().map_err(images::Error::from)?;
-        Ok(self.0.images.find(&name).await?)
+        Ok(self.0.images.find(&name, None).await?)
     }
 
     /// Starts a container; nothing happens if it runs.

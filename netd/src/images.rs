@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use images::{Credentials, Digest, Error, Image, Name, Progress, Registry, Settings, Store};
+use images::{
+    Credentials, Digest, Error, Image, Name, Origin, Progress, Registry, Settings, Store,
+};
 use model::spec::{Container, RegistryLogin};
 use rpc::Tls;
 use runtime::{Executor, Root};
@@ -155,20 +157,18 @@ impl Images {
             return Ok(name.short());
         }
         let (store, wanted) = (self.store()?, name.clone());
-        let own = blocking(move || {
-            let digest = store.resolve(&wanted)?;
-            Ok(digest.zip(Some(store.is_from_registry(&wanted)?)))
-        });
-        let own = own.await?;
-        let loaded = match &own {
-            Some((digest, false)) => Some(digest.clone()),
-            _ => self.others.resolve(&name, false).await,
+        let loaded = match store.loaded(&name) {
+            Some(digest) => Some(digest),
+            None => self.others.resolve(&name, false).await,
         };
         let digest = match loaded {
             Some(digest) => Some(digest),
             None => self.newest(&name, credentials).await,
         };
-        let digest = digest.or_else(|| own.map(|(digest, _)| digest));
+        let digest = match digest {
+            Some(digest) => Some(digest),
+            None => blocking(move || store.resolve(&wanted)).await?,
+        };
         let digest = match digest {
             Some(digest) => Some(digest),
             None => self.others.resolve(&name, true).await,
@@ -208,13 +208,7 @@ impl Images {
         let name: Name = container.image.parse()?;
         let credentials = container.login.as_ref().map(credentials);
         let (image, reservation) = loop {
-            let image = match self.find(&name).await? {
-                Some(image) => image,
-                None => {
-                    info!(image = name.short(), "pulling an image");
-                    self.pull(&name, credentials.as_ref(), &|_| {}).await?
-                }
-            };
+            let image = self.fetch(&name, credentials.as_ref()).await?;
             let reservation = self.reserve(&image.digest);
             // It may have been removed before it was reserved.
             let (store, digest) = (self.store()?, image.digest.clone());
@@ -223,6 +217,41 @@ impl Images {
             }
         };
         Ok((self.extract(image).await?, reservation))
+    }
+
+    /// Finds an image in the cluster, or pulls it unless another node is doing that.
+    async fn fetch(&self, name: &Name, credentials: Option<&Credentials>) -> Result<Image, Error> {
+        /// Pulls of other nodes to wait for: they may fail, or be for another platform.
+        const MAX_WAITS: u32 = 3;
+        let (mut lease, mut waits) = (None, 0);
+        loop {
+            // Also with the lease: that of another node may have ended just before.
+            if let Some(image) = self.find(name, credentials).await? {
+                return Ok(image);
+            }
+            if lease.is_some() || waits == MAX_WAITS {
+                info!(image = name.short(), "pulling an image");
+                return self.pull(name, credentials, &|_| {}).await;
+            }
+            lease = self.others.lease(name).await;
+            waits += 1;
+        }
+    }
+
+    /// Removes unused images of services if the disk is short of space.
+    async fn make_room(&self) {
+        let images = self.clone();
+        match blocking(move || images.store()?.make_room(|| images.used())).await {
+            Ok(removed) => {
+                for name in removed {
+                    info!(
+                        image = name.short(),
+                        "an unused image is removed: the disk is nearly full"
+                    );
+                }
+            }
+            Err(error) => info!(error = chain(&error), "unused images stay"),
+        }
     }
 
     /// Makes the image of a container ready, which is kept as long as the container.
@@ -264,7 +293,11 @@ impl Images {
     }
 
     /// Finds an image on this node, or copies it from another one.
-    pub(crate) async fn find(&self, name: &Name) -> Result<Option<Image>, Error> {
+    pub(crate) async fn find(
+        &self,
+        name: &Name,
+        credentials: Option<&Credentials>,
+    ) -> Result<Option<Image>, Error> {
         let (store, wanted) = (self.store()?, name.clone());
         let own = blocking(move || match store.resolve(&wanted)? {
             Some(digest) => store.image(&digest),
@@ -273,26 +306,36 @@ impl Images {
         if let Some(image) = own.await? {
             return Ok(Some(image));
         }
+        self.make_room().await;
         let digest = match name.digest() {
-            Some(digest) => Some(digest),
-            None => self.elsewhere(name, None).await,
+            Some(digest) => Some((digest, Origin::Other)),
+            None => self.elsewhere(name, credentials).await,
         };
         match digest {
-            Some(digest) => self.store()?.copy(name, &digest, &self.others).await,
+            Some((digest, origin)) => {
+                self.store()?
+                    .copy(name, (&digest, origin), &self.others)
+                    .await
+            }
             None => Ok(None),
         }
     }
 
     /// The digest that a name stands for outside this node: for an image that was loaded on a manager, in the registry, and on any
     /// other node only if neither knows it. A worker must not choose what others run.
-    async fn elsewhere(&self, name: &Name, credentials: Option<&Credentials>) -> Option<Digest> {
+    async fn elsewhere(
+        &self,
+        name: &Name,
+        credentials: Option<&Credentials>,
+    ) -> Option<(Digest, Origin)> {
         if let Some(digest) = self.others.resolve(name, false).await {
-            return Some(digest);
+            return Some((digest, Origin::Loaded));
         }
-        match self.newest(name, credentials).await {
-            Some(digest) => Some(digest),
-            None => self.others.resolve(name, true).await,
-        }
+        let digest = match self.newest(name, credentials).await {
+            Some(digest) => digest,
+            None => self.others.resolve(name, true).await?,
+        };
+        Some((digest, Origin::Other))
     }
 
     /// The digests of images that tasks use.

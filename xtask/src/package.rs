@@ -126,8 +126,8 @@ fn describe(workspace: &Workspace, root: &Path, version: &str, architecture: &st
     let library = library(&programs)?;
     let control = format!(
         "Package: netd\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: netd\nSection: net\n\
-         Priority: optional\nDepends: libc6 (>= {library}), nftables\n\
-         Recommends: crun | runc\n\
+         Priority: optional\nDepends: libc6 (>= {library}), nftables, crun | runc\n\
+         Recommends: catatonit\n\
          Description: Docker-Swarm-compatible clusters with a network in the kernel\n \
          Managers place tasks and replace lost ones; eBPF programs carry overlay networks,\n \
          virtual IPs and published ports.\n",

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::digest::{Digest, Hasher};
 use crate::error::Error;
+use crate::space::SpaceGuard;
 
 const STEP: usize = 1 << 20;
 
@@ -20,6 +21,7 @@ pub struct BlobWriter {
     hasher: Hasher,
     size: u64,
     limit: u64,
+    space: SpaceGuard,
     expected: Option<Digest>,
 }
 
@@ -41,6 +43,7 @@ impl BlobWriter {
             hasher: Hasher::new(),
             size: 0,
             limit,
+            space: SpaceGuard::default(),
             expected,
         };
         let mut buffer = vec![0; STEP];
@@ -92,7 +95,12 @@ impl BlobWriter {
             });
         }
         let written = self.file.write_all_at(part, self.size);
-        written.map_err(Error::file(&self.path))?;
+        let written = written.and_then(|()| self.space.charge(part.len() as u64, &self.file));
+        if let Err(error) = written {
+            // The part that is there would keep the disk full.
+            self.restart()?;
+            return Err(Error::file(&self.path)(error));
+        }
         self.hasher.update(part);
         self.size += part.len() as u64;
         Ok(())

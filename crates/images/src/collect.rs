@@ -8,6 +8,8 @@ use std::time::{Duration, SystemTime};
 use crate::digest::Digest;
 use crate::document::{Document, read};
 use crate::error::Error;
+use crate::name::Name;
+use crate::space;
 use crate::store::Store;
 
 /// Partial downloads are kept for so long.
@@ -45,6 +47,36 @@ impl Store {
         })?;
         freed += self.sweep(&self.partial(), |_, age| age < PARTIAL)?;
         Ok(freed)
+    }
+
+    /// While the disk is short of space, removes images that services have left behind, the oldest first: those whose
+    /// name has a digest, and that are not `used`. Returns their names. Blocks.
+    ///
+    /// # Errors
+    /// As [`collect`](Self::collect).
+    pub fn make_room(
+        &self,
+        used: impl Fn() -> Result<BTreeSet<Digest>, Error>,
+    ) -> Result<Vec<Name>, Error> {
+        let place = self.layers();
+        let is_short = || {
+            fs::File::open(&place)
+                .and_then(space::is_short)
+                .map_err(Error::file(&place))
+        };
+        let mut removed = Vec::new();
+        if !is_short()? {
+            return Ok(removed);
+        }
+        self.collect(&used)?;
+        for (name, image) in self.list()? {
+            if name.digest().is_some() && is_short()? && !used()?.contains(&image.digest) {
+                self.untag(&name)?;
+                self.collect(&used)?;
+                removed.push(name);
+            }
+        }
+        Ok(removed)
     }
 
     /// Adds a document and all that it leads to.
@@ -113,3 +145,6 @@ fn size(directory: &Path) -> u64 {
     });
     sizes.sum()
 }
+
+#[cfg(test)]
+mod tests;

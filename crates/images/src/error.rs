@@ -111,6 +111,14 @@ pub enum Error {
         "login attempt to https://{0}/v2/ failed: unauthorized: incorrect username or password"
     )]
     Login(String),
+    /// The registry takes no request of this node for a long time.
+    #[error("toomanyrequests: the registry of {image} takes further requests in {seconds} s")]
+    RateLimit {
+        /// The image.
+        image: String,
+        /// As the registry says.
+        seconds: u64,
+    },
     /// The registry refuses, or does not answer.
     #[error("{image}")]
     Registry {

@@ -15,12 +15,13 @@ use std::path::{Path, PathBuf};
 use flate2::bufread::MultiGzDecoder;
 use rustix::fs::{
     AtFlags, FileType, Gid, Mode, OFlags, Timespec, Timestamps, Uid, XattrFlags, chmodat, chownat,
-    fstatvfs, linkat, lsetxattr, makedev, mkdirat, mknodat, openat, statat, symlinkat, utimensat,
+    linkat, lsetxattr, makedev, mkdirat, mknodat, openat, statat, symlinkat, utimensat,
 };
 use rustix::io::Errno;
 use tar::{Archive, Entry};
 
 use crate::digest::{Digest, Hasher};
+use crate::space::{CHECK, SpaceGuard};
 use crate::tree::{Tree, clean, is_name, path_in, remove};
 
 pub(crate) const WHITEOUT: &[u8] = b".wh.";
@@ -31,10 +32,10 @@ pub(crate) const OVERLAY_OPAQUE: &str = "trusted.overlay.opaque";
 
 /// Maximum number of files in a layer.
 const MAX_FILES: u64 = 10_000_000;
-/// Extraction stops when the file system has less left: a small archive can hold any amount of zeros.
-const RESERVE: u64 = 256 << 20;
-/// Bytes between two looks at the free space.
-const CHECK: u64 = 64 << 20;
+/// Disk space of a file besides its content.
+const BLOCK: u64 = 4096;
+/// Maximum memory for decompressing xz, in KiB; `xz -9` needs 65 MiB.
+const XZ_MEMORY: u32 = 256 << 10;
 
 /// Why a layer cannot be extracted.
 #[derive(Debug, thiserror::Error)]
@@ -59,9 +60,6 @@ pub enum LayerError {
     /// The layer has more files than the limit.
     #[error("more than {MAX_FILES} files")]
     TooManyFiles,
-    /// The disk would be full.
-    #[error("less than {} MiB are left on the disk", RESERVE >> 20)]
-    NoSpace,
     /// The uncompressed content is not what the image's configuration says.
     #[error("the uncompressed content has digest {0}")]
     WrongDigest(Digest),
@@ -84,7 +82,7 @@ pub(crate) fn extract(blob: File, into: &Path, content: &Digest) -> Result<(), L
         tree,
         place: None,
         times: BTreeMap::new(),
-        bytes: 0,
+        space: SpaceGuard::default(),
     };
     let mut archive = Archive::new(&mut source);
     let mut count = 0;
@@ -106,7 +104,7 @@ pub(crate) fn extract(blob: File, into: &Path, content: &Digest) -> Result<(), L
     }
 }
 
-/// Decompresses gzip and zstd, which are told by their first bytes: media types are often wrong.
+/// Decompresses gzip, zstd, xz and bzip2, which are told by their first bytes: media types are often wrong.
 pub(crate) fn decompress(blob: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
     let mut blob = BufReader::with_capacity(1 << 16, blob);
     let start = blob.fill_buf()?;
@@ -114,6 +112,12 @@ pub(crate) fn decompress(blob: impl Read + Send + 'static) -> io::Result<Box<dyn
         Ok(Box::new(MultiGzDecoder::new(blob)))
     } else if start.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]) {
         Ok(Box::new(zstd::Decoder::with_buffer(blob)?))
+    } else if start.starts_with(b"\xfd7zXZ\0") {
+        Ok(Box::new(lzma_rust2::XzReader::new_mem_limit(
+            blob, true, XZ_MEMORY,
+        )))
+    } else if start.starts_with(b"BZh") && start.get(4..10) == Some(b"1AY&SY") {
+        Ok(Box::new(bzip2::bufread::MultiBzDecoder::new(blob)))
     } else {
         Ok(Box::new(blob))
     }
@@ -138,8 +142,7 @@ struct Extraction {
     place: Option<(PathBuf, OwnedFd)>,
     /// Modification times of directories, which change with each file in them.
     times: BTreeMap<PathBuf, u64>,
-    /// Since the last look at the free space.
-    bytes: u64,
+    space: SpaceGuard,
 }
 
 /// What becomes of an archive's entry.
@@ -158,6 +161,7 @@ impl Extraction {
         if entry.header().entry_type().is_pax_global_extensions() {
             return Ok(());
         }
+        self.charge(&path, BLOCK)?;
         let kind = kind(&entry).ok_or_else(|| LayerError::BadFile { path: path.clone() })?;
         let Some(name) = path.file_name() else {
             // The root directory.
@@ -227,6 +231,11 @@ impl Extraction {
         self.finish_file(&path, name, &mut entry, &kind)
     }
 
+    fn charge(&mut self, path: &Path, bytes: u64) -> Result<(), LayerError> {
+        let charged = self.space.charge(bytes, &self.tree);
+        self.at(path, |_| charged)
+    }
+
     /// Opens the directory of a file.
     fn enter(&mut self, parent: &Path) -> Result<(), LayerError> {
         if self.place.as_ref().is_some_and(|(path, _)| path == parent) {
@@ -274,15 +283,7 @@ impl Extraction {
                 path: path.to_owned(),
                 source,
             })?;
-            self.bytes += copied;
-            if self.bytes >= CHECK {
-                self.bytes = 0;
-                let space = fstatvfs(&file).map_err(io::Error::from);
-                let space = space.map_err(LayerError::Read)?;
-                if space.f_bavail * space.f_frsize < RESERVE {
-                    return Err(LayerError::NoSpace);
-                }
-            }
+            self.charge(path, copied)?;
             if copied < CHECK {
                 return Ok(());
             }

@@ -28,6 +28,8 @@ use crate::error::Error;
 use crate::name::Name;
 use crate::store::{Image, Store};
 
+mod rate_limit;
+
 /// Blobs that are transferred at the same time, as in Docker.
 pub(crate) const PARALLEL: usize = 3;
 /// Time after which a silent registry is given up.
@@ -39,7 +41,7 @@ const ATTEMPTS: u32 = 5;
 /// Time until the second attempt. It doubles with each further one.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time after which a registry is not connected again: a user waits, who may have mistyped its name.
-const PATIENCE: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Parts of a blob that may wait for the disk.
 const QUEUE: usize = 64;
 
@@ -61,6 +63,10 @@ pub struct Settings {
 }
 
 impl Settings {
+    fn is_insecure(&self, registry: &str) -> bool {
+        is_loopback(registry) || self.insecure.iter().any(|it| it == registry)
+    }
+
     /// The certificates of authorities for one registry.
     fn authorities(&self, registry: &str) -> Vec<Certificate> {
         let files = self.certificates.iter().flat_map(|directory| {
@@ -134,6 +140,7 @@ pub(crate) struct Request<'a> {
     /// The registry that is asked in the place of the image's own.
     mirror: Option<String>,
     authentication: RegistryAuth,
+    settings: &'a Settings,
     pub(crate) store: &'a Store,
     pub(crate) progress: &'a (dyn Fn(Progress) + Send + Sync),
 }
@@ -253,10 +260,8 @@ impl Registry {
         let registry = mirror.as_deref().unwrap_or_else(|| name.registry());
         // A password is for the image's own registry.
         let credentials = credentials.filter(|_| mirror.is_none());
-        let is_insecure =
-            is_loopback(registry) || self.settings.insecure.iter().any(|it| it == registry);
         let client = Client::new(ClientConfig {
-            protocol: if is_insecure {
+            protocol: if self.settings.is_insecure(registry) {
                 ClientProtocol::Http
             } else {
                 ClientProtocol::Https
@@ -274,6 +279,7 @@ impl Registry {
             authentication: credentials.map_or(RegistryAuth::Anonymous, |it| {
                 RegistryAuth::Basic(it.user.clone(), it.password.clone())
             }),
+            settings: &self.settings,
             store: &self.store,
             progress,
         }
@@ -371,10 +377,14 @@ impl Request<'_> {
                 Ok((text, _)) => break text,
                 // The next place may answer at once.
                 Err(error) if self.mirror.is_some() => return Err(self.error(error)),
-                Err(error) if is_unreachable(&error) && start.elapsed() >= PATIENCE => {
+                Err(error) if is_unreachable(&error) && start.elapsed() >= CONNECT_TIMEOUT => {
                     return Err(self.error(error));
                 }
-                Err(error) => self.pause(&mut attempt, error).await?,
+                Err(error) => {
+                    let version = reference.digest().or(reference.tag()).unwrap_or_default();
+                    self.pause(&mut attempt, error, &format!("manifests/{version}"))
+                        .await?;
+                }
             }
         };
         if text.len() as u64 > MAX_DOCUMENT {
@@ -413,7 +423,10 @@ impl Request<'_> {
             told(writer.size());
             match self.download(&blob, writer, &told).await? {
                 Ok(()) => return Ok(()),
-                Err(error) => self.pause(&mut attempt, error).await?,
+                Err(error) => {
+                    self.pause(&mut attempt, error, &format!("blobs/{}", blob.digest))
+                        .await?;
+                }
             }
         }
     }
@@ -476,12 +489,18 @@ impl Request<'_> {
     }
 
     /// Waits before the next attempt, if there is one.
-    async fn pause(&self, attempt: &mut u32, error: OciDistributionError) -> Result<(), Error> {
+    async fn pause(
+        &self,
+        attempt: &mut u32,
+        error: OciDistributionError,
+        resource: &str,
+    ) -> Result<(), Error> {
         if *attempt >= ATTEMPTS || !is_transient(&error) {
             return Err(self.error(error));
         }
         debug!(image = self.name.short(), %error, "the registry is asked again");
-        sleep(PAUSE * (1 << (*attempt - 1))).await;
+        let told = self.retry_after(&error, resource).await?;
+        sleep(told.max(PAUSE * (1 << (*attempt - 1)))).await;
         *attempt += 1;
         Ok(())
     }
@@ -501,15 +520,14 @@ fn is_unreachable(error: &OciDistributionError) -> bool {
 
 /// Whether another attempt may succeed.
 fn is_transient(error: &OciDistributionError) -> bool {
-    let is_limit = |code: &OciErrorCode| *code == OciErrorCode::Toomanyrequests;
+    if rate_limit::is_reached(error) {
+        return true;
+    }
     if let OciDistributionError::RequestError(error) = error {
         return !error.is_builder();
     }
     if let OciDistributionError::ServerError { code, .. } = error {
-        return *code >= 500 || *code == 429;
-    }
-    if let OciDistributionError::RegistryError { envelope, .. } = error {
-        return envelope.errors.iter().any(|error| is_limit(&error.code));
+        return *code >= 500;
     }
     matches!(error, OciDistributionError::IoError(_))
 }

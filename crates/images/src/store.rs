@@ -48,6 +48,8 @@ struct Inner {
     root: PathBuf,
     /// Locked while `index.json` changes.
     names: Mutex<()>,
+    /// The entries of `index.json` that are not from a registry.
+    loaded: Mutex<BTreeMap<String, Digest>>,
     /// Locked while layers are extracted.
     unpacking: Mutex<()>,
     /// Blobs that are being downloaded.
@@ -105,6 +107,7 @@ impl Store {
         let store = Self(Arc::new(Inner {
             root: root.to_owned(),
             names: Mutex::default(),
+            loaded: Mutex::default(),
             unpacking: Mutex::default(),
             busy: Mutex::default(),
             usage: Arc::default(),
@@ -127,6 +130,7 @@ impl Store {
             let written = fs::write(&layout, r#"{"imageLayoutVersion":"1.0.0"}"#);
             written.map_err(Error::file(&layout))?;
         }
+        store.note_loaded(&store.index()?);
         Ok(store)
     }
 
@@ -331,15 +335,21 @@ impl Store {
         self.add_name(name, digest, false)
     }
 
-    /// Whether the image with this name was pulled from its registry.
-    ///
-    /// # Errors
-    /// When the names cannot be read.
-    pub fn is_from_registry(&self, name: &Name) -> Result<bool, Error> {
-        let full = name.to_string();
-        let mut entries = self.index()?.manifests.into_iter();
-        let entry = entries.find(|it| it.annotation(REF_NAME) == Some(&full));
-        Ok(entry.is_some_and(|it| it.annotation(FROM_REGISTRY).is_some()))
+    /// The digest of the image that was loaded, not pulled, under this name. It does not wait for the disk.
+    #[must_use]
+    pub fn loaded(&self, name: &Name) -> Option<Digest> {
+        let loaded = self.0.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        loaded.get(&name.to_string()).cloned()
+    }
+
+    fn note_loaded(&self, index: &Index) {
+        let entries = index
+            .manifests
+            .iter()
+            .filter(|it| it.annotation(FROM_REGISTRY).is_none());
+        let names =
+            entries.filter_map(|it| Some((it.annotation(REF_NAME)?.to_owned(), it.digest.clone())));
+        *self.0.loaded.lock().unwrap_or_else(PoisonError::into_inner) = names.collect();
     }
 
     pub(crate) fn add_name(
@@ -408,7 +418,9 @@ impl Store {
         let written = written.and_then(|text| fs::write(&new, text));
         let written = written.and_then(|()| File::open(&new)?.sync_all());
         let written = written.and_then(|()| fs::rename(&new, &path));
-        written.map_err(Error::file(&path))
+        written.map_err(Error::file(&path))?;
+        self.note_loaded(&index);
+        Ok(())
     }
 
     /// Extracts the layers of an image that are not extracted yet, and returns the names of their directories in
@@ -427,8 +439,15 @@ impl Store {
                 layers.push(layer);
             }
         }
+        let is_missing = |it: &&Layer| !self.layers().join(directory_name(&it.content)).exists();
+        // An extracted image does not wait for the extraction of another one, only for a collection.
+        if let Ok(_kept) = self.0.usage.try_read()
+            && !layers.iter().any(is_missing)
+        {
+            return Ok(names);
+        }
         let _guard = self.pause_unpacking();
-        layers.retain(|it| !self.layers().join(directory_name(&it.content)).exists());
+        layers.retain(is_missing);
         if !layers.is_empty() {
             self.extract(&layers)?;
         }

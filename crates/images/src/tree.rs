@@ -60,8 +60,14 @@ impl Tree {
     /// The path without symbolic links, as far as it exists. It begins with `/`, the root of the tree.
     ///
     /// # Errors
-    /// When a part of it is no directory, or a link leads nowhere.
+    /// When a part of it is no directory, or links form a loop.
     pub fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        /// As in the kernel.
+        const MAX_LINKS: u32 = 40;
+        self.resolve_within(path, MAX_LINKS)
+    }
+
+    fn resolve_within(&self, path: &Path, links: u32) -> io::Result<PathBuf> {
         let path = clean(path);
         let mut existing = path.as_path();
         let found = loop {
@@ -72,16 +78,20 @@ impl Tree {
             existing = existing.parent().ok_or(io::ErrorKind::NotFound)?;
         };
         let rest = path.strip_prefix(existing).map_err(io::Error::other)?;
-        if let Some(Component::Normal(next)) = rest.components().next()
-            && statat(&found, next, AtFlags::SYMLINK_NOFOLLOW).is_ok()
+        let [root, real] = [self.0.as_fd(), found.as_fd()].map(real_path);
+        let inside = Path::new("/").join(real?.strip_prefix(root?).map_err(io::Error::other)?);
+        let mut parts = rest.components();
+        if let Some(Component::Normal(next)) = parts.next()
+            && let Ok(target) = rustix::fs::readlinkat(&found, next, Vec::new())
         {
             // A link to a missing file.
-            return Err(io::ErrorKind::NotFound.into());
+            let target = inside.join(OsStr::from_bytes(target.as_bytes()));
+            return self.resolve_within(
+                &target.join(parts),
+                links.checked_sub(1).ok_or(Errno::LOOP)?,
+            );
         }
-        let [root, found] = [self.0.as_fd(), found.as_fd()].map(real_path);
-        let inside = found?.strip_prefix(root?).map(Path::to_owned);
-        let inside = inside.map_err(io::Error::other)?;
-        Ok(Path::new("/").join(inside).join(rest))
+        Ok(inside.join(rest))
     }
 
     /// Whether there is a directory at a path, or nothing. A symbolic link is neither.
@@ -94,22 +104,6 @@ impl Tree {
             Err(Errno::NOENT) => Ok(true),
             Err(error) => Err(error.into()),
         }
-    }
-
-    /// Removes a symbolic link.
-    ///
-    /// # Errors
-    /// When there is none.
-    pub fn remove_link(&self, path: &Path) -> io::Result<()> {
-        let path = clean(path);
-        let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
-        let parent = path.parent().unwrap_or(Path::new(""));
-        let parent = self.find(parent, OFlags::PATH | OFlags::DIRECTORY)?;
-        let link = statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
-        if FileType::from_raw_mode(link.st_mode) != FileType::Symlink {
-            return Err(io::ErrorKind::InvalidInput.into());
-        }
-        Ok(unlinkat(&parent, name, AtFlags::empty())?)
     }
 
     /// Opens a directory, which is created if it is missing, with its parents.
@@ -206,11 +200,11 @@ mod tests {
         let resolve = |path: &str| tree.resolve(Path::new(path)).ok();
         assert_eq!(resolve("/link/a/b"), Some("/etc/a/b".into()));
         assert_eq!(resolve("/"), Some("/".into()));
-        assert_eq!(resolve("/dangling/x"), None);
-        tree.remove_link(Path::new("/dangling")).unwrap();
-        assert_eq!(resolve("/dangling/x"), Some("/dangling/x".into()));
-        symlink("/nowhere", root.join("dangling")).unwrap();
-        assert!(tree.remove_link(Path::new("/etc")).is_err());
+        assert_eq!(resolve("/dangling/x"), Some("/nowhere/x".into()));
+        symlink("../../gone", root.join("etc/out")).unwrap();
+        assert_eq!(resolve("/link/out"), Some("/gone".into()));
+        symlink("gone/../loop", root.join("loop")).unwrap();
+        assert_eq!(resolve("/loop"), None);
         let is_real = |path: &str| tree.is_directory_or_missing(Path::new(path)).unwrap();
         assert!(is_real("/etc") && is_real("/new") && !is_real("/link"));
         tree.directory(Path::new("link/new/deep")).unwrap();

@@ -21,6 +21,8 @@ use crate::tls::Tls;
 
 /// The first format with these messages.
 pub const BLOBS_SINCE: Format = Format::new(3);
+/// The first format with [`BlobQuery::Lease`].
+const LEASES_SINCE: Format = Format::new(6);
 
 /// What a node looks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +36,10 @@ pub enum BlobQuery {
     },
     /// The content with this digest.
     Content(String),
+    /// The lease to pull the image of this name from its registry. The leader answers [`BlobPart::End`] if the node has
+    /// it, until it closes the connection, or [`BlobPart::Missing`] when the lease of another node has ended. Empty data
+    /// is a keepalive.
+    Lease(String),
 }
 
 /// The leader's request to a node.
@@ -74,7 +80,11 @@ pub async fn query_blob(
     tls: &Tls,
     query: BlobQuery,
 ) -> Result<MessageReceiver<BlobPart>, Error> {
-    let (manager, service) = ((address, tls), (Service::Blobs, BLOBS_SINCE));
+    let since = match query {
+        BlobQuery::Lease(_) => LEASES_SINCE,
+        BlobQuery::Name { .. } | BlobQuery::Content(_) => BLOBS_SINCE,
+    };
+    let (manager, service) = ((address, tls), (Service::Blobs, since));
     let session = Session::relayed(manager, service, &BlobPurpose::Query(query)).await?;
     Ok(session.receiver)
 }

@@ -6,6 +6,7 @@
 //! | `root/` | its root file system: overlayfs of the image's layers and `upper/` |
 //! | `image.json` | what the image says about its containers |
 
+mod apparmor;
 mod devices;
 mod exec;
 mod identity;
@@ -17,12 +18,13 @@ mod volumes;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use images::{Digest, ProcessDefaults, Tree};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use runtimes::{NoRuntime, OciRuntime};
+pub use runtimes::{NoRuntime, OciRuntime, RuntimeVersion};
 
 use crate::executor::TaskFiles;
 pub(crate) use exec::exec;
@@ -90,6 +92,9 @@ pub enum BadContainer {
         /// Why.
         source: io::Error,
     },
+    /// The container names a profile that cannot be applied.
+    #[error("AppArmor profile {0} cannot be applied: AppArmor is off on this node")]
+    NoAppArmor(String),
     /// No program for process 1.
     #[error("--init needs the program catatonit or tini on the node: apt install catatonit")]
     NoInit,
@@ -108,6 +113,16 @@ pub enum BadContainer {
 
 pub(crate) fn to(action: &'static str) -> impl Fn(io::Error) -> BadContainer {
     move |source| BadContainer::Host { action, source }
+}
+
+/// Runs a program; its error is what it has written.
+fn run(command: &mut Command) -> io::Result<()> {
+    let output = command.output()?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let text = String::from_utf8_lossy(&output.stderr);
+    Err(io::Error::other(text.trim().to_owned()))
 }
 
 /// Mounts the root file system of a container that does not run. Returns its volumes, which are not mounted: three words each, as
@@ -153,11 +168,11 @@ pub(crate) fn prepare(
     volumes: &Path,
     task: &TaskFiles,
     files: &[shim::Mount],
+    runtime: OciRuntime,
 ) -> Result<shim::Container, BadContainer> {
     let (Some(settings), Some(image)) = (&task.process.container, &task.root) else {
         return Err(BadContainer::NoCommand);
     };
-    let runtime = OciRuntime::find()?;
     let file = ImageFile {
         image: image.image.clone(),
         defaults: image.defaults.clone(),
@@ -199,6 +214,7 @@ pub(crate) fn prepare(
     let written = shim::write(&directory.join(shim::SPEC), &spec);
     written.map_err(to("write the container's specification"))?;
     Ok(shim::Container {
+        options: runtime.options(),
         runtime: runtime.program,
         has_terminal: settings.has_terminal,
         has_input: task.keeping.has_input,

@@ -16,7 +16,7 @@ use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 use tokio::task::spawn_blocking;
 
-use crate::container::{self, Root};
+use crate::container::{self, NoRuntime, OciRuntime, Root};
 use crate::files::{self, Files};
 use crate::log_reader::LogReader;
 use crate::logging;
@@ -34,6 +34,7 @@ pub struct Executor {
     tasks: PathBuf,
     volumes: PathBuf,
     hidden: Vec<PathBuf>,
+    runtime: Option<String>,
 }
 
 /// What a task is started with. Templates in its spec have been filled in.
@@ -105,6 +106,7 @@ impl Executor {
             volumes: tasks.with_file_name(VOLUMES),
             tasks,
             hidden: Vec::new(),
+            runtime: None,
         }
     }
 
@@ -112,6 +114,20 @@ impl Executor {
     #[must_use]
     pub fn hiding(self, hidden: Vec<PathBuf>) -> Self {
         Self { hidden, ..self }
+    }
+
+    /// Starts containers with the runtime of this name or path, if there is one.
+    #[must_use]
+    pub fn with_runtime(self, runtime: Option<String>) -> Self {
+        Self { runtime, ..self }
+    }
+
+    /// The program that starts containers.
+    ///
+    /// # Errors
+    /// When it is not installed.
+    pub fn runtime(&self) -> Result<OciRuntime, NoRuntime> {
+        OciRuntime::find(self.runtime.as_deref())
     }
 
     /// Starts a task. One whose command cannot be run has been started too, and has ended as [`crate::Exit::Failed`].
@@ -126,8 +142,8 @@ impl Executor {
             let restored = running.restore_log();
             restored.map_err(to("continue the task's log"))?;
         }
-        let (hidden, volumes) = (self.hidden.clone(), self.volumes.clone());
-        let written = spawn_blocking(move || write(&directory, &volumes, &files, hidden)).await;
+        let executor = self.clone();
+        let written = spawn_blocking(move || write(&executor, &directory, &files)).await;
         let written =
             written.map_err(|error| to("write the task's files")(io::Error::other(error)));
         let started = match written.and_then(|written| written) {
@@ -322,22 +338,24 @@ fn private(directory: &Path) -> io::Result<()> {
 }
 
 /// Writes all that the shim reads.
-fn write(
-    directory: &Path,
-    volumes: &Path,
-    files: &TaskFiles,
-    hidden: Vec<PathBuf>,
-) -> Result<(), Error> {
+fn write(executor: &Executor, directory: &Path, files: &TaskFiles) -> Result<(), Error> {
     let mounts = write_files(directory, files).map_err(to("write the task's files"))?;
     let mut task = task(files);
     if files.process.container.is_some() {
-        task.container = Some(container::prepare(directory, volumes, files, &mounts)?);
+        let runtime = executor.runtime().map_err(BadContainer::from)?;
+        task.container = Some(container::prepare(
+            directory,
+            &executor.volumes,
+            files,
+            &mounts,
+            runtime,
+        )?);
     } else {
         task.files = mounts;
         // A task with all capabilities could unmount the cover. After a rollback to release 0.1, health checks of such a task
         // read its directory from inside its mount namespace.
         if task.capabilities.is_some() {
-            task.hidden = hidden;
+            task.hidden.clone_from(&executor.hidden);
         }
     }
     let written = shim::write(&directory.join(shim::TASK), &task);

@@ -17,7 +17,7 @@ mod volumes;
 
 use std::io;
 
-pub use container::{BadContainer, NoRuntime, OciRuntime, Root};
+pub use container::{BadContainer, NoRuntime, OciRuntime, Root, RuntimeVersion};
 pub use executor::{Executor, File, Keeping, TaskFiles};
 pub use files::{Files, FilesError, LayerReader};
 pub use health::{Condition, HealthCheck, HealthLog, HealthTest};

@@ -10,7 +10,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use model::spec::is_volume_name;
@@ -26,11 +26,27 @@ const SETTINGS: &str = "volume.json";
 /// Options of Docker's local driver that `mount(8)` understands.
 const OPTIONS: [&str; 3] = ["type", "device", "o"];
 
-/// Locked while a volume is created, mounted or removed.
-static CHANGING: Mutex<()> = Mutex::new(());
+/// Directories of the volumes that are being created, mounted or removed.
+static CHANGING: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+static CHANGED: Condvar = Condvar::new();
 
-pub(crate) fn lock() -> MutexGuard<'static, ()> {
-    CHANGING.lock().unwrap_or_else(PoisonError::into_inner)
+/// Lock of one volume: a file server that does not answer delays no other.
+pub(crate) struct VolumeLock(PathBuf);
+
+pub(crate) fn lock(directory: &Path) -> VolumeLock {
+    let all = CHANGING.lock().unwrap_or_else(PoisonError::into_inner);
+    drop(CHANGED.wait_while(all, |all| !all.insert(directory.to_owned())));
+    VolumeLock(directory.to_owned())
+}
+
+impl Drop for VolumeLock {
+    fn drop(&mut self) {
+        CHANGING
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&self.0);
+        CHANGED.notify_all();
+    }
 }
 
 /// What a volume is besides its files.
@@ -177,7 +193,7 @@ impl Volumes {
             let (name, option) = (name.to_owned(), option.clone());
             return Err(VolumeError::Option { name, option });
         }
-        let _guard = lock();
+        let _guard = lock(&self.0.join(name).join(DATA));
         match self.find(name) {
             Ok(found) if *settings == VolumeSettings::default() || found.settings == *settings => {
                 return Ok(found);
@@ -207,7 +223,7 @@ impl Volumes {
         name: &str,
         users: impl FnOnce() -> Result<Vec<String>, VolumeError>,
     ) -> Result<(), VolumeError> {
-        let _guard = lock();
+        let _guard = lock(&self.0.join(name).join(DATA));
         let volume = self.find(name)?;
         let users = users()?;
         if !users.is_empty() {

@@ -197,7 +197,7 @@ async fn a_container_cannot_reach_the_host() {
         unshare -U true && echo makes namespaces
         echo x > /proc/sys/kernel/domainname && echo writes sysctls
         echo x > /sys/kernel/uevent_helper && echo writes sysfs
-        test -s /proc/keys && echo sees keys
+        grep -q . /proc/timer_list && echo sees timers
         mknod /tmp-kmsg c 1 11 && (head -c1 < /tmp-kmsg) && echo reads kernel messages
         head -c1 /dev/zero > /dev/null || echo has no devices
         test $(ls -d /proc/[0-9]* | wc -l) -lt 6 || echo sees processes";
@@ -323,12 +323,16 @@ async fn settings_are_those_of_docker() {
 #[tokio::test]
 async fn an_image_that_leads_out_of_the_container_is_refused() {
     let host = Host::new();
-    symlink("/tmp", host.layer().join("proc")).unwrap();
-    let error = host.executor.start(host.task("true")).await.unwrap_err();
-    assert!(
-        matches!(error, Error::Container(BadContainer::Disguised("/proc"))),
-        "{error:?}"
-    );
+    for place in ["/dev", "/proc", "/sys"] {
+        let link = host.layer().join(&place[1..]);
+        symlink("/tmp", &link).unwrap();
+        let error = host.executor.start(host.task("true")).await.unwrap_err();
+        assert!(
+            matches!(error, Error::Container(BadContainer::Disguised(it)) if it == place),
+            "{error:?}"
+        );
+        fs::remove_file(link).unwrap();
+    }
 }
 
 #[tokio::test]

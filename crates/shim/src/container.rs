@@ -44,6 +44,8 @@ pub(crate) struct Running {
 #[derive(Debug)]
 struct Runtime {
     program: PathBuf,
+    options: Vec<String>,
+    memory_bytes: u64,
     directory: PathBuf,
     /// The container's name.
     id: String,
@@ -68,6 +70,8 @@ impl Runtime {
     fn new(directory: &Path, task: &Task, container: &Container) -> Self {
         Self {
             program: container.runtime.clone(),
+            options: container.options.clone(),
+            memory_bytes: task.limits.memory_bytes,
             directory: directory.to_owned(),
             id: task.group.clone(),
         }
@@ -76,7 +80,7 @@ impl Runtime {
     fn command(&self, verb: &str) -> Command {
         let mut command = Command::new(&self.program);
         let place = |name: &str| self.directory.join(name);
-        command.arg("--root").arg(place(STATE));
+        command.args(&self.options).arg("--root").arg(place(STATE));
         command
             .arg("--log")
             .arg(place(LOG))
@@ -213,6 +217,10 @@ impl Runtime {
         let pid = fs::read_to_string(pid_file).context("read the container's process number")?;
         let pid = Pid::from_raw(pid.trim().parse()?);
         status.groups = cgroup::of(pid.as_raw(), &self.id).context("find the control groups")?;
+        if self.memory_bytes > 0 {
+            // Not by the specification: runtimes refuse that on kernels without swap accounting.
+            cgroup::limit_swap(&status.groups, self.memory_bytes);
+        }
         let number =
             rustix::process::Pid::from_raw(pid.as_raw()).context("read the process number")?;
         let process = pidfd_open(number, PidfdFlags::empty()).context("find the container")?;
@@ -294,7 +302,9 @@ pub(crate) fn delete(directory: &Path) -> Result<()> {
             cgroup::kill(&status.groups)?;
             Ok(cgroup::remove(&status.groups)?)
         }
-        Some(container) if directory.join(STATE).join(&task.group).exists() => {
+        Some(container)
+            if fs::read_dir(directory.join(STATE)).is_ok_and(|mut it| it.next().is_some()) =>
+        {
             Runtime::new(directory, &task, container).delete()
         }
         _ => Ok(()),

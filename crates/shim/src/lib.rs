@@ -100,6 +100,9 @@ pub enum LogCopy {
 pub struct Container {
     /// The program of the OCI runtime.
     pub runtime: PathBuf,
+    /// Its options in front of each command.
+    #[serde(default)]
+    pub options: Vec<String>,
     /// Whether the container has a terminal.
     pub has_terminal: bool,
     /// Whether clients can write to its standard input.

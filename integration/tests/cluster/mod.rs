@@ -6,6 +6,8 @@ mod containers;
 mod encrypted;
 mod endurance;
 mod faults;
+mod images;
+mod isolation;
 mod keys;
 mod logs;
 mod losses;
@@ -23,7 +25,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::lab::{Family, Lab, Mode, Spec};
 use integration::load::{self, Plan, Running};
-use integration::{binaries, command, netns, wait};
+use integration::{binaries, command, image, netns, wait};
 
 /// The service's published port.
 const PORT: u16 = 8080;
@@ -66,6 +68,37 @@ fn run_script(lab: &Lab, node: &str, script: &str) -> Result<String> {
     let prelude =
         format!("export NETCTL_SOCKET={socket} netctl={netctl}\nnetctl() {{ {netctl} \"$@\"; }}\n");
     command::run("sh", &["-c", &(prelude + script)])
+}
+
+/// A cluster of one node, whose netd has these options and the image `web:1`.
+pub(crate) fn node_with(prefix: &str, options: &[&str]) -> Result<Lab> {
+    let mut spec = Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name(prefix), 1)
+    };
+    spec.node_args.insert(
+        "n1".to_owned(),
+        options.iter().map(|it| (*it).to_owned()).collect(),
+    );
+    let lab = Lab::started(spec)?;
+    image::write("web:1", &lab.file("web.tar"))?;
+    run_in(&lab, "netctl image load web.tar")?;
+    Ok(lab)
+}
+
+/// Runs a script for n1 in the lab's directory, up to its first error. `soon` repeats a command until it succeeds.
+pub(crate) fn run_in(lab: &Lab, script: &str) -> Result<String> {
+    let (directory, client) = (lab.file(""), lab.namespace("client"));
+    let prelude = format!(
+        r#"set -e; cd {}; export CLIENT={client} NODE={} DOCKER_HOST=unix://$NETCTL_SOCKET DOCKER_CONFIG=$PWD/.docker
+        soon() {{ for _ in $(seq 300); do "$@" && return; sleep 0.1; done; return 1; }}
+        not() {{ ! "$@"; }}
+        set -x
+        "#,
+        directory.display(),
+        lab.underlay().node(0)[0],
+    );
+    run_script(lab, "n1", &(prelude + script))
 }
 
 /// Checks that the service answers on every node, by both families.

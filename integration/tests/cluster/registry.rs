@@ -58,6 +58,12 @@ fn services_do_not_depend_on_their_registry() -> Result<()> {
     registry.stop()?;
     let registry = Registry::start(&lab, "n1", address)?;
     runs(usize::from(NODES) - 1)?;
+    let downloads = registry.downloads()?;
+    // One may have ended with the first registry.
+    ensure!(
+        (2..=4).contains(&downloads),
+        "{downloads} downloads of two blobs"
+    );
     let own = format!("{address}/own:2");
     lab.netctl("n1", &["image", "pull", &image])?;
     lab.netctl("n1", &["image", "tag", &image, &own])?;

@@ -27,6 +27,7 @@ impl Shown for Node {
             engine_labels: Labels::new(),
             host_networks: "192.0.2.0/24".parse().into_iter().collect(),
             engine_version: "0.1.0".to_owned(),
+            runtime: "crun 1.21".to_owned(),
             manager_address: String::new(),
             created: None,
             updated: None,
@@ -91,5 +92,6 @@ pub(crate) fn describe(node: &Node) -> Vec<String> {
         format!("Engine labels:\t{}", list(&node.engine_labels)),
         format!("Host networks:\t{}", cell::list(&node.host_networks)),
         format!("Version:\t{}", cell::text(&node.engine_version)),
+        format!("Runtime:\t{}", cell::text(&node.runtime)),
     ])
 }

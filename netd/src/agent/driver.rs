@@ -61,7 +61,12 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     };
     ShortGrace::recover();
     let images = Images::new(&config.state_dir).with_registries(config.registries.clone());
-    let containers = Containers::open(&config.state_dir, &config.instance, images.clone())?;
+    let containers = Containers::open(
+        &config.state_dir,
+        &config.instance,
+        images.clone(),
+        config.oci_runtime.clone(),
+    )?;
     inputs.local = containers.part();
     let local = inputs.local.borrow_and_update().clone();
     let mut agent = NodeAgent::new(config, peers, local);

@@ -2,7 +2,6 @@ use api::{Finding, Verdict};
 use axum::Json;
 use axum::extract::State;
 use model::{Carrier, Node, NodeName};
-use runtime::OciRuntime;
 
 use super::encryption;
 use super::names::Names;
@@ -13,12 +12,15 @@ use crate::agent::{self, Handle, Unanswered};
 pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Finding>>, Refusal> {
     let state = agent.state.borrow().clone();
     let subject = agent.live.subject().await?;
-    let checks = tokio::task::spawn_blocking(move || dataplane::run_checks(&subject));
-    let found = checks.await.map_err(|_| Unanswered::Stopping)?;
+    let checks = tokio::task::spawn_blocking({
+        let agent = agent.clone();
+        move || (dataplane::run_checks(&subject), containers(&agent))
+    });
+    let (found, containers) = checks.await.map_err(|_| Unanswered::Stopping)?;
     let names = Names::new(state.topology.as_deref());
     let findings = own(&state)
         .into_iter()
-        .chain([containers()])
+        .chain([containers])
         .chain(carriers(&state))
         .chain(encryption::check(&agent))
         .chain(found.into_iter().map(|it| finding(&names, it)));
@@ -83,11 +85,21 @@ fn own(state: &agent::State) -> Vec<Finding> {
 }
 
 /// Which program starts containers.
-fn containers() -> Finding {
-    let (verdict, message, advice) = match OciRuntime::find() {
+fn containers(agent: &Handle) -> Finding {
+    let (verdict, message, advice) = match agent.containers.runtime() {
         Ok(runtime) => {
             let program = runtime.program.display();
-            (Verdict::Ok, format!("started by {program}"), "")
+            let version = runtime.version();
+            let message = format!("started by {version} ({program})");
+            let is_used = agent.images.used().is_ok_and(|it| !it.is_empty());
+            match version.escapes().filter(|_| is_used) {
+                None => (Verdict::Ok, message, ""),
+                Some(escapes) => (
+                    Verdict::Warn,
+                    format!("{message}, whose containers can escape: {escapes}"),
+                    "upgrade it, unless the distribution has patched this version",
+                ),
+            }
         }
         Err(missing) => (
             Verdict::Warn,

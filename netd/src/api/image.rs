@@ -119,7 +119,7 @@ fn transfer(agent: Handle, body: &Bytes, direction: Direction) -> Result<Respons
             };
             let image = match direction {
                 Direction::Pull if wanted.is_copy => {
-                    let found = images.find(&name).await?;
+                    let found = images.find(&name, credentials).await?;
                     found.ok_or_else(|| images::Error::NotFound(name.short()))?
                 }
                 Direction::Pull => images.pull(&name, credentials, &progress).await?,

@@ -23,6 +23,8 @@ use tracing::debug;
 use super::tunnels;
 use crate::images::Images;
 
+mod leases;
+
 /// Capacity of queues: requests to a node, parts of a blob.
 const QUEUE: usize = 16;
 /// Size of a part.
@@ -41,6 +43,7 @@ struct State {
     /// Queries that no node has answered yet.
     pending: BTreeMap<u64, Pending>,
     last_request: u64,
+    leases: leases::Leases,
 }
 
 #[derive(Debug)]
@@ -77,6 +80,10 @@ impl BlobBroker {
         query: BlobQuery,
         mut sender: MessageSender<BlobPart>,
     ) {
+        if let BlobQuery::Lease(image) = query {
+            let leases = self.state().leases.clone();
+            return leases.answer(image, sender).await;
+        }
         let mut parts = match find(images, query.clone()).await {
             Some(parts) => parts,
             None => self.ask_others(client, &query),
@@ -183,7 +190,7 @@ async fn find(images: &Images, query: BlobQuery) -> Option<mpsc::Receiver<BlobPa
             is_from_registry,
         } => {
             let name = name.parse::<Name>().ok()?;
-            if !is_from_registry && store.is_from_registry(&name).ok()? {
+            if !is_from_registry && store.loaded(&name).is_none() {
                 return None;
             }
             let digest = store.resolve(&name).ok()??;
@@ -196,6 +203,7 @@ async fn find(images: &Images, query: BlobQuery) -> Option<mpsc::Receiver<BlobPa
             });
             Some(())
         }
+        BlobQuery::Lease(_) => None,
         BlobQuery::Content(digest) => {
             let path = store.blob(&digest.parse().ok()?);
             let file = File::open(path).ok()?;
@@ -273,15 +281,16 @@ impl OtherNodes {
         tunnels::open(leader, tls, node).await
     }
 
-    async fn query(&self, query: BlobQuery) -> Option<mpsc::Receiver<Bytes>> {
+    async fn ask(&self, query: BlobQuery) -> Option<MessageReceiver<BlobPart>> {
         let (leader, tls) = self.0.borrow().clone()?;
-        let mut receiver = match rpc::query_blob(&leader, &tls, query).await {
-            Ok(receiver) => receiver,
-            Err(error) => {
-                debug!(leader, %error, "no images from other nodes");
-                return None;
-            }
-        };
+        let asked = rpc::query_blob(&leader, &tls, query).await;
+        asked
+            .inspect_err(|error| debug!(leader, %error, "no images from other nodes"))
+            .ok()
+    }
+
+    async fn query(&self, query: BlobQuery) -> Option<mpsc::Receiver<Bytes>> {
+        let mut receiver = self.ask(query).await?;
         let first = match receiver.next().await {
             Ok(BlobPart::Data(part)) => part,
             Ok(BlobPart::End) => Bytes::new(),

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::thread::available_parallelism;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use control::Description;
 use ipnetwork::IpNetwork;
@@ -37,6 +37,8 @@ pub(super) struct Observed {
     problem: String,
     /// How often the node's key of the tunnel has changed.
     tunnel_keys: u32,
+    /// Name and version of the OCI runtime, and the time of its file.
+    runtime: (String, Option<SystemTime>),
 }
 
 impl NodeContext {
@@ -58,6 +60,7 @@ impl NodeContext {
         };
         let observed = self.observed.borrow().clone().unwrap_or_default();
         let mut description = description.reporting(&observed.host, &observed.problem);
+        description.set_runtime(&observed.runtime.0);
         description.set_tunnel(&tunnel_end(self));
         description
     }
@@ -87,6 +90,25 @@ impl NodeContext {
         self.update(|it| it.host = Arc::new(host));
     }
 
+    /// Asks the OCI runtime for its version, if its file has changed.
+    async fn observe_runtime(&self) {
+        let runtime = self.containers.runtime().ok();
+        let time = runtime
+            .as_ref()
+            .and_then(|it| it.program.metadata().ok()?.modified().ok());
+        if self
+            .observed
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| it.runtime.1 == time)
+        {
+            return;
+        }
+        let asked = tokio::task::spawn_blocking(move || runtime.map(|it| it.version().to_string()));
+        let version = asked.await.ok().flatten().unwrap_or_default();
+        self.update(|it| it.runtime = (version, time));
+    }
+
     fn update(&self, change: impl FnOnce(&mut Observed)) {
         self.observed.send_if_modified(|known| {
             let mut next = known.clone().unwrap_or_default();
@@ -107,6 +129,7 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
         if due <= now {
             context.observe_host().await;
             due = now + INTERVAL.max(now.elapsed() * PAUSE_FACTOR);
+            context.observe_runtime().await;
         }
         let failure = agent.borrow_and_update().failure.clone();
         let mut next = due;

@@ -61,7 +61,9 @@ impl Member {
         let id = node.tls.identity().node;
         let updates = LeaderUpdates::new(node.record.managers.clone());
         let executor = Executor::new(shim(), context.config.state_dir.join(TASKS));
-        let executor = executor.hiding(hidden(&context.config));
+        let executor = executor
+            .hiding(hidden(&context.config))
+            .with_runtime(context.config.oci_runtime.clone());
         let host = Host {
             node: id,
             instance: context.config.instance.clone(),

@@ -113,6 +113,10 @@ struct Daemon {
     /// Registries that are reached without TLS, with commas between them; those on this host are, too
     #[arg(long, env = "NETD_INSECURE_REGISTRY", value_name = "HOST[:PORT],…")]
     insecure_registry: Option<String>,
+    /// Program that starts containers: crun, runc, runsc, or a path [default: crun; runc where crun is missing or cgroup v1 is
+    /// mounted]
+    #[arg(long, env = "NETD_OCI_RUNTIME", value_name = "PROGRAM")]
+    oci_runtime: Option<String>,
     /// Socket for programs that look for Docker at its own place: /var/run/docker.sock. Those that are told where to look find the
     /// same at the socket of the local API [default: none]
     #[arg(long, env = "NETD_DOCKER_SOCKET", value_name = "PATH")]
@@ -286,6 +290,7 @@ impl Daemon {
             ("ingress_from", self.ingress_from),
             ("registry_mirror", self.registry_mirror),
             ("insecure_registry", self.insecure_registry),
+            ("oci_runtime", self.oci_runtime),
             ("docker_socket", self.docker_socket),
             ("docker_address", self.docker_address),
             ("docker_certificates", self.docker_certificates),

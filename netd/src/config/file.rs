@@ -33,6 +33,7 @@ const STRINGS: [&str; 27] = [
     "ingress_from",
     "registry_mirror",
     "insecure_registry",
+    "oci_runtime",
     "docker_socket",
     "docker_address",
     "docker_certificates",

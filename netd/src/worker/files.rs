@@ -115,26 +115,48 @@ pub(super) fn files(
 
 /// `/etc/hosts` and `/etc/resolv.conf` of the host, for a container that has its network.
 pub(crate) fn host_files(container: Option<&Container>) -> Vec<File> {
-    let servers = container.into_iter().flat_map(|it| &it.dns_servers);
-    let servers: String = servers.map(|it| format!("nameserver {it}\n")).collect();
-    let file = |path: &str| {
-        let is_stated = path == "/etc/resolv.conf" && !servers.is_empty();
-        let data = if is_stated {
-            servers.clone().into_bytes()
-        } else {
-            std::fs::read(path).ok()?
-        };
-        Some(File {
-            path: path.into(),
-            data,
-            owner: (0, 0),
-            mode: 0o644,
-        })
+    let none = Container::default();
+    let container = container.unwrap_or(&none);
+    let paths = ["/etc/hosts", "/etc/resolv.conf"];
+    let read =
+        |path| String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned();
+    let [mut hosts, mut resolver] =
+        paths.map(|path| read(path).lines().map(str::to_owned).collect::<Vec<_>>());
+    hosts.extend(
+        container
+            .hosts
+            .iter()
+            .map(|(name, address)| format!("{address}\t{name}")),
+    );
+    let line = |words: &[String]| {
+        (!words.is_empty())
+            .then(|| words.join(" "))
+            .into_iter()
+            .collect()
     };
-    ["/etc/hosts", "/etc/resolv.conf"]
-        .into_iter()
-        .filter_map(file)
-        .collect()
+    let stated: [(_, Vec<_>); 3] = [
+        (
+            "nameserver",
+            container
+                .dns_servers
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+        ),
+        ("search", line(&container.dns_search)),
+        ("options", line(&container.dns_options)),
+    ];
+    for (keyword, values) in stated.iter().filter(|(_, it)| !it.is_empty()) {
+        resolver.retain(|line| !line.starts_with(keyword));
+        resolver.extend(values.iter().map(|it| format!("{keyword} {it}")));
+    }
+    let file = |(path, lines): (&str, Vec<String>)| File {
+        path: path.into(),
+        data: (lines.join("\n") + "\n").into_bytes(),
+        owner: (0, 0),
+        mode: 0o644,
+    };
+    paths.into_iter().zip([hosts, resolver]).map(file).collect()
 }
 
 /// Secrets or configs by their files.

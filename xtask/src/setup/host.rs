@@ -74,6 +74,14 @@ const TOOLS: &[Tool] = &[
         program: "musl-gcc",
         package: "musl-tools",
     },
+    Tool {
+        program: "nginx",
+        package: "nginx",
+    },
+    Tool {
+        program: "xz",
+        package: "xz-utils",
+    },
 ];
 
 /// Programs for emulating a machine and creating its image.
@@ -144,6 +152,7 @@ const DAEMONS: &[(&str, &str)] = &[
     ("dockerd", "docker.socket"),
     ("etcd", "etcd.service"),
     ("haproxy", "haproxy.service"),
+    ("nginx", "nginx.service"),
     ("unbound", "unbound.service"),
 ];
 

@@ -9,7 +9,8 @@ use crate::process::{command, output, say};
 use crate::workspace::Workspace;
 
 /// Packages in addition to those of every Debian installation.
-const PACKAGES: &str = "linux-image-cloud-amd64,initramfs-tools,crun,busybox-static";
+const PACKAGES: &str =
+    "linux-image-cloud-amd64,initramfs-tools,apparmor,catatonit,crun,busybox-static";
 
 /// Settings of apt that package sources may need.
 const APT: &[&str] = &[

@@ -53,6 +53,15 @@ containers_have_groups_of_version_2() {
     netctl container stats "$(netctl container ls --tasks --quiet)"
 }
 
+apparmor_confines_containers() {
+    local profile='cat /proc/self/attr/current' mount='mount -t tmpfs x /dev/shm'
+    same "$(netctl run --rm box:1 $profile)" 'netd-default (enforce)'
+    same "$(netctl exec boxed.1 /busybox $profile)" 'netd-default (enforce)'
+    not netctl run --rm --cap-add SYS_ADMIN box:1 $mount
+    netctl run --rm --cap-add SYS_ADMIN --security-opt apparmor=unconfined box:1 $mount
+    not netctl run --rm --security-opt apparmor=missing box:1 true
+}
+
 upgrade_keeps_settings_and_tasks() {
     local before
     before=$(tasks)
@@ -134,9 +143,10 @@ check() {
     fi
 }
 
-echo 'running 8 tests'
+echo 'running 9 tests'
 for name in installation_starts_netd cluster_is_created memory_of_tasks_is_limited \
-    tasks_and_limits_outlive_a_restart containers_have_groups_of_version_2 upgrade_keeps_settings_and_tasks \
+    tasks_and_limits_outlive_a_restart containers_have_groups_of_version_2 apparmor_confines_containers \
+    upgrade_keeps_settings_and_tasks \
     removal_ends_tasks_and_keeps_settings purge_removes_settings_and_state; do
     check $name
 done

@@ -64,6 +64,9 @@ pub struct Container {
     /// Whether no filter refuses system calls that its capabilities allow.
     #[serde(skip_serializing_if = "is_default")]
     pub unfiltered: bool,
+    /// AppArmor profile, or `unconfined`; empty for netd's own.
+    #[serde(default)]
+    pub apparmor: String,
     /// Whether its processes gain no privileges from programs with a set-user-ID bit or capabilities.
     #[serde(skip_serializing_if = "is_default")]
     pub no_new_privileges: bool,

@@ -46,6 +46,9 @@ pub struct Node {
     pub host_networks: Vec<IpNetwork>,
     /// Version of its netd.
     pub engine_version: String,
+    /// Name and version of the program that starts containers; empty if there is none.
+    #[serde(default)]
+    pub runtime: String,
     /// Where its manager is reached: `host:port`; empty for workers. Not known to earlier releases, like what follows.
     #[serde(default)]
     pub manager_address: String,

@@ -12,6 +12,7 @@ const PREFIX: &str = "netd.";
 const HOST_NETWORKS: &str = "netd.host-networks";
 const PROBLEM: &str = "netd.problem";
 const FORMAT: &str = "netd.format";
+const RUNTIME: &str = "netd.runtime";
 const TUNNEL: &str = "netd.tunnel";
 const NO_TUNNEL: &str = "netd.no-tunnel";
 
@@ -49,6 +50,17 @@ impl Description {
     #[must_use]
     pub fn problem(&self) -> &str {
         self.labels.get(PROBLEM).map_or("", String::as_str)
+    }
+
+    /// Adds name and version of the program that starts containers.
+    pub fn set_runtime(&mut self, runtime: &str) {
+        self.labels.insert(RUNTIME.to_owned(), runtime.to_owned());
+    }
+
+    /// Name and version of the program that starts containers; empty if there is none.
+    #[must_use]
+    pub fn runtime(&self) -> &str {
+        self.labels.get(RUNTIME).map_or("", String::as_str)
     }
 
     /// Adds the node's end of the encrypted underlay, or the reason why it has none.

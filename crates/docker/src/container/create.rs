@@ -251,12 +251,12 @@ impl Create {
         for option in &host.security_opt {
             match option.replace(':', "=").as_str() {
                 "seccomp=unconfined" => container.unfiltered = true,
-                "seccomp=builtin"
-                | "no-new-privileges=false"
-                | "apparmor=unconfined"
-                | "label=disable" => {}
+                "seccomp=builtin" | "no-new-privileges=false" | "label=disable" => {}
                 "no-new-privileges" | "no-new-privileges=true" => {
                     container.no_new_privileges = true;
+                }
+                stated if stated.starts_with("apparmor=") => {
+                    option["apparmor=".len()..].clone_into(&mut container.apparmor);
                 }
                 _ => {
                     return Err(Error::unsupported(format!(

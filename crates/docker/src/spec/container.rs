@@ -234,6 +234,10 @@ impl ContainerSpec {
         }
         let privileges = self.privileges.clone().unwrap_or_default();
         let seccomp = privileges.seccomp.unwrap_or_default();
+        if seccomp.mode == "custom" {
+            return Err(Error::unsupported("netd has no custom seccomp profiles"));
+        }
+        let has_no_apparmor = privileges.app_armor.is_some_and(|it| it.mode == "disabled");
         let hosts = self.hosts.iter().map(|it| host(it));
         let servers = self.dns_config.nameservers.iter();
         let servers = servers.map(|it| {
@@ -273,6 +277,7 @@ impl ContainerSpec {
                 ulimits: self.ulimits.iter().map(Ulimit::wire).collect(),
                 dns_servers: servers.collect::<Result<_>>()?,
                 unfiltered: seccomp.mode == "unconfined",
+                apparmor: if has_no_apparmor { "unconfined" } else { "" }.to_owned(),
                 no_new_privileges: privileges.no_new_privileges,
                 open_stdin: self.open_stdin,
                 oom_score: self.oom_score_adj,
@@ -293,7 +298,8 @@ impl ContainerSpec {
             let all = all.iter().flatten().map(capability);
             all.collect::<Vec<_>>()
         };
-        let has_privileges = container.unfiltered || container.no_new_privileges;
+        let has_no_apparmor = container.apparmor == "unconfined";
+        let has_privileges = has_no_apparmor || container.unfiltered || container.no_new_privileges;
         let hosts = container.hosts.iter();
         Self {
             image: container.image,
@@ -309,7 +315,9 @@ impl ContainerSpec {
                 seccomp: container.unfiltered.then(|| Profile {
                     mode: "unconfined".to_owned(),
                 }),
-                app_armor: None,
+                app_armor: has_no_apparmor.then(|| Profile {
+                    mode: "disabled".to_owned(),
+                }),
                 no_new_privileges: container.no_new_privileges,
             }),
             init: container.init.then_some(true),

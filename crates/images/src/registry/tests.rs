@@ -7,7 +7,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_TYPE, RANGE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -25,6 +25,7 @@ struct Mock {
     halved: Mutex<BTreeSet<Digest>>,
     /// Refuses so many requests for manifests.
     refused: AtomicUsize,
+    retry_after: &'static str,
     /// Asked for this user and password.
     password: Option<&'static str>,
     sent: AtomicUsize,
@@ -49,7 +50,7 @@ impl Mock {
             .route("/v2/app/manifests/{reference}", get(manifest))
             .route("/v2/app/blobs/{digest}", get(blob))
             .route("/v2/library/app/manifests/{reference}", get(manifest))
-            .route("/v2/library/app/blobs/{digest}", get(blob))
+            .route("/v2/library/app/blobs/{digest}", get(redirect))
             .fallback(missing)
             .with_state(mock.clone());
         tokio::spawn(async move { axum::serve(listener, router).await });
@@ -60,6 +61,10 @@ impl Mock {
         let given = headers.get("authorization").map(|it| it.as_bytes());
         self.password.is_some_and(|it| given != Some(it.as_bytes()))
     }
+}
+
+async fn redirect(Path(digest): Path<String>) -> Redirect {
+    Redirect::temporary(&format!("/v2/app/blobs/{digest}"))
 }
 
 async fn version(State(mock): State<Arc<Mock>>, headers: HeaderMap) -> Response {
@@ -85,7 +90,11 @@ async fn manifest(State(mock): State<Arc<Mock>>, headers: HeaderMap) -> Response
     let refuse = |left: usize| left.checked_sub(1);
     let order = Ordering::Relaxed;
     if mock.refused.fetch_update(order, order, refuse).is_ok() {
-        return StatusCode::TOO_MANY_REQUESTS.into_response();
+        return (
+            StatusCode::TOO_MANY_REQUESTS,
+            [("retry-after", mock.retry_after)],
+        )
+            .into_response();
     }
     ([(CONTENT_TYPE, OCI_MANIFEST)], mock.manifest.clone()).into_response()
 }
@@ -246,4 +255,32 @@ async fn an_unreachable_registry_is_soon_given_up() {
     let result = pull(&store, &name, None).await;
     assert!(matches!(result, Err(Error::Registry { .. })), "{result:?}");
     assert_eq!(start.elapsed().as_secs(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_registry_is_given_up() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let name = format!("{}/app", listener.local_addr().unwrap());
+    let (_directory, store) = store();
+    let result = pull(&store, &name, None).await;
+    assert!(matches!(result, Err(Error::Registry { .. })), "{result:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rate_limit_is_waited_for_unless_it_is_long() {
+    let (_directory, store) = store();
+    let limited = async |retry_after| {
+        let mock = Mock {
+            refused: 2.into(),
+            retry_after,
+            ..Mock::new(parts())
+        };
+        pull(&store, &mock.start().await.1, None).await
+    };
+    let start = Instant::now();
+    limited("3").await.unwrap();
+    assert!(start.elapsed() >= Duration::from_secs(3));
+    for long in ["21600", "Fri, 01 Jan 2100 00:00:00 GMT"] {
+        assert!(matches!(limited(long).await, Err(Error::RateLimit { .. })));
+    }
 }

@@ -18,6 +18,9 @@ pub struct HostAccess {
     /// Whether it has the host's network instead of one of its own.
     #[serde(default)]
     pub has_host_network: bool,
+    /// AppArmor profile, or `unconfined`; empty for netd's own.
+    #[serde(default)]
+    pub apparmor: String,
 }
 
 /// A device of the host in a container.

@@ -19,10 +19,17 @@ pub(crate) fn exec(directory: &Path, mut order: Exec) -> Result<Exec, BadContain
     if let Some(directory) = &order.directory {
         process["cwd"] = json!(directory);
     }
+    let mut variables: Vec<String> =
+        serde_json::from_value(process["env"].take()).unwrap_or_default();
     if let Some(user) = &order.user {
         let tree = Tree::open(&directory.join(ROOT));
         let tree = tree.map_err(to("open the root file system"))?;
         let identity = Identity::find(&tree, user, &[])?;
+        // Another `HOME` than that of the container's user has been stated, and stays.
+        let own = Identity::find(&tree, &process["user"]["uid"].to_string(), &[])?;
+        if variables.contains(&format!("HOME={}", own.home)) {
+            set(&mut variables, format!("HOME={}", identity.home));
+        }
         process["user"] = json!({
             "uid": identity.user,
             "gid": identity.group,
@@ -38,8 +45,6 @@ pub(crate) fn exec(directory: &Path, mut order: Exec) -> Result<Exec, BadContain
         process["capabilities"]["effective"] = effective.clone();
         process["capabilities"]["permitted"] = effective;
     }
-    let mut variables: Vec<String> =
-        serde_json::from_value(process["env"].take()).unwrap_or_default();
     if order.has_terminal {
         set(&mut variables, "TERM=xterm".to_owned());
     }

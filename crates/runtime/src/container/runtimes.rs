@@ -1,13 +1,13 @@
 //! The program that starts containers.
 
 use std::env;
+use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Where programs are looked for besides `PATH`, which services often lack.
 const PLACES: [&str; 4] = ["/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin"];
-/// Names another program.
-const VARIABLE: &str = "NETD_OCI_RUNTIME";
 
 /// A program with the command line of an OCI runtime.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,14 +31,13 @@ pub(crate) enum Hierarchy {
 pub struct NoRuntime(pub String);
 
 impl OciRuntime {
-    /// Finds the runtime: the one that `NETD_OCI_RUNTIME` names, or crun, or runc. crun refuses hosts with controllers in both
+    /// Finds the runtime: the `chosen` one by name or path, or crun, or runc. crun refuses hosts with controllers in both
     /// versions of control groups.
     ///
     /// # Errors
     /// When none is installed.
-    pub fn find() -> Result<Self, NoRuntime> {
+    pub fn find(chosen: Option<&str>) -> Result<Self, NoRuntime> {
         let groups = hierarchy(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default());
-        let chosen = env::var(VARIABLE).ok().filter(|name| !name.is_empty());
         let names: &[&str] = match (&chosen, groups) {
             (Some(name), _) => &[name],
             (None, Hierarchy::V2) => &["crun", "runc"],
@@ -48,6 +47,64 @@ impl OciRuntime {
         let missing = || NoRuntime(names[0].to_owned());
         let program = program.ok_or_else(missing)?;
         Ok(Self { program, groups })
+    }
+
+    /// Options in front of each command.
+    pub(crate) fn options(&self) -> Vec<String> {
+        // gVisor then uses sockets of the task's namespace, which have its name server and VIPs. Its own stack would take the
+        // addresses from the task's interfaces.
+        let is_gvisor = self.program.ends_with("runsc");
+        is_gvisor
+            .then(|| "--network=host".to_owned())
+            .into_iter()
+            .collect()
+    }
+
+    /// Asks the program for its version. Blocks.
+    #[must_use]
+    pub fn version(&self) -> RuntimeVersion {
+        let output = Command::new(&self.program).arg("--version").output();
+        let text =
+            String::from_utf8(output.map(|it| it.stdout).unwrap_or_default()).unwrap_or_default();
+        let first = text
+            .lines()
+            .next()
+            .and_then(|it| it.split_once(" version "));
+        let file = self
+            .program
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy();
+        let (name, number) = first.unwrap_or((&file, "unknown"));
+        RuntimeVersion {
+            name: name.to_owned(),
+            number: number.to_owned(),
+        }
+    }
+}
+
+/// A runtime as it names itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RuntimeVersion {
+    name: String,
+    number: String,
+}
+
+impl RuntimeVersion {
+    /// Known escapes from containers that netd does not prevent itself, unless a distribution has patched this version.
+    #[must_use]
+    pub fn escapes(&self) -> Option<&'static str> {
+        let mut parts = self.number.split(|it: char| !it.is_ascii_digit());
+        let mut next = || parts.next()?.parse::<u32>().ok();
+        let number = (next()?, next()?, next()?);
+        let is_open = number < (1, 2, 8) || ((1, 3, 0)..(1, 3, 3)).contains(&number);
+        (self.name == "runc" && is_open).then_some("CVE-2025-31133, CVE-2025-52565, CVE-2025-52881")
+    }
+}
+
+impl fmt::Display for RuntimeVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.name, self.number)
     }
 }
 
@@ -97,5 +154,22 @@ mod tests {
         let memory = "3 0 0:3 / /y rw - cgroup cgroup rw,memory\n";
         assert_eq!(hierarchy(&format!("{v2}{systemd}")), Hierarchy::V2);
         assert_eq!(hierarchy(&format!("{v2}{systemd}{memory}")), Hierarchy::V1);
+    }
+
+    #[test]
+    fn old_versions_of_runc_have_escapes() {
+        for (name, number, expected) in [
+            ("runc", "1.1.5+ds1", true),
+            ("runc", "1.2.8", false),
+            ("runc", "1.3.2", true),
+            ("runc", "1.10.0", false),
+            ("crun", "1.1.5", false),
+        ] {
+            let version = RuntimeVersion {
+                name: name.into(),
+                number: number.into(),
+            };
+            assert_eq!(version.escapes().is_some(), expected, "{version}");
+        }
     }
 }

@@ -165,4 +165,22 @@ mod tests {
             assert!(!all.contains(&call.to_owned()), "{call}");
         }
     }
+
+    /// The file is in Debian's golang-github-containers-common, on which skopeo depends.
+    #[test]
+    fn no_call_is_allowed_that_podman_refuses() {
+        /// Docker allows these.
+        const AS_DOCKER: [&str; 2] = ["io_pgetevents", "vmsplice"];
+        let text = std::fs::read("/usr/share/containers/seccomp.json").unwrap();
+        let podman: Value = serde_json::from_slice(&text).unwrap();
+        let rules = podman["syscalls"].as_array().unwrap().iter();
+        let rules = rules.filter(|it| it["action"] == "SCMP_ACT_ERRNO" && it["args"][0].is_null());
+        let refused: Vec<_> = rules
+            .flat_map(|it| it["names"].as_array().unwrap())
+            .collect();
+        assert!(refused.len() > 20);
+        let mut more = allowed(0);
+        more.retain(|call| refused.contains(&&json!(call)) && !AS_DOCKER.contains(&call.as_str()));
+        assert_eq!(more, [""; 0]);
+    }
 }

@@ -12,7 +12,7 @@ use super::exec::set;
 use super::identity::Identity;
 use super::runtimes::{Hierarchy, OciRuntime, find_init};
 use super::volumes::{bind, resolve};
-use super::{BadContainer, devices, seccomp, to};
+use super::{BadContainer, apparmor, devices, seccomp, to};
 use crate::executor::TaskFiles;
 
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -60,14 +60,9 @@ pub(super) struct Parts<'a> {
 /// A file of the task in its container.
 pub(super) fn file(tree: &Tree, file: &shim::Mount) -> Result<Value, BadContainer> {
     let target = file.target.to_string_lossy();
-    if target.starts_with("/etc/") && tree.resolve(&file.target).is_err() {
-        // Images of whole systems have links to files that a service of the system writes.
-        let removed = tree.remove_link(&file.target);
-        removed.map_err(to("replace a link of the image"))?;
-    }
     let place = resolve(tree, &target)?;
     // Programs change them, as they do in Docker.
-    let access = if target.starts_with("/etc/") {
+    let access = if ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"].contains(&&*target) {
         "rw"
     } else {
         "ro"
@@ -203,6 +198,7 @@ fn process(parts: &Parts<'_>) -> Result<(Value, Option<Value>), BadContainer> {
             "permitted": effective,
         },
         "rlimits": limits(settings),
+        "apparmorProfile": apparmor::profile(&settings.host_access)?,
         "oomScoreAdj": settings.oom_score,
         "noNewPrivileges": settings.no_new_privileges,
     });

@@ -11,7 +11,7 @@ use images::Tree;
 use model::spec::{Container, Mount, Source, is_volume_name};
 use serde_json::{Value, json};
 
-use super::BadContainer;
+use super::{BadContainer, run};
 use crate::executor::TaskFiles;
 use crate::volumes::{self as stored, DATA, VolumeSettings, is_mounted};
 
@@ -144,7 +144,7 @@ fn create(
         source,
     };
     // Tasks that start at the same time share it.
-    let _guard = stored::lock();
+    let _guard = stored::lock(place);
     // It appears when it is complete.
     let new = place.with_extension("new");
     let fill = || {
@@ -173,6 +173,10 @@ fn create(
         // The host may have been restarted.
         if !options.is_empty() && !is_mounted(place)? {
             mount_device(&options, place)?;
+        }
+        if !options.is_empty() && is_new && !is_empty && in_image.is_dir() && !has_files(place)? {
+            // A file server may be read-only, or refuse owners: the volume is usable all the same.
+            let _ = copy(in_image, place);
         }
         Ok(())
     };
@@ -246,15 +250,6 @@ fn device(device: &str, options: &str) -> (String, String) {
         }
         None => (device.to_owned(), options.to_owned()),
     }
-}
-
-fn run(command: &mut Command) -> io::Result<()> {
-    let output = command.output()?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let text = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(text.trim().to_owned()))
 }
 
 #[cfg(test)]

@@ -70,8 +70,8 @@ pub(in crate::args) struct ContainerLists {
     /// Device of the host: /dev/fuse, or /dev/sda:/dev/xvda:r
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     device: Vec<Device>,
-    /// Security option: no-new-privileges, or seccomp=unconfined for all system calls that the capabilities allow
-    #[arg(long, value_name = "OPTION")]
+    /// Security option: no-new-privileges, apparmor=PROFILE, or seccomp=unconfined for all system calls that the capabilities allow
+    #[arg(long, value_name = "OPTION", value_parser = security_option)]
     security_opt: Vec<SecurityOption>,
     /// PID namespace: host shares that of the host [default: the container's own]
     #[arg(long, value_name = "MODE")]
@@ -88,11 +88,22 @@ pub(in crate::args) struct ContainerLists {
 }
 
 /// Options of `--security-opt` that mean something here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum SecurityOption {
     NoNewPrivileges,
-    #[value(name = "seccomp=unconfined")]
     Unfiltered,
+    AppArmor(String),
+}
+
+fn security_option(text: &str) -> Result<SecurityOption, &'static str> {
+    match text.split_once('=').unwrap_or((text, "")) {
+        ("no-new-privileges", "" | "true") => Ok(SecurityOption::NoNewPrivileges),
+        ("seccomp", "unconfined") => Ok(SecurityOption::Unfiltered),
+        ("apparmor", profile) if !profile.is_empty() => {
+            Ok(SecurityOption::AppArmor(profile.to_owned()))
+        }
+        _ => Err("expected no-new-privileges, seccomp=unconfined or apparmor=PROFILE"),
+    }
 }
 
 /// Namespace mode for `--pid` and `--ipc`.
@@ -124,7 +135,12 @@ impl ContainerArgs {
 
 impl ContainerLists {
     pub(in crate::args) fn apply(self, task: &mut TaskSpec) {
+        let apparmor = self.security_opt.iter().find_map(|it| match it {
+            SecurityOption::AppArmor(profile) => Some(profile.clone()),
+            SecurityOption::NoNewPrivileges | SecurityOption::Unfiltered => None,
+        });
         let lists = Container {
+            apparmor: apparmor.unwrap_or_default(),
             mounts: self.mount,
             groups: self.group,
             hosts: self.host,
@@ -195,22 +211,18 @@ pub(in crate::args) fn words(text: &str) -> Vec<String> {
 fn mount(text: &str) -> Result<Mount, String> {
     let mut mount = Mount::default();
     let flags = ["readonly", "ro", "volume-nocopy"];
-    let text: Vec<_> = text
-        .split(',')
-        .map(|field| {
-            if flags.contains(&field) {
-                format!("{field}=true")
-            } else {
-                field.to_owned()
-            }
-        })
-        .collect();
+    // As in Docker, a field with commas is quoted: `"volume-opt=o=addr=192.0.2.9,nfsvers=4"`.
+    let mut reader = csv::Reader::from_reader(text.as_bytes());
+    let record = reader.headers().map_err(|error| error.to_string())?;
     let is_set = |value: &str| match value {
         "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
         _ => Err(format!("expected true or false, not {value}")),
     };
-    for (name, value) in fields(&text.join(","))? {
+    for field in record {
+        let flag = flags.contains(&field).then_some((field, "true"));
+        let pair = field.split_once('=').or(flag);
+        let (name, value) = pair.ok_or_else(|| format!("expected NAME=VALUE, not {field}"))?;
         match name {
             "type" => {
                 mount.kind = value

@@ -67,18 +67,41 @@ pub(in crate::args) fn variable(text: &str) -> Result<Variables, String> {
 
 /// The variables of a file, one a line. Empty lines and those that begin with `#` say nothing.
 pub(in crate::args) fn env_file(path: &str) -> Result<Variables, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
-    // Editors on Windows put a mark at the beginning, and a carriage return at the end of each line.
-    let text = text.trim_start_matches('\u{feff}');
+    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
+    let encoding = match bytes[..] {
+        [0, ..] => encoding_rs::UTF_16BE,
+        [_, 0, ..] => encoding_rs::UTF_16LE,
+        _ if str::from_utf8(&bytes).is_ok() => encoding_rs::UTF_8,
+        _ => encoding_rs::WINDOWS_1252,
+    };
+    // A byte-order mark takes precedence.
+    let (text, _, is_malformed) = encoding.decode(&bytes);
+    if is_malformed || text.contains('\0') {
+        return Err("not a text file".to_owned());
+    }
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut all = Vec::new();
     for (line, number) in text.lines().zip(1..) {
         let line = line.trim_start();
         if !line.is_empty() && !line.starts_with('#') {
-            let read = variable(line).map_err(|error| format!("line {number}: {error}"))?;
+            let read =
+                variable(&unquoted(line)).map_err(|error| format!("line {number}: {error}"))?;
             all.extend(read.0);
         }
     }
     Ok(Variables(all))
+}
+
+/// The line without a pair of quotes around its value.
+fn unquoted(line: &str) -> String {
+    let without = |quote: char| {
+        let (name, value) = line.split_once('=')?;
+        let inner = value.trim_end().strip_prefix(quote)?.strip_suffix(quote)?;
+        (!inner.contains(quote)).then(|| format!("{name}={inner}"))
+    };
+    without('"')
+        .or_else(|| without('\''))
+        .unwrap_or_else(|| line.to_owned())
 }
 
 /// All ports of several options.
@@ -142,5 +165,29 @@ mod tests {
         let error = env_file(path.to_str().unwrap()).unwrap_err();
         assert_eq!(error, "line 2: `B C` is not a valid variable name");
         assert!(env_file("/no/such/file").is_err());
+    }
+
+    #[test]
+    fn every_form_of_a_file_has_the_same_variables() {
+        let clean = "A=caf\u{e9} x\nB=\"1\" \"2\"\n";
+        let marked = format!("\u{feff}{clean}");
+        let forms: [Vec<u8>; 5] = [
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            clean.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            encoding_rs::WINDOWS_1252.encode(clean).0.into(),
+            marked.replace('\n', "\r").into(),
+            clean.replace("A=", "A='").replace('x', "x' ").into(),
+        ];
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for form in forms {
+            fs::write(&file, form).unwrap();
+            assert_eq!(
+                env_file(file.path().to_str().unwrap())
+                    .unwrap()
+                    .0
+                    .join("\n"),
+                clean.trim()
+            );
+        }
     }
 }

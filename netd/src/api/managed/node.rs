@@ -117,6 +117,7 @@ fn node(state: &control::State, node: &control::Node, seats: &Seats) -> Node {
         engine_labels: what.plain_labels(),
         host_networks: host.iter().collect(),
         engine_version: what.version.clone(),
+        runtime: what.runtime().to_owned(),
         manager_address: node
             .manager
             .as_ref()

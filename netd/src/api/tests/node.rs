@@ -107,7 +107,8 @@ impl Node {
             names: Names::start("n1".parse().unwrap(), "test", Vec::new()).lookup(),
             manager,
             membership: None,
-            containers: Containers::open(dir.path(), "test", Images::new(dir.path())).unwrap(),
+            containers: Containers::open(dir.path(), "test", Images::new(dir.path()), None)
+                .unwrap(),
             images: Images::new(dir.path()),
         });
         let (stop, stopped) = oneshot::channel();

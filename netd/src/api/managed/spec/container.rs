@@ -40,6 +40,7 @@ pub(crate) fn kept(container: wire::Container) -> Box<Container> {
             has_host_processes: container.host_processes,
             has_host_ipc: container.host_ipc,
             is_unfiltered: container.unfiltered,
+            apparmor: container.apparmor.clone(),
             // The networks say it.
             has_host_network: false,
         },
@@ -118,6 +119,7 @@ pub(crate) fn wire(container: &Container) -> wire::Container {
         host_processes: container.host_access.has_host_processes,
         host_ipc: container.host_access.has_host_ipc,
         unfiltered: container.host_access.is_unfiltered,
+        apparmor: container.host_access.apparmor.clone(),
         no_new_privileges: container.no_new_privileges,
         open_stdin: container.has_input,
         oom_score: container.oom_score,

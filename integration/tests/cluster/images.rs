@@ -1,0 +1,110 @@
+//! Images as people have them, health checks, and a runtime with a kernel of its own.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use integration::can_make_labs;
+
+use super::{alone, node_with, run_in};
+
+#[test]
+fn compressed_archives_and_many_layers_run() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = node_with("layers", &[])?;
+    let script = r#"
+        for compress in gzip 'xz -1' 'busybox bzip2'; do
+            netctl image rm web:1 >/dev/null
+            $compress <web.tar >packed
+            netctl image load packed >/dev/null
+        done
+        mkdir many && cd many && tar xf ../web.tar
+        for i in $(seq 127); do
+            echo $i | tee last >file-$i
+            tar cf $i.tar last file-$i
+            sed -i "s/]}]/, \"$i.tar\"]}]/" manifest.json
+            sed -i "s/]}}/, \"sha256:$(sha256sum <$i.tar | cut -c-64)\"]}}/" config.json
+        done
+        tar cf ../many.tar *.json *.tar
+        netctl image load ../many.tar >/dev/null
+        netctl run --rm --mount 'target=/www,"volume-opt=o=size=1m,mode=755",volume-opt=type=tmpfs,source=www' \
+            web:1 sh -c 'ls /file-* | wc -l; cat /last /www/index.html'
+        netctl volume rm www >/dev/null
+        "#;
+    let output = run_in(&lab, script)?;
+    ensure!(output == "127\n127\nfrom an image\n", "{output}");
+    lab.down()
+}
+
+#[test]
+fn only_a_healthy_container_is_a_backend() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = node_with("health", &[])?;
+    let script = r#"
+        answers() { ip netns exec $CLIENT curl -sfm1 http://$NODE:8080/; }
+        netctl service create --detach --name web --publish 8080:8080 --restart-condition none --image web:1 \
+            --health-cmd 'test -e /well' --health-interval 200ms --health-retries 1 --health-start-period 60s >/dev/null
+        soon netctl exec web.1 nc 127.0.0.1 8080 -e true
+        not answers
+        netctl exec web.1 touch /well
+        soon answers
+        netctl exec web.1 rm /well
+        soon not answers >/dev/null
+        "#;
+    ensure!(run_in(&lab, script)? == "from an image\n");
+    lab.down()
+}
+
+#[test]
+fn gvisor_has_names_vips_and_published_ports() -> Result<()> {
+    if !can_make_labs() || !Path::new("/usr/bin/runsc").exists() {
+        println!("skipped: needs the package runsc");
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = node_with("gvisor", &["--oci-runtime=runsc"])?;
+    let script = r#"
+        netctl network create app >/dev/null
+        netctl service create --name web --network app --publish 8080:8080 --image web:1 >/dev/null
+        soon ip netns exec $CLIENT curl -sfm1 http://$NODE:8080/
+        netctl exec web.1 sh -c 'dmesg | grep -o gVisor; wget -qO- http://web:8080/'
+        "#;
+    let output = run_in(&lab, script)?;
+    ensure!(
+        output == "from an image\ngVisor\nfrom an image\n",
+        "{output}"
+    );
+    lab.down()
+}
+
+/// The image has the package's files, and the host's copies of the libraries that it needs.
+#[test]
+fn nginx_serves_reloads_and_logs() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = node_with("nginx", &[])?;
+    let script = r#"
+        mkdir -p root/run root/var/log/nginx root/var/lib/nginx root/etc
+        tar -hc /usr/sbin/nginx /etc/nginx/nginx.conf /etc/nginx/mime.types $(ldd /usr/sbin/nginx | grep -o '/[^ ]*') | tar -xC root
+        echo www-data:x:33:33::/: >root/etc/passwd; echo www-data:x:33: >root/etc/group
+        ln -s /dev/stdout root/var/log/nginx/access.log; ln -s /dev/stderr root/var/log/nginx/error.log
+        tar -cC root . | netctl image import --change 'CMD ["nginx", "-g", "daemon off;"]' --change 'STOPSIGNAL SIGQUIT' - site:1 >&2
+        echo 'server { listen 80; return 200 $remote_addr; }' | netctl config create site - >&2
+        netctl service create --name web --replicas 2 --publish 8080:80 --limit-memory 64m \
+            --config source=site,target=/etc/nginx/conf.d/site.conf --image site:1 >&2
+        soon netctl exec web.1 nginx -s reload
+        soon ip netns exec $CLIENT curl -sfm1 http://$NODE:8080/page
+        is_logged() { netctl service logs web | grep -q 'GET /page'; }
+        soon is_logged
+        "#;
+    let output = run_in(&lab, script)?;
+    ensure!(output == lab.underlay().client()[0].to_string(), "{output}");
+    lab.down()
+}
