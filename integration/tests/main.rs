@@ -5,6 +5,7 @@ mod affinity;
 mod audit;
 mod bad_input;
 mod balance;
+mod clients;
 mod cluster;
 mod collisions;
 mod dns;

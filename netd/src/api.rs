@@ -76,6 +76,7 @@ fn router(agent: Handle) -> Router {
         .route(path::PROBE_SEND, post(probe::send))
         .route(path::PROBE_COLLECT, post(probe::collect))
         .route(path::IMAGES, get(image::list).post(image::pull))
+        .route(path::IMAGE_DIGEST, post(image::digest))
         .route(path::IMAGE_PUSH, post(image::push))
         .route(path::REGISTRY_LOGIN, post(image::check_login))
         .route(&one(path::IMAGES), get(image::show))

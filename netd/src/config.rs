@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use dataplane::AttachMethod;
@@ -77,6 +77,19 @@ pub(crate) struct Config {
     pub(crate) docker_cluster: DockerCluster,
     /// `log`, `log_format`: see [`Logging`].
     pub(crate) logging: Logging,
+}
+
+impl Config {
+/// Directories to hide from tasks: a process that reads netd's state or connects to its socket controls the cluster.
+/// The socket's own directory is hidden only below `/run`; elsewhere it may contain files of tasks.
+pub(crate) fn hidden(&self) -> Vec<PathBuf> {
+    const RUN: &str = "/run";
+    let directory = self.socket.parent();
+    let directory = directory.filter(|it| it.starts_with(RUN) && *it != Path::new(RUN));
+    let mut hidden = vec![self.state_dir.clone(), "/run/netd".into()];
+    hidden.extend(directory.map(Path::to_owned));
+    hidden
+}
 }
 
 /// Where Docker's clients see the whole cluster as one host. Default: nowhere.

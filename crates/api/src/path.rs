@@ -117,6 +117,8 @@ pub const IMAGE_ARCHIVE: &str = "/netd/v1/image-archive";
 /// POST of an archive with the files of a root directory: makes an image of them, with the name `name` and the instructions
 /// `change`, which may be repeated; an [`crate::Image`].
 pub const IMAGE_IMPORT: &str = "/netd/v1/image-import";
+/// POST of a [`crate::ImagePull`]: a reference to the digest that a service with this image would get.
+pub const IMAGE_DIGEST: &str = "/netd/v1/image-digest";
 /// POST of a [`crate::ImagePull`]: uploads an image to its registry; answered as a pull is.
 pub const IMAGE_PUSH: &str = "/netd/v1/image-push";
 /// POST of a [`crate::RegistryCheck`]: asks a registry whether it accepts a login; refused with status 401 if not.

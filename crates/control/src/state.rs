@@ -32,7 +32,7 @@ pub struct State {
     pub(crate) tasks: Table<Task>,
     pub(crate) secrets: Table<Secret>,
     pub(crate) configs: Table<Config>,
-    names: OrdMap<(Kind, String), Id>,
+    names: OrdMap<(Kind, Arc<str>), Id>,
     tasks_of_services: OrdSet<(Id, Slot, Id)>,
     tasks_on_nodes: OrdSet<(Id, Id)>,
     recent: Recent,
@@ -188,14 +188,17 @@ impl State {
         if self.recent.has(id) {
             return Ok(Vec::new());
         }
-        let mut next = self.clone();
+        // A single change is checked before it has any effect. Without a clone, tables are changed in place.
+        let before = (changes.len() > 1).then(|| self.clone());
         let changes = changes.into_iter();
-        let events = changes.map(|change| next.take(change, (index, time)));
-        let events = events.collect::<Result<_, _>>()?;
-        next.recent.note(id);
-        next.time = next.time.max(time);
-        next.format = next.format.max(format.unwrap_or_default());
-        *self = next;
+        let events: Result<_, _> = changes.map(|change| self.take(change, (index, time))).collect();
+        if let (Err(_), Some(before)) = (&events, before) {
+            *self = before;
+        }
+        let events = events?;
+        self.recent.note(id);
+        self.time = self.time.max(time);
+        self.format = self.format.max(format.unwrap_or_default());
         Ok(events)
     }
 
@@ -314,8 +317,8 @@ const fn named(kind: Kind) -> &'static str {
 }
 
 /// DNS ignores case.
-fn name_key(kind: Kind, name: &str) -> (Kind, String) {
-    (kind, name.to_ascii_lowercase())
+fn name_key(kind: Kind, name: &str) -> (Kind, Arc<str>) {
+    (kind, name.to_ascii_lowercase().into())
 }
 
 /// Content of a snapshot. The indexes are rebuilt from it.

@@ -30,7 +30,7 @@ use crate::exec::size;
 use crate::json::{Body, read};
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::stream::{View, detach_keys, hijack};
+use crate::stream::{Streams, View, detach_keys, hijack};
 use crate::volume::is_anonymous;
 
 /// Time between two looks at a container that is about to start.
@@ -378,7 +378,7 @@ pub(crate) async fn prune(
     State(engine): State<Engine>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
-    let filters = parameters.filters(&["label", "until"])?;
+    let filters = parameters.filters(&["label", "label!", "until"])?;
     let until = filters.time("until")?;
     let mut removed = Vec::new();
     for container in engine.client.containers().await? {
@@ -532,7 +532,17 @@ pub(crate) async fn attach(
         has_errors: parameters.is_set("stderr"),
         detach_keys: detach_keys(parameters.get("detachKeys")),
     };
-    let streams = engine.client.attach_container(&container.id).await?;
+    let log = if parameters.is_set("logs") && (view.has_output || view.has_errors) {
+        crate::logs::so_far(&engine.client, &container.id, &parameters, view.has_terminal).await?
+    } else {
+        axum::body::Body::empty()
+    };
+    let live = if parameters.is_set("stream") {
+        Some(engine.client.attach_container(&container.id).await?)
+    } else {
+        None
+    };
+    let streams = Streams { log, live };
     let terminals = engine.terminals.clone();
     Ok(hijack(request, terminals, (streams, view), |_| {}))
 }

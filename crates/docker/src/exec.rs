@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::json::Body;
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::stream::{End, View, detach_keys, hijack};
+use crate::stream::{End, Streams, View, detach_keys, hijack};
 
 /// Processes that are remembered after their end.
 const MOST: usize = 1000;
@@ -193,7 +193,8 @@ pub(crate) async fn start(
     };
     let ended = move |end: &End| execs.set(&id, false, code(end));
     let terminals = engine.terminals.clone();
-    Ok(hijack(request, terminals, ((input, output), view), ended))
+    let streams = Streams { log: axum::body::Body::empty(), live: Some((input, output)) };
+    Ok(hijack(request, terminals, (streams, view), ended))
 }
 
 pub(crate) async fn resize(

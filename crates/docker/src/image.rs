@@ -250,8 +250,10 @@ pub(crate) async fn change(
         return Ok(StatusCode::CREATED.into_response());
     }
     if let Some(name) = path.strip_suffix("/push") {
-        let tag = parameters.get("tag").unwrap_or("latest");
-        return push(&engine, format!("{name}:{tag}"), &headers).await;
+        return match parameters.get("tag") {
+            Some(tag) => push(&engine, format!("{name}:{tag}"), &headers).await,
+            None => push_all(engine, name, headers).await,
+        };
     }
     Err(Error::not_found("page not found"))
 }
@@ -280,14 +282,14 @@ pub(crate) async fn prune(
     State(engine): State<Engine>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
-    let filters = parameters.filters(&["dangling", "label", "until"])?;
+    let filters = parameters.filters(&["dangling", "label", "label!", "until"])?;
     let mut has_all = filters
         .values("dangling")
         .iter()
         .any(|it| ["false", "0"].contains(&it.as_str()));
     let before = engine.client.images().await?;
     let until = filters.time("until")?;
-    if until.is_some() || !filters.values("label").is_empty() {
+    if until.is_some() || ["label", "label!"].iter().any(|it| !filters.values(it).is_empty()) {
         let containers = engine.client.all_containers().await?;
         let used: BTreeSet<_> = containers.iter().map(|it| &it.image_digest).collect();
         let is_meant = |it: &&Image| {
@@ -411,6 +413,31 @@ fn with_login(name: String, headers: &HeaderMap) -> Result<ImagePull> {
     })
 }
 
+/// Pushes each tag of a repository.
+async fn push_all(engine: Engine, repository: &str, headers: HeaderMap) -> Result<Response> {
+    let names = engine.client.images().await?.into_iter().flat_map(|it| it.names);
+    let short = repository.trim_start_matches("docker.io/").trim_start_matches("library/");
+    let names: Vec<_> = names.filter(|it| it.rsplit_once(':').is_some_and(|it| it.0 == short)).collect();
+    if names.is_empty() {
+        return push(&engine, repository.to_owned(), &headers).await;
+    }
+    let (mut lines, body) = Channel::<Bytes>::new(QUEUE);
+    tokio::spawn(async move {
+        for name in names {
+            let mut progress = match push(&engine, name, &headers).await {
+                Ok(response) => response.into_body(),
+                Err(error) => return fail(&mut lines, &error.to_string()).await,
+            };
+            while let Some(Ok(part)) = progress.frame().await {
+                if lines.send_data(part.into_data().unwrap_or_default()).await.is_err() {
+                    return;
+                }
+            }
+        }
+    });
+    Ok((JSON, Body::new(body)).into_response())
+}
+
 async fn push(engine: &Engine, name: String, headers: &HeaderMap) -> Result<Response> {
     let events = engine
         .client
@@ -478,21 +505,19 @@ async fn fail(lines: &mut Sender<Bytes>, message: &str) {
 pub(crate) async fn distribution(
     State(engine): State<Engine>,
     Path(path): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Json<Value>> {
     let name = path.strip_suffix("/json");
     let name = name.ok_or_else(|| Error::not_found("page not found"))?;
-    let image = engine.client.image(name).await?;
-    let (os, architecture) = image
-        .platform
-        .split_once('/')
-        .unwrap_or((&image.platform, ""));
+    let digest = engine.client.image_digest(&with_login(name.to_owned(), &headers)?).await?.id;
     Ok(Json(json!({
         "Descriptor": {
             "mediaType": "application/vnd.oci.image.manifest.v1+json",
-            "digest": image.digest,
+            "digest": digest,
             "size": 0,
         },
-        "Platforms": [{"architecture": architecture, "os": os}],
+        // Clients would restrict the service to these. Each node selects its own when it pulls.
+        "Platforms": [],
     })))
 }
 

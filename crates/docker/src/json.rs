@@ -5,11 +5,15 @@ use std::collections::BTreeMap;
 use axum::extract::{FromRequest, Request};
 use bytes::Bytes;
 use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
+use serde::de::{Deserialize as _, DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 use serde::forward_to_deserialize_any;
 use serde_json::Value;
+use tokio::time::timeout;
+use axum::http::StatusCode;
 
+use crate::connections::TIMEOUT;
 use crate::error::Error;
+use crate::version::Version;
 
 /// Body of a request. An empty one has the default of each field.
 pub(crate) struct Body<T>(pub(crate) T);
@@ -18,21 +22,43 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = Error;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Error> {
-        let body = Bytes::from_request(request, state).await;
+        let version = request.extensions().get::<Version>().copied();
+        let body = timeout(TIMEOUT, Bytes::from_request(request, state)).await;
+        let body = body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "the request is incomplete"))?;
         let body = body.map_err(|error| Error::new(error.status(), error.body_text()))?;
-        Ok(Self(read(&body)?))
+        let mut value = parse(&body)?;
+        if let Some(version) = version {
+            version.adapt_request(&mut value);
+        }
+        Ok(Self(T::deserialize(Lenient(value)).map_err(invalid)?))
     }
 }
 
 /// Reads a value.
 pub(crate) fn read<T: DeserializeOwned>(text: &[u8]) -> Result<T, Error> {
-    let value = if text.iter().all(u8::is_ascii_whitespace) {
-        Value::Null
-    } else {
-        serde_json::from_slice(text)
-            .map_err(|error| Error::invalid(format!("invalid JSON: {error}")))?
-    };
-    T::deserialize(Lenient(value)).map_err(|error| Error::invalid(format!("invalid JSON: {error}")))
+    T::deserialize(Lenient(parse(text)?)).map_err(invalid)
+}
+
+fn parse(text: &[u8]) -> Result<Value, Error> {
+    if text.iter().all(u8::is_ascii_whitespace) {
+        return Ok(Value::Null);
+    }
+    serde_json::from_slice(text).map_err(invalid)
+}
+
+fn invalid(error: serde_json::Error) -> Error {
+    Error::invalid(format!("invalid JSON: {error}"))
+}
+
+/// Reads a text as a value; an empty one is none.
+pub(crate) fn unless_empty<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Option<T>, D::Error> {
+    let text = Some(String::deserialize(from)?).filter(|it| !it.is_empty());
+    text.map(|it| T::deserialize(it.into_deserializer())).transpose()
+}
+
+/// Reads a limit; a negative one is 0, which is none.
+pub(crate) fn limit<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    Ok(i64::deserialize(from)?.try_into().unwrap_or_default())
 }
 
 struct Lenient(Value);

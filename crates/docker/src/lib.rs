@@ -13,6 +13,7 @@
 
 mod archive;
 mod cluster;
+mod connections;
 mod container;
 mod data;
 mod error;
@@ -33,8 +34,10 @@ mod swarm;
 mod system;
 mod task;
 mod tls;
+mod version;
 mod volume;
 
 pub use cluster::{Strategy, cluster_router};
+pub use connections::serve;
 pub use server::router;
 pub use tls::{TlsError, TlsServer};

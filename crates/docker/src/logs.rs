@@ -1,6 +1,6 @@
 //! Logs of containers, services and tasks.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use api::body::Channel;
 use api::cluster::{LogEvent, LogLine, LogQuery, Task};
@@ -10,6 +10,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use tokio::time::sleep;
 
 use crate::error::{Error, Result};
 use crate::query::{Parameters, time};
@@ -51,19 +52,30 @@ impl Options {
             let text = "Bad parameters: you must choose at least one stream";
             return Err(Error::invalid(text));
         }
+        let until = moment("until")?;
         Ok(Self {
             query: LogQuery {
-                follow: parameters.is_set("follow"),
+                follow: parameters.is_set("follow") && until.is_none_or(|it| it > SystemTime::now()),
                 tail,
                 since: moment("since")?.map(Timestamp),
             },
-            until: moment("until")?,
+            until,
             has_output,
             has_errors,
             has_time: parameters.is_set("timestamps"),
             has_details: false,
             has_terminal,
         })
+    }
+
+    /// Returns when a followed log has no further lines that are wanted.
+    async fn end(&self) {
+        /// Time for a line to get here.
+        const DELAY: Duration = Duration::from_secs(1);
+        match self.until.filter(|_| self.query.follow) {
+            Some(until) => sleep(until.duration_since(SystemTime::now() - DELAY).unwrap_or_default()).await,
+            None => std::future::pending().await,
+        }
     }
 
     /// `None` for a line that is not wanted.
@@ -101,6 +113,13 @@ pub(crate) async fn of_container(
     let options = Options::read(&parameters, settings.is_some_and(|it| it.tty))?;
     let logs = engine.client.container_logs(&name, options.query).await?;
     Ok(send(logs, options, None))
+}
+
+/// A container's log so far, for a client that attaches.
+pub(crate) async fn so_far(client: &Client, id: &str, parameters: &Parameters, has_terminal: bool) -> Result<Body> {
+    let options = Options::read(parameters, has_terminal)?;
+    let logs = client.container_logs(id, options.query).await?;
+    Ok(send(logs, options, None).into_body())
 }
 
 pub(crate) async fn of_service(
@@ -172,8 +191,10 @@ fn send(mut logs: Logs, options: Options, mut details: Option<Details>) -> Respo
         let mut text = Vec::new();
         loop {
             let next = tokio::select! {
+                biased;
                 next = logs.next() => next,
                 () = parts.closed() => return,
+                () = options.end() => break,
             };
             let Ok(Some(event)) = next else {
                 break;

@@ -39,7 +39,3 @@ impl Names {
     }
 }
 
-/// An identifier, a name, or the beginning of an identifier.
-pub(crate) fn matches(wanted: &str, id: &str, name: &str) -> bool {
-    name == wanted || !wanted.is_empty() && id.starts_with(wanted)
-}

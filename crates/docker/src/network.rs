@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::cluster::{NetworkSpec, SubnetSpec};
-use api::{ClientError, Connecting, Container, Network, path};
+use api::{Connecting, Container, Network, path};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::container::EndpointSettings;
 use crate::error::{Error, Result};
-use crate::json::Body;
+use crate::json::{Body, unless_empty};
 use crate::query::Parameters;
 use crate::server::Engine;
 use crate::spec::Labels;
@@ -30,6 +30,8 @@ pub(crate) struct Create {
     driver: String,
     #[serde(rename = "EnableIPv6")]
     enable_ipv6: Option<bool>,
+    #[serde(rename = "EnableIPv4")]
+    enable_ipv4: Option<bool>,
     #[serde(rename = "IPAM")]
     ipam: Ipam,
     internal: bool,
@@ -49,9 +51,27 @@ struct Ipam {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct IpamConfig {
+    gateway: String,
+    auxiliary_addresses: Labels,
+    #[serde(deserialize_with = "unless_empty")]
     subnet: Option<IpNetwork>,
-    #[serde(rename = "IPRange")]
+    #[serde(rename = "IPRange", deserialize_with = "unless_empty")]
     ip_range: Option<IpNetwork>,
+}
+
+impl IpamConfig {
+    /// Refuses addresses that netd would give to containers.
+    fn check(&self) -> Result<()> {
+        let first = self.subnet.and_then(|it| it.iter().nth(1));
+        let is_free = |address| self.ip_range.is_some_and(|it| !it.contains(address));
+        if !self.gateway.is_empty() && self.gateway.parse().ok() != first {
+            return Err(Error::unsupported("netd's gateway is the first address of a subnet"));
+        }
+        if !self.auxiliary_addresses.values().all(|it| it.parse().is_ok_and(is_free)) {
+            return Err(Error::unsupported("netd reserves no auxiliary addresses: exclude them by --ip-range"));
+        }
+        Ok(())
+    }
 }
 
 impl Create {
@@ -66,6 +86,10 @@ impl Create {
                 "netd has no networks that are a configuration only",
             ));
         }
+        if self.enable_ipv4 == Some(false) {
+            return Err(Error::invalid("IPv4 cannot be disabled in a Swarm scoped network"));
+        }
+        self.ipam.config.iter().try_for_each(IpamConfig::check)?;
         let mut number = |name: &str| {
             let text = self.options.remove(name);
             let number = text.map(|text| text.parse::<u32>());
@@ -225,9 +249,21 @@ pub(crate) async fn show(
                 .as_object()
                 .is_some_and(|it| !it.is_empty())
         {
-            network["Containers"][id] = json!({"Name": name, "EndpointID": "", "MacAddress": "", "IPv4Address": "", "IPv6Address": ""});
+            // Each node answers for the gateway's address.
+            let mut gateways = found.gateways.iter().zip(&found.subnets).filter(|(it, _)| it.is_ipv4());
+            let address = gateways.next().map(|(address, subnet)| format!("{address}/{}", subnet.prefix()));
+            network["Containers"][id] = json!({"Name": name, "EndpointID": "", "MacAddress": "", "IPv4Address": address, "IPv6Address": ""});
         }
-        network["Peers"] = peers(&engine, &found).await;
+        // A node without a topology has no endpoints.
+        let mut endpoints = engine.client.endpoints().await.unwrap_or_default();
+        endpoints.retain(|it| it.network == found.name || is_ingress && !it.ingress.is_empty());
+        let peers: BTreeSet<_> = endpoints.iter().map(|it| (&it.node, it.vtep)).collect();
+        network["Peers"] = peers.iter().map(|(name, address)| json!({"Name": name, "IP": address})).collect();
+        if parameters.is_set("verbose") {
+            let vips = engine.client.vips().await?;
+            let vips = vips.iter().filter(|it| it.network == found.name);
+            network["Services"] = vips.map(|it| (&it.service, service(it, &endpoints))).collect();
+        }
     }
     Ok(Json(network))
 }
@@ -257,27 +293,13 @@ fn on(network: &str, containers: &[Container], subnets: &[IpNetwork]) -> Value {
     Value::Object(all)
 }
 
-/// Nodes with tasks on a network. Only managers know them.
-async fn peers(engine: &Engine, network: &Network) -> Value {
-    let known = async {
-        Ok::<_, ClientError>((engine.client.tasks().await?, engine.client.nodes().await?))
-    };
-    let Ok((tasks, nodes)) = known.await else {
-        return json!([]);
-    };
-    let is_on = |task: &&api::cluster::Task| {
-        let mut places = task.networks.iter();
-        task.state == "running" && places.any(|it| it.network == network.name)
-    };
-    let used: BTreeSet<&str> = tasks
-        .iter()
-        .filter(is_on)
-        .map(|it| it.node_id.as_str())
-        .collect();
-    let peers = nodes.iter().filter(|it| used.contains(it.id.as_str()));
-    peers
-        .map(|it| json!({"Name": it.name, "IP": it.address}))
-        .collect()
+/// A service with its tasks on all nodes.
+fn service(vip: &api::Vip, endpoints: &[api::Endpoint]) -> Value {
+    let tasks = endpoints.iter().filter(|it| it.services.contains(&vip.service));
+    let tasks = tasks.map(|it| {
+        json!({"Name": it.name, "EndpointID": it.id, "EndpointIP": it.addresses.first(), "Info": {"Host IP": it.vtep}})
+    });
+    json!({"VIP": vip.addresses.first(), "Ports": [], "LocalLBIndex": 0, "Tasks": tasks.collect::<Vec<_>>()})
 }
 
 pub(crate) async fn create(
@@ -323,7 +345,7 @@ pub(crate) async fn prune(
     State(engine): State<Engine>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
-    let filters = parameters.filters(&["label", "until"])?;
+    let filters = parameters.filters(&["label", "label!", "until"])?;
     let until = filters.time("until")?;
     let mut removed = Vec::new();
     for network in engine.client.networks().await? {

@@ -141,8 +141,12 @@ impl Filters {
         values.is_none_or(|values| values.iter().any(|it| accepts(it)))
     }
 
-    /// Whether the object has all labels: `NAME` or `NAME=VALUE`.
+    /// Whether the object has all labels: `NAME` or `NAME=VALUE`; and not all of the filter `label!`.
     pub(crate) fn labels(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
+        self.has_all(name, labels) && (self.values("label!").is_empty() || !self.has_all("label!", labels))
+    }
+
+    fn has_all(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
         let mut wanted = self.0.get(name).into_iter().flatten();
         wanted.all(|text| match text.split_once('=') {
             Some((name, value)) => labels.get(name).is_some_and(|it| it == value),

@@ -15,6 +15,7 @@ use tower::ServiceExt as _;
 use crate::error::{Error, Result};
 use crate::exec::Execs;
 use crate::stream::Terminals;
+use crate::version::Version;
 use crate::{
     archive, container, data, events, exec, image, logs, network, node, service, swarm, system,
     task, volume,
@@ -187,9 +188,6 @@ fn cluster_routes() -> Router<Engine> {
         .route("/configs/{name}/update", post(data::update_config))
 }
 
-/// Version of the API that the client speaks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Version(pub(crate) (u32, u32));
 
 async fn serve(routes: Router, mut request: Request) -> Response {
     let version = match strip_version(request.uri()) {
@@ -202,7 +200,10 @@ async fn serve(routes: Router, mut request: Request) -> Response {
     request.extensions_mut().insert(version);
     let response: std::result::Result<Response, Infallible> = routes.oneshot(request).await;
     match response {
-        Ok(response) => with_headers(response),
+        Ok(mut response) => {
+ version.adapt_response(response.headers_mut());
+ with_headers(response)
+}
         Err(never) => match never {},
     }
 }

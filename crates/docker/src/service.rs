@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
 use crate::json::{Body, read};
-use crate::names::{Names, matches};
+use crate::names::Names;
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::spec::{EndpointSpec, PortConfig, ServiceSpec};
+use crate::spec::{AFFINITY, ALGORITHM, EndpointSpec, PortConfig, ServiceSpec};
 
 /// Size of most services as JSON.
 const SIZE: usize = 1 << 10;
@@ -157,6 +157,10 @@ pub(crate) async fn update(
     let version = version.ok_or_else(|| Error::invalid("invalid service version ''"))?;
     let answer = Json(json!({"Warnings": []}));
     if parameters.get("rollback") == Some("previous") {
+        if engine.client.service(&name).await?.version != version {
+            let text = "rpc error: code = Unknown desc = update out of sequence";
+            return Err(Error::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+        }
         engine
             .client
             .roll_back(&name)
@@ -177,13 +181,18 @@ pub(crate) async fn update(
 
 /// Keeps settings for which Docker has no words: a client that changes something else sends back what it has read.
 fn keep(spec: &mut wire::ServiceSpec, before: &wire::ServiceSpec) {
-    if spec.algorithm.is_none() {
+    let is_unstated = |label| !spec.labels.contains_key(label) && !before.labels.contains_key(label);
+    if is_unstated(ALGORITHM) {
         spec.algorithm.clone_from(&before.algorithm);
+    }
+    if is_unstated(AFFINITY) {
         spec.affinity = before.affinity;
     }
     for port in &mut spec.ports {
         let key = |it: &wire::Publish| (it.target, it.protocol, it.mode);
-        if let Some(known) = before.ports.iter().find(|it| key(it) == key(port)) {
+        let alike = before.ports.iter().filter(|it| key(it) == key(port));
+        // The same published port, or else one with a list of clients.
+        if let Some(known) = alike.max_by_key(|it| (it.port == port.port, !it.from.is_empty())) {
             *port = wire::Publish {
                 port: port.port,
                 ..known.clone()
@@ -196,6 +205,9 @@ fn keep(spec: &mut wire::ServiceSpec, before: &wire::ServiceSpec) {
         container.host_processes = known.host_processes;
         container.host_ipc = known.host_ipc;
         container.shm_size = known.shm_size;
+        if container.apparmor.is_empty() && known.apparmor != "unconfined" {
+            container.apparmor.clone_from(&known.apparmor);
+        }
     }
 }
 
@@ -326,10 +338,6 @@ pub(crate) const fn is_job(spec: &wire::ServiceSpec) -> bool {
     )
 }
 
-/// The service of this name or identifier, whose tasks are meant.
-pub(crate) fn is_meant(wanted: &str, task: &wire::Task) -> bool {
-    matches(wanted, &task.service_id, &task.service)
-}
 
 #[cfg(test)]
 mod tests {
@@ -370,6 +378,14 @@ mod tests {
             (Some(81), 1)
         );
         assert!(spec.affinity == 5 && spec.task.container.unwrap().privileged);
+
+        before.ports.insert(0, wire::Publish { port: Some(79), ..publish(&[]) });
+        let mut spec = before.clone();
+        spec.ports[1].from.clear();
+        spec.labels.insert(AFFINITY.to_owned(), "9".to_owned());
+        spec.affinity = 9;
+        keep(&mut spec, &before);
+        assert_eq!((spec.ports, spec.affinity), (before.ports, 9));
     }
 
     #[test]

@@ -20,8 +20,8 @@ pub(crate) type Labels = BTreeMap<String, String>;
 
 /// Labels of a service by which netd's own settings are given: the algorithm that picks a backend, and the seconds for which a
 /// client stays with its backend.
-const ALGORITHM: &str = "netd.algorithm";
-const AFFINITY: &str = "netd.affinity";
+pub(crate) const ALGORITHM: &str = "netd.algorithm";
+pub(crate) const AFFINITY: &str = "netd.affinity";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

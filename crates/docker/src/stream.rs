@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use api::body::{Channel, Sender};
 use api::{InputStream, Output, OutputStream};
@@ -15,13 +16,18 @@ use axum::http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use http_body_util::BodyExt as _;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 const OUTPUT: u8 = 1;
 const ERROR: u8 = 2;
+
+/// Interval at which the client of a silent container is checked.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 const BUFFER: usize = 32 << 10;
 /// Parts of the output that may wait for a client without an upgrade.
@@ -94,6 +100,14 @@ pub(crate) struct View {
     pub(crate) detach_keys: Vec<u8>,
 }
 
+/// Input and output of a process.
+pub(crate) struct Streams {
+    /// Earlier output in Docker's form, which is sent first.
+    pub(crate) log: Body,
+    /// `None` for a client that wants the log only.
+    pub(crate) live: Option<(InputStream, OutputStream)>,
+}
+
 /// The end of a connection.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum End {
@@ -125,7 +139,7 @@ pub(crate) fn detach_keys(text: Option<&str>) -> Vec<u8> {
 pub(crate) fn hijack(
     mut request: Request,
     terminals: std::sync::Arc<Terminals>,
-    (streams, view): ((InputStream, OutputStream), View),
+    (streams, view): (Streams, View),
     ended: impl FnOnce(&End) + Send + 'static,
 ) -> Response {
     let kind = HeaderValue::from_static(content_type(view.has_terminal));
@@ -182,6 +196,19 @@ impl Target {
         }
     }
 
+    /// Returns when the client has closed both directions. Reading cannot tell that from a half-close; an empty write does.
+    async fn closed(&mut self) {
+        match self {
+            Self::Connection(client) => loop {
+                sleep(PROBE_INTERVAL).await;
+                if client.write(&[]).await.is_err() {
+                    return;
+                }
+            },
+            Self::Body(parts) => parts.closed().await,
+        }
+    }
+
     async fn end(self) {
         if let Self::Connection(mut client) = self {
             // The client may have gone.
@@ -192,14 +219,27 @@ impl Target {
 
 async fn converse(
     (client, mut target): (Option<ReadHalf<TokioIo<Upgraded>>>, Target),
-    (input, mut output): (InputStream, OutputStream),
+    Streams { mut log, live }: Streams,
     (view, size): (View, watch::Receiver<Size>),
     ended: impl FnOnce(&End) + Send,
 ) {
+    while let Some(Ok(part)) = log.frame().await {
+        if !target.send(part.into_data().unwrap_or_default().into()).await {
+            break;
+        }
+    }
+    let Some((input, mut output)) = live else {
+        return target.end().await;
+    };
     let mut speaking = pin!(speak(client, input, &view, size));
     let listen = async {
         loop {
-            let (is_error, data) = match output.next().await {
+            let next = tokio::select! {
+                next = output.next() => next,
+                // A silent command of `docker exec` goes on without its client.
+                () = target.closed(), if !view.owns_input => return End::Detached,
+            };
+            let (is_error, data) = match next {
                 Ok(Some(Output::Output(data))) if view.has_output => (false, data),
                 Ok(Some(Output::Error(data))) if view.has_errors => (true, data),
                 Ok(Some(Output::Output(_) | Output::Error(_))) => continue,

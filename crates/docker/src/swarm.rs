@@ -19,6 +19,7 @@ use crate::spec::{Labels, word};
 
 /// The port of managers.
 const PORT: u16 = 2377;
+const OWN_CA: &str = "netd makes the key of its CA itself: for another CA use \"docker swarm ca --rotate --ca-cert FILE --external-ca SERVER\"";
 const SECOND: u64 = 1_000_000_000;
 
 #[derive(Debug, Default, Deserialize)]
@@ -26,6 +27,7 @@ const SECOND: u64 = 1_000_000_000;
 pub(crate) struct Init {
     listen_addr: String,
     advertise_addr: String,
+    data_path_addr: String,
     data_path_port: u16,
     force_new_cluster: bool,
     spec: Spec,
@@ -40,6 +42,7 @@ pub(crate) struct Init {
 pub(crate) struct Join {
     listen_addr: String,
     advertise_addr: String,
+    data_path_addr: String,
     remote_addrs: Vec<String>,
     join_token: String,
     availability: String,
@@ -67,6 +70,31 @@ struct CaConfig {
     node_cert_expiry: u64,
     /// Raised to have the CA replaced.
     force_rotate: u64,
+    #[serde(rename = "ExternalCAs")]
+    external: Vec<ExternalCa>,
+    #[serde(rename = "SigningCACert")]
+    certificate: String,
+    #[serde(rename = "SigningCAKey")]
+    key: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ExternalCa {
+    url: String,
+}
+
+impl CaConfig {
+    /// The next CA, if the client wants another one.
+    fn successor(&self) -> Result<Option<Succession>> {
+        match (&self.external[..], self.certificate.as_str(), self.key.as_str()) {
+            ([], "", "") => Ok((self.force_rotate != 0).then(Succession::default)),
+            ([server], certificate, "") if !certificate.is_empty() => {
+                Ok(Some(Succession { server: server.url.clone(), certificate: certificate.to_owned() }))
+            }
+            _ => Err(Error::unsupported(OWN_CA)),
+        }
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -95,7 +123,11 @@ impl Spec {
 }
 
 /// Where the node is. Addresses that say nothing are left to netd.
-fn place(advertise: &str, listen: &str) -> Result<NodePlace> {
+fn place(advertise: &str, listen: &str, data_path: &str) -> Result<NodePlace> {
+    let host = advertise.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
+    if !["", advertise, host].contains(&data_path) {
+        return Err(Error::unsupported("netd has no --data-path-addr: packets use the advertised address"));
+    }
     let listen = match listen {
         "" | "0.0.0.0:2377" => None,
         text => {
@@ -116,13 +148,16 @@ pub(crate) async fn create(
     State(engine): State<Engine>,
     Body(wanted): Body<Init>,
 ) -> Result<Json<String>> {
+    if wanted.spec.ca_config.successor()?.is_some_and(|it| !it.server.is_empty()) {
+        return Err(Error::unsupported(OWN_CA));
+    }
     let mut spec = wanted.spec.wire();
     spec.autolock = Some(spec.autolock == Some(true) || wanted.auto_lock_managers);
     spec.address_pools = Some(wanted.default_addr_pool).filter(|it| !it.is_empty());
     spec.subnet_length = Some(wanted.subnet_size).filter(|it| *it != 0);
     spec.data_path_port = Some(wanted.data_path_port).filter(|it| *it != 0);
     let founding = Founding {
-        place: place(&wanted.advertise_addr, &wanted.listen_addr)?,
+        place: place(&wanted.advertise_addr, &wanted.listen_addr, &wanted.data_path_addr)?,
         spec,
         availability: word(&wanted.availability, "availability")?,
         force_new_cluster: wanted.force_new_cluster,
@@ -142,7 +177,7 @@ pub(crate) async fn join(
     let joining = Joining {
         managers: wanted.remote_addrs,
         token: wanted.join_token,
-        place: place(&wanted.advertise_addr, &wanted.listen_addr)?,
+        place: place(&wanted.advertise_addr, &wanted.listen_addr, &wanted.data_path_addr)?,
     };
     engine.client.join(&joining).await?;
     Ok(StatusCode::OK)
@@ -175,7 +210,7 @@ pub(crate) async fn update(
 ) -> Result<StatusCode> {
     let version = parameters.number("version")?;
     let version = version.ok_or_else(|| Error::invalid("invalid swarm version ''"))?;
-    let is_rotated = spec.ca_config.force_rotate != 0;
+    let successor = spec.ca_config.successor()?;
     let spec = spec.wire();
     engine
         .client
@@ -189,10 +224,10 @@ pub(crate) async fn update(
             engine.client.rotate_token(role).await?;
         }
     }
-    if is_rotated {
+    if let Some(successor) = successor {
         engine
             .client
-            .replace_authority(&Succession::default())
+            .replace_authority(&successor)
             .await?;
     }
     if parameters.is_set("rotateManagerUnlockKey") {

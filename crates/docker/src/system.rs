@@ -153,8 +153,8 @@ pub(crate) async fn info(State(engine): State<Engine>) -> Result<Json<Value>> {
         "Labels": [],
         "ExperimentalBuild": false,
         "Runtimes": {"crun": {"path": "crun"}, "runc": {"path": "runc"}},
-        "DefaultRuntime": "crun",
-        "Swarm": swarm(&engine).await?,
+        "DefaultRuntime": if groups { "crun" } else { "runc" },
+        "Swarm": swarm(&engine, &status).await?,
         "LiveRestoreEnabled": true,
         "Isolation": "",
         "InitBinary": "catatonit",
@@ -164,7 +164,7 @@ pub(crate) async fn info(State(engine): State<Engine>) -> Result<Json<Value>> {
     })))
 }
 
-async fn swarm(engine: &Engine) -> Result<Value> {
+async fn swarm(engine: &Engine, status: &api::Status) -> Result<Value> {
     let Ok(membership) = engine.client.membership().await else {
         // A file says what this node has.
         return Ok(
@@ -172,13 +172,18 @@ async fn swarm(engine: &Engine) -> Result<Value> {
             "RemoteManagers": null}),
         );
     };
-    let managers = membership
-        .managers
-        .iter()
-        .map(|it| json!({"NodeID": "", "Addr": it}));
+    // Only managers with a quorum know them.
+    let nodes = engine.client.nodes().await.unwrap_or_default();
+    let managers = membership.managers.iter().map(|address| {
+        let node = nodes.iter().find(|it| it.manager_address == *address);
+        json!({"NodeID": node.map_or("", |it| &it.id), "Addr": address})
+    });
+    let own = nodes.iter().find(|it| it.id == membership.node_id).map(|it| it.address);
+    let underlay = status.underlay.as_ref().filter(|_| !membership.node_id.is_empty());
+    let address = own.or(underlay.map(|it| it.address));
     let mut swarm = json!({
         "NodeID": membership.node_id,
-        "NodeAddr": "",
+        "NodeAddr": address.map(|it| it.to_string()).unwrap_or_default(),
         "LocalNodeState": state(&membership),
         "ControlAvailable": membership.cluster.is_some(),
         "Error": membership.error,
@@ -190,8 +195,8 @@ async fn swarm(engine: &Engine) -> Result<Value> {
         // Without a quorum the rest is still of use.
         let tls = tls_info(&engine.client).await.unwrap_or_default();
         swarm["Cluster"] = describe(cluster, &tls);
-        if let Ok(node) = engine.client.node(&membership.node_id).await {
-            swarm["NodeAddr"] = json!(node.address);
+        if cluster.managers == 2 {
+            swarm["Warnings"] = json!(["WARNING: with two managers the swarm loses its quorum when either fails: use one or three."]);
         }
     }
     Ok(swarm)

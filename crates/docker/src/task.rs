@@ -8,11 +8,11 @@ use axum::extract::{Path, State};
 use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
-use crate::names::{Names, matches};
+use crate::names::Names;
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::service::{is_job, is_meant};
-use crate::spec::ServiceSpec;
+use crate::service::is_job;
+use crate::spec::{PortConfig, ServiceSpec};
 
 const FILTERS: [&str; 8] = [
     "_up-to-date",
@@ -41,20 +41,24 @@ pub(crate) async fn list(
 ) -> Result<Json<Value>> {
     let filters = parameters.filters(&FILTERS)?;
     let view = View::read(&engine).await?;
-    let own = match filters.values("node") {
-        nodes if nodes.iter().any(|it| it == "self") => engine.client.membership().await?.node_id,
-        _ => String::new(),
-    };
+    let (mut services, mut nodes) = (Vec::new(), Vec::new());
+    for name in filters.values("service") {
+        services.push(engine.client.service(name).await?.id);
+    }
+    for name in filters.values("node") {
+        nodes.push(match name.as_str() {
+            "self" => engine.client.membership().await?.node_id,
+            name => engine.client.node(name).await?.id,
+        });
+    }
     let tasks = engine.client.tasks().await?.into_iter();
     let tasks = tasks.filter(|it| {
         // Attachments without a service are no containers.
         !it.service_id.is_empty()
             && filters.any("id", |id| it.id.starts_with(id))
             && filters.any("name", |name| it.name.starts_with(name))
-            && filters.any("service", |service| is_meant(service, it))
-            && filters.any("node", |node| {
-                matches(node, &it.node_id, &it.node) || node == "self" && it.node_id == own
-            })
+            && filters.any("service", |_| services.contains(&it.service_id))
+ && filters.any("node", |_| nodes.contains(&it.node_id))
             && filters.any("desired-state", |state| match state {
                 "running" => ["running", "ready"].contains(&it.desired_state.as_str()),
                 "accepted" => it.desired_state == "ready",
@@ -87,7 +91,7 @@ struct View {
 impl View {
     async fn read(engine: &Engine) -> Result<Self> {
         let names = Names::read(&engine.client).await?;
-        let services = engine.client.services().await?.into_iter();
+        let services = engine.client.listed_services().await?.into_iter();
         let template = |it: wire::Service| {
             let template = json!(ServiceSpec::show(&it.spec, &names).task_template);
             (it.id, (it.spec, template))
@@ -104,15 +108,28 @@ impl View {
 
     fn task(&self, it: &wire::Task) -> Value {
         let service = self.services.get(&it.service_id);
-        let mut spec = service.map_or_else(|| json!({}), |(_, template)| template.clone());
-        // The service may have another image by now.
-        spec["ContainerSpec"]["Image"] = json!(it.image);
+        let spec = match &it.spec {
+            Some(own) => {
+                let service = wire::ServiceSpec { task: (**own).clone(), ..wire::ServiceSpec::default() };
+                json!(ServiceSpec::of(&service, &self.names).task_template)
+            }
+            None => {
+                let mut spec = service.map_or_else(|| json!({}), |(_, template)| template.clone());
+                // The service may have changed since it was read.
+                spec["ContainerSpec"]["Image"] = json!(it.image);
+                spec
+            }
+        };
         let mut status = json!({
             "Timestamp": it.since,
             "State": it.state,
             "Message": it.message,
             "PortStatus": {},
         });
+        if it.state == "running" && !it.host_ports.is_empty() {
+            let ports: Vec<_> = it.host_ports.iter().map(PortConfig::allocated).collect();
+            status["PortStatus"]["Ports"] = json!(ports);
+        }
         if !it.error.is_empty() {
             status["Err"] = json!(it.error);
         }

@@ -1,5 +1,6 @@
 //! Clients on other machines, which need a certificate, as dockerd wants it with `--tlsverify`.
 
+use std::collections::VecDeque;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -15,7 +16,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -23,8 +25,8 @@ use tracing::debug;
 
 /// How long a client may take to show its certificate.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Clients that may do so at the same time; others wait.
-const HANDSHAKES: usize = 64;
+/// Clients that may do so at the same time; a further one displaces the oldest.
+const HANDSHAKES: usize = 1024;
 /// Delay after a failed accept(2): the process may have too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -81,11 +83,8 @@ impl TlsServer {
     }
 
     /// Answers until the process ends.
-    ///
-    /// # Errors
-    /// When the listener breaks.
-    pub async fn serve(self, routes: Router) -> io::Result<()> {
-        axum::serve(self, routes).await
+    pub async fn serve(self, routes: Router) {
+        crate::serve(self, routes, std::future::pending()).await;
     }
 }
 
@@ -111,26 +110,25 @@ async fn accept(
     acceptor: TlsAcceptor,
     accepted: mpsc::Sender<(TlsStream<TcpStream>, SocketAddr)>,
 ) {
-    let turns = Arc::new(Semaphore::new(HANDSHAKES));
+    let mut handshakes = VecDeque::<JoinHandle<()>>::new();
     while !accepted.is_closed() {
-        // It is never closed.
-        let Ok(turn) = turns.clone().acquire_owned().await else {
-            return;
-        };
         let Ok((tcp, from)) = listener.accept().await else {
             sleep(PAUSE).await;
             continue;
         };
         let (acceptor, accepted) = (acceptor.clone(), accepted.clone());
-        tokio::spawn(async move {
-            let _turn = turn;
+        handshakes.retain(|it| !it.is_finished());
+        if handshakes.len() == HANDSHAKES {
+            handshakes.pop_front().inspect(JoinHandle::abort);
+        }
+        handshakes.push_back(tokio::spawn(async move {
             match timeout(TIMEOUT, acceptor.accept(tcp)).await {
                 // The server has ended.
                 Ok(Ok(stream)) => drop(accepted.send((stream, from)).await),
                 Ok(Err(error)) => debug!(%from, %error, "a client of Docker was refused"),
                 Err(_) => debug!(%from, "a client of Docker is silent"),
             }
-        });
+        }));
     }
 }
 

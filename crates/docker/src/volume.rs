@@ -1,7 +1,7 @@
 //! Volumes of the node.
 
 use api::{Volume, VolumeSpec};
-use axum::Json;
+use axum::{Extension, Json};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use serde::Deserialize;
@@ -11,6 +11,7 @@ use crate::error::{Error, Result};
 use crate::json::Body;
 use crate::query::Parameters;
 use crate::server::Engine;
+use crate::version::Version;
 use crate::spec::Labels;
 
 /// Length of the names that volumes without a name get.
@@ -115,10 +116,11 @@ pub(crate) async fn remove(
 
 pub(crate) async fn prune(
     State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
-    let filters = parameters.filters(&["all", "label"])?;
-    let has_all = filters
+    let filters = parameters.filters(&["all", "label", "label!"])?;
+    let has_all = version.prunes_named_volumes() || filters
         .values("all")
         .iter()
         .any(|it| ["true", "1"].contains(&it.as_str()));

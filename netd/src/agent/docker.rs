@@ -40,12 +40,12 @@ impl Listeners {
             strategy,
         } = &config.docker_cluster;
         Ok(Self {
-            node: Endpoints::bind(
+            node: Endpoints::bind(config,
                 config.docker_socket.as_deref(),
                 config.docker_remote.as_ref(),
             )
             .await?,
-            cluster: Endpoints::bind(socket.as_deref(), remote.as_ref()).await?,
+            cluster: Endpoints::bind(config, socket.as_deref(), remote.as_ref()).await?,
             strategy: *strategy,
         })
     }
@@ -69,12 +69,12 @@ impl Listeners {
 }
 
 impl Endpoints {
-    async fn bind(
+    async fn bind(config: &Config,
         socket: Option<&Path>,
         remote: Option<&(std::net::SocketAddr, std::path::PathBuf)>,
     ) -> Result<Self> {
         let socket = match socket {
-            Some(path) => Some(succeed(path).await.context("listen for Docker's clients")?),
+            Some(path) => Some(succeed(path).await.context("listen for Docker's clients")?.guarded(config)),
             None => None,
         };
         let remote = match remote {

@@ -40,7 +40,7 @@ const BACKLOG: usize = 64;
 /// When it cannot start, or cannot go on.
 pub(crate) async fn run(config: Config) -> Result<()> {
     let mut inputs = Inputs::open(&config)?;
-    let server = succeed(&config.socket).await.with_context(privileges)?;
+    let server = succeed(&config.socket).await.with_context(privileges)?.guarded(&config);
     let docker = Listeners::bind(&config).await?;
     info!(
         version = env!("CARGO_PKG_VERSION"),
@@ -118,8 +118,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
             let wound_up = wind_up(agent, inputs, serving).await;
             ended.context("hear other nodes").and(wound_up)
         }
-        Err(Ok(Ok(()))) => bail!("the local API has ended by itself"),
-        Err(Ok(Err(error))) => Err(error).context("serve the local API"),
+        Err(Ok(())) => bail!("the local API has ended by itself"),
         Err(Err(error)) => Err(error).context("serve the local API"),
     };
     info!("netd ends, what it has set up stays");
@@ -154,13 +153,13 @@ fn privileges() -> String {
 async fn wind_up(
     mut agent: NodeAgent,
     mut inputs: Inputs,
-    mut serving: tokio::task::JoinHandle<std::io::Result<()>>,
+    mut serving: tokio::task::JoinHandle<()>,
 ) -> Result<()> {
     loop {
         tokio::select! {
             ended = &mut serving => {
                 agent.close().await;
-                return ended.context("join the local API")?.context("serve the local API");
+                return ended.context("serve the local API");
             }
             Some(question) = inputs.questions.recv() => agent.answer(question),
         }

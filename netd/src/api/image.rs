@@ -84,6 +84,17 @@ pub(super) async fn check_login(State(agent): State<Handle>, body: Bytes) -> Ans
     Ok(Json(Reference { id: registry }))
 }
 
+pub(super) async fn digest(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
+    let wanted: ImagePull = read(&body)?;
+    let pinned = agent.images.pin(&wanted.name, credentials(&wanted).as_ref()).await?;
+    let (_, digest) = pinned.split_once('@').ok_or(images::Error::NotFound(wanted.name))?;
+    Ok(Json(Reference { id: digest.to_owned() }))
+}
+
+fn credentials(wanted: &ImagePull) -> Option<Credentials> {
+    (!wanted.user.is_empty()).then(|| Credentials { user: wanted.user.clone(), password: wanted.password.clone() })
+}
+
 /// Whether an image comes from its registry or goes there.
 enum Direction {
     Pull,
@@ -94,10 +105,7 @@ enum Direction {
 fn transfer(agent: Handle, body: &Bytes, direction: Direction) -> Result<Response, Refusal> {
     let wanted: ImagePull = read(body)?;
     let name: Name = wanted.name.parse().map_err(images::Error::from)?;
-    let credentials = (!wanted.user.is_empty()).then_some(Credentials {
-        user: wanted.user,
-        password: wanted.password,
-    });
+    let credentials = credentials(&wanted);
     let (mut parts, body) = Channel::<Bytes>::new(QUEUE);
     let (events, mut queue) = mpsc::channel(EVENTS);
     tokio::spawn(async move {

@@ -6,7 +6,6 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use api::{AllServices, Answer, Client, ClientError};
 use axum::Router;
@@ -18,18 +17,20 @@ use tower::ServiceExt as _;
 
 use super::{managed, router};
 use crate::agent::Handle;
+use crate::config::Config;
+use clients::Clients;
+
+mod clients;
 
 /// Root and the socket's group may ask.
 const MODE: u32 = 0o660;
 
-/// How long requests that are under way at shutdown may take.
-const GRACE: Duration = Duration::from_secs(2);
 
 /// The local API's socket. It listens from [`Server::bind`] on; who connects early waits for
 /// [`Server::serve`].
 #[derive(Debug)]
 pub(crate) struct Server {
-    listener: UnixListener,
+    clients: Clients,
     file: SocketFile,
 }
 
@@ -92,7 +93,15 @@ impl Server {
             identity: identity(socket).map_err(listen)?,
         };
         fs::set_permissions(socket, Permissions::from_mode(MODE)).map_err(listen)?;
-        Ok(Self { listener, file })
+        let clients = Clients { listener, hidden: None };
+        Ok(Self { clients, file })
+    }
+
+    /// Refuses host commands, if they can see the socket.
+    pub(crate) fn guarded(mut self, config: &Config) -> Self {
+        let is_hidden = config.hidden().iter().any(|it| self.socket().starts_with(it));
+        self.clients.hidden = (!is_hidden).then(|| config.state_dir.clone());
+        self
     }
 
     /// The path.
@@ -101,29 +110,17 @@ impl Server {
     }
 
     /// Answers other requests than those of the local API, until this process ends.
-    ///
-    /// # Errors
-    /// When the socket breaks.
-    pub(crate) async fn serve_docker(self, routes: Router) -> io::Result<()> {
+    pub(crate) async fn serve_docker(self, routes: Router) {
         let _file = self.file;
-        axum::serve(self.listener, routes).await
+        docker::serve(self.clients, routes, std::future::pending()).await;
     }
 
     /// Answers until `shutdown` is ready, then finishes what is under way and removes the socket.
-    ///
-    /// # Errors
-    /// When the socket breaks.
     pub(crate) async fn serve(
         self,
         agent: Handle,
         shutdown: impl Future<Output = ()> + Send + 'static,
-    ) -> io::Result<()> {
-        let (asked, asked_to_stop) = tokio::sync::oneshot::channel();
-        let stop = async move {
-            shutdown.await;
-            // Whoever measured the grace has gone only if serving has ended already.
-            let _ = asked.send(());
-        };
+    ) {
         // Docker's requests become requests to netd's own API.
         let services = services(agent.clone());
         let own = router(agent);
@@ -131,19 +128,8 @@ impl Server {
             .with_direct(directly(own.clone().with_state(())), services);
         // With a state, axum prepares all routes now instead of for each request.
         let routes = own.fallback_service(docker::router(client)).with_state(());
-        let serving = axum::serve(self.listener, routes).with_graceful_shutdown(stop);
-        let grace = async {
-            if asked_to_stop.await.is_err() {
-                std::future::pending::<()>().await;
-            }
-            tokio::time::sleep(GRACE).await;
-        };
-        let ended = tokio::select! {
-            ended = serving => ended,
-            () = grace => Ok(()),
-        };
+        docker::serve(self.clients, routes, shutdown).await;
         drop(self.file);
-        ended
     }
 }
 

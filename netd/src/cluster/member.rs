@@ -9,7 +9,6 @@ mod gossip;
 mod manager;
 mod renewal;
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +27,6 @@ use super::leader_session::{LeaderSession, LeaderUpdates, SessionHandle, UpdateR
 use super::manager_runtime::ManagerRuntime;
 use super::state_dir::{LocalNode, StateDir};
 use super::{MembershipStatus, NodeContext};
-use crate::config::Config;
 use crate::worker::{Host, TASKS, Worker, shim};
 pub(super) use agent::resume_encryption;
 use agent::{AgentInput, EncryptionInput};
@@ -62,7 +60,7 @@ impl Member {
         let updates = LeaderUpdates::new(node.record.managers.clone());
         let executor = Executor::new(shim(), context.config.state_dir.join(TASKS));
         let executor = executor
-            .hiding(hidden(&context.config))
+            .hiding(context.config.hidden())
             .with_runtime(context.config.oci_runtime.clone());
         let host = Host {
             node: id,
@@ -253,13 +251,3 @@ impl MemberTask {
     }
 }
 
-/// Directories to hide from tasks: a process that reads netd's state or connects to its socket controls the cluster.
-/// The socket's own directory is hidden only below `/run`; elsewhere it may contain files of tasks.
-fn hidden(config: &Config) -> Vec<PathBuf> {
-    const RUN: &str = "/run";
-    let directory = config.socket.parent();
-    let directory = directory.filter(|it| it.starts_with(RUN) && *it != Path::new(RUN));
-    let mut hidden = vec![config.state_dir.clone(), "/run/netd".into()];
-    hidden.extend(directory.map(Path::to_owned));
-    hidden
-}

@@ -57,6 +57,14 @@ impl Client {
         self.post(path::REGISTRY_LOGIN, check).await
     }
 
+    /// The digest that a service with this image would get.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn image_digest(&self, image: &ImagePull) -> Result<Reference, ClientError> {
+        self.post(path::IMAGE_DIGEST, image).await
+    }
+
     /// Uploads an image to its registry, with the same events.
     ///
     /// # Errors

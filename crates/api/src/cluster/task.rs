@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::{ServicePort, TaskSpec};
 use crate::Timestamp;
 
 /// One scheduled unit of a service.
@@ -69,6 +70,12 @@ pub struct Task {
     /// Of a job's task: the start of the job that it belongs to, as in its service.
     #[serde(default)]
     pub iteration: u64,
+    /// Its settings, if its service has others by now.
+    #[serde(default)]
+    pub spec: Option<Box<TaskSpec>>,
+    /// Ports that it publishes on its own node only.
+    #[serde(default)]
+    pub host_ports: Vec<ServicePort>,
 }
 
 /// A task's place on a network.

@@ -50,7 +50,7 @@ pub fn update_service(
     let spec = match rollback {
         Rollback::None => spec,
         Rollback::Previous => {
-            let previous = before.previous.clone();
+            let previous = before.previous.as_deref().cloned();
             previous.ok_or(CommandError::NoPrevious { service: id })?
         }
     };
@@ -78,7 +78,7 @@ pub fn update_service(
             service.iteration += 1;
         }
         service.generation += 1;
-        service.previous = Some(replace(&mut service.spec, spec));
+        service.previous = Some(Box::new(replace(&mut service.spec, spec)));
     });
     Ok(())
 }

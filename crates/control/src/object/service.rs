@@ -16,7 +16,7 @@ pub struct Service {
     pub meta: Meta,
     pub spec: ServiceSpec,
     /// Spec before the last change.
-    pub previous: Option<ServiceSpec>,
+    pub previous: Option<Box<ServiceSpec>>,
     /// Counts changes of the spec. Each task has the generation from which it was created.
     pub generation: u64,
     /// Addresses and published ports.

@@ -132,7 +132,7 @@ impl<'a> ServiceUpdate<'a> {
         if state == RollbackStarted {
             self.draft.change(self.service.id, |service: &mut Service| {
                 if let Some(previous) = service.previous.take() {
-                    service.spec = previous;
+                    service.spec = *previous;
                     service.generation += 1;
                 }
             });

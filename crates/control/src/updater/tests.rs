@@ -59,7 +59,7 @@ impl Lab {
     /// Changes the service by a command.
     fn change(&mut self, change: impl FnOnce(&mut Service)) {
         self.replace(|service| {
-            service.previous = Some(service.spec.clone());
+            service.previous = Some(service.spec.clone().into());
             service.update = None;
             change(service);
         });

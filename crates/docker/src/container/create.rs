@@ -181,7 +181,8 @@ impl Create {
             hostname: stated(&self.hostname),
             labels: self.labels.clone(),
             stop_signal: stated(&self.stop_signal),
-            stop_grace_ms: self.stop_timeout.map(|it| it.saturating_mul(SECOND_MS)),
+            // A negative timeout is none.
+            stop_grace_ms: self.stop_timeout.map(|it| u64::from(u32::try_from(it).unwrap_or(u32::MAX)) * SECOND_MS),
             health: self.healthcheck.as_ref().map(health),
             cap_add: Some(host.cap_add.clone()),
             cap_drop: Some(host.cap_drop.clone()),

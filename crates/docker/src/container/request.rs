@@ -28,7 +28,7 @@ pub(crate) struct Create {
     pub(super) entrypoint: Option<Vec<String>>,
     pub(super) labels: Labels,
     pub(super) stop_signal: String,
-    pub(super) stop_timeout: Option<u64>,
+    pub(super) stop_timeout: Option<i64>,
     pub(super) host_config: HostConfig,
     pub(super) networking_config: NetworkingConfig,
 }
@@ -66,6 +66,7 @@ pub(super) struct HostConfig {
     pub(super) sysctls: Labels,
     pub(super) memory: u64,
     pub(super) nano_cpus: u64,
+    #[serde(deserialize_with = "crate::json::limit")]
     pub(super) cpu_quota: u64,
     pub(super) cpu_period: u64,
     pub(super) pids_limit: Option<i64>,

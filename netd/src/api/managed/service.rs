@@ -80,7 +80,12 @@ pub(super) async fn create(
 ) -> Answer<Reference> {
     let wanted: ServiceSpec = read(&body)?;
     check_networks(&agent, &wanted)?;
-    let mut wanted = spec::service(&manager.latest().await?, &wanted)?;
+    let task = &wanted.task;
+    // The log itself refuses a name that is taken.
+    let needs_others = task.networks.len() + task.secrets.len() + task.configs.len() + wanted.ports.len() > 0;
+    let state = if needs_others || !manager.leads() { manager.latest().await? } else { manager.state() };
+    let mut wanted = spec::service(&state, &wanted)?;
+    drop(state);
     pin(&agent, &mut wanted).await?;
     let creating = manager.command(|draft| command::create_service(draft, wanted.clone()));
     Ok(reference(creating.await?))
@@ -182,12 +187,6 @@ fn service(state: &State, service: &control::Service) -> Service {
         network: network::name(state, it.network),
         address: it.address,
     };
-    let port = |it: &control::Published| ServicePort {
-        port: it.port.get(),
-        target: it.spec.target.get(),
-        protocol: it.spec.protocol.same(),
-        mode: it.spec.mode.same(),
-    };
     let previous = service.previous.as_ref();
     Service {
         id: service.id.to_string(),
@@ -205,6 +204,10 @@ fn service(state: &State, service: &control::Service) -> Service {
         ports: service.endpoint.ports.iter().map(port).collect(),
         update: service.update.as_ref().map(update_status),
     }
+}
+
+pub(super) fn port(it: &control::Published) -> ServicePort {
+    ServicePort { port: it.port.get(), target: it.spec.target.get(), protocol: it.spec.protocol.same(), mode: it.spec.mode.same() }
 }
 
 fn update_status(update: &control::Update) -> UpdateStatus {

@@ -7,7 +7,7 @@ mod told;
 pub(crate) use container::{kept as container, wire as wire_container};
 pub(crate) use kept::{BadSpec, local_task};
 pub(super) use kept::{network, node, service, subnet};
-pub(super) use told::{platform, wire_node, wire_service};
+pub(super) use told::{platform, wire_node, wire_service, wire_task};
 
 /// The network of the nodes themselves, as containers of services name it.
 const HOST: &str = "host";

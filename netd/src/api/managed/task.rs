@@ -2,8 +2,9 @@ use api::cluster::{Task, TaskNetwork};
 use axum::Json;
 use axum::extract::Path;
 use control::{Attachment, Slot, State};
+use model::PublishMode;
 
-use super::{Answer, OnManager, network, timestamp};
+use super::{Answer, OnManager, network, spec, timestamp};
 
 pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Task>> {
     let state = manager.latest().await?;
@@ -48,6 +49,8 @@ fn task(state: &State, task: &control::Task) -> Task {
         addresses: it.addresses.clone(),
     };
     let status = &task.status;
+    let differs = state.get::<control::Service>(task.service).is_none_or(|it| it.spec.task != *task.spec);
+    let host_ports = task.endpoint.ports.iter().filter(|it| it.spec.mode == PublishMode::Host);
     let container = task.spec.process.container.as_ref();
     Task {
         id: task.id.to_string(),
@@ -82,5 +85,7 @@ fn task(state: &State, task: &control::Task) -> Task {
             .get::<control::Service>(task.service)
             .is_some_and(|service| !control::is_outdated(state, service, task)),
         iteration: task.iteration,
+        spec: differs.then(|| Box::new(spec::wire_task(state, &task.spec))),
+        host_ports: host_ports.map(super::service::port).collect(),
     }
 }

@@ -116,7 +116,7 @@ impl Node {
             let stopped = async {
                 let _ = stopped.await;
             };
-            server.serve(agent, stopped).await.unwrap();
+            server.serve(agent, stopped).await;
         });
         Self {
             dir,

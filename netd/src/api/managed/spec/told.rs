@@ -23,7 +23,7 @@ pub(in crate::api::managed) fn wire_service(
         name: spec.name.to_string(),
         labels: spec.labels.clone(),
         mode: spec.mode.same(),
-        task: task(state, &spec.task),
+        task: wire_task(state, &spec.task),
         endpoint_mode: endpoint.mode.same(),
         algorithm: Some(endpoint.balancing.algorithm.to_string()),
         affinity: endpoint.balancing.affinity.seconds(),
@@ -43,7 +43,7 @@ pub(in crate::api::managed) fn wire_node(spec: &NodeSpec) -> wire::NodeSpec {
     }
 }
 
-fn task(state: &State, spec: &TaskSpec) -> wire::TaskSpec {
+pub(in crate::api::managed) fn wire_task(state: &State, spec: &TaskSpec) -> wire::TaskSpec {
     let (process, resources, restart) = (&spec.process, &spec.resources, &spec.restart);
     let (cap_add, cap_drop) = process.capabilities.words().unzip();
     let constraints = spec.placement.constraints.iter();

@@ -1,0 +1,56 @@
+//! Libraries and tools for Docker at their daily work, on a cluster of three nodes. Each has a script here, which installs it
+//! in `$TOOLS`, or prints `skipped:` with the reason why it cannot.
+
+use anyhow::Result;
+use integration::{binaries, can_make_labs, command};
+
+use crate::docker::nodes;
+
+fn run(name: &str) -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = nodes(name, 3)?;
+    let tools = binaries::find("netd")?.with_file_name("clients").join(name);
+    std::fs::create_dir_all(&tools)?;
+    let words = [
+        format!("--chdir={}", lab.file("").display()),
+        format!("TOOLS={}", tools.display()),
+        format!("LAB={}", lab.name()),
+        format!("NODE={}", lab.underlay().node(0)[0]),
+        "bash".to_owned(),
+        format!("{}/tests/clients/{name}.sh", env!("CARGO_MANIFEST_DIR")),
+    ];
+    print!("{}", command::run("env", &words)?);
+    lab.down()
+}
+
+#[test]
+fn python_library_works() -> Result<()> {
+    run("python")
+}
+
+#[test]
+fn ansible_changes_nothing_the_second_time() -> Result<()> {
+    run("ansible")
+}
+
+#[test]
+fn dockerode_works() -> Result<()> {
+    run("dockerode")
+}
+
+#[test]
+fn prometheus_discovers_tasks_services_and_nodes() -> Result<()> {
+    run("prometheus")
+}
+
+#[test]
+fn debians_command_line_works() -> Result<()> {
+    run("debian")
+}
+
+#[test]
+fn swarm_behaves_as_dockers_own() -> Result<()> {
+    run("swarm")
+}
