@@ -85,7 +85,7 @@ pub(crate) struct Parts {
 
 /// Desired state of this node, set by the managers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Standing {
+pub(crate) struct DesiredState {
     /// How it finds the others; `None` outside a cluster. Another value, be it equal, has it begin anew.
     pub(crate) gossip: Option<Arc<Gossip>>,
     /// This node's part of the topology; `None` until known.
@@ -100,7 +100,7 @@ pub(crate) struct Standing {
     pub(crate) is_alone: bool,
 }
 
-impl Standing {
+impl DesiredState {
     /// That of a node in no cluster.
     pub(crate) fn alone() -> Self {
         Self {

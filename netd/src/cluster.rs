@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! API ─► Membership ─► Member ─┬─► LeaderSession ◄── session ──► dispatcher, on the leader
-//!                              ├─► worker ─► Standing ─► agent
+//!                              ├─► worker ─► DesiredState ─► agent
 //!                              └─► ManagerRuntime, on managers: log, services for other nodes, roles
 //! ```
 //!
@@ -46,7 +46,7 @@ use raft::Manager;
 use rpc::{Denied, LogEvent, LogQuery, MessageReceiver, Tls};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use crate::agent::{Live, Standing, State};
+use crate::agent::{DesiredState, Live, State};
 use crate::config::{Config, Managed};
 use crate::containers::Containers;
 use crate::images::Images;
@@ -98,7 +98,7 @@ pub(crate) struct MembershipStatus {
 pub(crate) struct Handles {
     pub(crate) membership: Membership,
     /// Desired state of the agent.
-    pub(crate) standing: watch::Receiver<Standing>,
+    pub(crate) desired_state: watch::Receiver<DesiredState>,
     /// The manager on this node, while there is one.
     pub(crate) manager: watch::Receiver<Option<Manager>>,
 }
@@ -114,7 +114,7 @@ struct NodeContext {
     live: Live,
     /// Gossip, while it runs.
     gossip: watch::Receiver<Option<members::Cluster>>,
-    standing: watch::Sender<Standing>,
+    desired_state: watch::Sender<DesiredState>,
     manager: watch::Sender<Option<Manager>>,
     status: watch::Sender<Option<MembershipStatus>>,
     /// Credentials of outgoing connections.
@@ -159,7 +159,7 @@ pub(crate) fn start(
         containers,
         live,
         gossip,
-        standing: watch::Sender::default(),
+        desired_state: watch::Sender::default(),
         manager: watch::Sender::default(),
         status: watch::Sender::default(),
         tls: watch::Sender::default(),
@@ -180,7 +180,7 @@ pub(crate) fn start(
             rotation: context.rotation.clone(),
             tunnel: context.tunnel_status.subscribe(),
         },
-        standing: context.standing.subscribe(),
+        desired_state: context.desired_state.subscribe(),
         manager: context.manager.subscribe(),
     };
     tokio::spawn(run(context, received));

@@ -66,6 +66,8 @@ pub(crate) struct Config {
     /// `registry_mirror`, `insecure_registry`: how registries of images are reached, each a list of hosts with commas between
     /// them. Certificates of their authorities are in the usual directories ([`CERTIFICATES`]).
     pub(crate) registries: images::Settings,
+    /// `private_addr`: the address to which a NAT translates the advertised one; gossip listens there. Default: none.
+    pub(crate) private_address: Option<IpAddr>,
     /// `oci_runtime`: name or path of the program that starts containers. Default: crun or runc.
     pub(crate) oci_runtime: Option<String>,
     /// `docker_socket`: where the local API listens, too, for programs that look for Docker there. Default: nowhere.
@@ -80,16 +82,16 @@ pub(crate) struct Config {
 }
 
 impl Config {
-/// Directories to hide from tasks: a process that reads netd's state or connects to its socket controls the cluster.
-/// The socket's own directory is hidden only below `/run`; elsewhere it may contain files of tasks.
-pub(crate) fn hidden(&self) -> Vec<PathBuf> {
-    const RUN: &str = "/run";
-    let directory = self.socket.parent();
-    let directory = directory.filter(|it| it.starts_with(RUN) && *it != Path::new(RUN));
-    let mut hidden = vec![self.state_dir.clone(), "/run/netd".into()];
-    hidden.extend(directory.map(Path::to_owned));
-    hidden
-}
+    /// Directories to hide from tasks: a process that reads netd's state or connects to its socket controls the cluster.
+    /// The socket's own directory is hidden only below `/run`; elsewhere it may contain files of tasks.
+    pub(crate) fn hidden(&self) -> Vec<PathBuf> {
+        const RUN: &str = "/run";
+        let directory = self.socket.parent();
+        let directory = directory.filter(|it| it.starts_with(RUN) && *it != Path::new(RUN));
+        let mut hidden = vec![self.state_dir.clone(), "/run/netd".into()];
+        hidden.extend(directory.map(Path::to_owned));
+        hidden
+    }
 }
 
 /// Where Docker's clients see the whole cluster as one host. Default: nowhere.
@@ -225,6 +227,7 @@ impl Given {
         let attach = self.attach();
         let forwards_for_others = self.forwarding();
         let dns = self.dns();
+        let private_address = self.address("private_addr");
         let ingress_from = self.ingress_from();
         let registries = images::Settings {
             mirrors: self.hosts("registry_mirror"),
@@ -264,6 +267,7 @@ impl Given {
                 dns,
                 ingress_from,
                 registries,
+                private_address,
                 oci_runtime: self.text("oci_runtime").filter(|it| !it.is_empty()),
                 docker_socket,
                 docker_remote,

@@ -17,6 +17,8 @@ pub struct Encryption {
     pub problem: String,
     /// All other nodes that encrypt.
     pub peers: Vec<EncryptedPeer>,
+    /// Nodes that cannot encrypt: packets to them are dropped.
+    pub without_key: Vec<String>,
     /// Packets dropped by the tunnel, by reason.
     pub drops: BTreeMap<String, u64>,
 }
@@ -34,6 +36,12 @@ pub struct EncryptedPeer {
     /// Age of the session's keys: seconds since the last handshake; `null` without a session. Then packets to the node are
     /// dropped.
     pub handshake_seconds: Option<u64>,
+    /// Its implementation of WireGuard; empty if it is not known.
+    #[serde(default)]
+    pub implementation: String,
+    /// Age of its static key in seconds; `null` if it is not known.
+    #[serde(default)]
+    pub key_seconds: Option<u64>,
     /// Received octets.
     pub received: u64,
     /// Sent octets.

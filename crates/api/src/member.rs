@@ -30,6 +30,9 @@ pub struct Member {
     /// Age of the keys for encrypted networks in seconds; `null` without a session.
     #[serde(default)]
     pub handshake_seconds: Option<u64>,
+    /// Its implementation of WireGuard; empty without encrypted networks.
+    #[serde(default)]
+    pub encryption: String,
     /// Since when it is in this state.
     pub since: Timestamp,
     /// Whether it is the node that answers.

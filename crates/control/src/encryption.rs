@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::object::{Network, Node, Task};
 use crate::state::State;
+use crate::time::Time;
 
 /// The first format in which nodes hear of encryption: others would send packets of the network in plain text.
 pub const ENCRYPTION_SINCE: Format = Format::new(5);
@@ -34,12 +35,18 @@ pub struct EncryptingNode {
 }
 
 /// A node's end of the tunnels to all others.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelEnd {
     /// UDP port.
     pub port: u16,
     /// Public key in base64.
     pub key: String,
+    /// When the key was made.
+    #[serde(default)]
+    pub since: Option<Time>,
+    /// `kernel` or `netd`; empty until the tunnel runs.
+    #[serde(default)]
+    pub implementation: String,
 }
 
 /// All encrypted networks.
@@ -146,6 +153,7 @@ mod tests {
         let end = TunnelEnd {
             port: 51820,
             key: "a key".to_owned(),
+            ..TunnelEnd::default()
         };
         world.decide(|draft| {
             draft.change(Id::new(1), |node: &mut Node| {
@@ -168,6 +176,7 @@ mod tests {
         let other = TunnelEnd {
             port: 51820,
             key: "another key".to_owned(),
+            ..TunnelEnd::default()
         };
         world.decide(|draft| {
             draft.change(Id::new(1), |node: &mut Node| {

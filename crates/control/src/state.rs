@@ -191,7 +191,9 @@ impl State {
         // A single change is checked before it has any effect. Without a clone, tables are changed in place.
         let before = (changes.len() > 1).then(|| self.clone());
         let changes = changes.into_iter();
-        let events: Result<_, _> = changes.map(|change| self.take(change, (index, time))).collect();
+        let events: Result<_, _> = changes
+            .map(|change| self.take(change, (index, time)))
+            .collect();
         if let (Err(_), Some(before)) = (&events, before) {
             *self = before;
         }

@@ -16,7 +16,11 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Answers clients until `shutdown` is ready. Idle and slow ones are disconnected.
-pub async fn serve(mut listener: impl Listener, routes: Router, shutdown: impl Future<Output = ()>) {
+pub async fn serve(
+    mut listener: impl Listener,
+    routes: Router,
+    shutdown: impl Future<Output = ()>,
+) {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(TIMEOUT);
     let stop = watch::Sender::new(());
@@ -57,15 +61,26 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("socket");
         let routes = crate::router(api::Client::new(directory.path().join("none")));
-        tokio::spawn(serve(UnixListener::bind(&path).unwrap(), routes, std::future::pending()));
-        for request in ["", "GET /info HT", "POST /services/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{"] {
+        tokio::spawn(serve(
+            UnixListener::bind(&path).unwrap(),
+            routes,
+            std::future::pending(),
+        ));
+        for request in [
+            "",
+            "GET /info HT",
+            "POST /services/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{",
+        ] {
             let mut client = UnixStream::connect(&path).await.unwrap();
             client.write_all(request.as_bytes()).await.unwrap();
             let mut answer = Vec::new();
             let mut ended = pin!(client.read_to_end(&mut answer));
             let mut seconds = 0;
             // In steps: a paused clock does not wait for sockets.
-            while tokio::time::timeout(Duration::from_secs(1), &mut ended).await.is_err() {
+            while tokio::time::timeout(Duration::from_secs(1), &mut ended)
+                .await
+                .is_err()
+            {
                 seconds += 1;
                 assert!(seconds < 2 * TIMEOUT.as_secs(), "{request}");
             }

@@ -533,7 +533,13 @@ pub(crate) async fn attach(
         detach_keys: detach_keys(parameters.get("detachKeys")),
     };
     let log = if parameters.is_set("logs") && (view.has_output || view.has_errors) {
-        crate::logs::so_far(&engine.client, &container.id, &parameters, view.has_terminal).await?
+        crate::logs::so_far(
+            &engine.client,
+            &container.id,
+            &parameters,
+            view.has_terminal,
+        )
+        .await?
     } else {
         axum::body::Body::empty()
     };

@@ -64,7 +64,9 @@ fn is_wanted(event: &Event, filters: &Filters) -> bool {
     let image = event.attributes.get("image").map_or("", String::as_str);
     of_kind
         && filters.any("type", |kind| event.kind == kind)
-        && filters.any("event", |action| event.action == action || event.action.split(':').next() == Some(action))
+        && filters.any("event", |action| {
+            event.action == action || event.action.split(':').next() == Some(action)
+        })
         && filters.any("scope", |wanted| scope(event) == wanted)
         && filters.any("image", |wanted| {
             image == wanted || image.starts_with(&format!("{wanted}:"))

@@ -193,7 +193,10 @@ pub(crate) async fn start(
     };
     let ended = move |end: &End| execs.set(&id, false, code(end));
     let terminals = engine.terminals.clone();
-    let streams = Streams { log: axum::body::Body::empty(), live: Some((input, output)) };
+    let streams = Streams {
+        log: axum::body::Body::empty(),
+        live: Some((input, output)),
+    };
     Ok(hijack(request, terminals, (streams, view), ended))
 }
 

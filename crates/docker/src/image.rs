@@ -289,7 +289,11 @@ pub(crate) async fn prune(
         .any(|it| ["false", "0"].contains(&it.as_str()));
     let before = engine.client.images().await?;
     let until = filters.time("until")?;
-    if until.is_some() || ["label", "label!"].iter().any(|it| !filters.values(it).is_empty()) {
+    if until.is_some()
+        || ["label", "label!"]
+            .iter()
+            .any(|it| !filters.values(it).is_empty())
+    {
         let containers = engine.client.all_containers().await?;
         let used: BTreeSet<_> = containers.iter().map(|it| &it.image_digest).collect();
         let is_meant = |it: &&Image| {
@@ -415,9 +419,18 @@ fn with_login(name: String, headers: &HeaderMap) -> Result<ImagePull> {
 
 /// Pushes each tag of a repository.
 async fn push_all(engine: Engine, repository: &str, headers: HeaderMap) -> Result<Response> {
-    let names = engine.client.images().await?.into_iter().flat_map(|it| it.names);
-    let short = repository.trim_start_matches("docker.io/").trim_start_matches("library/");
-    let names: Vec<_> = names.filter(|it| it.rsplit_once(':').is_some_and(|it| it.0 == short)).collect();
+    let names = engine
+        .client
+        .images()
+        .await?
+        .into_iter()
+        .flat_map(|it| it.names);
+    let short = repository
+        .trim_start_matches("docker.io/")
+        .trim_start_matches("library/");
+    let names: Vec<_> = names
+        .filter(|it| it.rsplit_once(':').is_some_and(|it| it.0 == short))
+        .collect();
     if names.is_empty() {
         return push(&engine, repository.to_owned(), &headers).await;
     }
@@ -429,7 +442,11 @@ async fn push_all(engine: Engine, repository: &str, headers: HeaderMap) -> Resul
                 Err(error) => return fail(&mut lines, &error.to_string()).await,
             };
             while let Some(Ok(part)) = progress.frame().await {
-                if lines.send_data(part.into_data().unwrap_or_default()).await.is_err() {
+                if lines
+                    .send_data(part.into_data().unwrap_or_default())
+                    .await
+                    .is_err()
+                {
                     return;
                 }
             }
@@ -509,7 +526,11 @@ pub(crate) async fn distribution(
 ) -> Result<Json<Value>> {
     let name = path.strip_suffix("/json");
     let name = name.ok_or_else(|| Error::not_found("page not found"))?;
-    let digest = engine.client.image_digest(&with_login(name.to_owned(), &headers)?).await?.id;
+    let digest = engine
+        .client
+        .image_digest(&with_login(name.to_owned(), &headers)?)
+        .await?
+        .id;
     Ok(Json(json!({
         "Descriptor": {
             "mediaType": "application/vnd.oci.image.manifest.v1+json",

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use axum::extract::{FromRequest, Request};
+use axum::http::StatusCode;
 use bytes::Bytes;
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{Deserialize as _, DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 use serde::forward_to_deserialize_any;
 use serde_json::Value;
 use tokio::time::timeout;
-use axum::http::StatusCode;
 
 use crate::connections::TIMEOUT;
 use crate::error::Error;
@@ -24,7 +24,8 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     async fn from_request(request: Request, state: &S) -> Result<Self, Error> {
         let version = request.extensions().get::<Version>().copied();
         let body = timeout(TIMEOUT, Bytes::from_request(request, state)).await;
-        let body = body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "the request is incomplete"))?;
+        let body =
+            body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "the request is incomplete"))?;
         let body = body.map_err(|error| Error::new(error.status(), error.body_text()))?;
         let mut value = parse(&body)?;
         if let Some(version) = version {
@@ -51,9 +52,12 @@ fn invalid(error: serde_json::Error) -> Error {
 }
 
 /// Reads a text as a value; an empty one is none.
-pub(crate) fn unless_empty<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Option<T>, D::Error> {
+pub(crate) fn unless_empty<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
     let text = Some(String::deserialize(from)?).filter(|it| !it.is_empty());
-    text.map(|it| T::deserialize(it.into_deserializer())).transpose()
+    text.map(|it| T::deserialize(it.into_deserializer()))
+        .transpose()
 }
 
 /// Reads a limit; a negative one is 0, which is none.

@@ -55,7 +55,8 @@ impl Options {
         let until = moment("until")?;
         Ok(Self {
             query: LogQuery {
-                follow: parameters.is_set("follow") && until.is_none_or(|it| it > SystemTime::now()),
+                follow: parameters.is_set("follow")
+                    && until.is_none_or(|it| it > SystemTime::now()),
                 tail,
                 since: moment("since")?.map(Timestamp),
             },
@@ -73,7 +74,14 @@ impl Options {
         /// Time for a line to get here.
         const DELAY: Duration = Duration::from_secs(1);
         match self.until.filter(|_| self.query.follow) {
-            Some(until) => sleep(until.duration_since(SystemTime::now() - DELAY).unwrap_or_default()).await,
+            Some(until) => {
+                sleep(
+                    until
+                        .duration_since(SystemTime::now() - DELAY)
+                        .unwrap_or_default(),
+                )
+                .await
+            }
             None => std::future::pending().await,
         }
     }
@@ -116,7 +124,12 @@ pub(crate) async fn of_container(
 }
 
 /// A container's log so far, for a client that attaches.
-pub(crate) async fn so_far(client: &Client, id: &str, parameters: &Parameters, has_terminal: bool) -> Result<Body> {
+pub(crate) async fn so_far(
+    client: &Client,
+    id: &str,
+    parameters: &Parameters,
+    has_terminal: bool,
+) -> Result<Body> {
     let options = Options::read(parameters, has_terminal)?;
     let logs = client.container_logs(id, options.query).await?;
     Ok(send(logs, options, None).into_body())

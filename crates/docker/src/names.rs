@@ -38,4 +38,3 @@ impl Names {
         format!("{address}/{length}")
     }
 }
-

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::cluster::{NetworkSpec, SubnetSpec};
-use api::{Connecting, Container, Network, path};
+use api::{ClientError, Connecting, Container, Network, path};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -65,10 +65,18 @@ impl IpamConfig {
         let first = self.subnet.and_then(|it| it.iter().nth(1));
         let is_free = |address| self.ip_range.is_some_and(|it| !it.contains(address));
         if !self.gateway.is_empty() && self.gateway.parse().ok() != first {
-            return Err(Error::unsupported("netd's gateway is the first address of a subnet"));
+            return Err(Error::unsupported(
+                "netd's gateway is the first address of a subnet",
+            ));
         }
-        if !self.auxiliary_addresses.values().all(|it| it.parse().is_ok_and(is_free)) {
-            return Err(Error::unsupported("netd reserves no auxiliary addresses: exclude them by --ip-range"));
+        if !self
+            .auxiliary_addresses
+            .values()
+            .all(|it| it.parse().is_ok_and(is_free))
+        {
+            return Err(Error::unsupported(
+                "netd reserves no auxiliary addresses: exclude them by --ip-range",
+            ));
         }
         Ok(())
     }
@@ -87,7 +95,9 @@ impl Create {
             ));
         }
         if self.enable_ipv4 == Some(false) {
-            return Err(Error::invalid("IPv4 cannot be disabled in a Swarm scoped network"));
+            return Err(Error::invalid(
+                "IPv4 cannot be disabled in a Swarm scoped network",
+            ));
         }
         self.ipam.config.iter().try_for_each(IpamConfig::check)?;
         let mut number = |name: &str| {
@@ -250,19 +260,30 @@ pub(crate) async fn show(
                 .is_some_and(|it| !it.is_empty())
         {
             // Each node answers for the gateway's address.
-            let mut gateways = found.gateways.iter().zip(&found.subnets).filter(|(it, _)| it.is_ipv4());
-            let address = gateways.next().map(|(address, subnet)| format!("{address}/{}", subnet.prefix()));
+            let mut gateways = found
+                .gateways
+                .iter()
+                .zip(&found.subnets)
+                .filter(|(it, _)| it.is_ipv4());
+            let address = gateways
+                .next()
+                .map(|(address, subnet)| format!("{address}/{}", subnet.prefix()));
             network["Containers"][id] = json!({"Name": name, "EndpointID": "", "MacAddress": "", "IPv4Address": address, "IPv6Address": ""});
         }
         // A node without a topology has no endpoints.
         let mut endpoints = engine.client.endpoints().await.unwrap_or_default();
         endpoints.retain(|it| it.network == found.name || is_ingress && !it.ingress.is_empty());
         let peers: BTreeSet<_> = endpoints.iter().map(|it| (&it.node, it.vtep)).collect();
-        network["Peers"] = peers.iter().map(|(name, address)| json!({"Name": name, "IP": address})).collect();
+        network["Peers"] = peers
+            .iter()
+            .map(|(name, address)| json!({"Name": name, "IP": address}))
+            .collect();
         if parameters.is_set("verbose") {
             let vips = engine.client.vips().await?;
             let vips = vips.iter().filter(|it| it.network == found.name);
-            network["Services"] = vips.map(|it| (&it.service, service(it, &endpoints))).collect();
+            network["Services"] = vips
+                .map(|it| (&it.service, service(it, &endpoints)))
+                .collect();
         }
     }
     Ok(Json(network))
@@ -295,7 +316,9 @@ fn on(network: &str, containers: &[Container], subnets: &[IpNetwork]) -> Value {
 
 /// A service with its tasks on all nodes.
 fn service(vip: &api::Vip, endpoints: &[api::Endpoint]) -> Value {
-    let tasks = endpoints.iter().filter(|it| it.services.contains(&vip.service));
+    let tasks = endpoints
+        .iter()
+        .filter(|it| it.services.contains(&vip.service));
     let tasks = tasks.map(|it| {
         json!({"Name": it.name, "EndpointID": it.id, "EndpointIP": it.addresses.first(), "Info": {"Host IP": it.vtep}})
     });

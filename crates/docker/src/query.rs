@@ -143,7 +143,8 @@ impl Filters {
 
     /// Whether the object has all labels: `NAME` or `NAME=VALUE`; and not all of the filter `label!`.
     pub(crate) fn labels(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
-        self.has_all(name, labels) && (self.values("label!").is_empty() || !self.has_all("label!", labels))
+        self.has_all(name, labels)
+            && (self.values("label!").is_empty() || !self.has_all("label!", labels))
     }
 
     fn has_all(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {

@@ -188,7 +188,6 @@ fn cluster_routes() -> Router<Engine> {
         .route("/configs/{name}/update", post(data::update_config))
 }
 
-
 async fn serve(routes: Router, mut request: Request) -> Response {
     let version = match strip_version(request.uri()) {
         Ok((version, uri)) => {
@@ -201,9 +200,9 @@ async fn serve(routes: Router, mut request: Request) -> Response {
     let response: std::result::Result<Response, Infallible> = routes.oneshot(request).await;
     match response {
         Ok(mut response) => {
- version.adapt_response(response.headers_mut());
- with_headers(response)
-}
+            version.adapt_response(response.headers_mut());
+            with_headers(response)
+        }
         Err(never) => match never {},
     }
 }

@@ -181,7 +181,8 @@ pub(crate) async fn update(
 
 /// Keeps settings for which Docker has no words: a client that changes something else sends back what it has read.
 fn keep(spec: &mut wire::ServiceSpec, before: &wire::ServiceSpec) {
-    let is_unstated = |label| !spec.labels.contains_key(label) && !before.labels.contains_key(label);
+    let is_unstated =
+        |label| !spec.labels.contains_key(label) && !before.labels.contains_key(label);
     if is_unstated(ALGORITHM) {
         spec.algorithm.clone_from(&before.algorithm);
     }
@@ -338,7 +339,6 @@ pub(crate) const fn is_job(spec: &wire::ServiceSpec) -> bool {
     )
 }
 
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -379,7 +379,13 @@ mod tests {
         );
         assert!(spec.affinity == 5 && spec.task.container.unwrap().privileged);
 
-        before.ports.insert(0, wire::Publish { port: Some(79), ..publish(&[]) });
+        before.ports.insert(
+            0,
+            wire::Publish {
+                port: Some(79),
+                ..publish(&[])
+            },
+        );
         let mut spec = before.clone();
         spec.ports[1].from.clear();
         spec.labels.insert(AFFINITY.to_owned(), "9".to_owned());

@@ -224,7 +224,10 @@ async fn converse(
     ended: impl FnOnce(&End) + Send,
 ) {
     while let Some(Ok(part)) = log.frame().await {
-        if !target.send(part.into_data().unwrap_or_default().into()).await {
+        if !target
+            .send(part.into_data().unwrap_or_default().into())
+            .await
+        {
             break;
         }
     }

@@ -87,11 +87,16 @@ struct ExternalCa {
 impl CaConfig {
     /// The next CA, if the client wants another one.
     fn successor(&self) -> Result<Option<Succession>> {
-        match (&self.external[..], self.certificate.as_str(), self.key.as_str()) {
+        match (
+            &self.external[..],
+            self.certificate.as_str(),
+            self.key.as_str(),
+        ) {
             ([], "", "") => Ok((self.force_rotate != 0).then(Succession::default)),
-            ([server], certificate, "") if !certificate.is_empty() => {
-                Ok(Some(Succession { server: server.url.clone(), certificate: certificate.to_owned() }))
-            }
+            ([server], certificate, "") if !certificate.is_empty() => Ok(Some(Succession {
+                server: server.url.clone(),
+                certificate: certificate.to_owned(),
+            })),
             _ => Err(Error::unsupported(OWN_CA)),
         }
     }
@@ -124,9 +129,13 @@ impl Spec {
 
 /// Where the node is. Addresses that say nothing are left to netd.
 fn place(advertise: &str, listen: &str, data_path: &str) -> Result<NodePlace> {
-    let host = advertise.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
+    let host = advertise
+        .rsplit_once(':')
+        .map_or("", |(host, _)| host.trim_matches(['[', ']']));
     if !["", advertise, host].contains(&data_path) {
-        return Err(Error::unsupported("netd has no --data-path-addr: packets use the advertised address"));
+        return Err(Error::unsupported(
+            "netd has no --data-path-addr: packets use the advertised address",
+        ));
     }
     let listen = match listen {
         "" | "0.0.0.0:2377" => None,
@@ -148,7 +157,12 @@ pub(crate) async fn create(
     State(engine): State<Engine>,
     Body(wanted): Body<Init>,
 ) -> Result<Json<String>> {
-    if wanted.spec.ca_config.successor()?.is_some_and(|it| !it.server.is_empty()) {
+    if wanted
+        .spec
+        .ca_config
+        .successor()?
+        .is_some_and(|it| !it.server.is_empty())
+    {
         return Err(Error::unsupported(OWN_CA));
     }
     let mut spec = wanted.spec.wire();
@@ -157,7 +171,11 @@ pub(crate) async fn create(
     spec.subnet_length = Some(wanted.subnet_size).filter(|it| *it != 0);
     spec.data_path_port = Some(wanted.data_path_port).filter(|it| *it != 0);
     let founding = Founding {
-        place: place(&wanted.advertise_addr, &wanted.listen_addr, &wanted.data_path_addr)?,
+        place: place(
+            &wanted.advertise_addr,
+            &wanted.listen_addr,
+            &wanted.data_path_addr,
+        )?,
         spec,
         availability: word(&wanted.availability, "availability")?,
         force_new_cluster: wanted.force_new_cluster,
@@ -177,7 +195,11 @@ pub(crate) async fn join(
     let joining = Joining {
         managers: wanted.remote_addrs,
         token: wanted.join_token,
-        place: place(&wanted.advertise_addr, &wanted.listen_addr, &wanted.data_path_addr)?,
+        place: place(
+            &wanted.advertise_addr,
+            &wanted.listen_addr,
+            &wanted.data_path_addr,
+        )?,
     };
     engine.client.join(&joining).await?;
     Ok(StatusCode::OK)
@@ -225,10 +247,7 @@ pub(crate) async fn update(
         }
     }
     if let Some(successor) = successor {
-        engine
-            .client
-            .replace_authority(&successor)
-            .await?;
+        engine.client.replace_authority(&successor).await?;
     }
     if parameters.is_set("rotateManagerUnlockKey") {
         engine.client.rotate_unlock_key().await?;

@@ -178,8 +178,14 @@ async fn swarm(engine: &Engine, status: &api::Status) -> Result<Value> {
         let node = nodes.iter().find(|it| it.manager_address == *address);
         json!({"NodeID": node.map_or("", |it| &it.id), "Addr": address})
     });
-    let own = nodes.iter().find(|it| it.id == membership.node_id).map(|it| it.address);
-    let underlay = status.underlay.as_ref().filter(|_| !membership.node_id.is_empty());
+    let own = nodes
+        .iter()
+        .find(|it| it.id == membership.node_id)
+        .map(|it| it.address);
+    let underlay = status
+        .underlay
+        .as_ref()
+        .filter(|_| !membership.node_id.is_empty());
     let address = own.or(underlay.map(|it| it.address));
     let mut swarm = json!({
         "NodeID": membership.node_id,
@@ -196,7 +202,9 @@ async fn swarm(engine: &Engine, status: &api::Status) -> Result<Value> {
         let tls = tls_info(&engine.client).await.unwrap_or_default();
         swarm["Cluster"] = describe(cluster, &tls);
         if cluster.managers == 2 {
-            swarm["Warnings"] = json!(["WARNING: with two managers the swarm loses its quorum when either fails: use one or three."]);
+            swarm["Warnings"] = json!([
+                "WARNING: with two managers the swarm loses its quorum when either fails: use one or three."
+            ]);
         }
     }
     Ok(swarm)

@@ -58,7 +58,7 @@ pub(crate) async fn list(
             && filters.any("id", |id| it.id.starts_with(id))
             && filters.any("name", |name| it.name.starts_with(name))
             && filters.any("service", |_| services.contains(&it.service_id))
- && filters.any("node", |_| nodes.contains(&it.node_id))
+            && filters.any("node", |_| nodes.contains(&it.node_id))
             && filters.any("desired-state", |state| match state {
                 "running" => ["running", "ready"].contains(&it.desired_state.as_str()),
                 "accepted" => it.desired_state == "ready",
@@ -110,7 +110,10 @@ impl View {
         let service = self.services.get(&it.service_id);
         let spec = match &it.spec {
             Some(own) => {
-                let service = wire::ServiceSpec { task: (**own).clone(), ..wire::ServiceSpec::default() };
+                let service = wire::ServiceSpec {
+                    task: (**own).clone(),
+                    ..wire::ServiceSpec::default()
+                };
                 json!(ServiceSpec::of(&service, &self.names).task_template)
             }
             None => {

@@ -36,7 +36,11 @@ impl Version {
 
     /// Before 1.42 all streams have one content type.
     pub(crate) fn adapt_response(self, headers: &mut HeaderMap) {
-        if self.0 < (1, 42) && headers.get(CONTENT_TYPE).is_some_and(|it| it == content_type(false)) {
+        if self.0 < (1, 42)
+            && headers
+                .get(CONTENT_TYPE)
+                .is_some_and(|it| it == content_type(false))
+        {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type(true)));
         }
     }

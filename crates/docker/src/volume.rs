@@ -1,9 +1,9 @@
 //! Volumes of the node.
 
 use api::{Volume, VolumeSpec};
-use axum::{Extension, Json};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -11,8 +11,8 @@ use crate::error::{Error, Result};
 use crate::json::Body;
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::version::Version;
 use crate::spec::Labels;
+use crate::version::Version;
 
 /// Length of the names that volumes without a name get.
 const ANONYMOUS: usize = 64;
@@ -120,10 +120,11 @@ pub(crate) async fn prune(
     parameters: Parameters,
 ) -> Result<Json<Value>> {
     let filters = parameters.filters(&["all", "label", "label!"])?;
-    let has_all = version.prunes_named_volumes() || filters
-        .values("all")
-        .iter()
-        .any(|it| ["true", "1"].contains(&it.as_str()));
+    let has_all = version.prunes_named_volumes()
+        || filters
+            .values("all")
+            .iter()
+            .any(|it| ["true", "1"].contains(&it.as_str()));
     let mut removed = Vec::new();
     for volume in engine.client.volumes().await? {
         let is_meant = volume.used_by.is_empty() && (has_all || is_anonymous(&volume.name));

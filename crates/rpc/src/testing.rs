@@ -225,7 +225,9 @@ impl Services for Manager {
             crate::BlobQuery::Content(digest) if digest == "x" => {
                 vec![crate::BlobPart::Data(vec![7].into()), crate::BlobPart::End]
             }
-            crate::BlobQuery::Content(_) | crate::BlobQuery::Name { .. } => {
+            crate::BlobQuery::Content(_)
+            | crate::BlobQuery::Name { .. }
+            | crate::BlobQuery::Lease(_) => {
                 vec![crate::BlobPart::Missing]
             }
         };

@@ -342,7 +342,7 @@ fn write(executor: &Executor, directory: &Path, files: &TaskFiles) -> Result<(),
     let mounts = write_files(directory, files).map_err(to("write the task's files"))?;
     let mut task = task(files);
     if files.process.container.is_some() {
-        let runtime = executor.runtime().map_err(BadContainer::from)?;
+        let runtime = executor.runtime().map_err(container::BadContainer::from)?;
         task.container = Some(container::prepare(
             directory,
             &executor.volumes,

@@ -20,18 +20,21 @@ use netlink_sys::protocols::NETLINK_GENERIC;
 use netlink_sys::{Socket, SocketAddr as NetlinkAddress};
 
 use crate::key::PublicKey;
-use crate::message::{Peer, PeerStatus, Settings, Status};
+use crate::message::{Failures, Peer, PeerStatus, Settings, Status};
 use crate::peer::KEEPALIVE;
 
+/// Seconds after which the keys of a handshake are no longer used (WireGuard, §6.1).
+const REJECT_AFTER: u64 = 180;
 const FAMILY: &str = "wireguard";
 /// Peers of one message, which has at most 64 KiB.
 const PEERS: usize = 100;
 
-/// Configures a device of the kernel. Sessions with peers whose keys stay go on.
+/// Configures a device of the kernel. Sessions with peers whose keys stay go on. Peers that are as `before` keep the
+/// address from which they were heard last.
 ///
 /// # Errors
 /// When the kernel refuses.
-pub fn configure_kernel(device: &str, settings: &Settings) -> io::Result<Status> {
+pub fn configure_kernel(device: &str, settings: &Settings, before: &[Peer]) -> io::Result<Status> {
     let netlink = Netlink::open()?;
     let present = netlink.device(device)?;
     let mut own = vec![WireguardAttribute::IfName(device.to_owned())];
@@ -52,7 +55,9 @@ pub fn configure_kernel(device: &str, settings: &Settings) -> io::Result<Status>
     });
     let is_new = |it: &&&Peer| {
         let known = present.peers.get(&it.key);
-        known.is_none_or(|known| known.address != it.address)
+        known.is_none_or(|known| {
+            known.address != it.address || known.endpoint != it.endpoint && !before.contains(it)
+        })
     };
     let new = wanted.values().filter(is_new).map(|it| describe(it));
     let changes: Vec<WireguardPeer> = gone.chain(new).collect();
@@ -81,8 +86,25 @@ pub fn kernel_status(device: &str) -> io::Result<Status> {
         implementation: "kernel".to_owned(),
         version: String::new(),
         peers: present.peers.into_values().collect(),
+        failures: Failures {
+            refused: dropped(device).unwrap_or_default(),
+            ..Failures::default()
+        },
         ..Status::default()
     })
+}
+
+/// Errors and drops of the device in both directions: the kernel counts neither by peer nor by reason.
+fn dropped(device: &str) -> Option<u64> {
+    const COLUMNS: [usize; 4] = [2, 3, 10, 11];
+    let all = std::fs::read_to_string("/proc/self/net/dev").ok()?;
+    let line = all
+        .lines()
+        .find_map(|it| it.trim_start().strip_prefix(device)?.strip_prefix(':'))?;
+    COLUMNS
+        .iter()
+        .map(|at| line.split_whitespace().nth(*at)?.parse::<u64>().ok())
+        .sum()
 }
 
 fn public(key: PublicKey) -> WireguardPeerAttribute {
@@ -232,7 +254,8 @@ fn read_peer(peer: &WireguardPeer) -> Option<(PublicKey, PeerStatus)> {
             WireguardPeerAttribute::LastHandshake(time) if time.seconds > 0 => {
                 let seconds = u64::try_from(time.seconds).unwrap_or(0);
                 let time = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-                status.handshake = Some(time.elapsed().map_or(0, |age| age.as_secs()));
+                let age = time.elapsed().map_or(0, |age| age.as_secs());
+                status.handshake = (age < REJECT_AFTER).then_some(age);
             }
             WireguardPeerAttribute::AllowedIps(all) => {
                 let mut attributes = all.iter().flat_map(|it| &it.0);

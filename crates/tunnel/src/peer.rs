@@ -1,7 +1,8 @@
 //! The other nodes and the sessions with them.
 //!
 //! A [`PeerTable`] is immutable: a configuration makes a new one, which keeps the sessions whose keys stay. When a key
-//! changes on either side, the former session remains in use until the new one is established.
+//! changes on either side, the former session remains in use until the new one is established, and is revoked
+//! soon after.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -25,6 +26,9 @@ const HANDSHAKE_LIMIT: u64 = 5000;
 /// Seconds between packets to a peer that is sent nothing else: keeps NAT mappings and shows silent peers.
 pub(crate) const KEEPALIVE: u16 = 25;
 
+/// Time for packets of a former session to arrive.
+const OVERLAP: Duration = Duration::from_secs(2);
+
 /// A key of this node.
 pub(crate) struct Identity {
     private: PrivateKey,
@@ -40,6 +44,7 @@ pub(crate) struct Session {
     index: u32,
     tunnel: Mutex<Tunn>,
     is_established: AtomicBool,
+    is_revoked: AtomicBool,
 }
 
 /// Another node.
@@ -97,6 +102,7 @@ impl Session {
             index,
             tunnel: Mutex::new(tunnel),
             is_established: AtomicBool::new(false),
+            is_revoked: AtomicBool::new(false),
         }
     }
 
@@ -114,8 +120,12 @@ impl Session {
         self.is_established.load(Ordering::Relaxed)
     }
 
+    fn is_valid(&self) -> bool {
+        !self.is_revoked.load(Ordering::Relaxed)
+    }
+
     fn has_keys(&self, private: &Identity, remote: PublicKey) -> bool {
-        self.identity.public == private.public && self.remote == remote
+        self.identity.public == private.public && self.remote == remote && self.is_valid()
     }
 }
 
@@ -140,7 +150,7 @@ impl Peer {
     /// The session for data: the newest one that is established. Without one, packets wait in the newest for the end of
     /// its handshake, and most are dropped.
     pub(crate) fn session(&self) -> Option<&Arc<Session>> {
-        let mut sessions = self.sessions.iter();
+        let mut sessions = self.sessions();
         let established = sessions.find(|it| it.is_established());
         if established.is_none() {
             self.state.unsent.add(1);
@@ -148,8 +158,18 @@ impl Peer {
         established.or_else(|| self.sessions.first())
     }
 
-    pub(crate) fn sessions(&self) -> &[Arc<Session>] {
-        &self.sessions
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = &Arc<Session>> {
+        self.sessions.iter().filter(|it| it.is_valid())
+    }
+
+    /// Revokes the session with former keys once the newest one has been established for a moment.
+    pub(crate) fn revoke_former(&self) {
+        if let [newest, former] = &self.sessions[..]
+            && former.is_valid()
+            && newest.tunnel().time_since_last_handshake() > Some(OVERLAP)
+        {
+            former.is_revoked.store(true, Ordering::Relaxed);
+        }
     }
 
     fn status(&self) -> PeerStatus {
@@ -163,6 +183,7 @@ impl Peer {
         };
         for session in &self.sessions {
             let (age, sent, received, ..) = session.tunnel().stats();
+            let age = age.filter(|_| session.is_valid());
             status.handshake = status.handshake.or(age.as_ref().map(Duration::as_secs));
             status.sent += sent as u64;
             status.received += received as u64;
@@ -210,7 +231,7 @@ impl PeerTable {
 
     fn next_peer(&self, identity: &Arc<Identity>, wanted: &message::Peer, next: &Self) -> Peer {
         let known = self.peers.get(&wanted.address);
-        let mut sessions = known.map_or(Vec::new(), |it| it.sessions.clone());
+        let mut sessions = known.map_or(Vec::new(), |it| it.sessions().cloned().collect());
         let present = sessions
             .iter()
             .position(|it| it.has_keys(identity, wanted.key));
@@ -268,7 +289,9 @@ impl PeerTable {
             Packet::PacketCookieReply(it) => it.receiver_idx,
             Packet::PacketData(it) => it.receiver_idx,
         };
-        self.by_index.get(&(index >> 8))
+        self.by_index
+            .get(&(index >> 8))
+            .filter(|(_, it)| it.is_valid())
     }
 
     fn initiated(&self, init: &HandshakeInit<'_>) -> Option<&(Arc<Peer>, Arc<Session>)> {

@@ -3,7 +3,6 @@
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::errno::Errno;
 use nix::sys::socket::sockopt::{RcvBufForce, SndBufForce, UdpGroSegment};
@@ -21,8 +20,6 @@ const QUEUE: usize = 4 << 20;
 #[derive(Debug)]
 pub(crate) struct TunnelSocket {
     socket: UdpSocket,
-    /// Whether the kernel cuts batches apart on the way to all peers so far.
-    segments: AtomicBool,
 }
 
 /// Received packets of one peer.
@@ -47,7 +44,6 @@ impl TunnelSocket {
         socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
         Ok(Self {
             socket: socket.into(),
-            segments: AtomicBool::new(true),
         })
     }
 
@@ -65,7 +61,7 @@ impl TunnelSocket {
         let Some((bytes, segment, to)) = batch.content() else {
             return 0;
         };
-        if segment < bytes.len() && self.segments.load(Ordering::Relaxed) {
+        if segment < bytes.len() {
             let Ok(size) = u16::try_from(segment) else {
                 return 1;
             };
@@ -74,10 +70,8 @@ impl TunnelSocket {
             let (fd, data) = (self.socket.as_raw_fd(), [IoSlice::new(bytes)]);
             match sendmsg(fd, &data, &control, MsgFlags::empty(), Some(&address)) {
                 Ok(_) => return 0,
-                // The interface computes no checksums, or the kernel is too old.
-                Err(Errno::EIO | Errno::EINVAL | Errno::EOPNOTSUPP) => {
-                    self.segments.store(false, Ordering::Relaxed);
-                }
+                // The interface to this peer computes no checksums, or its path has a smaller MTU.
+                Err(Errno::EIO | Errno::EINVAL | Errno::EOPNOTSUPP) => {}
                 Err(_) => return bytes.len().div_ceil(segment),
             }
         }

@@ -310,7 +310,8 @@ pub(crate) fn tick(shared: &Shared, socket: &TunnelSocket, room: &mut [u8]) {
         identity.limiter.reset_count();
     }
     for peer in peers.iter() {
-        for (number, session) in peer.sessions().iter().enumerate() {
+        peer.revoke_former();
+        for (number, session) in peer.sessions().enumerate() {
             let length = due(session, number == 0, room);
             if length.is_some_and(|it| socket.send(&room[..it], peer.endpoint()).is_err()) {
                 shared.failures.refused.add(1);

@@ -1,6 +1,8 @@
 //! Libraries and tools for Docker at their daily work, on a cluster of three nodes. Each has a script here, which installs it
 //! in `$TOOLS`, or prints `skipped:` with the reason why it cannot.
 
+use std::io::Write as _;
+
 use anyhow::Result;
 use integration::{binaries, can_make_labs, command};
 
@@ -21,7 +23,7 @@ fn run(name: &str) -> Result<()> {
         "bash".to_owned(),
         format!("{}/tests/clients/{name}.sh", env!("CARGO_MANIFEST_DIR")),
     ];
-    print!("{}", command::run("env", &words)?);
+    std::io::stdout().write_all(command::run("env", &words)?.as_bytes())?;
     lab.down()
 }
 

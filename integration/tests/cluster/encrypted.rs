@@ -14,6 +14,8 @@ use integration::{binaries, can_make_labs, command, netns, wait};
 
 use super::{PORT, REPLACED, all_answer, alone, busy};
 
+mod paths;
+
 /// Part of each answer of the demo's server.
 const MARKER: &str = " sees ";
 /// Time limit for all nodes to switch a network.
@@ -73,6 +75,14 @@ fn clients(namespace: &str) -> Result<Vec<Running>> {
         all.push(running);
     }
     Ok(all)
+}
+
+/// Has all nodes replace their keys, and waits for that of n2.
+fn rotate(lab: &Lab) -> Result<()> {
+    let key = || fs::read(lab.file("n2/tunnel.key")).ok();
+    let before = key();
+    lab.netctl("n1", &["key", "rotate"])?;
+    wait::until(SWITCHED, "n2 has another key", || key() != before)
 }
 
 /// The processes of n2 that encrypt.
@@ -149,6 +159,8 @@ fn encrypted_by_the_kernel_if_it_can() -> Result<()> {
     let plan = Plan::background(load::Mode::Crr, target);
     let clients = netns::inside(&client.namespace, || load::start(&plan))?;
     clients.wait_for_more(100)?;
+    rotate(&lab)?;
+    clients.wait_for_more(100)?;
     clients.stop_without_errors()?;
     let frames = capture.stop()?;
     ensure!(frames.all > 100 && frames.marked == 0, "{frames:?}");
@@ -163,7 +175,10 @@ fn encrypted_by_the_kernel_if_it_can() -> Result<()> {
             let encryption = &status["Encryption"];
             let peer = &encryption["Peers"][0];
             let has_session = peer["Node"] == "n2" && peer["HandshakeSeconds"].is_u64();
-            has_session && encryption["Implementation"] == expected
+            has_session
+                && encryption["Implementation"] == expected
+                && peer["Implementation"] == expected
+                && peer["KeySeconds"].is_u64()
         })
     })?;
     lab.down()
@@ -183,13 +198,19 @@ fn encrypted_cluster_survives_restarts_and_new_keys() -> Result<()> {
     wait_unreadable(&lab)?;
     all_answer(&lab)?;
 
-    lab.netctl("n1", &["key", "rotate"])?;
+    let capture = Capture::start(&lab, MARKER)?;
+    rotate(&lab)?;
     clients.wait_for_more(100)?;
     lab.kill("n2")?;
     clients.wait_for_more(100)?;
     lab.start("n2")?;
     clients.wait_for_more(100)?;
 
+    if Path::new("/sys/module/wireguard").exists() {
+        // The rest is about the process that encrypts where the kernel does not.
+        clients.stop_without_errors()?;
+        return lab.down();
+    }
     // Another file is like another release.
     let release = lab.file("release");
     fs::create_dir(&release)?;
@@ -207,7 +228,7 @@ fn encrypted_cluster_survives_restarts_and_new_keys() -> Result<()> {
 
     tunnel(&lab)?.kill();
     clients.wait_for_more(100)?;
-    let frames = frames(&lab)?;
+    let frames = capture.stop()?;
     ensure!(frames.all > 0 && frames.marked == 0, "{frames:?}");
     clients.stop_without_errors()?;
 

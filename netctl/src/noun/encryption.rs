@@ -18,10 +18,13 @@ impl Shown for Encryption {
                 address: "fd00::c000:20c".parse().expect("an address"),
                 endpoint: "192.0.2.12:51820".parse().expect("an address"),
                 handshake_seconds: Some(35),
+                implementation: "kernel".to_owned(),
+                key_seconds: Some(7200),
                 received: 1,
                 sent: 1,
                 unsent: 0,
             }],
+            without_key: vec!["n3".to_owned()],
             drops: [("forged".to_owned(), 0)].into(),
         }
     }
@@ -47,10 +50,24 @@ pub(crate) fn describe(encryption: &Encryption) -> Vec<String> {
             },
             |age| format!("keys from {} ago", cell::span(Duration::from_secs(age))),
         );
-        format!("  {}\t{}\t{session}", it.node, it.endpoint)
+        let key = it
+            .key_seconds
+            .map(|age| format!("static key {} old", cell::span(Duration::from_secs(age))));
+        let [implementation, key] =
+            [&it.implementation, &key.unwrap_or_default()].map(|it| cell::text(it));
+        format!(
+            "  {}\t{}\t{implementation}\t{key}\t{session}",
+            it.node, it.endpoint
+        )
     };
     let peers: Vec<_> = encryption.peers.iter().map(peer).collect();
     lines.extend(align(&peers));
+    lines.extend(
+        encryption
+            .without_key
+            .iter()
+            .map(|it| format!("  {it} has no key: packets are dropped")),
+    );
     let drops = encryption.drops.iter().filter(|(_, count)| **count > 0);
     let drops: Vec<_> = drops
         .map(|(reason, count)| format!("{reason} {count}"))

@@ -18,6 +18,7 @@ impl Shown for Member {
             incarnation: 1,
             round_trip_us: Some(431),
             handshake_seconds: Some(35),
+            encryption: "kernel".to_owned(),
             since: Timestamp(SystemTime::UNIX_EPOCH),
             local: false,
             refusals: vec!["service/web: n1 has another one of that name".to_owned()],
@@ -93,7 +94,11 @@ fn ago(moment: Timestamp, now: SystemTime) -> String {
 /// Since when the node has the present keys for encrypted networks.
 fn encrypted(member: &Member) -> String {
     let age = member.handshake_seconds.map(Duration::from_secs);
-    cell::optional(age.map(|age| format!("{} ago", cell::span(age))))
+    cell::optional(age.map(|age| {
+        format!("{} {} ago", member.encryption, cell::span(age))
+            .trim()
+            .to_owned()
+    }))
 }
 
 fn round_trip(member: &Member) -> String {

@@ -55,8 +55,8 @@ impl Shown for Task {
             container_id: "4f53cda18c2b".to_owned(),
             image: "nginx:latest".to_owned(),
             up_to_date: true,
- spec: None,
- host_ports: Vec::new(),
+            spec: None,
+            host_ports: Vec::new(),
             iteration: 0,
         }
     }

@@ -40,7 +40,8 @@ impl Listeners {
             strategy,
         } = &config.docker_cluster;
         Ok(Self {
-            node: Endpoints::bind(config,
+            node: Endpoints::bind(
+                config,
                 config.docker_socket.as_deref(),
                 config.docker_remote.as_ref(),
             )
@@ -69,12 +70,18 @@ impl Listeners {
 }
 
 impl Endpoints {
-    async fn bind(config: &Config,
+    async fn bind(
+        config: &Config,
         socket: Option<&Path>,
         remote: Option<&(std::net::SocketAddr, std::path::PathBuf)>,
     ) -> Result<Self> {
         let socket = match socket {
-            Some(path) => Some(succeed(path).await.context("listen for Docker's clients")?.guarded(config)),
+            Some(path) => Some(
+                succeed(path)
+                    .await
+                    .context("listen for Docker's clients")?
+                    .guarded(config),
+            ),
             None => None,
         };
         let remote = match remote {

@@ -17,7 +17,7 @@ use super::live::{Live, Question};
 use super::node::NodeAgent;
 use super::peers::{LOADS_INTERVAL, Peers};
 use super::supervisor;
-use super::{Handle, Parts, Standing};
+use super::{DesiredState, Handle, Parts};
 
 use crate::api::{BindError, Server};
 use crate::cluster;
@@ -40,7 +40,10 @@ const BACKLOG: usize = 64;
 /// When it cannot start, or cannot go on.
 pub(crate) async fn run(config: Config) -> Result<()> {
     let mut inputs = Inputs::open(&config)?;
-    let server = succeed(&config.socket).await.with_context(privileges)?.guarded(&config);
+    let server = succeed(&config.socket)
+        .await
+        .with_context(privileges)?
+        .guarded(&config);
     let docker = Listeners::bind(&config).await?;
     info!(
         version = env!("CARGO_PKG_VERSION"),
@@ -81,7 +84,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let (stop, stopped) = oneshot::channel::<()>();
     let (membership, manager) = match place {
         Some(place) => {
-            inputs.standing = Some(place.standing);
+            inputs.desired_state = Some(place.desired_state);
             (Some(place.membership), place.manager)
         }
         None => (None, watch::channel(None).1),
@@ -176,7 +179,7 @@ struct Inputs {
     /// Containers that only this node has.
     local: watch::Receiver<Arc<LocalPart>>,
     /// Desired state from the managers; `None` with a topology file.
-    standing: Option<watch::Receiver<Standing>>,
+    desired_state: Option<watch::Receiver<DesiredState>>,
     questions: mpsc::Receiver<Question>,
     /// Signals a shutdown requested over the API.
     end: Arc<Notify>,
@@ -192,7 +195,7 @@ impl Inputs {
             hangup: listen(SignalKind::hangup())?,
             edits: follow_file(config)?,
             local: watch::channel(Arc::default()).1,
-            standing: None,
+            desired_state: None,
             questions,
             end: Arc::default(),
         })
@@ -207,11 +210,11 @@ impl Inputs {
     }
 
     /// Waits until managers say something else.
-    async fn told(standing: &mut Option<watch::Receiver<Standing>>) -> Standing {
-        if let Some(standing) = standing
-            && standing.changed().await.is_ok()
+    async fn told(desired_state: &mut Option<watch::Receiver<DesiredState>>) -> DesiredState {
+        if let Some(desired_state) = desired_state
+            && desired_state.changed().await.is_ok()
         {
-            return standing.borrow_and_update().clone();
+            return desired_state.borrow_and_update().clone();
         }
         std::future::pending().await
     }
@@ -257,7 +260,7 @@ async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members
                 supervisor::ready(&agent.states().borrow());
             }
             () = Inputs::edited(&mut inputs.edits) => reload(agent).await,
-            standing = Inputs::told(&mut inputs.standing) => agent.follow(standing).await,
+            desired_state = Inputs::told(&mut inputs.desired_state) => agent.follow(desired_state).await,
             Ok(()) = inputs.local.changed() => {
                 let local = inputs.local.borrow_and_update().clone();
                 agent.follow_local(local).await;

@@ -1,9 +1,9 @@
 //! This node between two passes, and one pass.
 
 mod address;
+mod desired_state;
 mod kernel;
 mod local;
-mod standing;
 mod tell;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::Standing;
+use super::DesiredState;
 use super::answer;
 use super::live::Question;
 use super::peers::{DrainError, MergeOutcome, Peers};
@@ -48,7 +48,7 @@ pub(super) struct NodeAgent {
     /// Publishes the gossip cluster handle.
     cluster: watch::Sender<Option<members::Cluster>>,
     /// Latest desired state from the managers, including peer discovery.
-    standing: Standing,
+    desired_state: DesiredState,
     gossip: Option<Arc<Gossip>>,
     /// Until when the node waits for what managers assign to it.
     part_due: Option<Instant>,
@@ -113,7 +113,7 @@ impl NodeAgent {
             audit_trigger: Arc::new(Notify::new()),
             cluster: watch::Sender::new(peers.as_ref().map(Peers::cluster)),
             peers,
-            standing: Standing::default(),
+            desired_state: DesiredState::default(),
             gossip: None,
             part_due: None,
             local,
@@ -214,7 +214,7 @@ impl NodeAgent {
     }
 
     async fn pass_once(&mut self) {
-        self.take_standing().await;
+        self.take_desired_state().await;
         let is_new = match &mut self.peers {
             Some(peers) => {
                 let merged = peers.join();
@@ -353,7 +353,7 @@ impl NodeAgent {
         let now = Instant::now();
         let part_due = self.part_due.filter(|it| *it > now);
         let due = part_due.map_or(due, |it| it.min(due));
-        let is_coming = self.standing.gossip.is_some();
+        let is_coming = self.desired_state.gossip.is_some();
         let may_fit = self.pending.is_some() || self.peers.is_some() || is_coming;
         if may_fit && !self.load.errors.is_empty() {
             due.min(Instant::now() + RETRY)

@@ -86,13 +86,23 @@ pub(super) async fn check_login(State(agent): State<Handle>, body: Bytes) -> Ans
 
 pub(super) async fn digest(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
     let wanted: ImagePull = read(&body)?;
-    let pinned = agent.images.pin(&wanted.name, credentials(&wanted).as_ref()).await?;
-    let (_, digest) = pinned.split_once('@').ok_or(images::Error::NotFound(wanted.name))?;
-    Ok(Json(Reference { id: digest.to_owned() }))
+    let pinned = agent
+        .images
+        .pin(&wanted.name, credentials(&wanted).as_ref())
+        .await?;
+    let (_, digest) = pinned
+        .split_once('@')
+        .ok_or(images::Error::NotFound(wanted.name))?;
+    Ok(Json(Reference {
+        id: digest.to_owned(),
+    }))
 }
 
 fn credentials(wanted: &ImagePull) -> Option<Credentials> {
-    (!wanted.user.is_empty()).then(|| Credentials { user: wanted.user.clone(), password: wanted.password.clone() })
+    (!wanted.user.is_empty()).then(|| Credentials {
+        user: wanted.user.clone(),
+        password: wanted.password.clone(),
+    })
 }
 
 /// Whether an image comes from its registry or goes there.

@@ -25,9 +25,9 @@ pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Member>
             .collect()
     };
     let encryption = encryption::encryption(&agent).unwrap_or_default();
-    let handshake = |name: &NodeName| {
+    let peer = |name: &NodeName| {
         let mut peers = encryption.peers.iter();
-        peers.find(|it| it.node == name.as_str())?.handshake_seconds
+        peers.find(|it| it.node == name.as_str())
     };
     let member = |it: &members::Member| Member {
         id: id(&it.name),
@@ -41,7 +41,10 @@ pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Member>
         },
         incarnation: it.incarnation,
         round_trip_us: it.round_trip.map(|time| rounded(time.as_micros())),
-        handshake_seconds: handshake(&it.name),
+        handshake_seconds: peer(&it.name).and_then(|it| it.handshake_seconds),
+        encryption: peer(&it.name)
+            .map(|it| it.implementation.clone())
+            .unwrap_or_default(),
         since: (SystemTime::now() - it.since.elapsed()).into(),
         local: it.name == state.node,
         refusals: refusals(&it.name),

@@ -25,7 +25,6 @@ mod clients;
 /// Root and the socket's group may ask.
 const MODE: u32 = 0o660;
 
-
 /// The local API's socket. It listens from [`Server::bind`] on; who connects early waits for
 /// [`Server::serve`].
 #[derive(Debug)]
@@ -93,13 +92,19 @@ impl Server {
             identity: identity(socket).map_err(listen)?,
         };
         fs::set_permissions(socket, Permissions::from_mode(MODE)).map_err(listen)?;
-        let clients = Clients { listener, hidden: None };
+        let clients = Clients {
+            listener,
+            hidden: None,
+        };
         Ok(Self { clients, file })
     }
 
     /// Refuses host commands, if they can see the socket.
     pub(crate) fn guarded(mut self, config: &Config) -> Self {
-        let is_hidden = config.hidden().iter().any(|it| self.socket().starts_with(it));
+        let is_hidden = config
+            .hidden()
+            .iter()
+            .any(|it| self.socket().starts_with(it));
         self.clients.hidden = (!is_hidden).then(|| config.state_dir.clone());
         self
     }

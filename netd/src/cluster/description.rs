@@ -37,6 +37,8 @@ pub(super) struct Observed {
     problem: String,
     /// How often the node's key of the tunnel has changed.
     tunnel_keys: u32,
+    /// Implementation of the tunnel, or the reason why it keeps failing; `None` without encrypted networks.
+    tunnel: Option<Result<String, String>>,
     /// Name and version of the OCI runtime, and the time of its file.
     runtime: (String, Option<SystemTime>),
 }
@@ -61,7 +63,11 @@ impl NodeContext {
         let observed = self.observed.borrow().clone().unwrap_or_default();
         let mut description = description.reporting(&observed.host, &observed.problem);
         description.set_runtime(&observed.runtime.0);
-        description.set_tunnel(&tunnel_end(self));
+        let implementation = observed.tunnel.clone().and_then(Result::ok);
+        description.set_tunnel(&tunnel_end(self, implementation.unwrap_or_default()));
+        if let Some(Err(problem)) = observed.tunnel {
+            description.set_tunnel(&Err(problem));
+        }
         description
     }
 
@@ -70,6 +76,14 @@ impl NodeContext {
         match self.tunnel_key.rotate() {
             Ok(()) => self.update(|it| it.tunnel_keys += 1),
             Err(error) => warn!(%error, "the key of the tunnel stays"),
+        }
+    }
+
+    /// Has managers hear how the tunnel works.
+    pub(super) fn report_tunnel(&self, tunnel: Option<Result<String, String>>) {
+        // The session waits for the first observation of the host.
+        if self.observed.borrow().is_some() {
+            self.update(|it| it.tunnel = tunnel);
         }
     }
 

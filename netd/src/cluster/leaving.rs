@@ -6,7 +6,7 @@ use model::spec::Role;
 
 use super::state_dir::StateDir;
 use super::{MembershipError, NodeContext};
-use crate::agent::Standing;
+use crate::agent::DesiredState;
 use crate::cluster::encryption::Tunnel;
 use crate::worker;
 
@@ -20,7 +20,7 @@ pub(super) async fn abandon(context: &NodeContext, dir: &StateDir) -> Result<Id,
     ended.map_err(host)?;
     dir.remove().map_err(|error| host(error.into()))?;
     context.tunnel.send_replace(Some(Tunnel::default()));
-    context.standing.send_replace(Standing::alone());
+    context.desired_state.send_replace(DesiredState::alone());
     context.status.send_replace(None);
     Ok(node.unwrap_or(Id::new(0)))
 }

@@ -250,4 +250,3 @@ impl MemberTask {
         self.is_active |= own.is_some() && is_ready;
     }
 }
-

@@ -11,7 +11,7 @@ use super::encryption::Tunnel;
 use super::member::{self, Ending, Member};
 use super::state_dir::StateDir;
 use super::{InitRequest, MembershipError, MembershipStatus, NodeContext, init, leaving};
-use crate::agent::{Standing, chain};
+use crate::agent::{DesiredState, chain};
 
 /// State of a node's membership. `docs/architecture.md` has the diagram of its changes.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl MembershipState {
         let resumed = match dir.load(None) {
             Ok(None) => {
                 context.tunnel.send_replace(Some(Tunnel::default()));
-                context.standing.send_replace(Standing::alone());
+                context.desired_state.send_replace(DesiredState::alone());
                 return Self::NoCluster;
             }
             Ok(Some(node)) => Member::start(context, dir, node, None),
@@ -158,10 +158,10 @@ fn stand_by(context: &NodeContext, dir: &StateDir, problem: &MembershipError) {
     let gossip = settings.and_then(|it| member::gossip(context, dir, (cluster, &record), it));
     let encryption = record.encryption.clone();
     let encryption = member::resume_encryption(context, cluster.to_string(), encryption);
-    context.standing.send_replace(Standing {
+    context.desired_state.send_replace(DesiredState {
         gossip: gossip.map(Arc::new),
         encryption,
-        ..Standing::default()
+        ..DesiredState::default()
     });
     context.status.send_replace(Some(MembershipStatus {
         node: identity.node,

@@ -113,6 +113,9 @@ struct Daemon {
     /// Registries that are reached without TLS, with commas between them; those on this host are, too
     #[arg(long, env = "NETD_INSECURE_REGISTRY", value_name = "HOST[:PORT],…")]
     insecure_registry: Option<String>,
+    /// This node's address behind a NAT that translates the advertised address to it [default: there is no NAT]
+    #[arg(long, env = "NETD_PRIVATE_ADDR", value_name = "ADDRESS")]
+    private_addr: Option<String>,
     /// Program that starts containers: crun, runc, runsc, or a path [default: crun; runc where crun is missing or cgroup v1 is
     /// mounted]
     #[arg(long, env = "NETD_OCI_RUNTIME", value_name = "PROGRAM")]
@@ -290,6 +293,7 @@ impl Daemon {
             ("ingress_from", self.ingress_from),
             ("registry_mirror", self.registry_mirror),
             ("insecure_registry", self.insecure_registry),
+            ("private_addr", self.private_addr),
             ("oci_runtime", self.oci_runtime),
             ("docker_socket", self.docker_socket),
             ("docker_address", self.docker_address),

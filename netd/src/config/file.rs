@@ -13,7 +13,7 @@ use crate::document;
 const DEFAULT: &str = "/etc/netd/netd.toml";
 
 /// Keys whose values are strings.
-const STRINGS: [&str; 27] = [
+const STRINGS: [&str; 29] = [
     "static",
     "local",
     "join",
@@ -33,6 +33,7 @@ const STRINGS: [&str; 27] = [
     "ingress_from",
     "registry_mirror",
     "insecure_registry",
+    "private_addr",
     "oci_runtime",
     "docker_socket",
     "docker_address",

@@ -7,6 +7,7 @@ use model::spec::Labels;
 
 use super::Description;
 use crate::encryption::TunnelEnd;
+use crate::time::Time;
 
 const PREFIX: &str = "netd.";
 const HOST_NETWORKS: &str = "netd.host-networks";
@@ -14,6 +15,8 @@ const PROBLEM: &str = "netd.problem";
 const FORMAT: &str = "netd.format";
 const RUNTIME: &str = "netd.runtime";
 const TUNNEL: &str = "netd.tunnel";
+const TUNNEL_SINCE: &str = "netd.tunnel-since";
+const TUNNEL_IMPLEMENTATION: &str = "netd.tunnel-implementation";
 const NO_TUNNEL: &str = "netd.no-tunnel";
 
 impl Description {
@@ -63,13 +66,20 @@ impl Description {
         self.labels.get(RUNTIME).map_or("", String::as_str)
     }
 
-    /// Adds the node's end of the encrypted underlay, or the reason why it has none.
+    /// Adds the node's end of the encrypted underlay, or the reason why it does not work.
     pub fn set_tunnel(&mut self, tunnel: &Result<TunnelEnd, String>) {
-        let (name, value) = match tunnel {
-            Ok(end) => (TUNNEL, format!("{} {}", end.port, end.key)),
-            Err(reason) => (NO_TUNNEL, reason.clone()),
-        };
-        self.labels.insert(name.to_owned(), value);
+        let mut set = |name: &str, value| drop(self.labels.insert(name.to_owned(), value));
+        match tunnel {
+            Ok(end) => {
+                set(TUNNEL, format!("{} {}", end.port, end.key));
+                set(
+                    TUNNEL_SINCE,
+                    end.since.map(|it| it.0.to_string()).unwrap_or_default(),
+                );
+                set(TUNNEL_IMPLEMENTATION, end.implementation.clone());
+            }
+            Err(reason) => set(NO_TUNNEL, reason.clone()),
+        }
     }
 
     /// The node's end of the encrypted underlay; `None` if it cannot encrypt.
@@ -79,6 +89,16 @@ impl Description {
         Some(TunnelEnd {
             port: port.parse().ok()?,
             key: key.to_owned(),
+            since: self
+                .labels
+                .get(TUNNEL_SINCE)
+                .and_then(|it| it.parse().ok())
+                .map(Time),
+            implementation: self
+                .labels
+                .get(TUNNEL_IMPLEMENTATION)
+                .cloned()
+                .unwrap_or_default(),
         })
     }
 

@@ -68,7 +68,8 @@ pub(super) type Rank = (u64, u64, u64);
 
 impl NodeInfo {
     fn new(node: &Arc<Node>, encrypted: &Arc<EncryptedNetworks>) -> Self {
-        let can_encrypt = encrypted.is_empty() || node.description.tunnel().is_some();
+        let can_encrypt = encrypted.is_empty()
+            || node.description.tunnel().is_some() && node.description.tunnel_problem().is_none();
         Self {
             node: node.clone(),
             room: Room::of(node),

@@ -123,6 +123,7 @@ fn tasks_on_encrypted_networks_get_nodes_that_encrypt() {
     let end = TunnelEnd {
         port: 51820,
         key: "a key".to_owned(),
+        ..TunnelEnd::default()
     };
     world.decide(|draft| {
         draft.change(Id::new(1), |node: &mut Node| {

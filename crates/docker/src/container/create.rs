@@ -182,7 +182,9 @@ impl Create {
             labels: self.labels.clone(),
             stop_signal: stated(&self.stop_signal),
             // A negative timeout is none.
-            stop_grace_ms: self.stop_timeout.map(|it| u64::from(u32::try_from(it).unwrap_or(u32::MAX)) * SECOND_MS),
+            stop_grace_ms: self
+                .stop_timeout
+                .map(|it| u64::from(u32::try_from(it).unwrap_or(u32::MAX)) * SECOND_MS),
             health: self.healthcheck.as_ref().map(health),
             cap_add: Some(host.cap_add.clone()),
             cap_drop: Some(host.cap_drop.clone()),

@@ -208,8 +208,17 @@ fn any_json() -> impl Strategy<Value = Value> {
     })
 }
 
+fn config() -> ProptestConfig {
+    let is_long = std::env::var_os("NETD_TEST_LONG").is_some();
+    ProptestConfig {
+        failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::with_cases(if is_long { 500_000 } else { 500 })
+    }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(500) })]
+    #![proptest_config(config())]
 
     #[test]
     fn whatever_clients_send_is_read_or_refused(sent in any_json(), filters in any_json()) {

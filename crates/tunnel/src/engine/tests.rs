@@ -249,3 +249,33 @@ fn a_hundred_peers_have_sessions_within_seconds() {
         sleep(Duration::from_millis(20));
     }
 }
+
+#[test]
+fn a_former_key_is_revoked_when_the_next_one_works() {
+    let (mut one, mut two) = pair();
+    one.reach(&two);
+    let leaked = std::mem::replace(&mut one.settings.key, PrivateKey::random());
+    one.meet(&two, local(two.settings.port));
+    two.meet(&one, local(one.settings.port));
+    let begin = Instant::now();
+    let peers = two
+        .engine
+        .running
+        .as_ref()
+        .unwrap()
+        .shared
+        .peers
+        .load_full();
+    while peers.at(&one.address).unwrap().sessions().count() > 1 {
+        assert!(begin.elapsed() < LIMIT);
+        one.reach(&two);
+    }
+    let (mut copy, before) = (Node::new(1), two.failures().unknown);
+    copy.settings.key = leaked;
+    copy.meet(&two, local(two.settings.port));
+    while two.failures().unknown == before {
+        assert!(begin.elapsed() < 2 * LIMIT);
+        copy.send(&two, "hello");
+        assert_eq!(two.receive(), None);
+    }
+}

@@ -7,7 +7,7 @@ use api::parse_size;
 
 use clap::ValueEnum;
 
-use super::super::value::{Pair, fields, pair};
+use super::super::value::{Pair, pair};
 
 /// Settings of a container. Without an image, tasks are processes on the host's file system.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -169,8 +169,8 @@ impl NodeAgent {
             return Err(ApplyError::unchanged(vec![absence]));
         };
         let mut desired = desired;
-        topology::spare(&mut desired, &self.standing.host);
-        desired.encryption = (*self.standing.encryption).clone();
+        topology::spare(&mut desired, &self.desired_state.host);
+        desired.encryption = (*self.desired_state.encryption).clone();
         desired.ingress_from = self.config.ingress_from.iter().collect();
         if self.peers.is_none() {
             self.grace_ends = self.new_backends.hold_back(&mut desired, Instant::now());

@@ -86,7 +86,7 @@ impl NodeAgent {
         };
         let mistake = match &self.peers {
             Some(peers) => peers.mistake(),
-            None if self.standing.gossip.is_some() => self.load.errors.first(),
+            None if self.desired_state.gossip.is_some() => self.load.errors.first(),
             None => None,
         };
         let refused = self.reached.as_ref().err().filter(|it| !it.maps_current);

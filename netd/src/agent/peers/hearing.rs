@@ -75,7 +75,7 @@ pub(super) fn heard(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> He
         .map(|name| (name.clone(), (0, 0, None, remembered(name), true)))
         .collect();
     for (name, table) in snapshot.tables.iter() {
-        let (last, count) = standing(table);
+        let (last, count) = desired_state(table);
         let presence = snapshot.liveness.get(name).map(|it| it.presence);
         heard.insert(
             name.clone(),
@@ -87,7 +87,7 @@ pub(super) fn heard(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> He
 }
 
 /// The last version of a table's records, and how many there are.
-pub(super) fn standing(table: &Table) -> (u64, usize) {
+pub(super) fn desired_state(table: &Table) -> (u64, usize) {
     let records = table.entries().filter(|(key, ..)| Record::has_key(key));
     let versions = records.map(|(_, _, version)| version);
     versions.fold((0, 0), |(last, count), it| (it.max(last), count + 1))

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::Records;
-use super::hearing::standing;
+use super::hearing::desired_state;
 
 /// Time after the start for gossip to rediscover saved nodes.
 const REDISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -142,7 +142,7 @@ impl Memory {
     /// Writes down what has been heard, at most once in a while unless it is the last time.
     pub(super) fn keep(&mut self, snapshot: &Snapshot, is_last: bool) {
         let each = snapshot.tables.iter();
-        let standings = each.map(|(name, table)| (name.clone(), standing(table)));
+        let standings = each.map(|(name, table)| (name.clone(), desired_state(table)));
         let standings: RecordVersions = standings.collect();
         let written = self.written.as_ref();
         self.is_behind = false;

@@ -73,6 +73,7 @@ impl Peers {
         let listen = SocketAddr::new(address, gossip.port.get());
         let keys = keys(&gossip.key_file, &gossip.seeds)?;
         let settings = Settings {
+            bind: SocketAddr::new(config.private_address.unwrap_or(address), listen.port()),
             data_path_port: gossip.data_path_port.get(),
             records: said
                 .iter()

@@ -91,7 +91,13 @@ impl Seats {
 
 fn node(state: &control::State, node: &control::Node, seats: &Seats) -> Node {
     let what = &node.description;
-    let messages = [node.advice(state), node.status.message.clone()].into_iter();
+    let problem = what
+        .tunnel_problem()
+        .filter(|_| state.all::<control::Network>().any(|it| state.encrypts(it)));
+    let problem = problem
+        .map(|it| format!("cannot encrypt: {it}"))
+        .unwrap_or_default();
+    let messages = [node.advice(state), node.status.message.clone(), problem].into_iter();
     let messages: Vec<_> = messages.filter(|it| !it.is_empty()).collect();
     let host = what.host_networks().unwrap_or_default();
     let state = match node.status.state {

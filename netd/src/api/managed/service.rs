@@ -82,8 +82,13 @@ pub(super) async fn create(
     check_networks(&agent, &wanted)?;
     let task = &wanted.task;
     // The log itself refuses a name that is taken.
-    let needs_others = task.networks.len() + task.secrets.len() + task.configs.len() + wanted.ports.len() > 0;
-    let state = if needs_others || !manager.leads() { manager.latest().await? } else { manager.state() };
+    let needs_others =
+        task.networks.len() + task.secrets.len() + task.configs.len() + wanted.ports.len() > 0;
+    let state = if needs_others || !manager.leads() {
+        manager.latest().await?
+    } else {
+        manager.state()
+    };
     let mut wanted = spec::service(&state, &wanted)?;
     drop(state);
     pin(&agent, &mut wanted).await?;
@@ -207,7 +212,12 @@ fn service(state: &State, service: &control::Service) -> Service {
 }
 
 pub(super) fn port(it: &control::Published) -> ServicePort {
-    ServicePort { port: it.port.get(), target: it.spec.target.get(), protocol: it.spec.protocol.same(), mode: it.spec.mode.same() }
+    ServicePort {
+        port: it.port.get(),
+        target: it.spec.target.get(),
+        protocol: it.spec.protocol.same(),
+        mode: it.spec.mode.same(),
+    }
 }
 
 fn update_status(update: &control::Update) -> UpdateStatus {

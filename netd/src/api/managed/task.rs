@@ -49,8 +49,14 @@ fn task(state: &State, task: &control::Task) -> Task {
         addresses: it.addresses.clone(),
     };
     let status = &task.status;
-    let differs = state.get::<control::Service>(task.service).is_none_or(|it| it.spec.task != *task.spec);
-    let host_ports = task.endpoint.ports.iter().filter(|it| it.spec.mode == PublishMode::Host);
+    let differs = state
+        .get::<control::Service>(task.service)
+        .is_none_or(|it| it.spec.task != *task.spec);
+    let host_ports = task
+        .endpoint
+        .ports
+        .iter()
+        .filter(|it| it.spec.mode == PublishMode::Host);
     let container = task.spec.process.container.as_ref();
     Task {
         id: task.id.to_string(),

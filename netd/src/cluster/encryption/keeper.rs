@@ -39,6 +39,8 @@ pub(in crate::cluster) struct Tunnel {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TunnelStatus {
     pub(crate) status: Option<Status>,
+    /// All nodes that encrypt, as they describe themselves.
+    pub(crate) nodes: Vec<EncryptingNode>,
     /// Reason why this node cannot encrypt; empty if it can.
     pub(crate) problem: String,
 }
@@ -55,12 +57,17 @@ fn missing() -> Option<&'static str> {
 }
 
 /// The node's end of the tunnels, for its description.
-pub(in crate::cluster) fn tunnel_end(context: &NodeContext) -> Result<TunnelEnd, String> {
+pub(in crate::cluster) fn tunnel_end(
+    context: &NodeContext,
+    implementation: String,
+) -> Result<TunnelEnd, String> {
     match missing() {
         Some(reason) => Err(reason.to_owned()),
         None => Ok(TunnelEnd {
             port: context.managed.tunnel_port.get(),
             key: context.tunnel_key.public().to_string(),
+            since: context.tunnel_key.since(),
+            implementation,
         }),
     }
 }
@@ -178,7 +185,9 @@ impl Keeper {
             let configuration = configuration.clone();
             let configured = if in_kernel {
                 let device = EncryptedDevice::name(&instance);
-                blocking(move || configure_kernel(&device, &configuration)).await
+                let before = self.configured.iter().flat_map(|(it, _)| &it.nodes);
+                let before: Vec<_> = before.filter_map(|it| peer(&wanted.cluster, it)).collect();
+                blocking(move || configure_kernel(&device, &configuration, &before)).await
             } else {
                 self.process.configure(configuration).await
             };
@@ -205,16 +214,19 @@ impl Keeper {
     }
 
     fn publish(&self, status: Result<Option<Status>, String>) {
-        let next = match status {
-            Ok(status) => TunnelStatus {
-                status,
-                problem: String::new(),
-            },
-            Err(problem) => TunnelStatus {
-                status: None,
-                problem,
-            },
+        let wanted = self.wanted.borrow().clone();
+        let next = TunnelStatus {
+            problem: status.as_ref().err().cloned().unwrap_or_default(),
+            status: status.unwrap_or_default(),
+            nodes: wanted.map(|it| it.nodes).unwrap_or_default(),
         };
+        if next.problem.is_empty() {
+            self.context
+                .report_tunnel(next.status.as_ref().map(|it| Ok(it.implementation.clone())));
+        } else if self.context.tunnel_status.borrow().problem == next.problem {
+            // The second attempt has failed, too.
+            self.context.report_tunnel(Some(Err(next.problem.clone())));
+        }
         self.context.tunnel_status.send_if_modified(|known| {
             if known.problem != next.problem && !next.problem.is_empty() {
                 warn!(

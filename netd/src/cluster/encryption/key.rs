@@ -2,8 +2,10 @@
 //! node is removed.
 
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
+use control::Time;
 use raft::{Directory, Disk as _};
 use tokio::sync::watch;
 use tracing::warn;
@@ -36,6 +38,12 @@ impl TunnelKey {
 
     pub(in crate::cluster) fn public(&self) -> PublicKey {
         self.key.borrow().public()
+    }
+
+    /// When the key was made.
+    pub(in crate::cluster) fn since(&self) -> Option<Time> {
+        let modified = self.file.metadata().ok()?.modified().ok()?;
+        Some(Time::default().after(modified.duration_since(UNIX_EPOCH).ok()?))
     }
 
     pub(in crate::cluster) fn subscribe(&self) -> watch::Receiver<PrivateKey> {

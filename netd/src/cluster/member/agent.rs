@@ -9,14 +9,14 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tunnel::inner_address;
 
-use crate::agent::Standing;
+use crate::agent::DesiredState;
 use crate::cluster::NodeContext;
 use crate::cluster::description::Observed;
 use crate::cluster::encryption::{Switches, Tunnel};
 use crate::config::Gossip;
 
 pub(super) struct AgentInput {
-    standing: Standing,
+    desired_state: DesiredState,
     /// Endpoints of the node's tasks, as a part of the topology.
     topology: watch::Receiver<raw::Topology>,
     observed: watch::Receiver<Option<Observed>>,
@@ -132,10 +132,10 @@ impl AgentInput {
         let observed = context.observed.subscribe();
         let host = observed.borrow().clone().unwrap_or_default().host;
         Self {
-            standing: Standing {
+            desired_state: DesiredState {
                 is_part_coming: true,
                 host,
-                ..Standing::default()
+                ..DesiredState::default()
             },
             topology,
             observed,
@@ -152,14 +152,14 @@ impl AgentInput {
             tokio::select! {
                 Ok(()) = self.topology.changed() => {
                     let topology = self.topology.borrow_and_update().clone();
-                    self.standing.part = Some(Arc::new(topology));
+                    self.desired_state.part = Some(Arc::new(topology));
                     return;
                 }
                 Ok(()) = self.observed.changed() => {
                     let observed = self.observed.borrow_and_update().clone();
                     let host = observed.unwrap_or_default().host;
-                    if self.standing.host != host {
-                        self.standing.host = host;
+                    if self.desired_state.host != host {
+                        self.desired_state.host = host;
                         return;
                     }
                 }
@@ -170,7 +170,7 @@ impl AgentInput {
     }
 
     pub(super) const fn has_gossip(&self) -> bool {
-        self.standing.gossip.is_some()
+        self.desired_state.gossip.is_some()
     }
 
     /// The encrypted networks, as managers have sent them last.
@@ -180,7 +180,7 @@ impl AgentInput {
 
     /// Has the agent start gossip anew with the next [`publish`](Self::publish), also with equal settings.
     pub(super) fn set_gossip(&mut self, gossip: Gossip) {
-        self.standing.gossip = Some(Arc::new(gossip));
+        self.desired_state.gossip = Some(Arc::new(gossip));
     }
 
     pub(super) fn publish(&mut self, context: &NodeContext) {
@@ -192,7 +192,9 @@ impl AgentInput {
             *known = tunnel;
             is_new
         });
-        self.standing.encryption = Arc::new(encryption);
-        context.standing.send_replace(self.standing.clone());
+        self.desired_state.encryption = Arc::new(encryption);
+        context
+            .desired_state
+            .send_replace(self.desired_state.clone());
     }
 }

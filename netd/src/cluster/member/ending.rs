@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use tracing::error;
 
 use super::MemberTask;
-use crate::agent::Standing;
+use crate::agent::DesiredState;
 use crate::cluster::encryption::Tunnel;
 use crate::worker::with_namespace;
 
@@ -62,7 +62,9 @@ impl MemberTask {
         self.context.manager.send_replace(None);
         self.context.tls.send_replace(None);
         self.context.tunnel.send_replace(Some(Tunnel::default()));
-        self.context.standing.send_replace(Standing::alone());
+        self.context
+            .desired_state
+            .send_replace(DesiredState::alone());
         let mut gossip = self.context.gossip.clone();
         // A node that joins again before gossip has ended would find itself there.
         let _ = timeout(LEAVE_TIMEOUT, gossip.wait_for(Option::is_none)).await;

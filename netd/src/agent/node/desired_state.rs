@@ -8,7 +8,7 @@ use tracing::info;
 
 use super::NodeAgent;
 use crate::agent::peers::Peers;
-use crate::agent::{Standing, chain};
+use crate::agent::{DesiredState, chain};
 use crate::topology::LoadError;
 
 /// How long a node waits for what managers assign to it, before it goes by what it has said before it was started. The
@@ -17,20 +17,20 @@ const PART_WAIT: Duration = Duration::from_secs(1);
 
 impl NodeAgent {
     /// Takes what managers say, then makes a pass.
-    pub(in crate::agent) async fn follow(&mut self, standing: Standing) {
-        if standing.encryption != self.standing.encryption {
+    pub(in crate::agent) async fn follow(&mut self, desired_state: DesiredState) {
+        if desired_state.encryption != self.desired_state.encryption {
             // The topology may stay as it is.
             self.audit_due = Instant::now();
         }
-        self.standing = standing;
+        self.desired_state = desired_state;
         self.pass().await;
     }
 
     /// Does as managers have said last: finds the others, or leaves them, and has what it is to have. What fails
     /// is tried again with the next pass.
-    pub(super) async fn take_standing(&mut self) {
-        let wanted = self.standing.gossip.clone();
-        let is_part_coming = self.standing.part.is_none() && self.standing.is_part_coming;
+    pub(super) async fn take_desired_state(&mut self) {
+        let wanted = self.desired_state.gossip.clone();
+        let is_part_coming = self.desired_state.part.is_none() && self.desired_state.is_part_coming;
         if wanted.is_some() && self.peers.is_none() && is_part_coming {
             let due = *self
                 .part_due
@@ -57,8 +57,8 @@ impl NodeAgent {
                     self.names.rename(name);
                     self.config.node = name.clone();
                 }
-                let assigned = self.standing.part.as_deref();
-                let assigned = assigned.map(|part| (part, &*self.standing.host));
+                let assigned = self.desired_state.part.as_deref();
+                let assigned = assigned.map(|part| (part, &*self.desired_state.host));
                 match Peers::resume(&self.config, &gossip, assigned).await {
                     Ok(peers) => {
                         self.peers = Some(peers);
@@ -84,12 +84,12 @@ impl NodeAgent {
             }
         }
         if let Some(peers) = &mut self.peers {
-            peers.keep_clear_of(&self.standing.host);
+            peers.keep_clear_of(&self.desired_state.host);
         }
-        if let (Some(peers), Some(part)) = (&mut self.peers, self.standing.part.take()) {
+        if let (Some(peers), Some(part)) = (&mut self.peers, self.desired_state.part.take()) {
             peers.assign(Arc::unwrap_or_clone(part));
         }
-        if self.standing.is_alone && self.peers.is_none() {
+        if self.desired_state.is_alone && self.peers.is_none() {
             self.stay_alone().await;
         } else {
             self.alone = None;
