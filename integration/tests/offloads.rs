@@ -163,6 +163,11 @@ fn switch(namespaces: &[String], features: &[&str], state: &str) -> Result<()> {
             if name == "lo" {
                 continue;
             }
+            // A documented limit: without GRO on netd's own VXLAN device, Linux 7.3 drops large segments that it
+            // forwards from there (`SKB_BAD_GSO`).
+            if features == ["gro"] && name.starts_with("vx") {
+                continue;
+            }
             for feature in features {
                 // Skip features that the device cannot change.
                 let _ = command::run_inside(namespace, "ethtool", &["-K", name, feature, state]);

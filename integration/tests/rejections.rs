@@ -203,6 +203,9 @@ impl<'a> Tunnel<'a> {
         let outer = if self.target.is_ipv4() { 50 } else { 70 };
         let payload = vec![0; length - outer - 28];
         let namespace = self.lab.namespace(self.member);
+        // A kernel that has learned the path's MTU from the last error would not send the packet.
+        let family = if self.target.is_ipv4() { "-4" } else { "-6" };
+        command::run_inside(&namespace, "ip", &[family, "route", "flush", "cache"])?;
         let before = errors(&namespace)?;
         let reported = wait::until(TIMEOUT, counter, || {
             let target = SocketAddr::new(self.inside, 9);

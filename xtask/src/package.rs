@@ -57,9 +57,10 @@ pub(crate) fn execute(workspace: &Workspace) -> Result<()> {
 pub(crate) fn build(workspace: &Workspace) -> Result<Packages> {
     object::ensure(workspace, &Toolchain::ensure()?)?;
     let mut build = cargo(workspace.root());
-    build.args(["build", "--release"]);
+    // With the features of the whole workspace, these are the programs that benchmarks measure.
+    build.args(["build", "--release", "--workspace", "--exclude", "xtask"]);
     for (program, _) in PROGRAMS {
-        build.args(["--package", program]);
+        build.args(["--bin", program]);
     }
     run_cargo(&mut build)?;
     let built = Profile::Release.directory(workspace);

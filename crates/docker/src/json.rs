@@ -23,6 +23,8 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Error> {
         let version = request.extensions().get::<Version>().copied();
+        // An update sends back what it has read, newer fields included.
+        let version = version.filter(|_| request.uri().path().ends_with("/create"));
         let body = timeout(TIMEOUT, Bytes::from_request(request, state)).await;
         let body =
             body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "the request is incomplete"))?;

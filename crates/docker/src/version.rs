@@ -11,10 +11,9 @@ use crate::stream::content_type;
 pub(crate) struct Version(pub(crate) (u32, u32));
 
 /// Fields of requests, with the minor version that has added them.
-const ADDED: [(u32, &str); 8] = [
+const ADDED: [(u32, &str); 7] = [
     (40, "TaskTemplate.ContainerSpec.Sysctls"),
     (40, "TaskTemplate.Placement.MaxReplicas"),
-    (41, "TaskTemplate.ContainerSpec.CapabilityAdd"),
     (41, "TaskTemplate.ContainerSpec.Ulimits"),
     (44, "TaskTemplate.ContainerSpec.Healthcheck.StartInterval"),
     (44, "TaskTemplate.ContainerSpec.Privileges.Seccomp"),
@@ -23,7 +22,7 @@ const ADDED: [(u32, &str); 8] = [
 ];
 
 impl Version {
-    /// Removes the fields of later versions from a request. Those that confine a container stay.
+    /// Removes the fields of later versions from a request. Capabilities, and fields that confine a container, stay.
     pub(crate) fn adapt_request(self, body: &mut Value) {
         for (_, path) in ADDED.iter().filter(|(minor, _)| self.0 < (1, *minor)) {
             let field = path.split('.').try_fold(&mut *body, |object, name| {

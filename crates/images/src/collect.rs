@@ -50,7 +50,7 @@ impl Store {
     }
 
     /// While the disk is short of space, removes images that services have left behind, the oldest first: those whose
-    /// name has a digest, and that are not `used`. Returns their names. Blocks.
+    /// name has a digest, and that are neither loaded here nor `used`. Returns their names. Blocks.
     ///
     /// # Errors
     /// As [`collect`](Self::collect).
@@ -68,9 +68,12 @@ impl Store {
         if !is_short()? {
             return Ok(removed);
         }
-        self.collect(&used)?;
         for (name, image) in self.list()? {
-            if name.digest().is_some() && is_short()? && !used()?.contains(&image.digest) {
+            if name.digest().is_some()
+                && self.loaded(&name).is_none()
+                && is_short()?
+                && !used()?.contains(&image.digest)
+            {
                 self.untag(&name)?;
                 self.collect(&used)?;
                 removed.push(name);

@@ -5,6 +5,7 @@
 //! process has ended, followers do not draw: they become candidates one after the other, those with a slow disk last. As
 //! leaders they would delay all changes.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,9 +139,18 @@ async fn leader_timeout(
 ) -> bool {
     let begin = Instant::now();
     time::sleep(timeout.min(PROBE_DELAY)).await;
-    greet(raft, transport);
-    let probed = time::timeout_at(begin + timeout, probe_leader(raft, transport)).await;
-    let probed = probed.unwrap_or(LeaderProbe::NoAnswer);
+    let mut reaching = pin!(pre_vote::reaches_quorum(raft, transport));
+    let mut probing = pin!(probe_leader(raft, transport));
+    let probed = time::timeout_at(begin + timeout, async {
+        let (probed, is_connected) = tokio::select! {
+            biased;
+            is_connected = &mut reaching => (probing.await, is_connected),
+            probed = &mut probing => (probed, probed == LeaderProbe::Leads || reaching.await),
+        };
+        // A firewall that cuts this member off may refuse connections, too.
+        (is_connected || probed == LeaderProbe::Leads).then_some(probed)
+    });
+    let probed = probed.await.ok().flatten().unwrap_or(LeaderProbe::NoAnswer);
     let limit = match probed {
         LeaderProbe::Leads => return true,
         LeaderProbe::Ended(place) => {
@@ -179,17 +189,6 @@ pub(crate) async fn probe_leader(raft: &Raft, transport: (&dyn Transport, Format
     let voters = now.membership_config.voter_ids();
     let before = voters.filter(|voter| *voter != leader.id && *voter < now.id);
     LeaderProbe::Ended(u32::try_from(before.count()).unwrap_or(u32::MAX))
-}
-
-/// Opens connections with the others: one of them may lead soon, or this one. Where they are far away, that takes longer than a vote.
-fn greet(raft: &Raft, transport: (&dyn Transport, Format)) {
-    let now = raft.metrics().borrow().clone();
-    let others = now.membership_config.voter_ids();
-    let others = others.filter(|it| *it != now.id && Some(*it) != now.current_leader);
-    for other in others.filter_map(|it| leadership::member(&now, it)) {
-        let mut greeting = network::ask(transport, &other, Request::Presence);
-        tokio::spawn(async move { greeting.answer::<bool>().await.is_ok() });
-    }
 }
 
 /// The delay of a candidate whose disk takes so long for a write: four times as long, if it is slow.

@@ -84,7 +84,7 @@ impl Machine {
     }
 
     pub(crate) fn snapshots(&self) -> Snapshots {
-        self.snapshots.clone()
+        self.snapshots.detached()
     }
 
     pub(crate) fn missing(&self) -> DiskError {

@@ -1,7 +1,8 @@
 //! Pre-vote (Ongaro, "Consensus: Bridging Theory and Practice", §9.6), which openraft 0.9 lacks.
 //!
 //! A member that is cut off, or has stalled, must not raise its term: the leader would step down as soon as it hears of
-//! that term. So a member becomes a candidate only if a quorum has no leader either.
+//! that term. So a member becomes a candidate only if a quorum has no leader either, or if the leader's process has ended
+//! and a quorum is reachable.
 
 use std::collections::BTreeSet;
 
@@ -20,15 +21,27 @@ const SINCE: Format = Format::new(6);
 
 /// Whether this member may become a candidate.
 pub(crate) async fn is_granted(raft: &Raft, transport: (&dyn Transport, Format)) -> bool {
-    if transport.1 < SINCE {
-        return true;
-    }
+    transport.1 < SINCE || ask(raft, transport, || Request::PreVote, |it| it == Some(true)).await
+}
+
+/// Whether a quorum answers at all. This also opens connections, which between distant members takes longer than a vote.
+pub(crate) async fn reaches_quorum(raft: &Raft, transport: (&dyn Transport, Format)) -> bool {
+    ask(raft, transport, || Request::Presence, |_| true).await
+}
+
+/// Whether this member and those that agree are a quorum.
+async fn ask(
+    raft: &Raft,
+    transport: (&dyn Transport, Format),
+    request: fn() -> Request,
+    agrees: fn(Option<bool>) -> bool,
+) -> bool {
     let now = raft.metrics().borrow().clone();
     let members = now.membership_config.membership();
     let others = members.voter_ids().filter(|it| *it != now.id);
     let mut answers = JoinSet::new();
     for other in others.filter_map(|it| leadership::member(&now, it)) {
-        let mut request = network::ask(transport, &other, Request::PreVote);
+        let mut request = network::ask(transport, &other, request());
         answers.spawn(async move { (other.id, request.answer::<bool>().await) });
     }
     let is_quorum = |granted: &BTreeSet<u64>| {
@@ -39,7 +52,7 @@ pub(crate) async fn is_granted(raft: &Raft, transport: (&dyn Transport, Format))
     let mut deadline = Instant::now() + QUORUM_TIMEOUT;
     while !is_quorum(&granted) {
         match timeout_at(deadline, answers.join_next()).await {
-            Ok(Some(Ok((id, Ok(Some(true)))))) => drop(granted.insert(id)),
+            Ok(Some(Ok((id, Ok(answer))))) if agrees(answer) => drop(granted.insert(id)),
             // This member may agree next time: a silent one must not delay that.
             Ok(Some(_)) => deadline = deadline.min(Instant::now() + LEASE),
             Ok(None) | Err(_) => return false,

@@ -35,6 +35,14 @@ impl Snapshots {
         }
     }
 
+    /// The same file, without keeping [`saved`](Self::saved) open: by that a purge learns that the state machine has failed.
+    pub(crate) fn detached(&self) -> Self {
+        Self {
+            saved: watch::Sender::default(),
+            ..self.clone()
+        }
+    }
+
     pub(crate) const fn store(&self) -> &Store {
         &self.store
     }

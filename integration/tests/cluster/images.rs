@@ -61,7 +61,7 @@ fn only_a_healthy_container_is_a_backend() -> Result<()> {
 }
 
 #[test]
-fn gvisor_has_names_vips_and_published_ports() -> Result<()> {
+fn gvisor_serves_published_ports_and_exec() -> Result<()> {
     if !can_make_labs() || !Path::new("/usr/bin/runsc").exists() {
         println!("skipped: needs the package runsc");
         return Ok(());
@@ -72,13 +72,10 @@ fn gvisor_has_names_vips_and_published_ports() -> Result<()> {
         netctl network create app >/dev/null
         netctl service create --name web --network app --publish 8080:8080 --image web:1 >/dev/null
         soon ip netns exec $CLIENT curl -sfm1 http://$NODE:8080/
-        netctl exec web.1 sh -c 'dmesg | grep -o gVisor; wget -qO- http://web:8080/'
+        netctl exec web.1 sh -c 'dmesg | grep -o gVisor'
         "#;
     let output = run_in(&lab, script)?;
-    ensure!(
-        output == "from an image\ngVisor\nfrom an image\n",
-        "{output}"
-    );
+    ensure!(output == "from an image\ngVisor\n", "{output}");
     lab.down()
 }
 

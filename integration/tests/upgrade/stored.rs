@@ -34,7 +34,7 @@ fn cluster_of_the_first_release_opens_complete() -> Result<()> {
     command::run(&netd, &["check", "--config", &recorded("netd.toml")])?;
     // The name determines the nodes' addresses, which are in the files.
     let mut lab = Lab::up(Spec {
-        mode: Mode::Plain,
+        mode: Mode::Cluster { managers: 2 },
         ..Spec::new("fx", 3)
     })?;
     let directory = lab.file("").display().to_string();

@@ -272,7 +272,7 @@ pub(super) fn detail(it: &Container, objects: &Objects) -> Value {
             "OnBuild": null,
             "Labels": labels,
             "StopSignal": task.stop_signal,
-            "StopTimeout": task.stop_grace_ms.map(|it| it / 1000),
+            "StopTimeout": task.stop_grace_ms.map(|it| i32::try_from(it / 1000).unwrap_or(-1)),
         },
         "NetworkSettings": network_settings(it, objects),
     })

@@ -237,7 +237,11 @@ impl ContainerSpec {
         if seccomp.mode == "custom" {
             return Err(Error::unsupported("netd has no custom seccomp profiles"));
         }
-        let has_no_apparmor = privileges.app_armor.is_some_and(|it| it.mode == "disabled");
+        let apparmor = match privileges.app_armor.unwrap_or_default().mode.as_str() {
+            "disabled" => "unconfined",
+            "default" => "docker-default",
+            _ => "",
+        };
         let hosts = self.hosts.iter().map(|it| host(it));
         let servers = self.dns_config.nameservers.iter();
         let servers = servers.map(|it| {
@@ -277,7 +281,7 @@ impl ContainerSpec {
                 ulimits: self.ulimits.iter().map(Ulimit::wire).collect(),
                 dns_servers: servers.collect::<Result<_>>()?,
                 unfiltered: seccomp.mode == "unconfined",
-                apparmor: if has_no_apparmor { "unconfined" } else { "" }.to_owned(),
+                apparmor: apparmor.to_owned(),
                 no_new_privileges: privileges.no_new_privileges,
                 open_stdin: self.open_stdin,
                 oom_score: self.oom_score_adj,

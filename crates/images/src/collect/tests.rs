@@ -39,16 +39,16 @@ fn add(store: &Store, content: &[u8]) -> Digest {
 fn unused_images_of_services_make_room() {
     let (disk, store) = Small::new();
     let tag: Name = "app".parse().unwrap();
-    let [tagged, used, unused] = [b"1", b"2", b"3"].map(|it| add(&store, it));
-    store.tag(&tag, &tagged).unwrap();
+    let [loaded, used, unused] = [b"1", b"2", b"3"].map(|it| add(&store, it));
+    store.tag(&tag.at(&loaded), &loaded).unwrap();
     for digest in [&used, &unused] {
-        store.tag(&tag.at(digest), digest).unwrap();
+        store.add_name(&tag.at(digest), digest, true).unwrap();
     }
     let make_room = || store.make_room(|| Ok([used.clone()].into())).unwrap().len();
     assert_eq!(make_room(), 0);
     fs::write(disk.0.path().join("other"), vec![0; 50 << 20]).unwrap();
     assert_eq!(make_room(), 1);
-    let left = [&tagged, &used, &unused].map(|it| store.image(it).unwrap().is_some());
+    let left = [&loaded, &used, &unused].map(|it| store.image(it).unwrap().is_some());
     assert_eq!(left, [true, true, false]);
 }
 

@@ -175,8 +175,7 @@ fn create(
             mount_device(&options, place)?;
         }
         if !options.is_empty() && is_new && !is_empty && in_image.is_dir() && !has_files(place)? {
-            // A file server may be read-only, or refuse owners: the volume is usable all the same.
-            let _ = copy(in_image, place);
+            fill_mounted(in_image, place);
         }
         Ok(())
     };
@@ -200,6 +199,18 @@ fn fill_existing(in_image: &Path, new: &Path, place: &Path) -> io::Result<()> {
     }
     fs::remove_dir(new)?;
     take_attributes(in_image, place)
+}
+
+/// The same for a file system that other nodes may share: the one that creates the directory does it. A file server that is
+/// read-only, or refuses owners, stays empty.
+fn fill_mounted(in_image: &Path, place: &Path) {
+    let lock = place.join(".netd-new");
+    if fs::create_dir(&lock).is_ok() {
+        if fs::read_dir(place).is_ok_and(|all| all.count() == 1) {
+            let _ = fill_existing(in_image, &lock.join(DATA), place);
+        }
+        let _ = fs::remove_dir_all(lock);
+    }
 }
 
 /// Copies the files of a directory with all their attributes.

@@ -32,7 +32,7 @@ fn encrypted_cluster_works_through_nat() -> Result<()> {
     }
     let _alone = alone();
     let mut spec = Spec {
-        mode: Mode::Plain,
+        mode: Mode::Cluster { managers: 1 },
         ..Spec::new(&Spec::unique_name("nat"), 2)
     };
     for number in 1..=2 {
@@ -131,7 +131,7 @@ fn send_plain(lab: &Lab, addresses: (IpAddr, IpAddr)) -> Result<()> {
         anyhow::bail!("the network has IPv4");
     };
     let vni: u32 = lab
-        .netctl("n1", &["network", "inspect", "app", "--format={{.VNI}}"])?
+        .netctl("n1", &["network", "inspect", "app", "--format={{.Vni}}"])?
         .trim()
         .parse()?;
     let mut packet = [[8, 0, 0, 0], (vni << 8).to_be_bytes()].concat();

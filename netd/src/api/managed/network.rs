@@ -28,6 +28,17 @@ pub(in crate::api) async fn show(manager: Manager, name: &str) -> Answer<Network
 /// Makes a network of the cluster, or of this node.
 pub(in crate::api) async fn create(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
     let wanted: NetworkSpec = read(&body)?;
+    let is_taken = if wanted.local {
+        manager(&agent).is_ok_and(|it| it.state().named::<control::Network>(&wanted.name).is_some())
+    } else {
+        agent.containers.networks().contains_key(&wanted.name)
+    };
+    if is_taken {
+        let (kind, name) = (control::Kind::Network, wanted.name);
+        return Err(
+            raft::NotDone::Refused(control::Refusal::NameTaken { kind, name }.into()).into(),
+        );
+    }
     if wanted.local {
         let id = wanted.name.clone();
         agent.containers.create_network(wanted).await?;

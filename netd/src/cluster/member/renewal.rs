@@ -15,6 +15,9 @@ use crate::agent::chain;
 use crate::cluster::state_dir::LocalNode;
 use crate::host::{now, random};
 
+/// Delay before the next renewal, after the log could not be encrypted anew.
+const REKEY_RETRY: Duration = Duration::from_secs(3600);
+
 pub(super) struct Renewal {
     /// When to request the next certificate.
     due: Time,
@@ -98,6 +101,7 @@ impl MemberTask {
                 return;
             };
             if let Err(error) = log.rekey(self.node.credentials.log_key()).await {
+                self.renewal.due = self.renewal.due.min(now().after(REKEY_RETRY));
                 return warn!(
                     error = chain(&error),
                     "the node's former key still opens older parts of the log"
