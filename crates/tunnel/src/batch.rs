@@ -1,66 +1,98 @@
-//! Packets to one peer, sent by one system call: the kernel cuts them apart (`UDP_SEGMENT`).
+//! Packets that are sent by few system calls: a run of equal ones to a peer by one, which the kernel cuts apart
+//! (`UDP_SEGMENT`), and single ones together (sendmmsg(2)).
 
 use std::net::SocketAddr;
+use std::ops::Range;
 
 /// Maximum length of what the kernel cuts apart, and number of its segments (`UDP_MAX_SEGMENTS`).
 const MAX_LENGTH: usize = 65_000;
 const MAX_SEGMENTS: usize = 64;
+/// Maximum number of runs: the first one waits for the last.
+const MAX_RUNS: usize = 32;
 /// Room for one packet more.
 const CAPACITY: usize = 2 * 65_536;
 
-/// Packets of the same length, but for the last one, which may be shorter.
+/// Encrypted packets in their order.
 #[derive(Debug)]
 pub(crate) struct Batch {
     bytes: Vec<u8>,
-    length: usize,
-    segment: usize,
-    to: Option<SocketAddr>,
+    runs: Vec<Run>,
+}
+
+/// Packets to one peer of the same length, but for the last one, which may be shorter.
+#[derive(Debug)]
+pub(crate) struct Run {
+    /// Position in the batch.
+    range: Range<usize>,
+    /// Length of each packet but the last.
+    pub(crate) segment: usize,
+    pub(crate) to: SocketAddr,
 }
 
 impl Batch {
     pub(crate) fn new() -> Self {
         Self {
             bytes: vec![0; CAPACITY],
-            length: 0,
-            segment: 0,
-            to: None,
+            runs: Vec::with_capacity(MAX_RUNS),
         }
     }
 
     /// Room for the next packet.
     pub(crate) fn room(&mut self) -> &mut [u8] {
-        &mut self.bytes[self.length..]
+        let end = self.end();
+        &mut self.bytes[end..]
     }
 
-    /// Adds a packet that was written to [`room`](Self::room). If it does not fit to those before it, `send` gets these
-    /// first.
+    /// Adds a packet that was written to [`room`](Self::room). If the batch is full, `send` gets those before it first.
     pub(crate) fn add(&mut self, length: usize, to: SocketAddr, send: impl FnOnce(&Self)) {
-        let is_last_full = self.length.is_multiple_of(self.segment.max(1));
-        let fits = self.to == Some(to)
-            && is_last_full
-            && length <= self.segment
-            && self.length + length <= MAX_LENGTH
-            && self.length / self.segment < MAX_SEGMENTS;
-        if !fits {
-            let start = self.length;
+        let end = self.end();
+        if end + length > MAX_LENGTH || self.runs.len() == MAX_RUNS {
             self.flush(send);
-            self.bytes.copy_within(start..start + length, 0);
-            (self.segment, self.to) = (length, Some(to));
+            self.bytes.copy_within(end..end + length, 0);
         }
-        self.length += length;
+        let start = self.end();
+        match self.runs.last_mut() {
+            Some(run) if run.takes(length, to) => run.range.end += length,
+            _ => self.runs.push(Run {
+                range: start..start + length,
+                segment: length,
+                to,
+            }),
+        }
     }
 
     /// Has `send` send all packets, if there are any.
     pub(crate) fn flush(&mut self, send: impl FnOnce(&Self)) {
-        if self.length > 0 {
+        if !self.runs.is_empty() {
             send(self);
         }
-        (self.length, self.segment, self.to) = (0, 0, None);
+        self.runs.clear();
     }
 
-    /// The packets, the length of each but the last, and the destination.
-    pub(crate) fn content(&self) -> Option<(&[u8], usize, SocketAddr)> {
-        Some((&self.bytes[..self.length], self.segment, self.to?))
+    pub(crate) fn runs(&self) -> &[Run] {
+        &self.runs
+    }
+
+    /// The packets of one of this batch's runs.
+    pub(crate) fn bytes(&self, run: &Run) -> &[u8] {
+        &self.bytes[run.range.clone()]
+    }
+
+    fn end(&self) -> usize {
+        self.runs.last().map_or(0, |it| it.range.end)
+    }
+}
+
+impl Run {
+    pub(crate) fn is_single(&self) -> bool {
+        self.range.len() == self.segment
+    }
+
+    fn takes(&self, length: usize, to: SocketAddr) -> bool {
+        self.to == to
+            && self.range.len().is_multiple_of(self.segment)
+            && length <= self.segment
+            && self.range.len() < self.segment * MAX_SEGMENTS
     }
 }
 
@@ -72,8 +104,8 @@ mod tests {
         let mut all = Vec::new();
         let mut batch = Batch::new();
         let mut note = |batch: &Batch| {
-            let (bytes, segment, to) = batch.content().unwrap();
-            all.push((bytes.len(), segment, to.port()));
+            let runs = batch.runs().iter();
+            all.extend(runs.map(|it| (batch.bytes(it).len(), it.segment, it.to.port())));
         };
         for (length, port) in packets {
             batch.room()[..*length].fill(1);

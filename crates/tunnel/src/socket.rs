@@ -7,11 +7,14 @@ use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 use nix::errno::Errno;
 use nix::sys::socket::sockopt::{RcvBufForce, SndBufForce, UdpGroSegment};
 use nix::sys::socket::{
-    ControlMessage, ControlMessageOwned, MsgFlags, SockaddrIn6, recvmsg, sendmsg, setsockopt,
+    ControlMessage, ControlMessageOwned, MsgFlags, MultiHeaders, RecvMsg, SockaddrIn6, recvmmsg,
+    sendmsg, setsockopt,
 };
+use rustix::net::addr::SocketAddrArg as _;
+use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, sendmmsg};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::batch::Batch;
+use crate::batch::{Batch, Run};
 
 /// Queues of the socket in octets: some milliseconds at 10 Gb/s.
 const QUEUE: usize = 4 << 20;
@@ -56,52 +59,83 @@ impl TunnelSocket {
         self.socket.send_to(packet, mapped(to)).map(drop)
     }
 
-    /// Sends all packets of a batch; returns how many the kernel refused.
+    /// Sends all packets of a batch in their order; returns how many the kernel refused.
     pub(crate) fn send_batch(&self, batch: &Batch) -> usize {
-        let Some((bytes, segment, to)) = batch.content() else {
-            return 0;
+        let send = |runs: &[Run]| match runs {
+            [run] if run.is_single() => usize::from(self.send(batch.bytes(run), run.to).is_err()),
+            [run] => self.send_segmented(batch.bytes(run), run),
+            singles => self.send_each(singles.iter().map(|it| (batch.bytes(it), it.to))),
         };
-        if segment < bytes.len() {
-            let Ok(size) = u16::try_from(segment) else {
-                return 1;
-            };
-            let control = [ControlMessage::UdpGsoSegments(&size)];
-            let address = SockaddrIn6::from(mapped(to));
-            let (fd, data) = (self.socket.as_raw_fd(), [IoSlice::new(bytes)]);
-            match sendmsg(fd, &data, &control, MsgFlags::empty(), Some(&address)) {
-                Ok(_) => return 0,
-                // The interface to this peer computes no checksums, or its path has a smaller MTU.
-                Err(Errno::EIO | Errno::EINVAL | Errno::EOPNOTSUPP) => {}
-                Err(_) => return bytes.len().div_ceil(segment),
-            }
-        }
-        let packets = bytes.chunks(segment.max(1));
-        packets.filter(|it| self.send(it, to).is_err()).count()
+        let runs = batch.runs();
+        let parts = runs.chunk_by(|one, next| one.is_single() && next.is_single());
+        parts.map(send).sum()
     }
 
-    /// Receives packets of one peer; `None` if there are none.
-    pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
-        let mut control = nix::cmsg_space!(i32);
-        let mut data = [IoSliceMut::new(buffer)];
-        let fd = self.socket.as_raw_fd();
-        let flags = MsgFlags::empty();
-        let message = match recvmsg::<SockaddrIn6>(fd, &mut data, Some(&mut control), flags) {
-            Ok(message) => message,
-            Err(Errno::EAGAIN) => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
+    fn send_segmented(&self, bytes: &[u8], run: &Run) -> usize {
+        let size = u16::try_from(run.segment).unwrap_or(u16::MAX);
+        let control = [ControlMessage::UdpGsoSegments(&size)];
+        let address = SockaddrIn6::from(mapped(run.to));
+        let (fd, data) = (self.socket.as_raw_fd(), [IoSlice::new(bytes)]);
+        let packets = bytes.chunks(run.segment);
+        match sendmsg(fd, &data, &control, MsgFlags::empty(), Some(&address)) {
+            Ok(_) => 0,
+            // The interface to this peer computes no checksums, or its path has a smaller MTU: `EMSGSIZE` since Linux 6.14.
+            Err(Errno::EIO | Errno::EINVAL | Errno::EOPNOTSUPP | Errno::EMSGSIZE) => {
+                self.send_each(packets.map(|it| (it, run.to)))
+            }
+            Err(_) => packets.len(),
+        }
+    }
+
+    fn send_each<'a>(&self, packets: impl Iterator<Item = (&'a [u8], SocketAddr)>) -> usize {
+        let parts = packets.map(|(bytes, to)| (mapped(to).as_any(), [IoSlice::new(bytes)]));
+        let parts: Vec<_> = parts.collect();
+        let mut controls: Vec<_> = parts
+            .iter()
+            .map(|_| SendAncillaryBuffer::default())
+            .collect();
+        let messages = parts.iter().zip(&mut controls);
+        let mut messages: Vec<_> = messages
+            .map(|((to, data), control)| MMsgHdr::new_with_addr(to, data, control))
+            .collect();
+        let (mut done, mut refused) = (0, 0);
+        while done < messages.len() {
+            // The call ends before a packet that the kernel refuses, and fails if that is the first.
+            match sendmmsg(&self.socket, &mut messages[done..], SendFlags::empty()) {
+                Ok(count) => done += count,
+                Err(_) => (done, refused) = (done + 1, refused + 1),
+            }
+        }
+        refused
+    }
+
+    /// Receives packets into the first buffers, those of one peer into each; none if none are waiting.
+    pub(crate) fn receive(&self, buffers: &mut [Vec<u8>]) -> io::Result<Vec<Received>> {
+        // The kernel overwrites their lengths, so they cannot be used again.
+        let mut headers = MultiHeaders::preallocate(buffers.len(), Some(nix::cmsg_space!(i32)));
+        let mut data: Vec<_> = buffers.iter_mut().map(|it| [IoSliceMut::new(it)]).collect();
+        let (fd, flags) = (self.socket.as_raw_fd(), MsgFlags::empty());
+        match recvmmsg(fd, &mut headers, &mut data, flags, None) {
+            Ok(messages) => messages.map(|it| Received::of(&it)).collect(),
+            Err(Errno::EAGAIN) => Ok(Vec::new()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl Received {
+    fn of(message: &RecvMsg<'_, '_, SockaddrIn6>) -> io::Result<Self> {
         let mut segment = message.bytes;
         for message in message.cmsgs()? {
             if let ControlMessageOwned::UdpGroSegments(size) = message {
                 segment = usize::try_from(size).unwrap_or(segment);
             }
         }
-        let from = message.address.map(SocketAddrV6::from);
-        Ok(from.map(|from| Received {
+        Ok(Self {
             length: message.bytes,
             segment,
-            from: canonical(from),
-        }))
+            from: canonical(message.address.ok_or(Errno::EDESTADDRREQ)?.into()),
+        })
     }
 }
 
@@ -133,29 +167,32 @@ mod tests {
 
     use super::*;
 
+    /// Sends packets of these lengths, and checks that they arrive in order. Port 0 is refused.
+    fn pass(from: &TunnelSocket, lengths: &[usize]) {
+        let other = TunnelSocket::bind(0).unwrap();
+        let to = SocketAddr::from((Ipv6Addr::LOCALHOST, other.port().unwrap()));
+        let mut batch = Batch::new();
+        batch.add(9, SocketAddr::new(to.ip(), 0), |_| unreachable!("it fits"));
+        for (length, number) in lengths.iter().zip(0..) {
+            batch.room()[..*length].fill(number);
+            batch.add(*length, to, |_| unreachable!("they fit"));
+        }
+        batch.flush(|batch| assert_eq!(from.send_batch(batch), 1));
+        let mut buffers = vec![vec![0; 65_536]; 2];
+        let mut all = Vec::new();
+        while all.len() < lengths.len() {
+            for (received, buffer) in other.receive(&mut buffers).unwrap().iter().zip(&buffers) {
+                assert_eq!(received.from.port(), from.port().unwrap());
+                let packets = buffer[..received.length].chunks(received.segment);
+                all.extend(packets.map(|it| (it.len(), it[0])));
+            }
+            sleep(Duration::from_millis(1));
+        }
+        assert_eq!(all, lengths.iter().copied().zip(0..).collect::<Vec<_>>());
+    }
+
     #[test]
     fn a_batch_arrives_as_the_packets_that_it_has() {
-        let [a, b] = [(); 2].map(|()| TunnelSocket::bind(0).unwrap());
-        let port = b.socket.local_addr().unwrap().port();
-        let to = SocketAddr::from(([127, 0, 0, 1], port));
-        let mut batch = Batch::new();
-        for (number, length) in [(1, 50), (2, 50), (3, 20)] {
-            batch.room()[..length].fill(number);
-            batch.add(length, to, |_| unreachable!("they fit"));
-        }
-        batch.flush(|batch| assert_eq!(a.send_batch(batch), 0));
-        let mut buffer = vec![0; 65_536];
-        let mut all = Vec::new();
-        while all.len() < 3 {
-            let Some(received) = b.receive(&mut buffer).unwrap() else {
-                sleep(Duration::from_millis(1));
-                continue;
-            };
-            let source = a.socket.local_addr().unwrap().port();
-            assert_eq!(received.from, SocketAddr::from(([127, 0, 0, 1], source)));
-            let packets = buffer[..received.length].chunks(received.segment);
-            all.extend(packets.map(|it| (it[0], it.len())));
-        }
-        assert_eq!(all, [(1, 50), (2, 50), (3, 20)]);
+        pass(&TunnelSocket::bind(0).unwrap(), &[10, 30, 50, 50, 20, 60]);
     }
 }

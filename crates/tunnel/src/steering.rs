@@ -116,10 +116,10 @@ mod tests {
         let gets = |packet: [u8; 12]| {
             let to = SocketAddr::from(([127, 0, 0, 1], port));
             sender.send_to(&packet, to).unwrap();
-            let mut buffer = [0; 100];
+            let mut buffers = [vec![0; 100]];
             loop {
                 for (number, socket) in [(1, &first), (2, &second)] {
-                    if socket.receive(&mut buffer).unwrap().is_some() {
+                    if !socket.receive(&mut buffers).unwrap().is_empty() {
                         return number;
                     }
                 }

@@ -17,10 +17,12 @@ use crate::batch::Batch;
 use crate::message::FailureCounters;
 use crate::offload::{Header, Merger, split};
 use crate::peer::{PeerTable, Session};
-use crate::socket::{Received, TunnelSocket};
+use crate::socket::TunnelSocket;
 
 /// Maximum length of a packet, and of packets received together.
 const LARGEST: usize = 65_536;
+/// Buffers that one system call fills.
+const RECEIVED: usize = 8;
 /// Octets of one direction before the other one has its turn.
 const TURN: usize = 1 << 18;
 /// Interval in ms at which a worker looks whether it is to end.
@@ -61,7 +63,7 @@ struct Buffers {
     plain: Vec<u8>,
     /// A segment of it.
     segment: Vec<u8>,
-    received: Vec<u8>,
+    received: Vec<Vec<u8>>,
 }
 
 impl Worker {
@@ -72,7 +74,7 @@ impl Worker {
             merger: Merger::new(),
             plain: vec![0; Header::LENGTH + LARGEST],
             segment: vec![0; LARGEST],
-            received: vec![0; LARGEST],
+            received: (0..RECEIVED).map(|_| vec![0; LARGEST]).collect(),
         };
         let is_set = |it: &AtomicBool| it.load(Ordering::Relaxed);
         while !is_set(&self.shared.is_ending) && !is_set(&self.shared.has_lost_device) {
@@ -158,27 +160,25 @@ impl Worker {
         let Buffers {
             merger,
             plain,
-            received: buffer,
+            received: buffers,
             ..
         } = buffers;
         let mut done = 0;
         while done < TURN {
             // Errors are answers to packets that this socket has sent: a peer's process is away.
-            let Ok(Some(received)) = self.socket.receive(buffer) else {
-                break;
-            };
-            let Received {
-                length,
-                segment,
-                from,
-            } = received;
-            done += length;
-            for datagram in buffer[..length].chunks(segment.max(1)) {
-                match self.decapsulate(peers, datagram, from, plain) {
-                    Ok(Some(length)) => merger.add(&plain[..length], |it| self.write(it)),
-                    Ok(None) => {}
-                    Err(error) => self.count(&error),
+            let all = self.socket.receive(buffers).unwrap_or_default();
+            for (received, buffer) in all.iter().zip(&*buffers) {
+                done += received.length;
+                for datagram in buffer[..received.length].chunks(received.segment.max(1)) {
+                    match self.decapsulate(peers, datagram, received.from, plain) {
+                        Ok(Some(length)) => merger.add(&plain[..length], |it| self.write(it)),
+                        Ok(None) => {}
+                        Err(error) => self.count(&error),
+                    }
                 }
+            }
+            if all.len() < buffers.len() {
+                break;
             }
         }
         merger.flush(|it| self.write(it));

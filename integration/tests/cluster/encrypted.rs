@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use integration::capture::{Capture, Frames};
-use integration::lab::{Lab, Mode, Spec};
+use integration::lab::{Family, Lab, Mode, Spec};
 use integration::load::{self, Plan, Running};
 use integration::process::{self, Process};
 use integration::{binaries, can_make_labs, command, netns, wait};
 
 use super::{PORT, REPLACED, all_answer, alone, busy};
 
+mod matrix;
 mod paths;
 
 /// Part of each answer of the demo's server.
@@ -51,15 +52,9 @@ fn wait_unreadable(lab: &Lab) -> Result<()> {
 /// Starts clients inside a namespace that use the service `web` by its VIPs: connections, and packets larger than the
 /// network's.
 fn clients(namespace: &str) -> Result<Vec<Running>> {
-    let vip = |kind: &str| -> Result<SocketAddr> {
-        let lookup = ["+short", "@127.0.0.11", "web", kind];
-        let resolve = || command::run_inside(namespace, "dig", &lookup).unwrap_or_default();
-        wait::until(REPLACED, "the service has a name", || {
-            !resolve().trim().is_empty()
-        })?;
-        Ok(SocketAddr::new(resolve().trim().parse()?, PORT))
-    };
-    let (v4, v6) = (vip("A")?, vip("AAAA")?);
+    let vip =
+        |family| matrix::resolve(namespace, "web", family).map(|it| SocketAddr::new(it, PORT));
+    let (v4, v6) = (vip(Family::V4)?, vip(Family::V6)?);
     let plans = [
         Plan::background(load::Mode::Crr, v4),
         Plan::background(load::Mode::Stream, v6),

@@ -1,5 +1,6 @@
 //! Keeps the tunnel's process and device as they have to be, while a network is encrypted.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -186,7 +187,11 @@ impl Keeper {
             let configured = if in_kernel {
                 let device = EncryptedDevice::name(&instance);
                 let before = self.configured.iter().flat_map(|(it, _)| &it.nodes);
-                let before: Vec<_> = before.filter_map(|it| peer(&wanted.cluster, it)).collect();
+                let before = match self.configured {
+                    Some(_) => before.filter_map(|it| peer(&wanted.cluster, it)).collect(),
+                    // After a restart, peers with a session stay where they were heard last.
+                    None => with_session(&configuration.peers, &status),
+                };
                 blocking(move || configure_kernel(&device, &configuration, &before)).await
             } else {
                 self.process.configure(configuration).await
@@ -239,6 +244,13 @@ impl Keeper {
             is_new
         });
     }
+}
+
+fn with_session(peers: &[PeerSettings], status: &Status) -> Vec<PeerSettings> {
+    let sessions = status.peers.iter().filter(|it| it.handshake.is_some());
+    let addresses: BTreeSet<_> = sessions.map(|it| it.address).collect();
+    let peers = peers.iter().filter(|it| addresses.contains(&it.address));
+    peers.cloned().collect()
 }
 
 fn peer(cluster: &str, node: &EncryptingNode) -> Option<PeerSettings> {
