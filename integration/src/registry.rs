@@ -23,20 +23,30 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Starts a registry on a node, at one of the node's addresses. Its files are in the lab's directory.
+    /// Starts a registry on a node, at one of the node's addresses. Its files are in `registry` of the lab's
+    /// directory; with a file `htpasswd` there it asks for logins.
     ///
     /// # Errors
     /// Without the package docker-registry.
     pub fn start(lab: &Lab, node: &str, address: SocketAddr) -> Result<Self> {
         let directory = lab.file("registry");
         fs::create_dir_all(&directory)?;
+        let users = directory.join("htpasswd");
+        let login = if users.exists() {
+            format!(
+                "auth: {{htpasswd: {{realm: lab, path: {}}}}}\n",
+                users.display()
+            )
+        } else {
+            String::new()
+        };
         let settings = directory.join("config.yml");
         let storage = directory.join("storage");
         let text = format!(
             "version: 0.1\nlog: {{level: error}}\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: \"{address}\"}}\n",
             storage.display()
         );
-        fs::write(&settings, text)?;
+        fs::write(&settings, text + &login)?;
         let settings = settings.display().to_string();
         let namespace = lab.namespace(node);
         let server = Process::spawn_inside(

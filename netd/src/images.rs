@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use images::{
-    Credentials, Digest, Error, Image, Name, Origin, Progress, Registry, Settings, Store,
-};
+use images::{Credentials, Digest, Error, Image, Name, Progress, Registry, Settings, Store};
 use model::spec::{Container, RegistryLogin};
+use raft::Manager;
 use rpc::Tls;
 use runtime::{Executor, Root};
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::info;
@@ -38,6 +38,8 @@ pub(crate) struct Images {
     reserved: Arc<Mutex<Vec<Digest>>>,
     /// How registries are reached.
     registries: Settings,
+    /// The manager on this node, while there is one.
+    manager: Arc<OnceLock<watch::Receiver<Option<Manager>>>>,
 }
 
 /// Keeps an image until its task has started.
@@ -65,12 +67,18 @@ impl Images {
             others: OtherNodes::default(),
             reserved: Arc::default(),
             registries: Settings::default(),
+            manager: Arc::default(),
         }
     }
 
     /// Reaches registries like this.
     pub(crate) fn with_registries(self, registries: Settings) -> Self {
         Self { registries, ..self }
+    }
+
+    /// Keeps the images of this manager's services when the disk is short of space. Only the first call counts.
+    pub(crate) fn keep_for(&self, manager: watch::Receiver<Option<Manager>>) {
+        self.manager.get_or_init(|| manager);
     }
 
     /// The other nodes of the cluster.
@@ -241,7 +249,11 @@ impl Images {
     /// Removes unused images of services if the disk is short of space.
     async fn make_room(&self) {
         let images = self.clone();
-        match blocking(move || images.store()?.make_room(|| images.used())).await {
+        let making_room = blocking(move || {
+            let kept = || Ok(&images.used()? | &images.of_services());
+            images.store()?.make_room(kept)
+        });
+        match making_room.await {
             Ok(removed) => {
                 for name in removed {
                     info!(
@@ -308,34 +320,37 @@ impl Images {
         }
         self.make_room().await;
         let digest = match name.digest() {
-            Some(digest) => Some((digest, Origin::Other)),
+            Some(digest) => Some(digest),
             None => self.elsewhere(name, credentials).await,
         };
         match digest {
-            Some((digest, origin)) => {
-                self.store()?
-                    .copy(name, (&digest, origin), &self.others)
-                    .await
-            }
+            Some(digest) => self.store()?.copy(name, &digest, &self.others).await,
             None => Ok(None),
         }
     }
 
     /// The digest that a name stands for outside this node: for an image that was loaded on a manager, in the registry, and on any
     /// other node only if neither knows it. A worker must not choose what others run.
-    async fn elsewhere(
-        &self,
-        name: &Name,
-        credentials: Option<&Credentials>,
-    ) -> Option<(Digest, Origin)> {
+    async fn elsewhere(&self, name: &Name, credentials: Option<&Credentials>) -> Option<Digest> {
         if let Some(digest) = self.others.resolve(name, false).await {
-            return Some((digest, Origin::Loaded));
+            return Some(digest);
         }
-        let digest = match self.newest(name, credentials).await {
-            Some(digest) => digest,
-            None => self.others.resolve(name, true).await?,
-        };
-        Some((digest, Origin::Other))
+        match self.newest(name, credentials).await {
+            Some(digest) => Some(digest),
+            None => self.others.resolve(name, true).await,
+        }
+    }
+
+    /// On a manager, the images of all services and of their previous versions: no registry may have them.
+    fn of_services(&self) -> BTreeSet<Digest> {
+        let manager = self.manager.get().and_then(|it| it.borrow().clone());
+        let state = manager.map(|it| it.state()).unwrap_or_default();
+        let services = state.all::<control::Service>();
+        let specs = services.flat_map(|it| [&it.spec].into_iter().chain(it.previous.as_deref()));
+        let containers = specs.filter_map(|it| it.task.process.container.as_ref());
+        containers
+            .filter_map(|it| it.image.parse::<Name>().ok()?.digest())
+            .collect()
     }
 
     /// The digests of images that tasks use.

@@ -74,6 +74,8 @@ impl Store {
                 && is_short()?
                 && !used()?.contains(&image.digest)
             {
+                // Fails before the name is gone while the store is busy.
+                self.collect(&used)?;
                 self.untag(&name)?;
                 self.collect(&used)?;
                 removed.push(name);

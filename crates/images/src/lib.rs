@@ -38,7 +38,7 @@ pub use document::{BuildStep, HealthCheck, Platform, ProcessDefaults};
 pub use error::Error;
 pub use layer::LayerError;
 pub use name::{BadName, Name};
-pub use peer::{Origin, Peers};
+pub use peer::Peers;
 pub use registry::{Credentials, Progress, Registry, Settings};
 pub use store::{Image, Layer, Store};
 pub use tree::Tree;

@@ -17,15 +17,6 @@ pub trait Peers: Send + Sync {
     fn open(&self, blob: &Digest) -> impl Future<Output = Option<mpsc::Receiver<Bytes>>> + Send;
 }
 
-/// The source of a name's digest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// An image that was loaded on a manager: it comes before the registry's.
-    Loaded,
-    /// The registry, where the name may stand for a newer image later, or a worker.
-    Other,
-}
-
 impl Store {
     /// Copies the image with this digest from other nodes, and gives it a name; `None` if they do not have all of it.
     ///
@@ -34,7 +25,7 @@ impl Store {
     pub async fn copy(
         &self,
         name: &Name,
-        (digest, origin): (&Digest, Origin),
+        digest: &Digest,
         peers: &impl Peers,
     ) -> Result<Option<Image>, Error> {
         let usage = self.usage();
@@ -50,7 +41,8 @@ impl Store {
         let (store, name, digest) = (self.clone(), name.clone(), digest.clone());
         let finished = spawn_blocking(move || {
             store.sync()?;
-            store.add_name(&name, &digest, origin == Origin::Other)?;
+            // The name may stand for a newer image elsewhere later.
+            store.add_name(&name, &digest, true)?;
             store.image(&digest)
         });
         let panicked = |_| Err(Error::Layers("the work on an image has panicked"));
@@ -171,25 +163,15 @@ mod tests {
         let (name, image) = loaded.await.unwrap().remove(0);
         let (_two, own) = store();
         let early = own
-            .copy(
-                &name,
-                (&image.digest, Origin::Other),
-                &Other(other.clone(), 10),
-            )
+            .copy(&name, &image.digest, &Other(other.clone(), 10))
             .await;
         assert!(early.unwrap().is_none());
         assert!(own.list().unwrap().is_empty());
-        let copied = own
-            .copy(&name, (&image.digest, Origin::Other), &Other(other, 100))
-            .await;
+        let copied = own.copy(&name, &image.digest, &Other(other, 100)).await;
         assert_eq!(copied.unwrap().unwrap().layers, image.layers);
         assert_eq!(own.find("app:1").unwrap().id, image.id);
         let missing = own
-            .copy(
-                &name,
-                (&Digest::of(b"x"), Origin::Other),
-                &Other(own.clone(), 100),
-            )
+            .copy(&name, &Digest::of(b"x"), &Other(own.clone(), 100))
             .await;
         assert!(missing.unwrap().is_none());
     }

@@ -13,8 +13,15 @@ pub(crate) const CHECK: u64 = 64 << 20;
 const PLENTY: u64 = 10 << 30;
 
 /// Bytes written since the last look at the free space.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct SpaceGuard(u64);
+
+impl Default for SpaceGuard {
+    /// Looks at the first write: an image may have many small layers.
+    fn default() -> Self {
+        Self(CHECK)
+    }
+}
 
 impl SpaceGuard {
     /// Counts bytes written to the file system of `file`; fails when that is nearly full.

@@ -336,6 +336,20 @@ async fn an_image_that_leads_out_of_the_container_is_refused() {
 }
 
 #[tokio::test]
+async fn an_image_cannot_bring_its_own_devices_as_a_volume() {
+    let host = Host::new();
+    symlink("/dev", host.layer().join("link")).unwrap();
+    for volume in ["/dev", "/dev/null", "/link", "/proc/sys", "/"] {
+        let mut task = host.task("true");
+        let defaults = serde_json::json!({"Volumes": {volume: {}}});
+        task.root.as_mut().unwrap().defaults = serde_json::from_value(defaults).unwrap();
+        let error = host.executor.start(task).await.unwrap_err();
+        let is_refused = matches!(error, Error::Container(BadContainer::Covered(..)));
+        assert!(is_refused, "{volume}: {error:?}");
+    }
+}
+
+#[tokio::test]
 async fn limits_hold_and_nothing_is_left() {
     let host = Host::new();
     let mut task = host.task("dd if=/dev/zero of=/dev/null bs=100M count=1");

@@ -61,7 +61,7 @@ fn only_a_healthy_container_is_a_backend() -> Result<()> {
 }
 
 #[test]
-fn gvisor_serves_published_ports_and_exec() -> Result<()> {
+fn gvisor_has_published_ports_names_and_vips() -> Result<()> {
     if !can_make_labs() || !Path::new("/usr/bin/runsc").exists() {
         println!("skipped: needs the package runsc");
         return Ok(());
@@ -73,9 +73,14 @@ fn gvisor_serves_published_ports_and_exec() -> Result<()> {
         netctl service create --name web --network app --publish 8080:8080 --image web:1 >/dev/null
         soon ip netns exec $CLIENT curl -sfm1 http://$NODE:8080/
         netctl exec web.1 sh -c 'dmesg | grep -o gVisor'
+        # nc polls before it reads: releases of gVisor before February 2023 fail a read that would block.
+        netctl exec web.1 sh -c '(printf "GET / HTTP/1.0\r\n\r\n"; sleep 1) | nc web 8080 | tail -n 1'
         "#;
     let output = run_in(&lab, script)?;
-    ensure!(output == "from an image\ngVisor\n", "{output}");
+    ensure!(
+        output == "from an image\ngVisor\nfrom an image\n",
+        "{output}"
+    );
     lab.down()
 }
 

@@ -7,7 +7,7 @@ use integration::lab::{Lab, Mode, Spec};
 use integration::registry::Registry;
 use integration::{can_make_labs, image, wait};
 
-use super::{REPLACED, alone};
+use super::{REPLACED, alone, run_in};
 
 const PORT: u16 = 5000;
 /// The last one gets the image when there is no registry any more.
@@ -84,5 +84,57 @@ fn services_do_not_depend_on_their_registry() -> Result<()> {
     runs(usize::from(NODES))?;
     let others = lab.netctl("n11", &["image", "ls"])?;
     ensure!(others.contains("web"), "{others}");
+    lab.down()
+}
+
+#[test]
+fn a_stored_login_pulls_the_next_image_while_the_old_task_runs() -> Result<()> {
+    /// `me` with the password `sesame`.
+    const USER: &str = "me:$2b$04$abcdefghijklmnopqrstuuinwY/tkBVrn3xrxQI/TgnMHhkvl85RW\n";
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let mut spec = Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("login"), 2)
+    };
+    let address = SocketAddr::new(spec.underlay().node(0)[0], PORT);
+    for node in spec.node_names() {
+        let args = vec![format!("--insecure-registry={address}")];
+        spec.node_args.insert(node, args);
+    }
+    let lab = Lab::started(spec)?;
+    let registry = Registry::start(&lab, "n1", address)?;
+    for (name, files) in [("web:1", 1), ("web:2", 2)] {
+        let archive = lab.file(&format!("{files}.tar"));
+        image::write_large(name, &archive, files)?;
+        registry.push(&archive, name)?;
+    }
+    registry.stop()?;
+    std::fs::write(lab.file("registry/htpasswd"), USER)?;
+    let registry = Registry::start(&lab, "n1", address)?;
+    // The registry's answers to n2 are lost during the update.
+    let script = format!(
+        r#"
+        login() {{ echo sesame | docker login --username me --password-stdin {address}; }}
+        shows() {{ netctl service ps web --format '{{{{.State}}}}' | grep -q "$1"; }}
+        wall() {{ ip netns exec {node} nft "$@"; }}
+        soon login
+        netctl service create --name web --constraint node.hostname==n2 --stop-signal KILL --with-registry-auth --image {address}/web:1
+        docker logout {address}
+        not netctl image pull {address}/web:1
+        login
+        wall 'table inet wall {{ chain wall {{ type filter hook input priority 0; tcp sport {PORT} drop; }}; }}'
+        netctl service update --detach --with-registry-auth --image {address}/web:2 web
+        soon shows preparing
+        netctl --socket n2.sock container ls --tasks | grep web:1
+        wall delete table inet wall
+        soon netctl --socket n2.sock exec web.1 test -e /data/xaaab
+        "#,
+        node = lab.namespace("n2"),
+    );
+    run_in(&lab, &script)?;
+    registry.stop()?;
     lab.down()
 }

@@ -90,6 +90,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         None => (None, watch::channel(None).1),
     };
     tokio::spawn(events::follow(manager.clone(), containers.events()));
+    images.keep_for(manager.clone());
     let others = images.others().clone();
     let handle = Handle::from(Parts {
         state: agent.states(),

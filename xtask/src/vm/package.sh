@@ -51,6 +51,8 @@ containers_have_groups_of_version_2() {
     systemctl restart netd
     same "$(pgrep --full --exact '/busybox sleep 7777')" "$task"
     netctl container stats "$(netctl container ls --tasks --quiet)"
+    netctl run --rm --name talker --log-driver journald box:1 echo hello
+    soon journal_has talker hello
 }
 
 apparmor_confines_containers() {
@@ -104,6 +106,10 @@ limits_hold_for() {
         same "$(cat "$group/memory.max")" $((32 << 20))
         same "$(cat "$group/cpu.max")" '50000 100000'
     done
+}
+
+journal_has() {
+    journalctl --output=cat "CONTAINER_NAME=$1" | grep --line-regexp "$2"
 }
 
 is_out_of_memory() {

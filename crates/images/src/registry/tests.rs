@@ -28,6 +28,8 @@ struct Mock {
     retry_after: &'static str,
     /// Asked for this user and password.
     password: Option<&'static str>,
+    /// Gives out tokens for the password, and takes only these.
+    has_tokens: bool,
     sent: AtomicUsize,
 }
 
@@ -47,6 +49,7 @@ impl Mock {
         let mock = Arc::new(self);
         let router = Router::new()
             .route("/v2/", get(version))
+            .route("/token", get(token))
             .route("/v2/app/manifests/{reference}", get(manifest))
             .route("/v2/app/blobs/{digest}", get(blob))
             .route("/v2/library/app/manifests/{reference}", get(manifest))
@@ -59,8 +62,17 @@ impl Mock {
 
     fn denies(&self, headers: &HeaderMap) -> bool {
         let given = headers.get("authorization").map(|it| it.as_bytes());
-        self.password.is_some_and(|it| given != Some(it.as_bytes()))
+        let wanted = self.has_tokens.then_some("Bearer ticket").or(self.password);
+        wanted.is_some_and(|it| given != Some(it.as_bytes()))
     }
+}
+
+async fn token(State(mock): State<Arc<Mock>>, headers: HeaderMap) -> Response {
+    let given = headers.get("authorization").map(|it| it.to_str().unwrap());
+    if given != mock.password {
+        return StatusCode::UNAUTHORIZED.into_response();
+    }
+    r#"{"token": "ticket"}"#.into_response()
 }
 
 async fn redirect(Path(digest): Path<String>) -> Redirect {
@@ -69,7 +81,13 @@ async fn redirect(Path(digest): Path<String>) -> Redirect {
 
 async fn version(State(mock): State<Arc<Mock>>, headers: HeaderMap) -> Response {
     if mock.denies(&headers) {
-        let challenge = [(WWW_AUTHENTICATE, "Basic realm=\"test\"")];
+        let host = headers["host"].to_str().unwrap();
+        let challenge = if mock.has_tokens {
+            format!("Bearer realm=\"http://{host}/token\",service=\"test\"")
+        } else {
+            "Basic realm=\"test\"".to_owned()
+        };
+        let challenge = [(WWW_AUTHENTICATE, challenge)];
         return (StatusCode::UNAUTHORIZED, challenge).into_response();
     }
     StatusCode::OK.into_response()
@@ -201,6 +219,19 @@ async fn other_content_is_refused() {
     let error = pull(&store, &name, None).await.unwrap_err();
     assert!(matches!(error, Error::WrongDigest { .. }), "{error:?}");
     assert!(store.list().unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registry_may_ask_for_tokens_of_anonymous_clients_and_of_users() {
+    for (header, password) in [(None, None), (Some("Basic bWU6c2VjcmV0"), Some("secret"))] {
+        let mut mock = Mock::new(parts());
+        (mock.has_tokens, mock.password) = (true, header);
+        let (_mock, name) = mock.start().await;
+        let (_directory, store) = store();
+        let error = pull(&store, &name, Some("wrong")).await.unwrap_err();
+        assert!(matches!(error, Error::Denied { .. }), "{error:?}");
+        pull(&store, &name, password).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

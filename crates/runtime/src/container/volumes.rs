@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use images::Tree;
 use model::spec::{Container, Mount, Source, is_volume_name};
@@ -82,6 +84,9 @@ pub(super) fn mounts(
             continue;
         }
         let target = resolve(tree, path)?;
+        if belongs_to_runtime(&target) {
+            return Err(BadContainer::Covered(path.clone(), target));
+        }
         let source = directory.join(format!("image-volume-{number}"));
         let mount = Mount {
             target: path.clone(),
@@ -105,10 +110,23 @@ pub(super) fn mounts(
 /// A path in the container without symbolic links: runtimes have been led out of the container by them.
 pub(super) fn resolve(tree: &Tree, target: &str) -> Result<PathBuf, BadContainer> {
     let resolved = tree.resolve(Path::new(target));
-    resolved.map_err(|source| BadContainer::Target {
+    let resolved = resolved.map_err(|source| BadContainer::Target {
         target: target.to_owned(),
         source,
-    })
+    })?;
+    // A user may mount there; an image must not move a mount there.
+    if resolved != Path::new(target) && belongs_to_runtime(&resolved) {
+        return Err(BadContainer::Covered(target.to_owned(), resolved));
+    }
+    Ok(resolved)
+}
+
+/// Whether a mount at this path would replace files on which the runtime relies, such as `/dev/null` for masked paths
+/// (CVE-2025-31133). Images do declare `/dev/shm` and `/sys/fs/cgroup` as volumes.
+fn belongs_to_runtime(path: &Path) -> bool {
+    let is_below = |all: &[&str]| all.iter().any(|it| path.starts_with(it));
+    path == Path::new("/")
+        || is_below(&["/dev", "/proc", "/sys"]) && !is_below(&["/dev/shm", "/sys/fs/cgroup"])
 }
 
 pub(super) fn bind(source: &Path, target: &Path, options: &[&str]) -> Value {
@@ -174,8 +192,8 @@ fn create(
         if !options.is_empty() && !is_mounted(place)? {
             mount_device(&options, place)?;
         }
-        if !options.is_empty() && is_new && !is_empty && in_image.is_dir() && !has_files(place)? {
-            fill_mounted(in_image, place);
+        if !options.is_empty() && is_new && !is_empty && in_image.is_dir() {
+            fill_mounted(in_image, place)?;
         }
         Ok(())
     };
@@ -201,16 +219,31 @@ fn fill_existing(in_image: &Path, new: &Path, place: &Path) -> io::Result<()> {
     take_attributes(in_image, place)
 }
 
-/// The same for a file system that other nodes may share: the one that creates the directory does it. A file server that is
-/// read-only, or refuses owners, stays empty.
-fn fill_mounted(in_image: &Path, place: &Path) {
-    let lock = place.join(".netd-new");
-    if fs::create_dir(&lock).is_ok() {
-        if fs::read_dir(place).is_ok_and(|all| all.count() == 1) {
-            let _ = fill_existing(in_image, &lock.join(DATA), place);
+/// The same for a file system that other nodes may share: the one that creates the lock directory does it, and the others
+/// wait. A file server that is read-only, or refuses owners, stays empty.
+fn fill_mounted(in_image: &Path, place: &Path) -> io::Result<()> {
+    const LOCK: &str = ".netd-new";
+    const TIMEOUT: Duration = Duration::from_secs(60);
+    let (lock, begin) = (place.join(LOCK), Instant::now());
+    while lock.exists() || !has_files(place)? {
+        match fs::create_dir(&lock) {
+            Ok(()) => {
+                if fs::read_dir(place).is_ok_and(|all| all.count() == 1) {
+                    let _ = fill_existing(in_image, &lock.join(DATA), place);
+                }
+                return fs::remove_dir_all(lock);
+            }
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => break,
+            Err(_) if begin.elapsed() < TIMEOUT => sleep(Duration::from_millis(100)),
+            Err(_) => {
+                let text = format!(
+                    "another node is still filling it: if none is, remove its directory {LOCK}"
+                );
+                return Err(io::Error::new(io::ErrorKind::TimedOut, text));
+            }
         }
-        let _ = fs::remove_dir_all(lock);
     }
+    Ok(())
 }
 
 /// Copies the files of a directory with all their attributes.
@@ -266,6 +299,23 @@ fn device(device: &str, options: &str) -> (String, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shared_volume_is_complete_for_all_nodes_that_start_with_it() {
+        let [image, place] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        for number in 0..200 {
+            fs::write(image.path().join(number.to_string()), "").unwrap();
+        }
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| {
+                    fill_mounted(image.path(), place.path()).unwrap();
+                    assert!((0..200).all(|it| place.path().join(it.to_string()).exists()));
+                });
+            }
+        });
+        assert_eq!(fs::read_dir(place.path()).unwrap().count(), 200);
+    }
 
     #[test]
     fn exports_are_named_as_for_docker() {
