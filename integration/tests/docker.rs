@@ -239,7 +239,7 @@ fn containers_of_services_are_containers() -> Result<()> {
         docker events --since 1h --until $(($(date +%s) + 1)) --filter type=volume --format '{{.Action}}' | xargs
         "#;
     let output = run(&lab, script)?;
-    let expected = "Loaded image: web:1\njob complete\njob complete\nall 0/0 (1/1 completed)\njob 0/0 (2/2 completed)\nhost\n\
+    let expected = "Loaded image: web:1\njob complete\njob complete\nall 0/0 (1/1 completed)\njob 0/2 (2/2 completed)\nhost\n\
         from an image\nsame\nhost\npublishes no ports\npaused\ntext\nbelongs to a service\ncontainer is running\nremoved\n137\n0\n\
         unhealthy 3 no\n\nsick\nv\nv\ncreate destroy\n";
     ensure!(output == expected, "{output}");

@@ -31,7 +31,7 @@ mod state_dir;
 mod task_logs;
 mod tunnels;
 
-pub(crate) use address::{RequestedAddresses, parse_advertise_address};
+pub(crate) use address::{RequestedAddresses, parse_address};
 pub(crate) use encryption::TunnelStatus;
 pub(crate) use error::MembershipError;
 pub(crate) use init::{InitRequest, RestoreRequest, external_signer, signer};

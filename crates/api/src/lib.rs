@@ -12,6 +12,7 @@ pub mod body;
 pub mod cluster;
 mod client;
 mod convergence;
+mod detach;
 mod dns;
 mod doctor;
 mod drop;
@@ -41,6 +42,7 @@ pub use client::{
     OutputStream, PullEvents,
 };
 pub use convergence::{Convergence, Holder};
+pub use detach::{BadDetachKeys, DetachKeys};
 pub use dns::{DnsAnswer, DnsCounts, DnsQuestion, DnsRecord, DnsStatus};
 pub use doctor::{Finding, Verdict};
 pub use drop::{DropCount, DropSample};

@@ -51,6 +51,8 @@ pub struct NetworkSettings {
     pub created: Option<Timestamp>,
     /// Notes about it.
     pub labels: Labels,
+    /// Parts of its subnets from which addresses are assigned; empty for whole subnets.
+    pub ranges: Vec<IpNetwork>,
     /// Options for drivers of Docker.
     pub driver_options: Labels,
     /// Whether containers of no service may be on it.

@@ -530,16 +530,10 @@ pub(crate) async fn attach(
         ends_input: container.spec.stdin_once,
         has_output: parameters.is_set("stdout"),
         has_errors: parameters.is_set("stderr"),
-        detach_keys: detach_keys(parameters.get("detachKeys")),
+        detach_keys: detach_keys(parameters.get("detachKeys").unwrap_or_default())?,
     };
     let log = if parameters.is_set("logs") && (view.has_output || view.has_errors) {
-        crate::logs::so_far(
-            &engine.client,
-            &container.id,
-            &parameters,
-            view.has_terminal,
-        )
-        .await?
+        crate::logs::so_far(&engine.client, &container, &parameters).await?
     } else {
         axum::body::Body::empty()
     };

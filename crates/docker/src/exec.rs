@@ -128,6 +128,7 @@ pub(crate) async fn create(
     if config.cmd.is_empty() {
         return Err(Error::invalid("No exec command specified"));
     }
+    detach_keys(&config.detach_keys)?;
     let container = engine.client.container(&name).await?;
     if container.state == api::ContainerState::Paused {
         let text = format!("Container {name} is paused, unpause the container before exec");
@@ -189,7 +190,7 @@ pub(crate) async fn start(
         ends_input: true,
         has_output: config.attach_stdout,
         has_errors: config.attach_stderr,
-        detach_keys: detach_keys(stated(&config.detach_keys).as_deref()),
+        detach_keys: detach_keys(&config.detach_keys)?,
     };
     let ended = move |end: &End| execs.set(&id, false, code(end));
     let terminals = engine.terminals.clone();

@@ -12,6 +12,7 @@
 #![recursion_limit = "256"]
 
 mod archive;
+mod attributes;
 mod cluster;
 mod connections;
 mod container;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use api::body::Channel;
-use api::cluster::{LogEvent, LogLine, LogQuery, Task};
+use api::cluster::{LogEvent, LogLine, LogQuery, Task, TaskSpec};
 use api::{Client, Logs, Timestamp};
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use tokio::time::sleep;
 
+use crate::attributes;
 use crate::error::{Error, Result};
 use crate::query::{Parameters, time};
 use crate::server::Engine;
@@ -29,13 +30,13 @@ struct Options {
     has_output: bool,
     has_errors: bool,
     has_time: bool,
-    /// Whether each line begins with the identifiers of its task.
-    has_details: bool,
+    /// Attributes in front of each line, if the client wants details.
+    attributes: Option<Vec<String>>,
     has_terminal: bool,
 }
 
 impl Options {
-    fn read(parameters: &Parameters, has_terminal: bool) -> Result<Self> {
+    fn read(parameters: &Parameters, task: &TaskSpec) -> Result<Self> {
         let moment = |name: &str| match parameters.get(name) {
             None | Some("0") => Ok(None),
             Some(text) => time(text).map(Some),
@@ -64,8 +65,8 @@ impl Options {
             has_output,
             has_errors,
             has_time: parameters.is_set("timestamps"),
-            has_details: false,
-            has_terminal,
+            attributes: parameters.is_set("details").then(|| attributes::of(task)),
+            has_terminal: task.container.as_ref().is_some_and(|it| it.tty),
         })
     }
 
@@ -87,7 +88,7 @@ impl Options {
     }
 
     /// `None` for a line that is not wanted.
-    fn write(&self, line: &LogLine, details: &str) -> Option<Vec<u8>> {
+    fn write(&self, line: &LogLine, identifiers: Option<String>) -> Option<Vec<u8>> {
         let is_error = line.stream == "stderr";
         let is_wanted = if is_error {
             self.has_errors
@@ -101,7 +102,11 @@ impl Options {
         if self.has_time {
             text = format!("{} ", humantime::format_rfc3339_nanos(line.time.0));
         }
-        text.push_str(details);
+        if let Some(attributes) = &self.attributes {
+            let all = identifiers.iter().chain(attributes).map(String::as_str);
+            text.push_str(&all.collect::<Vec<_>>().join(","));
+            text.push(' ');
+        }
         text.push_str(&line.text);
         Some(if self.has_terminal {
             text.into_bytes()
@@ -117,8 +122,7 @@ pub(crate) async fn of_container(
     parameters: Parameters,
 ) -> Result<Response> {
     let container = engine.client.container(&name).await?;
-    let settings = container.spec.task.container;
-    let options = Options::read(&parameters, settings.is_some_and(|it| it.tty))?;
+    let options = Options::read(&parameters, &container.spec.task)?;
     let logs = engine.client.container_logs(&name, options.query).await?;
     Ok(send(logs, options, None))
 }
@@ -126,12 +130,11 @@ pub(crate) async fn of_container(
 /// A container's log so far, for a client that attaches.
 pub(crate) async fn so_far(
     client: &Client,
-    id: &str,
+    container: &api::Container,
     parameters: &Parameters,
-    has_terminal: bool,
 ) -> Result<Body> {
-    let options = Options::read(parameters, has_terminal)?;
-    let logs = client.container_logs(id, options.query).await?;
+    let options = Options::read(parameters, &container.spec.task)?;
+    let logs = client.container_logs(&container.id, options.query).await?;
     Ok(send(logs, options, None).into_body())
 }
 
@@ -141,9 +144,7 @@ pub(crate) async fn of_service(
     parameters: Parameters,
 ) -> Result<Response> {
     let service = engine.client.service(&name).await?;
-    let settings = service.spec.task.container;
-    let mut options = Options::read(&parameters, settings.is_some_and(|it| it.tty))?;
-    options.has_details = parameters.is_set("details");
+    let options = Options::read(&parameters, &service.spec.task)?;
     let logs = engine
         .client
         .service_logs(&service.id, options.query)
@@ -159,9 +160,8 @@ pub(crate) async fn of_task(
 ) -> Result<Response> {
     let task = engine.client.task(&name).await?;
     let service = engine.client.service(&task.service_id).await;
-    let settings = service.ok().and_then(|it| it.spec.task.container);
-    let mut options = Options::read(&parameters, settings.is_some_and(|it| it.tty))?;
-    options.has_details = parameters.is_set("details");
+    let spec = service.map(|it| it.spec.task).unwrap_or_default();
+    let options = Options::read(&parameters, &spec)?;
     let logs = engine.client.task_logs(&task.id, options.query).await?;
     let details = Details::new(&engine.client, &options);
     Ok(send(logs, options, details))
@@ -175,7 +175,7 @@ struct Details {
 
 impl Details {
     fn new(client: &Client, options: &Options) -> Option<Self> {
-        options.has_details.then(|| Self {
+        options.attributes.is_some().then(|| Self {
             client: client.clone(),
             tasks: Vec::new(),
         })
@@ -190,7 +190,7 @@ impl Details {
         let task = self.tasks.iter().find(|it| is_it(it));
         let (node, service) = task.map_or(("", ""), |it| (&it.node_id, &it.service_id));
         format!(
-            "com.docker.swarm.node.id={node},com.docker.swarm.service.id={service},com.docker.swarm.task.id={} ",
+            "com.docker.swarm.node.id={node},com.docker.swarm.service.id={service},com.docker.swarm.task.id={}",
             line.task_id
         )
     }
@@ -215,10 +215,10 @@ fn send(mut logs: Logs, options: Options, mut details: Option<Details>) -> Respo
             match event {
                 LogEvent::Line(line) => {
                     let details = match &mut details {
-                        Some(details) => details.of(&line).await,
-                        None => String::new(),
+                        Some(details) => Some(details.of(&line).await),
+                        None => None,
                     };
-                    text.extend(options.write(&line, &details).into_iter().flatten());
+                    text.extend(options.write(&line, details).into_iter().flatten());
                 }
                 LogEvent::Missing(reason) if !options.has_terminal => {
                     let mut message = frame(true, format!("{}\n", reason.message).as_bytes());

@@ -158,7 +158,11 @@ fn describe(network: &Network) -> Value {
     let config = network.subnets.iter().map(|subnet| {
         let gateway = gateways.clone().find(|it| subnet.contains(**it));
         let gateway = gateway.map_or_else(String::new, ToString::to_string);
-        json!({"Subnet": subnet, "Gateway": gateway})
+        let mut config = json!({"Subnet": subnet, "Gateway": gateway});
+        if let Some(range) = settings.ranges.iter().find(|it| subnet.contains(it.ip())) {
+            config["IPRange"] = json!(range);
+        }
+        config
     });
     let mut options = settings.driver_options;
     if scope(network) == "swarm" {

@@ -66,7 +66,7 @@ pub(crate) async fn list(State(engine): State<Engine>, parameters: Parameters) -
     let services = services.map(|it| Shown {
         service_status: has_status.then_some(ServiceStatus {
             running_tasks: it.running,
-            desired_tasks: it.desired,
+            desired_tasks: desired_tasks(it),
             completed_tasks: it.completed,
         }),
         ..Shown::new(it, &names)
@@ -83,6 +83,16 @@ pub(crate) async fn list(State(engine): State<Engine>, parameters: Parameters) -
     text.push(b']');
     let kind = [("content-type", "application/json")];
     Ok((kind, text).into_response())
+}
+
+/// For a replicated job Docker counts the tasks that may run at once, also after its end.
+const fn desired_tasks(service: &wire::Service) -> u64 {
+    match service.spec.mode {
+        wire::Mode::ReplicatedJob { concurrent, .. } => concurrent,
+        wire::Mode::Replicated { .. } | wire::Mode::Global | wire::Mode::GlobalJob => {
+            service.desired
+        }
+    }
 }
 
 pub(crate) async fn show(

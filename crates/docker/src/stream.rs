@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use api::body::{Channel, Sender};
-use api::{InputStream, Output, OutputStream};
+use api::{DetachKeys, InputStream, Output, OutputStream};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
@@ -32,8 +32,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const BUFFER: usize = 32 << 10;
 /// Parts of the output that may wait for a client without an upgrade.
 const QUEUE: usize = 16;
-/// Ctrl-P, Ctrl-Q.
-const DETACH: [u8; 2] = [16, 17];
 
 /// Output in Docker's form.
 pub(crate) fn frame(is_error: bool, data: &[u8]) -> Vec<u8> {
@@ -97,7 +95,7 @@ pub(crate) struct View {
     pub(crate) has_output: bool,
     pub(crate) has_errors: bool,
     /// Keys that end the connection, not the process.
-    pub(crate) detach_keys: Vec<u8>,
+    pub(crate) detach_keys: DetachKeys,
 }
 
 /// Input and output of a process.
@@ -122,17 +120,9 @@ pub(crate) enum End {
 }
 
 /// Keys such as `ctrl-p,ctrl-q`; Docker's own unless they are stated.
-pub(crate) fn detach_keys(text: Option<&str>) -> Vec<u8> {
-    let Some(text) = text else {
-        return DETACH.to_vec();
-    };
-    let key = |name: &str| match name.strip_prefix("ctrl-").map(str::as_bytes) {
-        Some([letter]) => Some(letter.to_ascii_uppercase().wrapping_sub(b'@')),
-        Some(_) => None,
-        None => name.bytes().next().filter(|_| name.len() == 1),
-    };
-    let keys: Option<Vec<u8>> = text.split(',').map(key).collect();
-    keys.unwrap_or_else(|| DETACH.to_vec())
+pub(crate) fn detach_keys(text: &str) -> crate::error::Result<DetachKeys> {
+    let keys = text.parse::<DetachKeys>();
+    keys.map_err(|error| crate::error::Error::invalid(error.to_string()))
 }
 
 /// Makes the connection of a request a view of a process. `ended` hears its end before the client does.
@@ -285,7 +275,7 @@ async fn speak(
     mut size: watch::Receiver<Size>,
 ) {
     let mut buffer = vec![0; BUFFER];
-    let mut keys = Keys::new(&view.detach_keys);
+    let mut keys = view.detach_keys.clone();
     if view.owns_input && !view.has_input {
         let _ = input.end().await;
     }
@@ -331,56 +321,9 @@ async fn speak(
     }
 }
 
-/// Looks for keys one after the other.
-struct Keys<'a> {
-    wanted: &'a [u8],
-    /// How many of them have been pressed.
-    pressed: usize,
-}
-
-impl<'a> Keys<'a> {
-    const fn new(wanted: &'a [u8]) -> Self {
-        Self { wanted, pressed: 0 }
-    }
-
-    /// Input without the keys, and whether all of them were pressed.
-    fn filter(&mut self, data: &[u8]) -> (Vec<u8>, bool) {
-        let mut rest = Vec::with_capacity(data.len());
-        for byte in data {
-            if self.wanted.get(self.pressed) == Some(byte) {
-                self.pressed += 1;
-                if self.pressed == self.wanted.len() {
-                    return (rest, true);
-                }
-                continue;
-            }
-            // They were meant for the process.
-            rest.extend(&self.wanted[..self.pressed]);
-            self.pressed = 0;
-            if self.wanted.first() == Some(byte) {
-                self.pressed = 1;
-            } else {
-                rest.push(*byte);
-            }
-        }
-        (rest, false)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn keys_detach_and_others_are_passed_on() {
-        let wanted = detach_keys(None);
-        let mut keys = Keys::new(&wanted);
-        assert_eq!(keys.filter(b"a\x10"), (b"a".to_vec(), false));
-        assert_eq!(keys.filter(b"b\x10\x10"), (b"\x10b\x10".to_vec(), false));
-        assert_eq!(keys.filter(b"\x11c"), (Vec::new(), true));
-        assert_eq!(detach_keys(Some("ctrl-a,x")), [1, b'x']);
-        assert_eq!(detach_keys(Some("ctrl-,")), DETACH);
-    }
 
     #[test]
     fn frames_have_their_stream_and_length() {

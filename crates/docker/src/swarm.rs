@@ -17,8 +17,6 @@ use crate::query::Parameters;
 use crate::server::Engine;
 use crate::spec::{Labels, word};
 
-/// The port of managers.
-const PORT: u16 = 2377;
 const OWN_CA: &str = "netd makes the key of its CA itself: for another CA use \"docker swarm ca --rotate --ca-cert FILE --external-ca SERVER\"";
 const SECOND: u64 = 1_000_000_000;
 
@@ -137,19 +135,10 @@ fn place(advertise: &str, listen: &str, data_path: &str) -> Result<NodePlace> {
             "netd has no --data-path-addr: packets use the advertised address",
         ));
     }
-    let listen = match listen {
-        "" | "0.0.0.0:2377" => None,
-        text => {
-            let with_port = || format!("{text}:{PORT}").parse();
-            let address = text.parse().or_else(|_| with_port());
-            Some(address.map_err(|_| {
-                Error::invalid("invalid ListenAddr: must be an IP address or network interface")
-            })?)
-        }
-    };
+    let is_default = ["", "0.0.0.0:2377"].contains(&listen);
     Ok(NodePlace {
         advertise_address: (!advertise.is_empty()).then(|| advertise.to_owned()),
-        listen_address: listen,
+        listen_address: (!is_default).then(|| listen.to_owned()),
     })
 }
 
@@ -187,14 +176,10 @@ pub(crate) async fn join(
     State(engine): State<Engine>,
     Body(wanted): Body<Join>,
 ) -> Result<StatusCode> {
-    if !["", "active"].contains(&wanted.availability.as_str()) {
-        let text =
-            "netd has no --availability for nodes that join: use \"docker node update\" afterwards";
-        return Err(Error::unsupported(text));
-    }
     let joining = Joining {
         managers: wanted.remote_addrs,
         token: wanted.join_token,
+        availability: word(&wanted.availability, "availability")?,
         place: place(
             &wanted.advertise_addr,
             &wanted.listen_addr,

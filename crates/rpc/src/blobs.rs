@@ -110,6 +110,7 @@ pub(crate) async fn serve(
     services: &impl Services,
 ) -> Result<(), Error> {
     let purpose = timeout(TIMEOUT, reader.next()).await??;
+    reader.set_limit(Service::Blobs.limit());
     let Session { sender, receiver } = Session::new((reader, writer), NODE_TIMEOUT);
     match purpose {
         BlobPurpose::Query(query) => services.send_blob(node, query, sender).await,

@@ -26,6 +26,9 @@ pub enum Error {
     /// The other node does not have the service, or only in another format.
     #[error("no format that both nodes know: one of them runs too old a release of netd")]
     Version,
+    /// The cluster's format cannot express the availability of a joining node. The node has not joined.
+    #[error("--availability needs every node of the cluster to run a newer release of netd")]
+    Availability,
     /// The other node has refused.
     #[error(transparent)]
     Denied(#[from] Denied),

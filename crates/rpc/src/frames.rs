@@ -61,6 +61,10 @@ impl FrameReader {
         self.quota = Some(quota);
     }
 
+    pub(crate) const fn set_limit(&mut self, limit: usize) {
+        self.limit = limit;
+    }
+
     /// Reads the next message. Dropping the future loses no data.
     pub(crate) async fn bytes(&mut self) -> Result<Vec<u8>, Error> {
         if let Some(quota) = &self.quota {

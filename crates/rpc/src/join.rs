@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use control::ca::{JoinSecret, JoinToken};
 use formats::Format;
+use model::spec::Availability;
 use tokio::time::timeout;
 
 use crate::certificate::{Identity, digest};
@@ -18,11 +19,14 @@ use crate::tls::{self, Stream, Tls};
 /// Timeout for a certificate: the manager first commits the node to the log.
 const ISSUING: Duration = Duration::from_secs(10);
 
+/// The first format in which a joining node states its availability.
+const AVAILABILITY_SINCE: Format = Format::new(6);
+
 /// The node that requests a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applicant {
     /// A joining node, which claims to have the secret of a join token.
-    Joining(JoinSecret),
+    Joining(JoinSecret, Availability),
     /// A node of the cluster. Its role may have changed.
     Node(Identity),
 }
@@ -31,8 +35,12 @@ pub enum Applicant {
 /// the token.
 ///
 /// # Errors
-/// When the token is invalid, or the manager is unreachable.
-pub async fn join(address: &str, token: &JoinToken) -> Result<Credentials, Error> {
+/// When the token is invalid, the manager is unreachable, or the cluster's format has no `availability`.
+pub async fn join(
+    address: &str,
+    token: &JoinToken,
+    availability: Availability,
+) -> Result<Credentials, Error> {
     let service = (Service::Certificate, Format::known());
     let opening = async {
         let stream = dial(address, &tls::joining(token.digest), service).await?;
@@ -40,8 +48,11 @@ pub async fn join(address: &str, token: &JoinToken) -> Result<Credentials, Error
         Ok::<_, Error>((root, wait_for_greeting(stream).await?))
     };
     let (root, connection) = timeout(TIMEOUT, opening).await??;
+    if availability != Availability::Active && connection.1.format() < AVAILABILITY_SINCE {
+        return Err(Error::Availability);
+    }
     let key = Key::generate();
-    let chain = ask(connection, Some(token.secret.clone()), &key).await?;
+    let chain = ask(connection, Some((token.secret.clone(), availability)), &key).await?;
     Credentials::new(root, chain, key).map_err(|_| Error::Malformed)
 }
 
@@ -63,11 +74,16 @@ pub async fn renew(address: &str, tls: &Tls, present: &Credentials) -> Result<Cr
 
 async fn ask(
     (mut reader, mut writer): (FrameReader, FrameWriter),
-    secret: Option<JoinSecret>,
+    joining: Option<(JoinSecret, Availability)>,
     key: &Key,
 ) -> Result<Chain, Error> {
-    let request = key.request();
-    writer.send(&Application { secret, request }).await?;
+    let (secret, availability) = joining.unzip();
+    let application = Application {
+        secret,
+        request: key.request(),
+        availability: availability.unwrap_or_default(),
+    };
+    writer.send(&application).await?;
     let answer = timeout(ISSUING, reader.next::<CertificateAnswer>());
     Ok(answer.await???)
 }

@@ -1,6 +1,7 @@
 //! Types of messages.
 
 use control::ca::JoinSecret;
+use model::spec::Availability;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +64,9 @@ pub(crate) struct Application {
     pub(crate) secret: Option<JoinSecret>,
     /// Certificate signing request (PKCS #10).
     pub(crate) request: Vec<u8>,
+    /// Of a joining node, since format 6.
+    #[serde(default)]
+    pub(crate) availability: Availability,
 }
 
 impl Message for Application {

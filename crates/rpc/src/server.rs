@@ -48,7 +48,12 @@ pub trait Services: Send + Sync + 'static {
     fn is_manager(&self, node: &Identity) -> bool;
 
     /// Answers a request of another manager's log, in the same format.
-    fn log(&self, format: Format, request: Vec<u8>) -> impl Future<Output = Vec<u8>> + Send;
+    fn log(
+        &self,
+        node: Identity,
+        format: Format,
+        request: Vec<u8>,
+    ) -> impl Future<Output = Vec<u8>> + Send;
 
     /// Issues a certificate with [`RootCa::issue`](crate::RootCa::issue), followed by the cross-signed certificate of a
     /// new CA.
@@ -226,8 +231,12 @@ async fn issue_certificate(
     services: &impl Services,
 ) -> Result<(), Error> {
     let application = timeout(TIMEOUT, reader.next::<Application>()).await??;
-    let Application { secret, request } = application;
-    let joining = secret.map(Applicant::Joining);
+    let Application {
+        secret,
+        request,
+        availability,
+    } = application;
+    let joining = secret.map(|secret| Applicant::Joining(secret, availability));
     let answer = match joining.or(node.map(Applicant::Node)) {
         Some(applicant) => services.certificate(applicant, request).await,
         None => Err(Denied::Role),
@@ -248,6 +257,8 @@ async fn answer(
         if !services.is_manager(&node) {
             return Err(Denied::Removed.into());
         }
-        writer.bytes(services.log(format, request).await).await?;
+        writer
+            .bytes(services.log(node, format, request).await)
+            .await?;
     }
 }

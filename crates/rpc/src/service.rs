@@ -80,14 +80,13 @@ impl Service {
         }
     }
 
-    /// Maximum length of a message to a manager.
+    /// Maximum length of a message to a manager; in a stream, of the first one, which states its purpose.
     pub(crate) const fn question_limit(self) -> usize {
         match self {
             // Nodes send descriptions and statuses.
-            Self::Session => 1 << 20,
-            Self::Certificate | Self::Log | Self::TaskLogs | Self::Blobs | Self::Tunnels => {
-                self.limit()
-            }
+            Self::Session => 128 << 10,
+            Self::TaskLogs | Self::Blobs | Self::Tunnels => 4 << 10,
+            Self::Certificate | Self::Log => self.limit(),
         }
     }
 

@@ -140,6 +140,7 @@ pub(crate) async fn serve(
     services: &impl Services,
 ) -> Result<(), Error> {
     let purpose = timeout(TIMEOUT, reader.next()).await??;
+    reader.set_limit(Service::TaskLogs.limit());
     let Session { sender, receiver } = Session::new((reader, writer), NODE_TIMEOUT);
     match purpose {
         LogPurpose::Query(query) if node.role == Role::Manager => {

@@ -133,7 +133,7 @@ impl Services for Manager {
         nodes.contains(&(node.node, Role::Manager))
     }
 
-    async fn log(&self, format: Format, request: Vec<u8>) -> Vec<u8> {
+    async fn log(&self, _: Identity, format: Format, request: Vec<u8>) -> Vec<u8> {
         let log = self.log.borrow().clone();
         match log {
             Some(log) => log.handle(format, &request).await,
@@ -145,7 +145,7 @@ impl Services for Manager {
         let (node, role) = {
             let mut nodes = self.cluster.nodes.lock().unwrap();
             match applicant {
-                Applicant::Joining(secret) => {
+                Applicant::Joining(secret, _) => {
                     let role = self.cluster.secrets.role(&secret).ok_or(BadToken)?;
                     let node = Id::new(1000 + u128::try_from(nodes.len()).unwrap());
                     nodes.push((node, role));

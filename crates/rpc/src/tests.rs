@@ -5,7 +5,7 @@ use control::ca::{Digest, JoinSecret};
 use control::{Assignment, Description, Draft, Meta, State, TaskState, TaskStatus, Time};
 use formats::Format;
 use model::Id;
-use model::spec::Role;
+use model::spec::{Availability, Role};
 use raft::{Member, Transport as _, Unreachable};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex, split};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -42,7 +42,9 @@ async fn the_token_determines_the_role_of_a_joining_node() {
     let cluster = Cluster::new(1);
     let address = cluster.manager("127.77.1.1").await;
     for (secret, role) in [(WORKER, Role::Worker), (MANAGER, Role::Manager)] {
-        let credentials = join(&address, &cluster.token(secret)).await.unwrap();
+        let credentials = join(&address, &cluster.token(secret), Availability::Active)
+            .await
+            .unwrap();
         let certificate = credentials.certificate();
         let identity = certificate.identity;
         assert_eq!((identity.role, identity.cluster), (role, cluster.id));
@@ -58,10 +60,14 @@ async fn a_token_of_another_cluster_is_refused() {
     let cluster = Cluster::new(1);
     let address = cluster.manager("127.77.1.2").await;
     let mut token = cluster.token(JoinSecret::new(3));
-    let error = join(&address, &token).await.unwrap_err();
+    let error = join(&address, &token, Availability::Active)
+        .await
+        .unwrap_err();
     assert_eq!(error.to_string(), "invalid join token");
     token.digest = Digest([0; 32]);
-    let error = join(&address, &token).await.unwrap_err();
+    let error = join(&address, &token, Availability::Active)
+        .await
+        .unwrap_err();
     assert_eq!(error.to_string(), "remote CA does not match fingerprint");
 }
 

@@ -87,6 +87,7 @@ pub(crate) async fn serve(
     services: &impl Services,
 ) -> Result<(), Error> {
     let purpose = timeout(TIMEOUT, reader.next()).await??;
+    reader.set_limit(Service::Tunnels.limit());
     let tunnel = Session::new((reader, writer), NODE_TIMEOUT);
     match purpose {
         // Whoever reaches a node's API controls it.

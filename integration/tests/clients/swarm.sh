@@ -87,6 +87,16 @@ encrypted_network_connects_nodes() {
     on n3 rm -f visitor
 }
 
+addresses_come_from_the_ip_range() {
+    local driver
+    for driver in overlay bridge; do
+        docker network create --driver $driver --attachable --subnet 172.26.0.0/24 --ip-range 172.26.0.128/25 ranged
+        prints 172.26.0.128/25 docker network inspect --format '{{(index .IPAM.Config 0).IPRange}}' ranged
+        prints '*inet 172.26.0.1[23]?/*' docker run --rm --network ranged web:1 ip -4 address
+        eventually docker network rm ranged
+    done
+}
+
 network_shows_services_and_peers() {
     docker network create --driver overlay seen
     create seen --mode global --network seen web:1
@@ -184,15 +194,17 @@ ports_are_added_once_and_may_share_a_target() {
 
 job_runs_again_when_forced() {
     docker service create --detach --no-resolve-image --name job --mode replicated-job --replicas 2 web:1 true
-    eventually prints '0/* (2/2 completed)' docker service ls -f name=job --format '{{.Replicas}}'
+    eventually prints '0/2 (2/2 completed)' docker service ls -f name=job --format '{{.Replicas}}'
     update job --force
     eventually prints 'complete complete complete complete' sorted tasks job '{{.Status.State}}'
 }
 
 logs_are_complete_and_have_a_tail() {
-    create talker web:1 sh -c 'seq 6; exec sleep 3600'
+    create talker --container-label team='a,b c' --env SITE=1 --log-driver json-file --log-opt labels=team --log-opt env-regex=^SI \
+        web:1 sh -c 'seq 6; exec sleep 3600'
     eventually prints "$(seq 6)" docker service logs --raw talker
     prints "$(seq 5 6)" docker service logs --raw --tail 2 talker
+    prints '*| SITE=1,team=a,b c 6' docker service logs --details --tail 1 talker
     runs talker 1
     prints "$(seq 6)" docker service logs --raw "$(running talker '{{.ID}}')"
 }
@@ -228,7 +240,10 @@ node_leaves_and_joins_with_a_rotated_token() {
     docker node rm --force n3
     docker swarm join-token --rotate worker
     refuses 'join token' on n3 swarm join --token "$old" "$NODE:2377"
-    on n3 swarm join --token "$(docker swarm join-token -q worker)" "$NODE:2377"
+    refuses 'invalid ListenAddr' on n3 swarm join --listen-addr nowhere --token "$old" "$NODE:2377"
+    on n3 swarm join --availability drain --listen-addr eth0:2377 --token "$(docker swarm join-token -q worker)" "$NODE:2377"
+    prints drain node n3 '{{.Spec.Availability}}'
+    update_node n3 --availability active
     eventually prints 1 count on n3 ps -q -f name=agent
 }
 
@@ -252,6 +267,7 @@ remove_services() {
     tutorial \
     stack_is_deployed_and_removed \
     encrypted_network_connects_nodes \
+    addresses_come_from_the_ip_range \
     network_shows_services_and_peers \
     worker_knows_itself_and_its_manager \
     scaling_keeps_tasks_and_a_killed_one_is_replaced \

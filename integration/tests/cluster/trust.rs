@@ -60,10 +60,10 @@ fn reports_of_a_worker_are_limited_to_its_tasks_and_in_size() -> Result<()> {
     let on = |node| tasks.iter().find(|it| it["Node"] == node).context("a task");
     let (foreign, own) = (on("n1")?, on("n2")?);
     let (leader, tls) = (manager(&lab, 0), credentials(&lab, "n2")?);
-    ensure!(as_client(&lab, report(&leader, &tls, own, 2 << 20)).is_err());
+    ensure!(as_client(&lab, report(&leader, &tls, own, 200_000)).is_err());
     ensure!(lab.ask("n1", "cluster")?["RefusedMessages"] == 1);
     as_client(&lab, report(&leader, &tls, foreign, 10))?;
-    as_client(&lab, report(&leader, &tls, own, 500_000))?;
+    as_client(&lab, report(&leader, &tls, own, 100_000))?;
     let errors = ["service", "ps", "web", "--format", "{{.Error}}"];
     wait::until(REPLACED, "one task has failed, with a short error", || {
         lab.netctl("n1", &errors)

@@ -1,6 +1,5 @@
 //! Subcommands for the cluster as a whole, and with a node's place in it.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use api::cluster::{Availability, Role};
@@ -129,6 +128,9 @@ pub(crate) struct Join {
     /// Join token, shown by `netctl cluster token` on a manager
     #[arg(long, value_name = "TOKEN", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) token: String,
+    /// Whether this node takes tasks: active, pause or drain
+    #[arg(long, value_name = "WORD", default_value = "active")]
+    pub(crate) availability: Availability,
     #[command(flatten)]
     pub(crate) place: Place,
     /// Address of a manager, with a port unless it is 2377; several are tried in order
@@ -143,9 +145,9 @@ pub(crate) struct Place {
     /// [default: the source address towards them]
     #[arg(long, value_name = "ADDRESS|INTERFACE[:PORT]")]
     pub(crate) advertise_addr: Option<String>,
-    /// Listening address of a manager [default: port 2377 of all addresses]
-    #[arg(long, value_name = "ADDRESS:PORT")]
-    pub(crate) listen_addr: Option<SocketAddr>,
+    /// Listening address or interface of a manager [default: port 2377 of all addresses]
+    #[arg(long, value_name = "ADDRESS|INTERFACE[:PORT]")]
+    pub(crate) listen_addr: Option<String>,
 }
 
 /// Mutable cluster-wide settings.

@@ -5,7 +5,7 @@ mod alter;
 use std::net::IpAddr;
 
 use api::cluster::{Mount, MountError, MountKind, NetworkUse, TaskSpec};
-use api::{ContainerPort, ContainerSpec, Exec, RestartPolicy, parse_size};
+use api::{ContainerPort, ContainerSpec, DetachKeys, Exec, RestartPolicy, parse_size};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Subcommand, ValueEnum};
 
@@ -99,6 +99,8 @@ pub(crate) enum ContainerVerb {
     Attach {
         /// Name, ID or the beginning of an ID
         name: String,
+        #[command(flatten)]
+        terminal: Terminal,
     },
     /// Run a command in a container, as `netctl exec`
     Exec(ExecArgs),
@@ -149,6 +151,14 @@ pub(crate) struct Stop {
     pub(crate) names: Names,
 }
 
+/// Options for the terminal of a process.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Terminal {
+    /// Keys that detach from the terminal and leave the process running
+    #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
+    pub(crate) detach_keys: DetachKeys,
+}
+
 /// A further process in a container.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ExecArgs {
@@ -158,6 +168,8 @@ pub(crate) struct ExecArgs {
     /// Give the command a terminal
     #[arg(short, long)]
     tty: bool,
+    #[command(flatten)]
+    pub(crate) terminal: Terminal,
     /// Variable besides those of the container
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<Variables>,
@@ -209,6 +221,8 @@ pub(crate) struct Run {
     /// Print its ID and leave it running
     #[arg(short, long)]
     pub(crate) detach: bool,
+    #[command(flatten)]
+    pub(crate) terminal: Terminal,
     #[command(flatten)]
     pub(crate) create: Create,
 }

@@ -59,11 +59,13 @@ pub(super) fn request(verb: ClusterVerb) -> Result<ClusterRequest, TemplateError
         ClusterVerb::Init(it) => ClusterRequest::Found(founding(it)),
         ClusterVerb::Join(Join {
             token,
+            availability,
             place,
             managers,
         }) => ClusterRequest::Join(Joining {
             managers,
             token,
+            availability,
             place: node_place(place),
         }),
         ClusterVerb::Leave { force } => ClusterRequest::Leave(force),

@@ -103,7 +103,7 @@ pub(super) async fn execute(
             };
             each(&it.names, wait).await?.tell(out)
         }
-        ContainerVerb::Attach { name } => {
+        ContainerVerb::Attach { name, terminal } => {
             let container = client.container(&name).await?;
             if !container.state.is_active() {
                 let why = "You cannot attach to a stopped container, start it first";
@@ -112,7 +112,7 @@ pub(super) async fn execute(
             let stream_options = stream_options(&container.spec);
             stream_options.check()?;
             let streams = client.attach_container(&name).await?;
-            ended(converse(streams, stream_options).await?)
+            ended(converse(streams, stream_options, terminal.detach_keys).await?)
         }
         ContainerVerb::Exec(args) => exec(client, args).await,
         ContainerVerb::Alter(verb) => alter(client, verb, out).await,
@@ -193,7 +193,7 @@ pub(super) async fn exec(client: &Client, args: ExecArgs) -> Result<(), Failure>
     let streams = client.exec(&args.name, &exec).await?;
     let talk = async {
         tokio::select! {
-            end = converse(streams, stream_options) => end,
+            end = converse(streams, stream_options, args.terminal.detach_keys) => end,
             _ = tokio::signal::ctrl_c() => Err(Failure::Exit(INTERRUPTED)),
         }
     };
@@ -212,7 +212,11 @@ pub(super) async fn start_new(
     run: Run,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let Run { detach, create } = run;
+    let Run {
+        detach,
+        terminal,
+        create,
+    } = run;
     let pull = create.pull;
     let mut spec = create.spec();
     spec.stdin_once = spec.open_stdin && !detach;
@@ -250,7 +254,7 @@ pub(super) async fn start_new(
         return say(&[id], out);
     };
     let mut signals = passed_signals().map_err(Failure::Start)?;
-    let talk = converse(streams, stream_options(&spec));
+    let talk = converse(streams, stream_options(&spec), terminal.detach_keys);
     tokio::pin!(talk);
     let mut endings = 0;
     loop {

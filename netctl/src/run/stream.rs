@@ -4,7 +4,7 @@ use std::future::pending;
 use std::io::{self, IsTerminal, Read as _};
 use std::thread;
 
-use api::{InputStream, Output, OutputStream};
+use api::{DetachKeys, InputStream, Output, OutputStream};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -14,8 +14,6 @@ use crate::output::OutputError;
 
 /// Parts of the input that may wait.
 const QUEUE: usize = 16;
-/// Docker's keys for leaving a process that goes on: Ctrl-P, Ctrl-Q.
-const DETACH: [u8; 2] = [0x10, 0x11];
 
 /// Docker's words.
 const NO_TERMINAL: &str = "the input device is not a TTY";
@@ -95,6 +93,7 @@ impl Drop for Raw {
 pub(super) async fn converse(
     (input, output): (InputStream, OutputStream),
     stream_options: StreamOptions,
+    detach_keys: DetachKeys,
 ) -> Result<End, Failure> {
     let is_terminal = stream_options.has_terminal && io::stdin().is_terminal();
     let _raw = (is_terminal && stream_options.is_interactive)
@@ -106,7 +105,7 @@ pub(super) async fn converse(
     // A process that reads nothing may write all the same.
     tokio::select! {
         end = listen(output) => end,
-        () = speak(input, (keys, stream_options.ends_input), is_terminal.then_some(resized)) => Ok(End::Detached),
+        () = speak(input, (keys, stream_options.ends_input), is_terminal.then_some(resized), detach_keys) => Ok(End::Detached),
     }
 }
 
@@ -131,6 +130,7 @@ async fn speak(
     mut input: InputStream,
     (mut keys, ends_input): (Option<mpsc::Receiver<Vec<u8>>>, bool),
     mut resized: Option<Signal>,
+    mut detach_keys: DetachKeys,
 ) {
     let is_terminal = resized.is_some();
     if keys.is_none() && ends_input {
@@ -140,7 +140,6 @@ async fn speak(
     if is_terminal {
         resize(&mut input).await;
     }
-    let mut last = 0;
     loop {
         let next_key = async {
             match &mut keys {
@@ -157,13 +156,16 @@ async fn speak(
         tokio::select! {
             data = next_key => match data {
                 Some(data) => {
-                    let typed = [&[last], data.as_slice()].concat();
-                    if is_terminal && typed.windows(2).any(|it| it == DETACH) {
-                        return;
-                    }
-                    last = data.last().copied().unwrap_or_default();
+                    let (data, is_detached) = if is_terminal {
+                        detach_keys.filter(&data)
+                    } else {
+                        (data, false)
+                    };
                     // A process that has ended says so.
                     let _ = input.write(&data).await;
+                    if is_detached {
+                        return;
+                    }
                 }
                 None => {
                     keys = None;

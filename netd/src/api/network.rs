@@ -101,6 +101,7 @@ fn local(agent: &Handle) -> Vec<NetworkDetail> {
                 settings: Some(NetworkSettings {
                     created: network.created,
                     labels: network.labels,
+                    ranges: network.ranges,
                     local: true,
                     ..NetworkSettings::default()
                 }),

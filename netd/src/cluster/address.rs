@@ -19,7 +19,7 @@ pub(crate) struct RequestedAddresses {
     /// Underlay address, and port of the node's manager.
     pub(crate) advertise: Option<(IpAddr, Option<u16>)>,
     /// Address at which the node's manager listens.
-    pub(crate) listen: Option<SocketAddr>,
+    pub(crate) listen: Option<(IpAddr, Option<u16>)>,
 }
 
 /// Addresses of the node's manager.
@@ -29,12 +29,12 @@ pub(super) struct Addresses {
     pub(super) listen: SocketAddr,
 }
 
-/// Parses an advertise address with an optional port: `192.0.2.1`, `[2001:db8::1]:2377`, or that of an interface, as in
+/// Parses an address with an optional port: `192.0.2.1`, `[2001:db8::1]:2377`, or that of an interface, as in
 /// `eth0:2377`.
 ///
 /// # Errors
 /// When the text is neither an address nor an interface with one address that other nodes can reach.
-pub(crate) fn parse_advertise_address(text: &str) -> Result<(IpAddr, Option<u16>), BadAddress> {
+pub(crate) fn parse_address(text: &str) -> Result<(IpAddr, Option<u16>), BadAddress> {
     if let Ok(address) = text.parse::<SocketAddr>() {
         return Ok((address.ip(), Some(address.port())));
     }
@@ -63,11 +63,11 @@ pub(crate) fn parse_advertise_address(text: &str) -> Result<(IpAddr, Option<u16>
     }
 }
 
-/// An unusable advertise address.
+/// An unusable address.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadAddress {
     /// It is neither an address nor an interface.
-    #[error("advertise address {0}: neither an IP address nor an interface of this host")]
+    #[error("{0} is neither an IP address nor an interface of this host")]
     Unknown(String),
     /// The interface has no address that other nodes can reach.
     #[error("interface {0} has no usable IPv4 or IPv6 address")]
@@ -115,10 +115,12 @@ impl Addresses {
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
         };
-        let port = port.unwrap_or_else(|| requested.listen.map_or(PORT, |it| it.port()));
+        let listen = requested.listen;
+        let listen = listen.map(|(address, port)| SocketAddr::new(address, port.unwrap_or(PORT)));
+        let port = port.unwrap_or_else(|| listen.map_or(PORT, |it| it.port()));
         Ok(Self {
             advertise: SocketAddr::new(address, port),
-            listen: requested.listen.unwrap_or(SocketAddr::new(any, port)),
+            listen: listen.unwrap_or(SocketAddr::new(any, port)),
         })
     }
 }
@@ -129,13 +131,13 @@ mod tests {
 
     #[test]
     fn an_address_is_given_as_such_or_by_its_interface() {
-        let read = |text| parse_advertise_address(text).unwrap();
+        let read = |text| parse_address(text).unwrap();
         let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
         assert_eq!(read("127.0.0.1"), (loopback, None));
         assert_eq!(read("127.0.0.1:7"), (loopback, Some(7)));
         assert_eq!(read("lo:7"), (loopback, Some(7)));
         assert_eq!(read("[::1]:7"), (Ipv6Addr::LOCALHOST.into(), Some(7)));
-        let refusal = parse_advertise_address("nowhere").unwrap_err().to_string();
+        let refusal = parse_address("nowhere").unwrap_err().to_string();
         assert!(refusal.contains("neither an IP address nor an interface"));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::ca::JoinToken;
-use model::spec::Role;
+use model::spec::{Availability, Role};
 use rpc::{Credentials, Denied};
 
 use super::address::{Addresses, PORT, RequestedAddresses};
@@ -23,6 +23,8 @@ pub(crate) struct JoinRequest {
     pub(crate) managers: Vec<String>,
     pub(crate) token: JoinToken,
     pub(crate) address: RequestedAddresses,
+    /// Whether the node takes tasks.
+    pub(crate) availability: Availability,
 }
 
 pub(super) async fn join(
@@ -32,7 +34,7 @@ pub(super) async fn join(
 ) -> Result<Member, MembershipError> {
     let host = |error: anyhow::Error| MembershipError::Host(error);
     let managers: Vec<_> = request.managers.iter().map(|it| with_port(it)).collect();
-    let (credentials, manager) = request_credentials(&managers, &request.token).await?;
+    let (credentials, manager) = request_credentials(&managers, request).await?;
     let addresses = Addresses::choose(context, request.address, Some(&manager)).await?;
     context.observe_host().await;
     let is_manager = credentials.certificate().identity.role == Role::Manager;
@@ -46,11 +48,11 @@ pub(super) async fn join(
 /// Requests a certificate from one manager after the other; returns it with the address of its manager.
 async fn request_credentials(
     managers: &[String],
-    token: &JoinToken,
+    request: &JoinRequest,
 ) -> Result<(Credentials, String), MembershipError> {
     let mut last = MembershipError::Nowhere;
     for address in managers {
-        match rpc::join(address, token).await {
+        match rpc::join(address, &request.token, request.availability).await {
             Ok(credentials) => return Ok((credentials, address.clone())),
             Err(rpc::Error::Denied(Denied::Token(refusal))) => return Err(refusal.into()),
             Err(source) => {

@@ -52,10 +52,7 @@ impl Services for ManagerServices {
 
     fn is_manager(&self, node: &Identity) -> bool {
         let state = self.manager.state();
-        if state
-            .get::<Node>(node.node)
-            .is_some_and(|it| it.role == Role::Manager)
-        {
+        if has_manager(&state, node.node) {
             return true;
         }
         // Without a leader that it knows, this manager may be behind: the entries it lacks may come from a new one.
@@ -64,8 +61,12 @@ impl Services for ManagerServices {
         !managers.any(|it| Some(it.raft) == leader)
     }
 
-    async fn log(&self, format: Format, request: Vec<u8>) -> Vec<u8> {
-        self.log.handle(format, &request).await
+    async fn log(&self, node: Identity, format: Format, request: Vec<u8>) -> Vec<u8> {
+        if has_manager(&self.manager.state(), node.node) {
+            self.log.handle(format, &request).await
+        } else {
+            self.log.handle_unconfirmed(format, &request).await
+        }
     }
 
     async fn certificate(&self, applicant: Applicant, request: Vec<u8>) -> Result<Chain, Denied> {
@@ -76,12 +77,16 @@ impl Services for ManagerServices {
                 let node = state.get::<Node>(identity.node).ok_or(Denied::Removed)?;
                 issue(&state, &self.tls, &request, (node.id, node.role)).await
             }
-            Applicant::Joining(secret) => {
+            Applicant::Joining(secret, availability) => {
                 let cluster = state.cluster().ok_or(Denied::Unavailable)?;
                 let role = cluster.trust.secrets.role(&secret).ok_or(BadToken)?;
                 let node = Id::new(random());
                 let certificate = issue(&state, &self.tls, &request, (node, role)).await?;
-                let adding = self.manager.command(|draft| add_node(draft, node, role));
+                let adding = self.manager.command(|draft| {
+                    add_node(draft, node, role)?;
+                    draft.change::<Node>(node, |it| it.spec.availability = availability);
+                    Ok(())
+                });
                 adding.await.map_err(|_| Denied::Unavailable)?;
                 Ok(certificate)
             }
@@ -135,10 +140,8 @@ impl Services for ManagerServices {
     }
 
     async fn open_tunnel(&self, from: Identity, to: Id, tunnel: Tunnel) {
-        let is_allowed = |state: &State| {
-            let from = state.get::<Node>(from.node);
-            from.is_some_and(|it| it.role == Role::Manager) && state.get::<Node>(to).is_some()
-        };
+        let is_allowed =
+            |state: &State| has_manager(state, from.node) && state.get::<Node>(to).is_some();
         let forbidden = async {
             let mut index = 0;
             while is_allowed(&self.manager.state()) {
@@ -154,4 +157,9 @@ impl Services for ManagerServices {
     async fn accept_tunnel(&self, node: Identity, request: u64, tunnel: Tunnel) {
         self.tunnels.accept(node.node, request, tunnel);
     }
+}
+
+fn has_manager(state: &State, node: Id) -> bool {
+    let node = state.get::<Node>(node);
+    node.is_some_and(|it| it.role == Role::Manager)
 }

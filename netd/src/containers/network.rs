@@ -37,7 +37,7 @@ const LENGTH: u8 = 20;
 const QUARTER: u32 = 1 << (30 - LENGTH);
 const BLOCK_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x6e65, 0x7465, 0, 0, 0, 0, 0);
 /// Numbers of containers within a quarter.
-const FIRST: u16 = 2;
+pub(super) const FIRST: u16 = 2;
 const LAST: u16 = 1022;
 /// Ports of the node for containers that do not say which, as in Docker.
 const FREE_PORTS: std::ops::Range<u16> = 32768..60999;
@@ -450,7 +450,7 @@ impl Places {
             let address = found.address(*number).v4;
             address.is_none_or(|it| !taken.contains(&it))
         };
-        (FIRST..=found.last()).find(is_free).ok_or(PlaceError::Full)
+        found.assignable().find(is_free).ok_or(PlaceError::Full)
     }
 
     /// The places of a container on networks that there are.

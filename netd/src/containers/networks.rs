@@ -14,7 +14,7 @@ use model::{Family, HostNetworks, LocalNetwork, NetworkName, PerFamily, Vni};
 use serde::{Deserialize, Serialize};
 use tracing::error;
 
-use super::network::topology_name;
+use super::network::{FIRST, topology_name};
 
 /// The first number of such a network on the wire; managers give out lower ones.
 const FIRST_VNI: i64 = 0xff_0000;
@@ -32,6 +32,9 @@ const POOL_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x6e65, 0x7466, 0, 0, 0, 0, 0);
 pub(crate) struct StoredNetwork {
     number: u8,
     pub(crate) subnets: Vec<IpNetwork>,
+    /// Parts of the subnets for containers that state no address.
+    #[serde(default)]
+    pub(crate) ranges: Vec<IpNetwork>,
     #[serde(default)]
     pub(crate) internal: bool,
     #[serde(default)]
@@ -65,6 +68,11 @@ pub(crate) enum NetworkError {
     /// A subnet is no place for containers.
     #[error("subnet {0} is in use, or too small")]
     Subnet(IpNetwork),
+    /// The ranges have no address for a container.
+    #[error(
+        "--ip-range has no address among the first 65,534 of its subnet, or none at the same place in both subnets"
+    )]
+    Range,
     /// There is none left.
     #[error("this node has no subnet left for another network")]
     Full,
@@ -121,6 +129,15 @@ impl StoredNetwork {
             _ => return None,
         };
         u16::try_from(number).ok()
+    }
+
+    /// The numbers for containers that state no address.
+    pub(super) fn assignable(&self) -> impl Iterator<Item = u16> {
+        (FIRST..=self.last()).filter(|number| {
+            let addresses = self.address(*number);
+            let mut ranges = self.ranges.iter();
+            ranges.all(|range| addresses.iter().any(|it| range.contains(*it)))
+        })
     }
 
     /// The last number that a container can have.
@@ -208,10 +225,12 @@ impl Networks {
         let network = StoredNetwork {
             number,
             subnets,
+            ranges: spec.subnets.iter().filter_map(|it| it.range).collect(),
             internal: spec.internal,
             labels: spec.labels,
             created: Some(SystemTime::now().into()),
         };
+        network.assignable().next().ok_or(NetworkError::Range)?;
         self.all.insert(name.clone(), network);
         if let Err(error) = self.save() {
             self.all.remove(&name);

@@ -1,7 +1,5 @@
 //! A node's place in a cluster, and what holds for the cluster as a whole.
 
-use std::net::SocketAddr;
-
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
@@ -120,6 +118,8 @@ pub struct Joining {
     pub managers: Vec<String>,
     /// What lets it in, and says as what.
     pub token: String,
+    /// Whether the node takes tasks.
+    pub availability: Availability,
     /// Where the node is.
     #[serde(flatten)]
     pub place: NodePlace,
@@ -159,8 +159,9 @@ pub struct NodePlace {
     /// Its underlay address, with a port if its manager is reached at another than it listens at; by default the
     /// address by which it reaches others.
     pub advertise_address: Option<String>,
-    /// Where its manager listens, if it has one: port 2377 of all addresses by default.
-    pub listen_address: Option<SocketAddr>,
+    /// Where its manager listens, if it has one: an address or interface, with a port unless that is 2377; all addresses
+    /// by default.
+    pub listen_address: Option<String>,
 }
 
 /// Who signs the certificates of a cluster's nodes.

@@ -39,7 +39,7 @@ pub enum BadLog {
 
 /// Options of files, which are netd's own log in any case.
 const FILE_OPTIONS: [&str; 3] = ["max-size", "max-file", "compress"];
-/// Options that concern what is written about a line. netd writes the time and the stream only.
+/// Options that select attributes of lines, which are added when the log is read.
 const ATTRIBUTES: [&str; 5] = ["labels", "labels-regex", "env", "env-regex", "tag"];
 const SYSLOG_OPTIONS: [&str; 2] = ["syslog-address", "syslog-facility"];
 /// The facilities of syslog.

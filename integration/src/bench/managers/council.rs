@@ -181,7 +181,7 @@ impl Services for Door {
         true
     }
 
-    async fn log(&self, format: Format, request: Vec<u8>) -> Vec<u8> {
+    async fn log(&self, _: Identity, format: Format, request: Vec<u8>) -> Vec<u8> {
         self.0.handle(format, &request).await
     }
 

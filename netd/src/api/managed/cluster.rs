@@ -104,6 +104,7 @@ async fn join(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
         managers: wanted.managers,
         token,
         address: place(&wanted.place)?,
+        availability: wanted.availability.same(),
     };
     let node = membership(&agent)?.join(joining).await?;
     Ok(entered(&agent, node).await)
@@ -144,7 +145,8 @@ async fn unlock(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
     Ok(entered(&agent, node).await)
 }
 
-/// Answers once the parts of netd that the next command may ask know that the node is in a cluster.
+/// Answers once the parts of netd that the next command may ask know that the node is in a cluster, and a manager
+/// has its vote.
 async fn entered(agent: &Handle, node: Id) -> Json<Reference> {
     let (mut manager, mut members) = (agent.manager.clone(), agent.cluster.clone());
     let known = async {
@@ -152,7 +154,10 @@ async fn entered(agent: &Handle, node: Id) -> Json<Reference> {
         // The node's role is known before its gossip begins.
         let facts = membership(agent).ok().and_then(Membership::status);
         if facts.is_some_and(|it| it.role == Role::Manager) {
-            let _ = manager.wait_for(Option::is_some).await;
+            let started = manager.wait_for(Option::is_some).await;
+            if let Some(manager) = started.ok().and_then(|it| it.clone()) {
+                manager.wait_for_vote().await;
+            }
         }
     };
     // What does not begin is a problem of its own, which `status` and the log explain.
@@ -338,12 +343,12 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
 }
 
 fn place(wanted: &NodePlace) -> Result<RequestedAddresses, Refusal> {
-    let address = |text: &String| {
-        let address = cluster::parse_advertise_address(text);
-        address.map_err(|error| Refusal::Unusable(chain(&error)))
-    };
+    let (advertise, listen) = (&wanted.advertise_address, &wanted.listen_address);
+    let advertise = advertise.as_deref().map(cluster::parse_address).transpose();
+    let listen = listen.as_deref().map(cluster::parse_address).transpose();
+    let refusal = |what, error| Refusal::Unusable(format!("invalid {what}: {}", chain(&error)));
     Ok(RequestedAddresses {
-        advertise: wanted.advertise_address.as_ref().map(address).transpose()?,
-        listen: wanted.listen_address,
+        advertise: advertise.map_err(|error| refusal("advertise address", error))?,
+        listen: listen.map_err(|error| refusal("ListenAddr", error))?,
     })
 }

@@ -158,6 +158,12 @@ fn network(state: &control::State, network: &control::Network) -> NetworkDetail 
             settings: Some(NetworkSettings {
                 created: Some(timestamp(network.meta.created)),
                 labels: network.spec.labels.clone(),
+                ranges: network
+                    .spec
+                    .subnets
+                    .iter()
+                    .filter_map(|it| it.range)
+                    .collect(),
                 driver_options: network.spec.driver_options.clone(),
                 attachable: network.spec.attachable,
                 ingress: network.spec.ingress,
