@@ -86,9 +86,9 @@ impl GossipKeyRing {
     pub fn due(&self) -> Option<Time> {
         self.keys.first()?;
         Some(match (self.request, self.rotation) {
-            (Some(RotationReason::NodeRemoved), _) | (Some(_), KeyRotation::Idle) => {
-                Time::default()
-            }
+            (Some(RotationReason::NodeRemoved), _) => Time::default(),
+            // Any node may request one, and this one drops the previous key.
+            (Some(_), KeyRotation::Idle) => self.since.after(USE),
             (_, KeyRotation::Idle) => self.since.after(ROTATION),
             (_, KeyRotation::Accepting { .. }) => self.since.after(ACCEPT),
             (_, KeyRotation::Using) => self.since.after(USE),
@@ -226,14 +226,15 @@ mod tests {
             ("b a".into(), KeyRotation::Idle)
         );
         world.ask(rotate_keys).unwrap();
-        assert_eq!(pass(&mut world, ACCEPT, "d").0, "b d");
+        assert_eq!(pass(&mut world, ACCEPT, "d").0, "b a");
+        assert_eq!(pass(&mut world, USE, "d").0, "b d");
     }
 
     #[test]
     fn a_removed_node_knows_no_key_soon() {
         let mut world = world();
         world.ask(rotate_keys).unwrap();
-        assert_eq!(pass(&mut world, ACCEPT, "b").0, "a b");
+        assert_eq!(pass(&mut world, USE, "b").0, "a b");
         world.decide(revoke_keys);
         assert_eq!(pass(&mut world, ACCEPT, "c").0, "a c", "it knows b");
         assert_eq!(

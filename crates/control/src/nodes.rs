@@ -63,10 +63,14 @@ impl Nodes {
     pub(crate) fn handle_session(
         &mut self,
         node: Id,
-        description: Description,
+        mut description: Description,
         origin: Origin,
         now: Time,
     ) {
+        /// Maximum length in bytes, as in DNS: messages about the node repeat it.
+        const MAX_HOSTNAME: usize = 255;
+        let hostname = &mut description.hostname;
+        hostname.truncate(hostname.floor_char_boundary(MAX_HOSTNAME));
         self.handle_heartbeat(node, now);
         self.updates
             .insert(node, NodeUpdate::Session(Box::new(description), origin));

@@ -67,12 +67,21 @@ fn estimate(change: &Change) -> usize {
         return LEAST;
     };
     let text = |all: &[String]| all.iter().map(String::len).sum::<usize>();
-    let process = match object {
-        Object::Task(task) => &task.spec.process,
-        Object::Service(service) => &service.spec.task.process,
+    let spec = match object {
+        Object::Task(task) => &task.spec,
+        Object::Service(service) => &service.spec.task,
         Object::Secret(secret) => return LEAST + secret.spec.data.len(),
         Object::Config(config) => return LEAST + config.spec.data.len(),
-        Object::Cluster(_) | Object::Node(_) | Object::Network(_) => return LEAST,
+        Object::Node(node) => {
+            let labels = node.description.labels.iter();
+            return LEAST
+                + labels
+                    .map(|(name, value)| name.len() + value.len())
+                    .sum::<usize>();
+        }
+        Object::Cluster(_) | Object::Network(_) => return LEAST,
     };
-    LEAST + text(&process.command) + text(&process.environment)
+    let aliases = spec.networks.iter().flat_map(|it| &it.aliases);
+    let aliases: usize = aliases.map(|it| it.as_str().len()).sum();
+    LEAST + text(&spec.process.command) + text(&spec.process.environment) + aliases
 }

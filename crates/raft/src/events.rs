@@ -7,6 +7,8 @@ use tokio::sync::broadcast::WeakSender;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, watch};
 
+use crate::wire::Membership;
+
 /// The state at a log index.
 #[derive(Clone, Debug, Default)]
 pub struct Committed {
@@ -57,6 +59,7 @@ impl StateEvents {
 #[derive(Clone, Debug)]
 pub(crate) struct Publisher {
     state: watch::Sender<Committed>,
+    membership: watch::Sender<Membership>,
     events: broadcast::Sender<StateEvent>,
 }
 
@@ -67,6 +70,7 @@ impl Publisher {
     pub(crate) fn new() -> Self {
         Self {
             state: watch::Sender::default(),
+            membership: watch::Sender::default(),
             events: broadcast::Sender::new(Self::QUEUE),
         }
     }
@@ -77,6 +81,16 @@ impl Publisher {
             // There may be no receiver.
             let _ = self.events.send(event);
         }
+    }
+
+    pub(crate) fn publish_membership(&self, now: &Membership) {
+        if self.membership.borrow().log_id() != now.log_id() {
+            self.membership.send_replace(now.clone());
+        }
+    }
+
+    pub(crate) fn membership(&self) -> watch::Receiver<Membership> {
+        self.membership.subscribe()
     }
 
     pub(crate) fn state(&self) -> watch::Receiver<Committed> {

@@ -23,7 +23,7 @@ use crate::network::{self, PendingRequest};
 use crate::proposals::Proposal;
 use crate::rekey::Rekey;
 use crate::transport::{Member, Transport};
-use crate::wire::{Raft, Request};
+use crate::wire::{Membership, Raft, Request};
 use crate::write_format::WriteFormat;
 
 mod requests;
@@ -42,6 +42,8 @@ pub struct Log {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) proposals: mpsc::Sender<Proposal>,
     pub(crate) state: watch::Receiver<Committed>,
+    /// The last committed membership. openraft uses a later one as soon as it is appended.
+    pub(crate) membership: watch::Receiver<Membership>,
     pub(crate) events: WeakSender<StateEvent>,
     /// Time of the leader's last message; `None` after a vote for a candidate. Each change resets the election timer.
     pub(crate) leader_seen: watch::Sender<Option<Instant>>,

@@ -141,6 +141,7 @@ impl Machine {
             index: self.applied.map_or(0, |applied| applied.index),
             state: self.state.clone(),
         };
+        self.publisher.publish_membership(&self.membership);
         self.publisher.publish(now, events);
     }
 

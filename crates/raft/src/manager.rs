@@ -131,6 +131,11 @@ impl Manager {
             .collect()
     }
 
+    /// Returns when this manager counts for the quorum, or has ended.
+    pub async fn wait_for_vote(&self) {
+        self.log.wait_for_vote().await;
+    }
+
     /// The events of this manager's state from now on.
     pub fn events(&self) -> StateEvents {
         self.log.events()

@@ -7,12 +7,16 @@ use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 
 use crate::log::{Log, Unavailable, within_timeout};
 use crate::transport::Member;
+use crate::wire::Membership;
 
 /// A member of the log: a voter or a learner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogMember {
     pub member: Member,
     /// Whether it is a voter. Learners receive the log and do not count for the quorum.
+    ///
+    /// A change of voters takes two entries (joint consensus), and counts once the second one is committed. Until then a
+    /// quorum of the former voters is needed, too: two managers that get a third do not survive the loss of their leader.
     pub votes: bool,
 }
 
@@ -53,15 +57,21 @@ impl Log {
     pub fn members(&self) -> Vec<LogMember> {
         let metrics = self.raft.metrics();
         let membership = metrics.borrow().membership_config.clone();
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let committed = self.membership.borrow().clone();
         let member = |(id, address): (&u64, &String)| LogMember {
             member: Member {
                 id: *id,
                 address: address.clone(),
             },
-            votes: voters.contains(id),
+            votes: is_voter(&membership, *id) && is_voter(&committed, *id),
         };
         membership.nodes().map(member).collect()
+    }
+
+    /// Returns when this member is a voter, or the log is closed.
+    pub(crate) async fn wait_for_vote(&self) {
+        let mut membership = self.membership.clone();
+        let _ = membership.wait_for(|now| is_voter(now, self.id)).await;
     }
 
     /// Adds a learner. Only the leader can.
@@ -73,7 +83,7 @@ impl Log {
         self.change(ChangeMembers::AddNodes(node)).await
     }
 
-    /// Makes a learner a voter as soon as it has caught up with the log.
+    /// Makes a learner a voter as soon as it has caught up with the log. Completes an interrupted change.
     ///
     /// # Errors
     /// When it does not catch up within 3 s, or without a quorum.
@@ -130,6 +140,11 @@ impl Log {
         })
         .await
     }
+}
+
+fn is_voter(membership: &Membership, id: u64) -> bool {
+    let sets = membership.membership().get_joint_config();
+    !sets.is_empty() && sets.iter().all(|voters| voters.contains(&id))
 }
 
 impl From<ClientWriteError<u64, String>> for ChangeError {

@@ -63,6 +63,7 @@ impl Log {
     ) -> Result<Self, OpenError> {
         let publisher = Publisher::new();
         let (state, events) = (publisher.state(), publisher.events());
+        let membership = publisher.membership();
         let store = settings.store()?;
         let closing = store.closing();
         let files = {
@@ -114,6 +115,7 @@ impl Log {
             leadership,
             proposals,
             state,
+            membership,
             events,
             leader_seen,
             refused,

@@ -113,8 +113,32 @@ async fn begin(world: &World) {
     for place in 1..MANAGERS {
         process(world, place).await;
         first.log.add(member(place)).await.unwrap();
-        first.log.promote(number(place)).await.unwrap();
+        let log = first.log.clone();
+        let promoting = tokio::spawn(async move { log.promote(number(place)).await });
+        if place + 1 == MANAGERS && world.chance().once_in(2) {
+            lose_first_leader(world).await;
+        } else {
+            promoting.await.unwrap().unwrap();
+        }
     }
+}
+
+/// Turns the leader off as soon as any manager lists all as voters. The others must go on without it.
+async fn lose_first_leader(world: &World) {
+    let lists_all = |it: Process| it.manager.voters().len() == MANAGERS;
+    while !(0..MANAGERS)
+        .filter_map(|it| world.process(it))
+        .any(lists_all)
+    {
+        sleep(Duration::from_millis(1)).await;
+    }
+    world.story().tell("- the first leader is off");
+    world.turn_off(0);
+    if process(world, 1).await.manager.latest().await.is_err() {
+        let what = format_args!("two voters of three have no quorum");
+        world.story().wrong(what);
+    }
+    world.turn_on(0);
 }
 
 /// Waits until everything is as it is to be.

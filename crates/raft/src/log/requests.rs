@@ -22,6 +22,19 @@ impl Log {
         }
     }
 
+    /// The same without proposals, for a sender that this member's state does not know as a manager: it may have been
+    /// demoted, or promoted by entries that this member lacks.
+    pub async fn handle_unconfirmed(&self, format: Format, request: &[u8]) -> Vec<u8> {
+        match formats::decode(format, "Envelope", request) {
+            Ok(Envelope { to, request })
+                if to == self.id && !matches!(request, Request::Propose(_)) =>
+            {
+                self.answer(format, request).await
+            }
+            _ => Vec::new(),
+        }
+    }
+
     async fn answer(&self, format: Format, request: Request) -> Vec<u8> {
         let name = request.answer();
         match request {

@@ -58,6 +58,43 @@ async fn the_next_leader_commits_what_was_submitted_while_the_last_one_ended() {
 }
 
 #[tokio::test]
+async fn an_interrupted_promotion_gives_no_vote_until_it_is_repeated() {
+    let cluster = Cluster::of(2).await;
+    let leader = cluster.leader().await;
+    cluster.open(3).await.unwrap();
+    leader.add(member(3)).await.unwrap();
+    // Polled once, it writes the joint membership only.
+    let change = openraft::ChangeMembers::AddVoterIds([3].into());
+    tokio::select! {
+        biased;
+        _ = leader.raft.change_membership(change, true) => panic!("it needs the others"),
+        () = std::future::ready(()) => {}
+    }
+    add(&leader, 7).await.unwrap();
+    let voters = || leader.members().iter().filter(|it| it.votes).count();
+    assert_eq!(voters(), 2);
+    leader.promote(3).await.unwrap();
+    assert_eq!(voters(), 3);
+    cluster.kill(leader.id);
+    add(&cluster.leader().await, 8).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unconfirmed_manager_proposes_nothing() {
+    let cluster = Cluster::of(1).await;
+    let leader = cluster.leader().await;
+    let envelope = crate::wire::Envelope {
+        to: leader.id,
+        request: Request::Propose(secret(&State::default(), 7)),
+    };
+    let request = crate::wire::encode(Format::NEWEST, "Envelope", &envelope);
+    leader.handle_unconfirmed(Format::NEWEST, &request).await;
+    assert_eq!(secrets(&leader), []);
+    leader.handle(Format::NEWEST, &request).await;
+    assert_eq!(secrets(&leader), [Id::new(7)]);
+}
+
+#[tokio::test]
 async fn a_leader_that_transfers_its_leadership_becomes_a_follower() {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
