@@ -80,7 +80,8 @@ enum Task {
     Lab(Passed),
     /// Measures netd and comparable systems in the same run (as root), with optimised binaries.
     ///
-    /// Names select measurements (default: all); `--json` prints one object per line.
+    /// Names select measurements (default: all); `--json` prints one object per line. `--vm encrypted`
+    /// measures on Debian's kernel in an emulated machine, with its WireGuard and IPsec.
     Bench(Passed),
 }
 
@@ -138,6 +139,10 @@ fn execute(task: Task) -> Result<ExitCode> {
         Task::Fix => verify::fix(&workspace)?,
         Task::Demo(passed) => lab(&workspace, Profile::Dev, &["demo"], passed)?,
         Task::Lab(passed) => lab(&workspace, Profile::Dev, &[], passed)?,
+        Task::Bench(Passed { mut arguments }) if arguments.iter().any(|it| it == "--vm") => {
+            arguments.retain(|it| it != "--vm");
+            vm::bench(&workspace, &arguments)?;
+        }
         Task::Bench(passed) => {
             setup::peers()?;
             lab(&workspace, Profile::Release, &["bench"], passed)?;

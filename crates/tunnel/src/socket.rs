@@ -64,7 +64,10 @@ impl TunnelSocket {
         let send = |runs: &[Run]| match runs {
             [run] if run.is_single() => usize::from(self.send(batch.bytes(run), run.to).is_err()),
             [run] => self.send_segmented(batch.bytes(run), run),
-            singles => self.send_each(singles.iter().map(|it| (batch.bytes(it), it.to))),
+            singles => {
+                let packets = singles.iter().map(|it| (batch.bytes(it), it.to));
+                self.send_each(&packets.collect::<Vec<_>>())
+            }
         };
         let runs = batch.runs();
         let parts = runs.chunk_by(|one, next| one.is_single() && next.is_single());
@@ -81,14 +84,16 @@ impl TunnelSocket {
             Ok(_) => 0,
             // The interface to this peer computes no checksums, or its path has a smaller MTU: `EMSGSIZE` since Linux 6.14.
             Err(Errno::EIO | Errno::EINVAL | Errno::EOPNOTSUPP | Errno::EMSGSIZE) => {
-                self.send_each(packets.map(|it| (it, run.to)))
+                self.send_each(&packets.map(|it| (it, run.to)).collect::<Vec<_>>())
             }
             Err(_) => packets.len(),
         }
     }
 
-    fn send_each<'a>(&self, packets: impl Iterator<Item = (&'a [u8], SocketAddr)>) -> usize {
-        let parts = packets.map(|(bytes, to)| (mapped(to).as_any(), [IoSlice::new(bytes)]));
+    fn send_each(&self, packets: &[(&[u8], SocketAddr)]) -> usize {
+        let parts = packets
+            .iter()
+            .map(|(bytes, to)| (mapped(*to).as_any(), [IoSlice::new(bytes)]));
         let parts: Vec<_> = parts.collect();
         let mut controls: Vec<_> = parts
             .iter()

@@ -1,35 +1,26 @@
-//! Encrypted networks against plain ones, between the same nodes.
+//! Encrypted networks against plain ones, between the same nodes, and against the kernel's overlay in IPsec.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::fabric;
+use super::fabric::{self, Fabric};
+use super::reference::{self, Member};
 use super::report::Row;
 use super::rounds::{self, Comparison, Contest};
 use super::traffic::{PORT, Path, Work};
 use super::{Effort, progress};
-use crate::lab::{Lab, Mode, Spec};
+use crate::lab::{Family, Lab, Mode, Spec};
 use crate::netns;
 use crate::process::{self, Process};
 
 const NAME: &str = "encrypted";
 
-/// What is measured, and what an operation is.
-const WORKS: [(Work, &[Comparison]); 3] = [
-    (
-        Work::Transfer,
-        &[Comparison::new("throughput", "encrypted", "plain")],
-    ),
-    (
-        Work::Rr,
-        &[Comparison::new("requests", "encrypted", "plain")],
-    ),
-    (
-        Work::Crr,
-        &[Comparison::new("connections", "encrypted", "plain")],
-    ),
+/// What is measured, with its variants against the plain network and against IPsec.
+const WORKS: [(Work, [&str; 2]); 3] = [
+    (Work::Transfer, ["throughput", "throughput-ipsec"]),
+    (Work::Rr, ["requests", "requests-ipsec"]),
+    (Work::Crr, ["connections", "connections-ipsec"]),
 ];
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
@@ -65,21 +56,42 @@ fn measure(lab: &Lab, servers: &mut Vec<String>, effort: &Effort) -> Result<Vec<
             targets: vec![SocketAddr::new(server.address, PORT)],
         });
     }
-    let mut own = BTreeSet::from([i32::try_from(std::process::id()).context("a process")?]);
+    let mut peer = Fabric::new(2, 0)?;
+    paths.extend(ipsec(&mut peer)?);
+    let mut own = peer.processes()?;
     for namespace in netns::all()? {
         if namespace.starts_with(&lab.namespace("")) {
             own.extend(process::inside(&namespace)?.iter().map(|it| it.pid));
         }
     }
     let mut rows = Vec::new();
-    for (work, comparisons) in WORKS {
+    for (work, variants) in WORKS {
+        let peers = variants.into_iter().zip(&paths[1..]);
+        let comparisons = peers.map(|(variant, it)| Comparison::new(variant, "encrypted", it.name));
         let contest = Contest {
             name: NAME,
             work,
             paths: &paths,
-            comparisons,
+            comparisons: &comparisons.collect::<Vec<_>>(),
         };
         rows.extend(rounds::compare(contest, &own, effort)?);
     }
+    peer.down()?;
     Ok(rows)
+}
+
+/// `None` where the kernel has no ESP.
+fn ipsec(fabric: &mut Fabric) -> Result<Option<Path>> {
+    let tasks = [("ask", "n1", 11), ("answer", "n2", 12)];
+    fabric.add_tasks(&tasks.map(|(task, node, _)| (task, node)))?;
+    let members = tasks.map(|(task, node, host)| Member { task, node, host });
+    reference::connect(fabric, &members)?;
+    if let Err(error) = reference::encrypt(fabric, &members) {
+        progress(&format!("IPsec is not measured, try --vm: {error:#}"));
+        return Ok(None);
+    }
+    fabric.ask_from("ask")?;
+    fabric.serve("answer")?;
+    let server = (Some(members[1].address(Family::V4)), PORT);
+    fabric.path("ipsec", "ask", server).map(Some)
 }

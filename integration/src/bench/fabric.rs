@@ -144,7 +144,7 @@ impl Fabric {
     }
 
     /// Every process of the lab, and this one.
-    fn processes(&self) -> Result<BTreeSet<i32>> {
+    pub(super) fn processes(&self) -> Result<BTreeSet<i32>> {
         let document = self.lab.document();
         let nodes = document.nodes.iter().map(|node| &node.namespace);
         let tasks = document.tasks.iter().map(|task| &task.namespace);

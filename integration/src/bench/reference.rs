@@ -14,6 +14,8 @@ use super::fabric::Fabric;
 const PORT: u16 = 4789;
 const VNI: u32 = 77;
 const MTU: u32 = 1450;
+/// Octets that ESP adds at most.
+const ESP: u32 = 30;
 
 /// One task of the reference overlay.
 #[derive(Clone, Debug)]
@@ -46,6 +48,29 @@ pub(super) fn connect(fabric: &Fabric, members: &[Member; 2]) -> Result<()> {
     for (own, other) in [(0, 1), (1, 0)] {
         attach(fabric, &members[own], &members[other])
             .with_context(|| format!("connect {} by bridge and VXLAN", members[own].task))?;
+    }
+    Ok(())
+}
+
+/// Encrypts that overlay as Docker does for `--opt encrypted`: ESP with AES-GCM in transport mode, for the VXLAN port. Fails
+/// where the kernel has no ESP.
+pub(super) fn encrypt(fabric: &Fabric, members: &[Member; 2]) -> Result<()> {
+    let lab = fabric.lab();
+    let ends = [lab.vtep(members[0].node)?, lab.vtep(members[1].node)?];
+    let key = "11".repeat(20);
+    for (member, own) in members.iter().zip(ends) {
+        let mut batch = String::new();
+        for (spi, from, to) in [(0x101, ends[0], ends[1]), (0x102, ends[1], ends[0])] {
+            let direction = if from == own { "out" } else { "in" };
+            let pair = format!("src {from} dst {to}");
+            batch.push_str(&format!(
+                "xfrm state add {pair} proto esp spi {spi} mode transport aead rfc4106(gcm(aes)) 0x{key} 64\n\
+                 xfrm policy add {pair} proto udp dport {PORT} dir {direction} tmpl proto esp mode transport\n"
+            ));
+        }
+        command::ip_batch(Some(&lab.namespace(member.node)), &batch)?;
+        let mtu = format!("link set eth0 mtu {}\n", MTU - ESP);
+        command::ip_batch(Some(&lab.namespace(member.task)), &mtu)?;
     }
     Ok(())
 }

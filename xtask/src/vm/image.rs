@@ -14,10 +14,10 @@ use crate::process::{command, find, output};
 
 /// Programs called by the tests and the init process.
 const PROGRAMS: &[&str] = &[
-    "bash", "cat", "cp", "curl", "cut", "date", "env", "ethtool", "find", "grep", "head", "id",
-    "ip", "kill", "ln", "ls", "mkdir", "modprobe", "mount", "mv", "nft", "nsenter", "ping", "ps",
-    "rm", "sed", "setsid", "sh", "sleep", "sort", "ss", "stty", "sysctl", "tail", "tc", "timeout",
-    "touch", "tr", "true", "umount", "uname", "unshare", "wc",
+    "bash", "bridge", "cat", "cp", "curl", "cut", "date", "env", "ethtool", "find", "grep", "head",
+    "id", "ip", "kill", "ln", "ls", "mkdir", "modprobe", "mount", "mv", "nft", "nsenter", "ping",
+    "ps", "rm", "sed", "setsid", "sh", "sleep", "sort", "ss", "stty", "sysctl", "tail", "tc",
+    "timeout", "touch", "tr", "true", "umount", "uname", "unshare", "wc",
 ];
 
 /// Directories of kernel modules to include; their dependencies are also in these directories.

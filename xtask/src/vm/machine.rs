@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::process::{command, print, say};
-use crate::testing::{Limits, Output, Tally, program};
+use crate::testing::{Limits, Outcome, Output, Tally, program};
 use crate::workspace::Workspace;
 
 const MEMORY: &str = "4096";
@@ -55,11 +55,7 @@ impl Machine {
 
     /// Starts the machine, waits for its end, and counts its tests.
     pub(super) fn run(&self, boot: &Boot<'_>) -> Result<Tally> {
-        let limits = Limits {
-            time: boot.time,
-            output: Output::Live,
-        };
-        let outcome = program::run(&mut self.command(boot), "the virtual machine", &limits)?;
+        let outcome = self.boot(boot, Output::Live)?;
         for failure in &outcome.failures {
             print(&format!("FAILED {failure}"));
         }
@@ -75,6 +71,13 @@ impl Machine {
         }
         print(&format!("took {:.0} s", outcome.took.as_secs_f64()));
         Ok(tally)
+    }
+
+    /// Starts the machine and waits for its end.
+    pub(super) fn boot(&self, boot: &Boot<'_>, output: Output) -> Result<Outcome> {
+        let time = boot.time;
+        let limits = Limits { time, output };
+        program::run(&mut self.command(boot), "the virtual machine", &limits)
     }
 
     /// What the script wrote at its end.

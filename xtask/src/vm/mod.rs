@@ -2,6 +2,7 @@
 //! package on a whole Debian.
 
 mod archive;
+mod bench;
 mod debian;
 mod image;
 mod kernel;
@@ -17,6 +18,8 @@ use crate::process::say;
 use crate::setup;
 use crate::testing::{Tally, finish};
 use crate::workspace::Workspace;
+
+pub(crate) use bench::bench;
 
 /// Selects the test of the Debian package.
 const PACKAGE: &str = "package";

@@ -23,8 +23,8 @@ use super::machine::{Boot, Machine};
 /// verifier at each start of a netd.
 const LIMIT: Duration = Duration::from_secs(90 * 60);
 /// The factor for time limits in tests.
-const SLOWNESS_VARIABLE: &str = "NETD_TEST_SLOWNESS";
-const SLOWNESS: &str = "30";
+pub(super) const SLOWNESS_VARIABLE: &str = "NETD_TEST_SLOWNESS";
+pub(super) const SLOWNESS: &str = "30";
 /// Number of random packets for each program.
 const PACKETS_VARIABLE: &str = "NETD_TEST_PACKETS";
 const PACKETS: &str = "400";
