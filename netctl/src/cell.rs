@@ -85,7 +85,7 @@ pub(crate) fn short_span(time: Duration) -> String {
     }
 }
 
-/// How many of the nodes that were asked for something have done it, and who has not.
+/// Describes how many nodes have confirmed a request, and which have not.
 pub(crate) fn confirmed(members: u64, missing: &[String], after_ms: f64) -> String {
     let confirmed = members.saturating_sub(missing.len() as u64);
     let digits = usize::from(after_ms < 10.0);

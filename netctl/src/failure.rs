@@ -30,7 +30,7 @@ pub(crate) enum Failure {
     /// Not every node has confirmed a change; those were named already.
     #[error("some nodes have not confirmed it")]
     Unconfirmed,
-    /// A name has no answer; why was told already.
+    /// A name did not resolve; the reason is already printed.
     #[error("the name does not resolve")]
     Unresolved,
     /// Managers have paused an update until the operator decides.
@@ -66,7 +66,8 @@ pub(crate) enum Failure {
         /// Why.
         source: io::Error,
     },
-    /// A process in a container has ended with this code, or there is none; why was told already.
+    /// A process in a container exited with this code, or did not start; the reason is already
+    /// printed.
     #[error("exit code {0}")]
     Exit(u8),
     /// A process in a container could not be started.
@@ -78,7 +79,7 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// How the process ends, and what it says before.
+    /// The exit code, and the message to print before exiting.
     pub(crate) fn outcome(&self) -> (ExitCode, Option<String>) {
         match self {
             // The reader closed the pipe, as in `netctl flow ls | head -1`.

@@ -1,8 +1,8 @@
 //! `netctl`: shows what netd does on this node, over netd's unix socket.
 //!
-//! The road of a command: [`args`] is what was typed, [`request`] what is meant, [`run`] asks
-//! netd and picks, [`noun`] says how each kind of object looks, [`output`] writes it as table, JSON
-//! or by a template. Answers go to standard output, everything else to standard error.
+//! Path of a command: [`args`] parses it, [`request`] interprets it, [`run`] queries netd and
+//! filters, [`noun`] formats each kind of object, [`output`] writes a table, JSON or a template.
+//! Results go to standard output, everything else to standard error.
 
 #![forbid(unsafe_code)]
 
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
     };
     let (code, message) = failure.outcome();
     if let Some(message) = message {
-        // The exit code says it, too.
+        // The exit code reports the failure, too.
         let _ = writeln!(io::stderr(), "netctl: {message}");
     }
     code

@@ -360,7 +360,7 @@ async fn each<'a, T, F: Future<Output = Result<T, ClientError>>>(
 }
 
 impl<T: Shown> Found<T> {
-    /// Shows what was found, then says what was not.
+    /// Prints the objects found, then reports the missing ones.
     fn show(
         &self,
         format: &Format,
@@ -373,7 +373,7 @@ impl<T: Shown> Found<T> {
 }
 
 impl<T> Found<T> {
-    /// Says what was refused.
+    /// Reports the refusals.
     fn complain(&self) -> Result<(), Failure> {
         for refusal in &self.refusals {
             // Nothing is left to be done when messages cannot be written either.

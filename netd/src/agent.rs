@@ -1,4 +1,4 @@
-//! The driver: one loop that brings this node to what the topology says, and tells what it did.
+//! The driver: one loop that reconciles this node with the topology and publishes the result.
 //!
 //! The file is edited, a signal comes, an interface of the node changes, time passes: each leads to
 //! one pass of [`node::NodeAgent`], which ends by publishing a new [`State`]. Questions about
@@ -75,7 +75,7 @@ pub(crate) struct Parts {
     pub(crate) names: crate::dns::Lookup,
     /// The manager on this node, while it has one.
     pub(crate) manager: watch::Receiver<Option<Manager>>,
-    /// This node's place in a cluster with managers; `None` where files say what nodes have.
+    /// This node's membership in a cluster with managers; `None` if files configure the nodes.
     pub(crate) membership: Option<Membership>,
     /// The images of this node.
     pub(crate) images: Images,

@@ -1,4 +1,4 @@
-//! What netd does when it is called: be the daemon, or one of the things that end by themselves.
+//! netd's commands: the daemon, and those that run once and exit.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -56,7 +56,7 @@ fn check(given: Given) -> Result<()> {
     writeln!(io::stdout(), "{}", checked(given)?).context("write the result")
 }
 
-/// Tells what is wrong with the settings and with the topology, all at once.
+/// Reports all errors in the settings and the topology at once.
 fn checked(given: Given) -> Result<String> {
     let (check, settings) = given.check();
     let nothing = || Ok("no errors in the settings; there is no topology file".to_owned());
@@ -69,7 +69,7 @@ fn checked(given: Given) -> Result<String> {
     }
 }
 
-/// What is said of a topology without mistakes.
+/// Checks a topology, and summarises it if it is valid.
 fn check_topology(check: &Check) -> Result<String> {
     if check.is_local {
         return check_own(check);
@@ -99,11 +99,11 @@ fn check_own(check: &Check) -> Result<String> {
         .node
         .clone()
         .context("--node is needed: whose file is it?")?;
-    // The daemon does without one, but nobody asks about a file that is not there.
+    // The daemon tolerates a missing file; an explicit check does not.
     if let Err(error) = fs::metadata(&check.topology) {
         bail!("{}: {error}", check.topology.display());
     }
-    // What follows from the address is right for all of a family or for none.
+    // The result is the same for every address of a family.
     let address = IpAddr::from([192, 0, 2, 1]);
     let own = Own::read(&check.topology, &Place { node, address }).map_err(listed)?;
     let (part, missing) = own.present(|_, _| false);
@@ -150,7 +150,7 @@ fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
         cleaned.removed.extend(ended);
     }
     for place in holder::places(wanted.instance.as_deref()) {
-        // What is of a netd that runs stays, and is told of already.
+        // Resources of a running netd are kept, and already reported.
         let goes = if wanted.dry_run {
             holder::is_free(&place)
         } else {
@@ -197,9 +197,9 @@ fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
     bail!("{}", problems.join("\n"));
 }
 
-/// Tells why the process ends, on standard error.
+/// Prints a fatal error to standard error.
 pub(crate) fn complain(error: &anyhow::Error) {
-    // When nobody reads the errors, nobody reads this one.
+    // If standard error is closed, there is nowhere to report that.
     let _ = writeln!(io::stderr(), "{error:#}");
 }
 

@@ -1,5 +1,5 @@
-//! What netd is told at start: by a file, by the environment, by flags, each before the one ahead
-//! of it. Everything is checked before anything starts, and everything wrong is told at once.
+//! Startup configuration: flags override the environment, which overrides the file. All of it is
+//! validated before anything starts, and all errors are reported at once.
 
 mod args;
 mod file;
@@ -27,7 +27,7 @@ pub(crate) struct Config {
     /// `static`: the topology file, the same on every node. Where nodes find each other this is `local`: the
     /// file of this node alone; it need not exist. Default: `/etc/netd/local.toml`. Managers need no file.
     pub(crate) topology: PathBuf,
-    /// Who tells this node of the others.
+    /// Source of information about the other nodes.
     pub(crate) source: Source,
     /// `node`: which node of the cluster this one is. Default: the host's name.
     pub(crate) node: NodeName,
@@ -36,9 +36,9 @@ pub(crate) struct Config {
     pub(crate) instance: String,
     /// `socket`: where the local API listens. Default: `/run/netd/netd.sock`.
     pub(crate) socket: PathBuf,
-    /// `state_dir`: what has to outlive netd: settings as they were before it, endpoints that drain, what
-    /// other nodes have said. The first may be lost when the host is started again, the others should not.
-    /// Default: `/var/lib/netd/INSTANCE`.
+    /// `state_dir`: state that outlives netd: the host's original settings, draining endpoints,
+    /// records of other nodes. The first may be lost at a reboot, the others should not. Default:
+    /// `/var/lib/netd/INSTANCE`.
     pub(crate) state_dir: PathBuf,
     /// `bpffs`: the BPF file system, mounted if need be. Default: `/sys/fs/bpf`.
     pub(crate) bpffs: PathBuf,
@@ -104,12 +104,12 @@ pub(crate) struct DockerCluster {
     pub(crate) strategy: docker::Strategy,
 }
 
-/// Who tells a node of the others, and what it has itself.
+/// Source of a node's own topology and of that of the other nodes.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
     /// A file that names all of them.
     File,
-    /// The others, by gossip; a file says what this one has.
+    /// Gossip for the other nodes, a file for this one.
     Others(Gossip),
     /// The managers of the cluster that it is in, if it is in one.
     Managers(Managed),
@@ -124,13 +124,13 @@ impl Source {
         }
     }
 
-    /// Whether managers say what this node has.
+    /// Whether managers configure this node.
     pub(crate) const fn is_managed(&self) -> bool {
         matches!(self, Self::Managers(_))
     }
 }
 
-/// What is logged, and how.
+/// Log filter and format.
 #[derive(Clone, Debug)]
 pub(crate) struct Logging {
     /// `log`: levels, each of everything or, as in `info,dataplane=debug`, of a target. Default:
@@ -150,7 +150,7 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// What is to be checked by `netd check`.
+/// Input of `netd check`.
 #[derive(Clone, Debug)]
 pub(crate) struct Check {
     /// The topology file.
@@ -175,7 +175,7 @@ impl std::error::Error for ConfigErrors {}
 
 /// Stands for the node where none is needed: any name will do.
 const ANY_NODE: &str = "any";
-/// Where instances keep their state unless told otherwise.
+/// Default parent of the instances' state directories.
 const STATE_DIR: &str = "/var/lib/netd";
 /// Entries that the flow table may have.
 const FLOW_CAPACITY: RangeInclusive<u32> = 1024..=16_777_216;
@@ -192,7 +192,7 @@ const CERTIFICATES: [&str; 3] = [
 const AUDIT_INTERVAL: RangeInclusive<u32> = 1..=86_400;
 const DEFAULT_AUDIT_INTERVAL: u32 = 30;
 
-/// Values as they were given, by key, each with who gave it.
+/// Raw values by key, each with its origin.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Given {
     values: BTreeMap<&'static str, (String, String)>,
@@ -278,8 +278,8 @@ impl Given {
         }
     }
 
-    /// What `netd check` is to look at, and what a start would refuse of the settings. The topology
-    /// is known even then, if it is given.
+    /// Returns the input of `netd check`, and the errors in the settings that would prevent a
+    /// start. The topology, if given, is returned despite them.
     pub(crate) fn check(mut self) -> (Option<Check>, Result<(), ConfigErrors>) {
         let topology = self.text("static");
         let node = self.text("node");
@@ -310,7 +310,7 @@ impl Given {
         (check, self.config().map(drop))
     }
 
-    /// What `netd cleanup` is to remove.
+    /// Returns the scope of `netd cleanup`.
     pub(crate) fn cleanup(mut self, dry_run: bool) -> Result<dataplane::Cleanup, ConfigErrors> {
         let instance = self.instance().map(|name| name.to_string());
         let own_state = match &instance {
@@ -484,7 +484,7 @@ impl Given {
         }
     }
 
-    /// Hosts with ports; `https://` before them says nothing new.
+    /// Hosts with ports; a leading `https://` is ignored.
     fn hosts(&mut self, key: &'static str) -> Vec<String> {
         let text = self.text(key).unwrap_or_default();
         let parts = text.split(',').map(str::trim).filter(|it| !it.is_empty());
@@ -526,7 +526,7 @@ impl Given {
     }
 }
 
-/// Where the BPF file system is unless told otherwise.
+/// Default mount point of the BPF file system.
 const BPFFS: &str = "/sys/fs/bpf";
 
 #[cfg(test)]

@@ -166,7 +166,7 @@ impl Containers {
     }
 
     /// Notes what has happened to a container.
-    pub(crate) fn tell(&self, action: &str, container: &Container) {
+    pub(crate) fn emit(&self, action: &str, container: &Container) {
         let record = container.record();
         let image = record
             .spec
@@ -190,7 +190,7 @@ impl Containers {
         self.0.attachments.clone()
     }
 
-    /// What the leader is asked for; `None` for a container that is on no network of the cluster.
+    /// The attachment to request from the leader; `None` for a container on no cluster network.
     fn attachment(&self, id: Id, record: &Record) -> Option<ContainerAttachment> {
         let who = record.identity(id);
         let networks = self.0.network.shared(&record.spec.task.networks);
@@ -204,12 +204,12 @@ impl Containers {
         })
     }
 
-    /// What the data plane has to know.
+    /// The containers' part of the topology.
     pub(crate) fn part(&self) -> watch::Receiver<Arc<LocalPart>> {
         self.0.network.part()
     }
 
-    /// Has all containers go on that should run. `agent` says when they have their networks.
+    /// Resumes all containers that should run. `agent` reports when their networks are ready.
     pub(crate) fn start(&self, agent: watch::Receiver<Arc<State>>) {
         if self.0.agent.set(agent).is_err() {
             error!("containers are started twice");
@@ -327,7 +327,7 @@ impl Containers {
             lock(&self.0.all).remove(&id);
             return Err(ContainerError::Write(error));
         }
-        self.tell("create", &container);
+        self.emit("create", &container);
         Ok(container)
     }
 
@@ -367,7 +367,7 @@ impl Containers {
         container.change(|record| record.restarts = 0);
         let (told, heard) = oneshot::channel();
         self.spawn(container, None, Some(told));
-        // Its life tells in any case.
+        // The lifecycle task always replies.
         heard.await.unwrap_or(Ok(()))?;
         Ok(())
     }
@@ -393,7 +393,7 @@ impl Containers {
     async fn forget(&self, container: &Arc<Container>) {
         let ended = self.0.executor.clone();
         let (id, directory) = (container.id, container.directory.clone());
-        // Whoever copies its files has some time to end.
+        // Give running file copies time to finish.
         let _files = timeout(COPYING, container.files.lock()).await;
         let removing = container.clone();
         let removed = spawn_blocking(move || {
@@ -410,7 +410,7 @@ impl Containers {
             );
         }
         lock(&self.0.all).remove(&container.id);
-        self.tell("destroy", container);
+        self.emit("destroy", container);
         container.phase.send_modify(|phase| {
             phase.state = ContainerState::Exited;
             phase.is_gone = true;
@@ -495,7 +495,8 @@ pub(crate) fn used_images(state: &Path) -> io::Result<BTreeSet<Digest>> {
     Ok(digests.collect())
 }
 
-/// Ends all containers in a state directory whose netd does not run, and removes what there is of them. Tells what that is.
+/// Stops and removes all containers in a state directory whose netd is not running. Returns a list
+/// of them.
 ///
 /// # Errors
 /// When something is left.

@@ -1,11 +1,11 @@
-//! The name servers of this node's tasks: their sockets, and questions that the node's own resolvers
-//! answer. What is answered is decided in `gossip::names`.
+//! DNS servers for this node's tasks: their sockets, and forwarding to the node's resolvers.
+//! `gossip::names` decides the answers.
 //!
 //! One thread serves all tasks, apart from the agent: neither waits for the other. A task's queries are
 //! taken in batches, task after task, so that none starves another.
 //!
 //! ```text
-//! agent ─ Names: sockets, what may be said ─►┐ thread
+//! agent ─ Names: sockets, visible names ────►┐ thread
 //! a task's queries ─ Client ─► answer │ forward ─ Upstream ─► the node's resolvers
 //! ```
 

@@ -1,7 +1,8 @@
-//! What this node does with its assignment: the life of its tasks.
+//! Runs the tasks assigned to this node.
 //!
-//! One task owns them all. Each has a `life` of its own, which hears what its task is to come to and says what it
-//! has come to. All that goes on to the manager, and to the data plane as this node's part of the topology.
+//! One async task owns them all. Each has its own `life`, which receives the desired state and
+//! reports the status. Statuses go to the manager, and to the data plane as this node's part of the
+//! topology.
 
 mod files;
 mod image;
@@ -39,7 +40,7 @@ pub(crate) use part::full_name;
 pub(crate) const TASKS: &str = "tasks";
 /// How many words of tasks may wait for the manager.
 const BACKLOG: usize = 64;
-/// After how long everything is said again: a manager that has just begun to lead may have missed it.
+/// Interval at which all statuses are resent: a new leader may have missed them.
 const REPEAT: Duration = Duration::from_secs(5);
 
 /// Where tasks live.
@@ -53,7 +54,7 @@ pub(crate) struct Host {
     pub(crate) executor: Executor,
     /// Has endpoints take leave of all nodes; `None` where there are no others.
     pub(crate) live: Option<Live>,
-    /// Tells when the data plane may have connected a task.
+    /// Signals that the data plane may have connected a task.
     pub(crate) agent: Option<watch::Receiver<Arc<State>>>,
     /// The images of containers.
     pub(crate) images: Images,
@@ -61,7 +62,7 @@ pub(crate) struct Host {
     pub(crate) assigned: Assigned,
     /// Places of this node's own containers.
     pub(crate) attachments: Attachments,
-    /// Hears when containers of tasks start and end.
+    /// Receives start and exit events of the tasks' containers.
     pub(crate) events: Events,
 }
 
@@ -69,13 +70,13 @@ pub(crate) struct Host {
 #[derive(Debug)]
 pub(crate) struct Worker {
     host: Arc<Host>,
-    /// What another netd has left, until it is known what is to become of it.
+    /// Tasks left by a previous netd, until they are adopted or removed.
     found: BTreeMap<Id, Option<Running>>,
     assignment: Arc<Assignment>,
     tasks: BTreeMap<Id, Known>,
     lives: JoinSet<()>,
-    /// For those who live.
-    news: mpsc::Sender<(Id, TaskStatus)>,
+    /// Cloned for each task's `life`.
+    statuses: mpsc::Sender<(Id, TaskStatus)>,
     said: mpsc::Sender<NodeReport>,
     part: watch::Sender<raw::Topology>,
 }
@@ -89,8 +90,9 @@ struct Known {
 }
 
 impl Worker {
-    /// Follows assignments until there are none any more; tasks then run on, and the next netd finds them. What
-    /// `assignments` and the part of the topology have at first means nothing: both are waited for.
+    /// Follows assignments until the channel closes; tasks then keep running, and the next netd
+    /// finds them. The initial values of `assignments` and of the topology part are ignored: it
+    /// waits for both.
     ///
     /// # Errors
     /// When it cannot be found out what runs.
@@ -99,7 +101,7 @@ impl Worker {
         assignments: watch::Receiver<Arc<Assignment>>,
         said: mpsc::Sender<NodeReport>,
     ) -> Result<watch::Receiver<raw::Topology>, runtime::Error> {
-        let (news, heard) = mpsc::channel(BACKLOG);
+        let (statuses, heard) = mpsc::channel(BACKLOG);
         let (part, parts) = watch::channel(raw::Topology::default());
         let worker = Self {
             found: host.found()?,
@@ -107,7 +109,7 @@ impl Worker {
             assignment: Arc::default(),
             tasks: BTreeMap::new(),
             lives: JoinSet::new(),
-            news,
+            statuses,
             said,
             part,
         };
@@ -207,7 +209,7 @@ impl Worker {
             addresses: given,
             endpoints: part::names(assignment, task),
             desired: wish,
-            news: self.news.clone(),
+            statuses: self.statuses.clone(),
         };
         match running {
             Some(running) => self.lives.spawn(life.resume(running)),
@@ -252,7 +254,7 @@ impl Worker {
     }
 
     async fn say(&self, task: Id, status: TaskStatus) {
-        // Without a manager that listens, it is said again later.
+        // If no manager is listening, the report is resent later.
         let _ = self
             .said
             .send(NodeReport::Status(self.host.node, task, status))
@@ -266,15 +268,15 @@ impl Worker {
         };
         let part = part::part(&self.assignment, state, &self.host.instance);
         self.part.send_if_modified(|now| {
-            let is_news = *now != part;
+            let is_changed = *now != part;
             *now = part;
-            is_news
+            is_changed
         });
     }
 }
 
-/// Ends the tasks of an instance, or of all, whose netd does not run, and removes all that there is of them. Tells
-/// what that is.
+/// Stops and removes the tasks of one instance, or of all, whose netd is not running. Returns a
+/// list of them.
 ///
 /// # Errors
 /// When something is left.
@@ -306,7 +308,7 @@ pub(crate) async fn clean(wanted: &Cleanup) -> Result<Vec<String>> {
     Ok(told)
 }
 
-/// Ends all tasks of an instance that nobody looks after any more.
+/// Stops all tasks of an abandoned instance.
 ///
 /// # Errors
 /// When something is left.
@@ -383,7 +385,7 @@ pub(crate) fn namespace(instance: &str, task: Id) -> Namespace {
     Namespace::at(Path::new(NAMESPACES).join(namespace_name(instance, task)))
 }
 
-/// What the network namespace of a task is called.
+/// Name of a task's network namespace.
 fn namespace_name(instance: &str, task: Id) -> String {
     format!("{instance}-{task}")
 }

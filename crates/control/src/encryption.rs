@@ -14,10 +14,11 @@ use crate::object::{Network, Node, Task};
 use crate::state::State;
 use crate::time::Time;
 
-/// The first format in which nodes hear of encryption: others would send packets of the network in plain text.
+/// The first format that passes encryption settings to nodes: older nodes would send packets of the
+/// network in plain text.
 pub const ENCRYPTION_SINCE: Format = Format::new(5);
 
-/// What a node has to know of encryption.
+/// Encryption settings that a node needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Encryption {
     /// VNIs of the encrypted networks.

@@ -13,7 +13,7 @@ pub struct Facts<'a> {
     pub node: &'a Node,
 }
 
-/// What templates in secrets and configs can refer to besides [`Facts`].
+/// Data that templates in secrets and configs can refer to, besides [`Facts`].
 #[derive(Clone, Debug, Default)]
 pub struct Files<'a> {
     /// Variables of the task, as `NAME=value`.

@@ -259,7 +259,7 @@ impl Gossip {
     /// Follow-up of every input.
     fn proceed(&mut self, now: Instant) {
         self.pull(now);
-        self.tell(now);
+        self.send_updates(now);
         self.confirm();
         self.settle(now);
     }

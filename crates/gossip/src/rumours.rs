@@ -68,7 +68,7 @@ impl Rumours {
     }
 
     /// Records that a table's changes have been sent.
-    pub(crate) fn told(&mut self, owner: &NodeName, next: Instant) {
+    pub(crate) fn mark_sent(&mut self, owner: &NodeName, next: Instant) {
         let Some(topic) = self.topics.get_mut(owner) else {
             return;
         };
@@ -113,7 +113,7 @@ mod tests {
         let (one, other) = ("n1".parse().unwrap(), "n2".parse().unwrap());
         let mut rumours = Rumours::default();
         rumours.add(&one, 7, 2, now);
-        rumours.told(&one, later);
+        rumours.mark_sent(&one, later);
         assert_eq!((rumours.due(now).count(), rumours.next()), (0, Some(later)));
         // Fresh changes are due at once, without repetitions of older ones.
         rumours.add(&one, 9, 2, now);
@@ -122,10 +122,10 @@ mod tests {
             rumours.due(now).collect::<Vec<_>>(),
             [(&one, Some(9)), (&other, Some(3))]
         );
-        rumours.told(&one, later);
-        rumours.told(&other, later);
+        rumours.mark_sent(&one, later);
+        rumours.mark_sent(&other, later);
         assert_eq!(rumours.due(later).collect::<Vec<_>>(), [(&one, None)]);
-        rumours.told(&one, later);
+        rumours.mark_sent(&one, later);
         assert_eq!(rumours.next(), None);
     }
 }

@@ -53,7 +53,7 @@ pub(crate) enum Request {
 /// How the driver ends, with a channel that reports the end.
 #[derive(Debug)]
 pub(crate) enum End {
-    /// The other members are told.
+    /// Leave gracefully, notifying the other members.
     Leave(oneshot::Sender<()>),
     /// The other members consider the node dead.
     Stop(oneshot::Sender<()>),

@@ -1,9 +1,9 @@
 //! Manages the node's gossip keys, and rotates those of all members.
 //!
-//! A rotation has three steps, each confirmed by every live member before the next: all accept the new key; all use it;
-//! all forget the keys before the previous one. So any two members can always decrypt each other's messages. A member
-//! that was away still uses the old key: it gets messages in both until it has the new one, which is sent to it.
-//! speak in the old key, is spoken to in both until it has the new one, and is told.
+//! A rotation has three steps, each confirmed by every live member before the next: all accept the
+//! new key; all use it; all forget the keys before the previous one. So any two members can always
+//! decrypt each other's messages. A member that was away still uses the old key: it gets messages
+//! in both until it has the new one, which is sent to it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -59,8 +59,8 @@ async fn welcome(membership: Membership, name: String, address: SocketAddr) {
 
 /// Probes a member that memberlist considers dead, and reports if it does not answer.
 ///
-/// From time to time a node hears that a member is suspected, but not the member's answer. So a member that still
-/// answers is not dead: it is told of the suspicion, which it refutes to all.
+/// A node sometimes receives a suspicion but misses its refutation. So a member that still answers
+/// is not dead: it is sent the suspicion, and refutes it to all.
 pub(crate) async fn last_call(
     membership: Membership,
     name: NodeName,

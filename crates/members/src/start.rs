@@ -182,7 +182,7 @@ impl Node {
     fn engine(&self, seed: u64) -> Gossip {
         let settings = gossip::Settings::new(self.settings.node.clone(), seed);
         let mut gossip = Gossip::new(settings, self.started);
-        // Before another member can be told that there are none.
+        // Write the records first, so that no member sees an empty table.
         let records = self.settings.records.clone();
         if let Err(error) = gossip.write(records, self.started) {
             tracing::warn!(%error, "this node's former records are not told");

@@ -29,8 +29,8 @@ pub(crate) struct Wal {
 }
 
 impl Wal {
-    /// Replays the whole file. A torn frame at its end counts as never written: no member or client was told that it is
-    /// on disk.
+    /// Replays the whole file. A torn frame at its end counts as never written: it was not
+    /// acknowledged to any member or client.
     ///
     /// The bytes may be in the page cache only, if netd was killed during a write, or the disk has refused an earlier
     /// one. Other managers rely on them as soon as this one answers, so the file is written again.

@@ -18,7 +18,7 @@ use super::value::{Pair, label, nano_cpus, network};
 use super::{FormatArg, ListArgs};
 pub(crate) use alter::{AlterVerb, Connect};
 
-/// What can be done with containers of this node.
+/// Commands for containers of this node.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContainerVerb {
     /// List containers that run
@@ -61,7 +61,7 @@ pub(crate) enum ContainerVerb {
     Unpause(Names),
     /// Copy files or directories between a container and this computer
     Cp {
-        /// What to copy: CONTAINER:PATH, or a path here; - for a tar archive from standard input
+        /// Source: CONTAINER:PATH, or a local path; - for a tar archive from standard input
         #[arg(value_name = "SOURCE")]
         from: String,
         /// Where to: a path here or CONTAINER:PATH; - for a tar archive to standard output
@@ -173,7 +173,7 @@ pub(crate) struct ExecArgs {
     /// Variable besides those of the container
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<Variables>,
-    /// Who runs it: a name or number, with a group behind a colon
+    /// User name or ID, optionally with a group after a colon
     #[arg(short, long, value_name = "USER")]
     user: Option<String>,
     /// Where it starts
@@ -192,7 +192,7 @@ pub(crate) struct ExecArgs {
 }
 
 impl ExecArgs {
-    /// What is meant.
+    /// Converts the arguments to a request.
     pub(crate) fn exec(&self) -> Exec {
         Exec {
             command: self.command.clone(),
@@ -269,13 +269,13 @@ pub(crate) struct Create {
     /// Note about it
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = label)]
     label: Vec<Pair>,
-    /// What it takes for the host's name [default: the beginning of its ID]
+    /// Host name of the container [default: the beginning of its ID]
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
-    /// Who it runs as: a name or number, with a group behind a colon [default: as the image says]
+    /// User name or ID, optionally with a group after a colon [default: from the image]
     #[arg(short, long, value_name = "USER")]
     user: Option<String>,
-    /// Where it starts [default: as the image says]
+    /// Working directory [default: from the image]
     #[arg(short, long, value_name = "DIRECTORY")]
     workdir: Option<String>,
     /// Program in place of the image's entrypoint, with arguments; empty for none
@@ -323,7 +323,7 @@ pub(crate) struct Create {
 }
 
 impl Create {
-    /// What is meant.
+    /// Converts the arguments to a spec.
     pub(crate) fn spec(self) -> ContainerSpec {
         let mut task = TaskSpec {
             command: self.command,

@@ -1,4 +1,4 @@
-//! Convergence: for each node, how many others know the newest that it says of itself.
+//! Convergence: for each node, how many others have its latest records.
 
 use std::time::Duration;
 

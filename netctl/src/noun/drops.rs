@@ -1,5 +1,5 @@
-//! Drop reasons: their table, of those that have occurred unless all are asked for, and a filter by
-//! name. What a reason means is netd's to say.
+//! Drop reasons: their table (by default only those that occurred) and a filter by name. netd
+//! supplies the descriptions.
 
 use std::time::SystemTime;
 

@@ -1,5 +1,5 @@
-//! Endpoints: their table and long form, filters by network, node and service, and what is told of a
-//! change of state.
+//! Endpoints: their table and long form, filters by network, node and service, and messages for
+//! state changes.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -133,7 +133,7 @@ impl Shown for Acknowledged {
     }
 }
 
-/// Describes an endpoint's new state. It is drained when all nodes have said so.
+/// Describes an endpoint's new state. It is drained when all nodes have acknowledged it.
 pub(crate) fn describe_state(change: &Acknowledged) -> Vec<String> {
     let state = match change.state {
         EndpointState::Draining if change.missing.is_empty() => "drained",

@@ -1,5 +1,4 @@
-//! Flows: their table, and filters by what stands in it. Filters are applied here: netd tells all
-//! flows that it has.
+//! Flows: their table, and filters by column. Filters are applied here: netd returns all flows.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! The key of the members' gossip: what is told of its rotation.
+//! The gossip key: messages for its rotation.
 
 use api::KeyRotation;
 

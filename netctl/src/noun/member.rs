@@ -1,4 +1,4 @@
-//! Members of the cluster: their table and long form, and what is told of one that leaves.
+//! Members of the cluster: their table and long form, and messages for a graceful leave.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, SystemTime};

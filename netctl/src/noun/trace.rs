@@ -1,4 +1,4 @@
-//! A traced packet: the arguments of `netctl trace`, and the text that tells its way.
+//! A traced packet: the arguments of `netctl trace`, and the description of its path.
 //!
 //! Shows the predicted path hop by hop with each map lookup. The events of a real packet follow,
 //! each program once, timed from its sending, and last whether both agree. Nothing is asked or
@@ -141,8 +141,7 @@ fn describe_probe(probe: &Probe, is_explained: bool) -> Vec<String> {
     lines
 }
 
-/// The first packet and what answered it, each program's once: packets that were sent again and what
-/// follows say nothing new.
+/// The first packet and its reply, once per program: retransmissions and later packets add nothing.
 fn shown(sightings: &[Sighting]) -> impl Iterator<Item = &Sighting> {
     let same = |one: &Sighting, other: &Sighting| {
         (&one.node, &one.program, one.kind, &one.packet, &one.message)

@@ -34,9 +34,9 @@ pub(crate) enum ClusterRequest {
         /// Whether only the key is shown.
         quiet: bool,
     },
-    /// Show the certificate of the cluster's authority.
+    /// Show the cluster's CA certificate.
     Authority,
-    /// Have another authority take its place.
+    /// Rotate the CA.
     ReplaceAuthority {
         /// Where its certificates are signed, and the file with its own; `None` if managers do it.
         by: Option<(String, PathBuf)>,

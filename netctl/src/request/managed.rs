@@ -103,7 +103,7 @@ impl From<Detach> for Wait {
 /// Filter for a task list.
 #[derive(Debug)]
 pub(crate) enum TasksOf {
-    /// Everybody's.
+    /// No filter.
     All,
     /// Those of these services.
     Services(Vec<String>),

@@ -1,4 +1,4 @@
-//! The cluster as a whole: has something done, and says how to go on.
+//! Cluster commands: sends the request and prints the next steps.
 
 use std::fs::OpenOptions;
 use std::io::Write;

@@ -49,30 +49,30 @@ pub(super) async fn execute(
         }
         ContainerVerb::Start(it) => {
             let start = async |name: &str| named(name, client.start_container(name).await);
-            each(&it.names, start).await?.tell(out)
+            each(&it.names, start).await?.report(out)
         }
         ContainerVerb::Stop(it) => {
             let (names, how) = stop(it);
             let stop = async |name: &str| named(name, client.stop_container(name, &how).await);
-            each(&names, stop).await?.tell(out)
+            each(&names, stop).await?.report(out)
         }
         ContainerVerb::Restart(it) => {
             let (names, how) = stop(it);
             let restart =
                 async |name: &str| named(name, client.restart_container(name, &how).await);
-            each(&names, restart).await?.tell(out)
+            each(&names, restart).await?.report(out)
         }
         ContainerVerb::Kill { signal, names } => {
             let kill = async |name: &str| named(name, client.signal_container(name, &signal).await);
-            each(&names.names, kill).await?.tell(out)
+            each(&names.names, kill).await?.report(out)
         }
         ContainerVerb::Pause(it) => {
             let pause = async |name: &str| named(name, client.pause_container(name, true).await);
-            each(&it.names, pause).await?.tell(out)
+            each(&it.names, pause).await?.report(out)
         }
         ContainerVerb::Unpause(it) => {
             let resume = async |name: &str| named(name, client.pause_container(name, false).await);
-            each(&it.names, resume).await?.tell(out)
+            each(&it.names, resume).await?.report(out)
         }
         ContainerVerb::Cp { from, to } => copy::copy(client, &from, &to, out).await,
         ContainerVerb::Rm { force, names } => {
@@ -80,7 +80,7 @@ pub(super) async fn execute(
                 client.remove_container(name, force).await?;
                 Ok(name.to_owned())
             };
-            each(&names.names, remove).await?.tell(out)
+            each(&names.names, remove).await?.report(out)
         }
         ContainerVerb::Prune { force } => {
             let mut all = client.containers().await?;
@@ -94,14 +94,14 @@ pub(super) async fn execute(
                 client.remove_container(name, false).await?;
                 Ok(name.to_owned())
             };
-            each(&names, remove).await?.tell(out)
+            each(&names, remove).await?.report(out)
         }
         ContainerVerb::Wait(it) => {
             let wait = async |name: &str| {
                 let ended = client.wait_for_container(name, false).await?;
                 Ok(ended.exit.unwrap_or_default().to_string())
             };
-            each(&it.names, wait).await?.tell(out)
+            each(&it.names, wait).await?.report(out)
         }
         ContainerVerb::Attach { name, terminal } => {
             let container = client.container(&name).await?;
@@ -149,7 +149,7 @@ async fn alter(client: &Client, verb: AlterVerb, out: &mut impl Write) -> Result
                 }
                 Ok(name.to_owned())
             };
-            each(&it.names.names, update).await?.tell(out)
+            each(&it.names.names, update).await?.report(out)
         }
     }
 }
@@ -319,7 +319,7 @@ pub(super) async fn usage(client: &Client, names: Vec<String>) -> Result<Vec<Rat
     Ok(rates)
 }
 
-/// Asks a user; a script has no terminal, and means what it says.
+/// Asks for confirmation; a script has no terminal and is not asked.
 fn is_confirmed(question: &str) -> Result<bool, Failure> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(true);
@@ -333,7 +333,7 @@ fn is_confirmed(question: &str) -> Result<bool, Failure> {
 }
 
 fn complain(reason: &str) {
-    // The exit code says it, too.
+    // The exit code reports the failure, too.
     let _ = writeln!(io::stderr(), "netctl: {reason}");
 }
 

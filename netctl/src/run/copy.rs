@@ -121,7 +121,7 @@ fn extract(
             Some(new) => new.join(rest),
             None => rest,
         };
-        // What leads out of the directory is no part of a container's file.
+        // Reject paths that escape the directory.
         let is_inside = place
             .components()
             .all(|it| matches!(it, Component::Normal(_)));

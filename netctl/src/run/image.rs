@@ -60,7 +60,7 @@ pub(super) async fn execute(
                 let removed = client.remove_image(name, force).await;
                 removed.map(|_| name.to_owned())
             };
-            each(&images, remove).await?.tell(out)
+            each(&images, remove).await?.report(out)
         }
         ImageVerb::Prune { all } => {
             let freed = client.prune_images(all).await?.freed;

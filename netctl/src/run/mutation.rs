@@ -80,7 +80,7 @@ pub(super) async fn execute(
         }
         Mutation::UpdateNodes(change) => {
             let update = async |name: &str| done(update_node(client, name, &change).await, name);
-            return each(&change.names, update).await?.tell(out);
+            return each(&change.names, update).await?.report(out);
         }
         Mutation::Scale { scales, wait } => {
             let names: Vec<_> = scales.iter().map(|it| it.name.clone()).collect();
@@ -90,16 +90,16 @@ pub(super) async fn execute(
                 let scaled = client.scale(name, replicas).await;
                 done(scaled, &format!("{name} scaled to {replicas}"))
             };
-            each(&names, scale).await?.tell(out)?;
+            each(&names, scale).await?.report(out)?;
             return finish(client, wait, goal, &names).await;
         }
         Mutation::Remove(collection, names) => {
             let remove = async |name: &str| done(client.remove(collection, name).await, name);
-            return each(&names, remove).await?.tell(out);
+            return each(&names, remove).await?.report(out);
         }
         Mutation::ForceRemoveNodes(names) => {
             let remove = async |name: &str| done(client.force_remove_node(name).await, name);
-            return each(&names, remove).await?.tell(out);
+            return each(&names, remove).await?.report(out);
         }
     };
     let made = [made.id];
@@ -107,7 +107,7 @@ pub(super) async fn execute(
     finish(client, until, goal, &made).await
 }
 
-/// Returns when the place can be entered, and says how.
+/// Waits until the attachment is ready, then prints how to enter it.
 async fn attach(
     client: &Client,
     attaching: &Attaching,
@@ -253,8 +253,8 @@ pub(super) fn say(lines: &[String], out: &mut impl Write) -> Result<(), Failure>
 }
 
 impl Found<String> {
-    /// Says what was done, then what was not.
-    pub(super) fn tell(&self, out: &mut impl Write) -> Result<(), Failure> {
+    /// Prints the successes, then the failures.
+    pub(super) fn report(&self, out: &mut impl Write) -> Result<(), Failure> {
         say(&self.objects, out)?;
         self.complain()
     }

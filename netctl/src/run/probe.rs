@@ -32,7 +32,7 @@ enum Explained {
     Refused,
 }
 
-/// Sends one packet, and tells what became of it beside what was to be expected.
+/// Sends one packet, and compares its observed path with the expected one.
 pub(super) async fn send(
     first: Client,
     others: Vec<Client>,
@@ -165,7 +165,7 @@ async fn compare(
         if !trace.hops.iter().any(|hop| hop.destination == led) {
             differences.push(format!("its socket was led to {led}, another backend"));
         }
-        // What was sent is another packet than the one that was explained.
+        // The packet sent differs from the one that was explained.
         let direct = TraceQuestion {
             destination: led.clone(),
             ..question
@@ -233,7 +233,7 @@ fn unwatched(seen: &Seen) -> Vec<String> {
 }
 
 fn differing<'a>(hops: &'a [Hop], seen: &'a Seen) -> impl Iterator<Item = String> {
-    // What a node expects of another one was read from no table.
+    // Skip hops that were predicted by another node, not read from an eBPF map.
     let known = hops.iter().filter(|hop| hop.verified);
     known.filter_map(|hop| {
         let mut sightings = seen.sightings.iter();
@@ -242,7 +242,7 @@ fn differing<'a>(hops: &'a [Hop], seen: &'a Seen) -> impl Iterator<Item = String
         };
         let refused = |it: &Sighting| it.kind == SightingKind::Probe && it.program == "socket";
         match sightings.find(is_it) {
-            // The same, said by a socket hook before there was a packet.
+            // A socket hook gave the same reason before there was a packet.
             None if seen
                 .sightings
                 .iter()

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a service has to stay as it is to be: managers take a moment to begin, and tasks one to fail.
 const STEADY: Duration = Duration::from_secs(1);
-/// How long managers may be silent; another leads after a second or two.
+/// How long managers may be unresponsive; a new leader is elected within a second or two.
 const SILENCE: Duration = Duration::from_secs(20);
 
 /// Failed tasks after which netctl stops waiting. The first ones may fail because a service they need is not ready.
@@ -172,7 +172,7 @@ async fn converge(client: &Client, service: &str, goal: Goal) -> Result<(), Fail
     Ok(())
 }
 
-/// Waits until one authority has taken another's place, which it returns.
+/// Waits until the CA rotation is complete, and returns the new CA.
 pub(super) async fn succession(
     client: &Client,
     limit: Option<Duration>,

@@ -43,7 +43,7 @@ impl StreamOptions {
     }
 }
 
-/// Signals that end this program elsewhere, by their names. From now on they are only told.
+/// Catches the signals that would end this program, and yields their names instead.
 pub(super) fn passed_signals() -> io::Result<mpsc::Receiver<&'static str>> {
     let (sender, signals) = mpsc::channel(QUEUE);
     for (kind, name) in [
@@ -134,7 +134,7 @@ async fn speak(
 ) {
     let is_terminal = resized.is_some();
     if keys.is_none() && ends_input {
-        // A process that has ended says so.
+        // The exit of the process is reported separately.
         let _ = input.end().await;
     }
     if is_terminal {
@@ -161,7 +161,7 @@ async fn speak(
                     } else {
                         (data, false)
                     };
-                    // A process that has ended says so.
+                    // The exit of the process is reported separately.
                     let _ = input.write(&data).await;
                     if is_detached {
                         return;
@@ -186,7 +186,7 @@ fn write(mut to: impl io::Write, data: &[u8]) -> Result<(), Failure> {
 
 async fn resize(input: &mut InputStream) {
     if let Ok(size) = tcgetwinsize(io::stdin()) {
-        // A process that has ended says so.
+        // The exit of the process is reported separately.
         let _ = input.resize(size.ws_row, size.ws_col).await;
     }
 }

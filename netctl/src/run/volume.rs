@@ -34,5 +34,5 @@ pub(super) async fn execute(
 
 async fn remove(client: &Client, names: &[String], out: &mut impl Write) -> Result<(), Failure> {
     let remove = async |name: &str| Ok(client.remove_volume(name).await?.name);
-    each(names, remove).await?.tell(out)
+    each(names, remove).await?.report(out)
 }

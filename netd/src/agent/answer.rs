@@ -13,7 +13,7 @@ use super::live::{
 };
 use super::state::Applied;
 
-/// Answers a question, or says why it cannot be.
+/// Answers a question, or replies with an error.
 pub(super) fn answer(
     dataplane: Option<&mut Dataplane>,
     topology: Option<&Topology>,
@@ -52,7 +52,7 @@ pub(super) fn answer(
         Question::Trace(place, packet, to) => send(to, dataplane.trace(&place, packet)),
         Question::Watch(client, time, to) => send(to, dataplane.watch(&client, time)),
         Question::Sightings(to) => send(to, dataplane.trace_events()),
-        // The agent itself has answered them: there is something to be said without a data plane.
+        // The agent has already answered these: they need no data plane.
         Question::Subject(_) | Question::Drain(..) | Question::Depart(..) => {}
     }
 }
@@ -135,7 +135,7 @@ fn flow(flow: &dataplane::Flow) -> Flow {
     }
 }
 
-/// Only TCP says when it is done.
+/// Only TCP signals the end of a flow.
 fn flow_state(state: dataplane::FlowState, protocol: u8) -> FlowState {
     use dataplane::FlowState as Seen;
     let tcp = protocol == model::Protocol::Tcp.number();

@@ -29,7 +29,7 @@ struct Endpoints {
 }
 
 impl Listeners {
-    /// Listens where the settings say.
+    /// Binds the configured socket.
     ///
     /// # Errors
     /// When an address is taken, or there are no certificates.

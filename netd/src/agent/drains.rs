@@ -15,8 +15,8 @@ pub(super) struct Drains {
 }
 
 impl Drains {
-    /// Those that are written down in a state directory. What cannot be read is told in the log: without
-    /// the list everything is in service.
+    /// Loads the list from a state directory. A read error is logged: without the list all
+    /// endpoints are in service.
     pub(super) fn load(state_dir: &Path) -> Self {
         let file = state_dir.join(dataplane::DAEMON_STATE_DIR).join("draining");
         let names = match fs::read_to_string(&file) {

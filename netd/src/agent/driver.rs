@@ -31,10 +31,10 @@ use crate::topology::Watch;
 /// its threads, and of the programs that it was about to start, has ended.
 const SUCCESSION: Duration = Duration::from_secs(2);
 
-/// How many questions may wait for their answer before those who ask have to.
+/// Questions that may be queued before senders wait.
 const BACKLOG: usize = 64;
 
-/// Runs the daemon until it is told to end.
+/// Runs the daemon until shutdown.
 ///
 /// # Errors
 /// When it cannot start, or cannot go on.
@@ -210,7 +210,7 @@ impl Inputs {
         }
     }
 
-    /// Waits until managers say something else.
+    /// Waits for a new desired state from the managers.
     async fn told(desired_state: &mut Option<watch::Receiver<DesiredState>>) -> DesiredState {
         if let Some(desired_state) = desired_state
             && desired_state.changed().await.is_ok()
@@ -238,7 +238,7 @@ fn follow_file(config: &Config) -> Result<Option<Watch>> {
 /// One input at a time, in this order when several wait; returns when asked to end.
 ///
 /// # Errors
-/// When the other nodes are not heard any more.
+/// When gossip has stopped.
 async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members::Ended> {
     let audit_trigger = agent.audit_trigger();
     let mut garbage = time::interval(GARBAGE_INTERVAL);

@@ -51,7 +51,8 @@ pub(crate) enum Question {
     Watch(ProbeFilter, Duration, Answer<bool>),
     /// Trace events recorded since then.
     Sightings(Answer<Vec<TraceEvent>>),
-    /// Have an endpoint of this node drain, or take part again; told when all nodes have applied it.
+    /// Drain an endpoint of this node, or return it to service; acknowledged when all nodes have
+    /// applied it.
     Drain(
         String,
         BackendState,
@@ -69,7 +70,7 @@ pub(crate) enum Question {
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, Unanswered>>;
 
 impl Live {
-    /// A handle, and the end at which the agent hears it. `backlog` is how many questions may wait.
+    /// Creates a handle and the agent's receiver. `backlog` is the queue length.
     pub(crate) fn new(backlog: usize) -> (Self, mpsc::Receiver<Question>) {
         let (questions, heard) = mpsc::channel(backlog);
         (Self { questions }, heard)
@@ -207,7 +208,7 @@ pub(crate) enum FlowState {
     Syn,
     /// TCP that has.
     Established,
-    /// One side has said that it is done.
+    /// One side has closed the connection.
     Closing,
     /// Both have, or one has reset the connection.
     Closed,

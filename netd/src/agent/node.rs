@@ -4,7 +4,7 @@ mod address;
 mod desired_state;
 mod kernel;
 mod local;
-mod tell;
+mod publish;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -157,10 +157,10 @@ impl NodeAgent {
         self.cluster.subscribe()
     }
 
-    /// Waits until other nodes say something new.
+    /// Waits for an update from other nodes.
     ///
     /// # Errors
-    /// When they are not heard any more.
+    /// When gossip has stopped.
     pub(super) async fn heard(&mut self) -> Result<(), members::Ended> {
         match &mut self.peers {
             Some(peers) => peers.changed().await,
@@ -189,8 +189,8 @@ impl NodeAgent {
         self.pass().await;
     }
 
-    /// Reloads the file on request: errors are logged again, and the kernel is looked
-    /// at whatever the file says.
+    /// Reloads the file on request: errors are logged again, and the kernel is audited even if the
+    /// file is unchanged.
     pub(super) async fn reload_and_audit(&mut self) {
         self.load.errors.clear();
         self.audit_due = Instant::now();
@@ -205,7 +205,7 @@ impl NodeAgent {
         self.pass().await;
     }
 
-    /// Brings the kernel to the topology, as far as it goes, and tells how far that was.
+    /// Reconciles the kernel with the topology as far as possible, and publishes the result.
     pub(super) async fn pass(&mut self) {
         self.pass_once().await;
         if self.follow_address().await {
@@ -238,7 +238,7 @@ impl NodeAgent {
         self.next = self.deadline();
     }
 
-    /// Whether the pending topology can be on this host. What cannot is told.
+    /// Whether the pending topology fits this host. Reports the errors if not.
     fn is_fit(&mut self) -> bool {
         let node = &self.config.node;
         let unfit = self.pending.as_ref().map(|it| topology::unfit(it, node));
@@ -249,8 +249,8 @@ impl NodeAgent {
         is_fit
     }
 
-    /// Takes what the nodes say, which leaves out what cannot be; returns whether there is a topology to be
-    /// put into force.
+    /// Takes the merged records, without the refused ones; returns whether there is a topology to
+    /// apply.
     fn hear(&mut self, merged: MergeOutcome) -> bool {
         if let Some((loaded, refusals)) = merged.cluster {
             for Refusal { owner, key, why } in &refusals {
@@ -279,7 +279,7 @@ impl NodeAgent {
         }
     }
 
-    /// Tells other nodes what backends have to do, and the kernel what others have told.
+    /// Publishes this node's backend loads, and writes those of other nodes to the kernel.
     pub(super) async fn share_loads(&mut self) {
         let (Some(peers), Some(dataplane), Some(topology)) =
             (&mut self.peers, &self.dataplane, &self.current)
@@ -314,17 +314,17 @@ impl NodeAgent {
             // The caller may have stopped waiting.
             return drop(to.send(Ok(subject)));
         }
-        if let Question::Drain(endpoint, state, told, to) = question {
+        if let Question::Drain(endpoint, state, ack, to) = question {
             let taken = match &mut self.peers {
-                Some(peers) => peers.drain(&endpoint, state, told),
+                Some(peers) => peers.drain(&endpoint, state, ack),
                 None => Err(DrainError::Static),
             };
             self.next = Instant::now();
             return drop(to.send(Ok(taken)));
         }
-        if let Question::Depart(told, to) = question {
+        if let Question::Depart(ack, to) = question {
             let taken = match &mut self.peers {
-                Some(peers) => Ok(peers.depart(told)),
+                Some(peers) => Ok(peers.depart(ack)),
                 None => Err(DrainError::Static),
             };
             self.next = Instant::now();

@@ -1,4 +1,4 @@
-//! The other nodes: what they say of themselves, and what this one tells them.
+//! The other nodes: their records, and those that this node publishes.
 //!
 //! Merges the records of all nodes and this node's current file into one topology. The local part is published only
 //! after it is applied here, so that peers never send to a node that is not ready. A backend is first published as
@@ -27,7 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
 use tracing::{debug, warn};
 
-use self::hearing::{Heard, said};
+use self::hearing::{Heard, published};
 use self::memory::Memory;
 use self::pending_drain::PendingDrain;
 use self::start::GossipThread;
@@ -35,7 +35,7 @@ pub(crate) use self::start::own_address;
 use super::drains::Drains;
 use crate::topology::{LoadError, Loaded, Own};
 
-/// How often nodes tell each other what backends have to do.
+/// Interval at which nodes exchange backend loads.
 pub(super) const LOADS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The other nodes.
@@ -45,7 +45,8 @@ pub(super) struct Peers {
     snapshots: watch::Receiver<Arc<Snapshot>>,
     place: Place,
     data_path_port: Port,
-    /// The file, as it was last without mistakes; until then what this node has said before it was started.
+    /// The last valid file; until there is one, the records that this node published before the
+    /// restart.
     own: Own,
     mistakes: Vec<LoadError>,
     /// The managers' latest assignment, if any, and the other addresses that the host uses.
@@ -75,8 +76,8 @@ pub(super) struct Peers {
 struct Joined {
     heard: Heard,
     records: Records,
-    /// Those of the records that can stand beside what the others have told.
-    tellable: Records,
+    /// The records that do not conflict with those of other nodes.
+    publishable: Records,
     mark: Mark,
 }
 
@@ -227,8 +228,8 @@ impl Peers {
         Ok(())
     }
 
-    /// Whether what was heard last changes nothing of the cluster; that it is known is told at once then. Others
-    /// tell all the time what their backends have to do.
+    /// Whether the latest snapshot leaves the cluster unchanged; it is then acknowledged at once.
+    /// This is common: other nodes publish backend loads continuously.
     fn is_old(&mut self) -> bool {
         let snapshot = Arc::clone(&self.snapshots.borrow_and_update());
         let node = &self.place.node;
@@ -241,12 +242,13 @@ impl Peers {
         joined.mark = snapshot.mark;
         if self.is_in_force {
             self.cluster.applied(snapshot.mark);
-            return said(&snapshot, node) == joined.tellable;
+            return published(&snapshot, node) == joined.publishable;
         }
         true
     }
 
-    /// Has an endpoint of this node drain, or take part again. `told` hears when all nodes have applied it.
+    /// Drains an endpoint of this node, or returns it to service. `ack` completes when all nodes
+    /// have applied it.
     ///
     /// # Errors
     /// When this node has no such endpoint, or the wish cannot be written down.
@@ -254,7 +256,7 @@ impl Peers {
         &mut self,
         endpoint: &str,
         state: BackendState,
-        told: oneshot::Sender<Acknowledgement>,
+        ack: oneshot::Sender<Acknowledgement>,
     ) -> Result<(), DrainError> {
         if !self.own.has(endpoint) {
             return Err(DrainError::Foreign {
@@ -263,20 +265,20 @@ impl Peers {
             });
         }
         self.drains.set(endpoint, state)?;
-        self.asking.push(told);
+        self.asking.push(ack);
         Ok(())
     }
 
     /// Has all endpoints drain: the node is about to leave. Returns how many of them back a service.
-    pub(super) fn depart(&mut self, told: oneshot::Sender<Acknowledgement>) -> usize {
+    pub(super) fn depart(&mut self, ack: oneshot::Sender<Acknowledgement>) -> usize {
         self.departs = true;
-        self.asking.push(told);
+        self.asking.push(ack);
         let backends = self.own.backends().into_iter();
         let endpoints: BTreeSet<_> = backends.map(|(_, endpoint)| endpoint).collect();
         endpoints.len()
     }
 
-    /// Joins what everybody says, if anything of it is new.
+    /// Merges the records of all nodes, if any have changed.
     pub(super) fn join(&mut self) -> MergeOutcome {
         self.make_way();
         let snapshot = Arc::clone(&self.snapshots.borrow_and_update());
@@ -298,13 +300,13 @@ impl Peers {
                 errors,
             };
         }
-        let (joined, tellable) = self.beside(&records, &snapshot);
+        let (joined, publishable) = self.beside(&records, &snapshot);
         let loaded = self.own.within(joined.topology);
         self.is_in_force = false;
         self.joined = Some(Joined {
             heard,
             records,
-            tellable,
+            publishable,
             mark,
         });
         MergeOutcome {
@@ -313,15 +315,16 @@ impl Peers {
         }
     }
 
-    /// Puts this node's records beside what the others have told. Returns also those that they may hear.
+    /// Merges this node's records with those of the others. Also returns those that may be
+    /// published.
     fn beside(&self, records: &Records, snapshot: &Snapshot) -> (cluster::Cluster, Records) {
-        let told = said(snapshot, &self.place.node);
+        let told = published(snapshot, &self.place.node);
         let own = (&self.place.node, records, &told);
         let owners = hearing::owners(own, snapshot, &self.memory);
         let joined = cluster::join(&owners, self.data_path_port);
-        let mut tellable = records.clone();
-        tellable.retain(|key, _| !joined.untold.contains(key));
-        (joined, tellable)
+        let mut publishable = records.clone();
+        publishable.retain(|key, _| !joined.untold.contains(key));
+        (joined, publishable)
     }
 
     /// Returns this node's records and the errors in its file.
@@ -352,11 +355,11 @@ impl Peers {
         }
         let snapshot = Arc::clone(&self.snapshots.borrow());
         if joined.heard != hearing::heard(&snapshot, &self.place.node, &self.memory) {
-            // What has been heard meanwhile may speak against what is new here.
-            joined.tellable = self.beside(&joined.records, &snapshot).1;
+            // Records received meanwhile may conflict with the new local ones.
+            joined.publishable = self.beside(&joined.records, &snapshot).1;
         }
-        let said = said(&snapshot, &self.place.node);
-        let changes = changes(&said, &joined.tellable);
+        let said = published(&snapshot, &self.place.node);
+        let changes = changes(&said, &joined.publishable);
         self.joined = Some(joined);
         let asking = std::mem::take(&mut self.asking);
         if !asking.is_empty() {
@@ -379,17 +382,19 @@ impl Peers {
         self.departs = false;
     }
 
-    /// Tells the others what this node carries to each backend, by its number, and returns what they do. To be
-    /// called every [`LOADS_INTERVAL`].
+    /// Publishes this node's load per backend ID, and returns that of the other nodes. Call every
+    /// [`LOADS_INTERVAL`].
     pub(super) async fn share_loads(
         &mut self,
         topology: &Topology,
         carried: &BTreeMap<u32, u32>,
     ) -> BTreeMap<u32, Others> {
         let snapshot = Arc::clone(&self.snapshots.borrow());
-        let round = self
-            .loads
-            .round(topology, &hearing::told(&snapshot, &self.memory), carried);
+        let round = self.loads.round(
+            topology,
+            &hearing::all_published(&snapshot, &self.memory),
+            carried,
+        );
         for refusal in &round.refusals {
             debug!(owner = %refusal.owner, record = refusal.key, "not believed: {}", refusal.why);
         }
@@ -441,16 +446,16 @@ pub(crate) enum DrainError {
     Unwritten(#[from] std::io::Error),
 }
 
-/// Tells all nodes, and those who wait for their answer.
+/// Publishes changes, and passes the acknowledgement to the waiting callers.
 async fn ask(
     cluster: &Cluster,
     changes: Vec<Change>,
     asking: Vec<oneshot::Sender<Acknowledgement>>,
 ) -> Result<(), WriteError> {
     let known = cluster.write_and_wait(changes).await?;
-    for told in asking {
+    for ack in asking {
         // The caller may have stopped waiting.
-        let _ = told.send(known.clone());
+        let _ = ack.send(known.clone());
     }
     Ok(())
 }

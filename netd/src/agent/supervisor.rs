@@ -10,23 +10,23 @@ use super::state::State;
 /// The first pass is done, or a reload is.
 pub(super) fn ready(state: &State) {
     let status = summary(state);
-    tell(&[NotifyState::Ready, NotifyState::Status(&status)]);
+    send_state(&[NotifyState::Ready, NotifyState::Status(&status)]);
 }
 
 /// The topology is read again.
 pub(super) fn reloading() {
     match NotifyState::monotonic_usec_now() {
-        Ok(now) => tell(&[NotifyState::Reloading, now]),
+        Ok(now) => send_state(&[NotifyState::Reloading, now]),
         Err(error) => warn!(%error, "cannot notify the service manager of the reload"),
     }
 }
 
 /// The daemon is about to end.
 pub(super) fn stopping() {
-    tell(&[NotifyState::Stopping]);
+    send_state(&[NotifyState::Stopping]);
 }
 
-/// How often the service manager wants to hear [`alive`].
+/// Interval at which the service manager expects [`alive`].
 pub(super) fn watchdog() -> Option<Duration> {
     sd_notify::watchdog_enabled()
         .map(|limit| limit / 2)
@@ -36,12 +36,12 @@ pub(super) fn watchdog() -> Option<Duration> {
 /// The loop turns.
 pub(super) fn alive() {
     if watchdog().is_some() {
-        tell(&[NotifyState::Watchdog]);
+        send_state(&[NotifyState::Watchdog]);
     }
 }
 
-fn tell(news: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(news) {
+fn send_state(states: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(states) {
         warn!(%error, "the service manager does not listen");
     }
 }

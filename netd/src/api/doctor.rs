@@ -51,9 +51,9 @@ fn finding(names: &Names<'_>, found: dataplane::Finding) -> Finding {
     }
 }
 
-/// What netd knows without looking: its file, and what its last pass met.
+/// Findings from the agent's state: its file, and the problems of its last pass.
 fn own(state: &agent::State) -> Vec<Finding> {
-    // What the checks look at themselves, and know better at this moment.
+    // The checks test these themselves, with fresher results.
     const CHECKED: [&str; 3] = ["foreign-firewall", "port-taken", "feature"];
     let problems = state.problems.iter();
     let problems = problems.filter(|it| !CHECKED.contains(&it.code.as_str()));

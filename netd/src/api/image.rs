@@ -131,7 +131,7 @@ fn transfer(agent: Handle, body: &Bytes, direction: Direction) -> Result<Respons
         let done = async {
             let (images, credentials) = (&agent.images, credentials.as_ref());
             let short = name.short();
-            let told = |action| {
+            let emit_transfer = |action| {
                 let events = agent.containers.events();
                 events.object("image", action, (&short, &short));
             };
@@ -143,13 +143,13 @@ fn transfer(agent: Handle, body: &Bytes, direction: Direction) -> Result<Respons
                 Direction::Pull => images.pull(&name, credentials, &progress).await?,
                 Direction::Push => {
                     let image = images.push(&name, credentials, &progress).await?;
-                    told("push");
+                    emit_transfer("push");
                     return Ok(image);
                 }
             };
             // Its first container starts at once.
             images.extract(image.clone()).await?;
-            told("pull");
+            emit_transfer("pull");
             Ok::<_, images::Error>(image)
         };
         let last = match done.await {
@@ -226,12 +226,12 @@ pub(super) async fn load(State(agent): State<Handle>, body: Body) -> Answer<Vec<
         .into_iter()
         .map(|(name, it)| image(it, vec![name.short()]));
     let images: Vec<_> = images.collect();
-    images.iter().for_each(|it| tell(&agent, "load", it));
+    images.iter().for_each(|it| emit(&agent, "load", it));
     Ok(Json(images))
 }
 
 /// Notes what has happened to an image.
-fn tell(agent: &Handle, action: &str, image: &Image) {
+fn emit(agent: &Handle, action: &str, image: &Image) {
     let name = image.names.first().map_or("", String::as_str);
     let events = agent.containers.events();
     events.object("image", action, (&image.id, name));
@@ -274,7 +274,7 @@ pub(super) async fn import(
     let importing = receive(body, move |archive| store.import(name, &defaults, archive));
     let (name, found) = importing.await?;
     let made = image(found, vec![name.short()]);
-    tell(&agent, "import", &made);
+    emit(&agent, "import", &made);
     Ok(Json(made))
 }
 
@@ -364,7 +364,7 @@ pub(super) struct Removal {
     force: bool,
 }
 
-/// Makes sure that nobody misses an image's last name.
+/// Refuses to remove an image that is still needed under this name.
 async fn check_removal(agent: &Handle, name: &str) -> Result<(), Refusal> {
     let found = find(agent, name.to_owned()).await?;
     let is_name = found.names.iter().any(|it| {

@@ -30,7 +30,7 @@ use crate::containers::{Container, ContainerError};
 
 /// Parts of a log that may wait for the client.
 const QUEUE: usize = 4;
-/// How long a task may take to end for a user who does not say.
+/// Default grace period for stopping a task.
 const GRACE: Duration = Duration::from_secs(10);
 /// Time between two looks at a log.
 const LOOK: Duration = Duration::from_millis(50);
@@ -186,16 +186,16 @@ async fn stop(
     };
     let was_active = container.phase.borrow().state.is_active();
     if was_active {
-        agent.containers.tell("kill", &container);
+        agent.containers.emit("kill", &container);
     }
     container.stop(signal, grace_ms).await;
     if was_active {
-        agent.containers.tell("stop", &container);
+        agent.containers.emit("stop", &container);
     }
     Ok(Json(describe(&agent, &container)))
 }
 
-/// How a task ends for a user who may not say.
+/// Stop signal and grace period, with defaults.
 fn how_to_end(signal: Option<Signal>, grace_ms: Option<u64>) -> (Signal, Duration) {
     let grace = grace_ms.map_or(GRACE, Duration::from_millis);
     (signal.unwrap_or(Signal::TERM), grace)
@@ -219,7 +219,7 @@ async fn restart(
         .containers
         .restart(&container, (signal, grace_ms))
         .await?;
-    agent.containers.tell("restart", &container);
+    agent.containers.emit("restart", &container);
     Ok(Json(describe(&agent, &container)))
 }
 
@@ -245,7 +245,7 @@ async fn signal(
         found => found?,
     };
     container.process()?;
-    agent.containers.tell("kill", &container);
+    agent.containers.emit("kill", &container);
     container.signal(signal).await?;
     Ok(Json(describe(&agent, &container)))
 }
@@ -264,7 +264,7 @@ fn pause(
     container.pause(is_paused)?;
     agent
         .containers
-        .tell(if is_paused { "pause" } else { "unpause" }, &container);
+        .emit(if is_paused { "pause" } else { "unpause" }, &container);
     Ok(Json(describe(&agent, &container)))
 }
 
@@ -356,7 +356,7 @@ async fn logs(
     Ok(Response::new(Body::new(body)))
 }
 
-/// Who writes a log.
+/// The source of a log.
 struct Writer {
     node: String,
     name: String,

@@ -1,7 +1,7 @@
-//! What managers are asked, and asked for.
+//! Queries and commands for managers.
 //!
-//! Questions are answered from the newest state that a majority has. What somebody wants is a command of
-//! `control`, which checks it; here it is only put into its words.
+//! Queries read the latest state committed by a quorum. Changes are only translated here into
+//! commands of `control`, which validates them.
 
 mod cluster;
 mod data;

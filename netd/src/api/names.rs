@@ -1,5 +1,5 @@
-//! Names for what the kernel knows by number. Flows and drops are told without a topology, too:
-//! the kernel goes on while its file is broken.
+//! Names for the kernel's numeric IDs. Flows and drops are reported without a topology, too: the
+//! kernel keeps forwarding while the file is broken.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

@@ -81,7 +81,7 @@ pub(super) async fn send(
         .await
         .map_err(|error| Refusal::Failed(format!("send a probe: {error}")))?
         .map_err(unsent)?;
-    Ok(Json(told(&ends, &sent)))
+    Ok(Json(wire_probe(&ends, &sent)))
 }
 
 fn unsent(error: DialError) -> Refusal {
@@ -93,7 +93,7 @@ fn unsent(error: DialError) -> Refusal {
     }
 }
 
-fn told(ends: &Ends, sent: &DialResult) -> ProbeSent {
+fn wire_probe(ends: &Ends, sent: &DialResult) -> ProbeSent {
     let (answer, message) = match &sent.answer {
         Answer::Accepted => (
             ProbeAnswer::Accepted,
@@ -129,11 +129,11 @@ pub(super) async fn collect(State(agent): State<Handle>) -> Result<Json<Vec<Sigh
     let formatter = PathFormatter::new(&snapshot);
     let node = snapshot.state.node.to_string();
     let seen = agent.live.sightings().await?;
-    let tell = |seen: &dataplane::probe::TraceEvent| tell(&formatter, node.clone(), seen);
-    Ok(Json(seen.iter().map(tell).collect()))
+    let convert = |seen: &dataplane::probe::TraceEvent| wire_event(&formatter, node.clone(), seen);
+    Ok(Json(seen.iter().map(convert).collect()))
 }
 
-fn tell(
+fn wire_event(
     formatter: &PathFormatter<'_>,
     node: String,
     seen: &dataplane::probe::TraceEvent,

@@ -53,7 +53,7 @@ pub(super) enum Refusal {
          swarm and try again."
     )]
     NoCluster,
-    /// Files say what this node has.
+    /// Files configure this node.
     #[error("a file says what this node has: start netd without one to have managers do so")]
     Unmanaged,
     /// The node is not where it was to be.
@@ -77,7 +77,7 @@ pub(super) enum Refusal {
     /// A manager refuses, or cannot decide.
     #[error(transparent)]
     NotDone(NotDone),
-    /// A spec does not say what is wanted.
+    /// A spec is malformed.
     #[error(transparent)]
     Spec(#[from] BadSpec),
     /// Something cannot be done with an image.

@@ -8,7 +8,7 @@ use axum::extract::State;
 use super::encryption;
 use crate::agent::{self, Attached, Handle, Unanswered};
 
-/// The status is always answered: what the kernel does not say is missing from it, and named.
+/// Always returns a status: values that the kernel does not provide are omitted, and listed.
 pub(super) async fn show(State(agent): State<Handle>) -> Json<Status> {
     let state = agent.state.borrow().clone();
     let kernel = Kernel::ask(&agent).await;
@@ -76,7 +76,7 @@ impl Kernel {
     }
 }
 
-/// The carrier of a node, or to one: `device` is why it is that.
+/// The encapsulation of a node, or towards one: `device` is the reason for using a device.
 fn kind(device: Option<&String>) -> String {
     let kind = if device.is_some() { "device" } else { "native" };
     kind.to_owned()

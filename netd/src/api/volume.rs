@@ -41,18 +41,18 @@ async fn create(State(agent): State<Handle>, body: Bytes) -> Answer<api::Volume>
     let settings = VolumeSettings { options, labels };
     let created = agent.containers.create_volume(name, settings).await?;
     let created = describe(created);
-    tell(&agent, "create", &created.name);
+    emit(&agent, "create", &created.name);
     Ok(Json(created))
 }
 
 async fn remove(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<api::Volume> {
     let removed = agent.containers.remove_volume(name).await?;
-    tell(&agent, "destroy", &removed.name);
+    emit(&agent, "destroy", &removed.name);
     Ok(Json(describe((removed, Vec::new()))))
 }
 
 /// Notes what has happened to a volume.
-fn tell(agent: &Handle, action: &str, name: &str) {
+fn emit(agent: &Handle, action: &str, name: &str) {
     let events = agent.containers.events();
     events.object("volume", action, (name, name));
 }

@@ -34,8 +34,8 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Checks the configuration file and the topology file, and tells everything that is wrong with
-    /// them. Changes nothing.
+    /// Checks the configuration file and the topology file, and reports all errors. Changes
+    /// nothing.
     Check {
         #[command(flatten)]
         topology: TopologyOptions,
@@ -51,7 +51,7 @@ enum Verb {
         place: PlaceOptions,
         #[command(flatten)]
         file: FileOption,
-        /// Only tell what would be removed
+        /// Only list what would be removed
         #[arg(long)]
         dry_run: bool,
     },
@@ -120,8 +120,8 @@ struct Daemon {
     /// mounted]
     #[arg(long, env = "NETD_OCI_RUNTIME", value_name = "PROGRAM")]
     oci_runtime: Option<String>,
-    /// Socket for programs that look for Docker at its own place: /var/run/docker.sock. Those that are told where to look find the
-    /// same at the socket of the local API [default: none]
+    /// Socket for programs that expect Docker at /var/run/docker.sock. Programs with a configurable
+    /// path can use the socket of the local API [default: none]
     #[arg(long, env = "NETD_DOCKER_SOCKET", value_name = "PATH")]
     docker_socket: Option<String>,
     /// Address for Docker's clients on other machines, which need a certificate: 0.0.0.0:2376 [default: none]
@@ -139,7 +139,7 @@ struct Daemon {
     /// Which node gets a new container there: spread, binpack or random [default: spread]
     #[arg(long, env = "NETD_DOCKER_CLUSTER_STRATEGY", value_name = "STRATEGY")]
     docker_cluster_strategy: Option<String>,
-    /// What to log: a level, or levels by target such as info,dataplane=debug [default: info]
+    /// Log filter: a level, or levels by target such as info,dataplane=debug [default: info]
     #[arg(long, env = "NETD_LOG", value_name = "LEVEL|TARGETS")]
     log: Option<String>,
     /// How to log: text or json [default: text]
@@ -218,8 +218,8 @@ struct PlaceOptions {
     /// [default: the node's name; cleanup: every instance]
     #[arg(long, env = "NETD_INSTANCE", value_name = "NAME")]
     instance: Option<String>,
-    /// What has to outlive netd: settings as they were before it, endpoints that drain, what other nodes have
-    /// said [default: /var/lib/netd/INSTANCE]
+    /// Directory for state that outlives netd: the host's original settings, draining endpoints,
+    /// records of other nodes [default: /var/lib/netd/INSTANCE]
     #[arg(long, env = "NETD_STATE_DIR", value_name = "DIR")]
     state_dir: Option<String>,
     /// The BPF file system, mounted if need be [default: /sys/fs/bpf]
@@ -234,14 +234,14 @@ struct FileOption {
     config: Option<PathBuf>,
 }
 
-/// What netd is asked to do, with all that it was given for it.
+/// A command with its settings.
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Be the daemon.
     Run(Given),
     /// Check the configuration file and a topology file.
     Check(Given),
-    /// Remove everything; `true` only tells.
+    /// Remove everything; `true` is a dry run.
     Cleanup(Given, bool),
     /// Encrypt packets between nodes for an instance; standard input listens for netd.
     Tunnel(String),
@@ -252,7 +252,7 @@ pub(crate) enum Command {
 }
 
 impl Args {
-    /// What was asked for, with the configuration file read.
+    /// Returns the command, with the configuration file read.
     pub(crate) fn asked(self) -> Result<Command, ConfigErrors> {
         Ok(match self.command {
             None => {

@@ -57,7 +57,7 @@ const NUMBERS: [&str; 5] = [
 /// Reads the named file, or the default one.
 ///
 /// # Errors
-/// When the file cannot be read. Mistakes in it are kept, to be told with all others.
+/// When the file cannot be read. Errors in its content are kept, and reported with all others.
 pub(super) fn read(named: Option<&Path>) -> Result<Given, ConfigErrors> {
     let file = named.unwrap_or(Path::new(DEFAULT));
     match fs::read_to_string(file) {

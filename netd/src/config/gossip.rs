@@ -12,7 +12,8 @@ use super::{Given, Source};
 /// Everything about the way to the other nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Gossip {
-    /// What the others call this node, if it is not [`Config::node`](super::Config::node): managers tell it.
+    /// This node's name in gossip, if managers assign one other than
+    /// [`Config::node`](super::Config::node).
     pub(crate) node: Option<NodeName>,
     /// `join`, `discovery`: where other nodes are. Default: nowhere, this is the first one.
     pub(crate) seeds: Discovery,
@@ -28,10 +29,10 @@ pub(crate) struct Gossip {
     pub(crate) cluster: NodeName,
 }
 
-/// What a node says of itself where managers say everything else.
+/// Local settings of a node that managers otherwise configure.
 #[derive(Clone, Debug)]
 pub(crate) struct Managed {
-    /// `advertise_addr`: this node's underlay address, unless it is said when the node joins a cluster.
+    /// `advertise_addr`: this node's underlay address, unless given when the node joins a cluster.
     pub(crate) address: Option<IpAddr>,
     /// `gossip_port`: TCP and UDP, the same on every node. Default: 7946.
     pub(crate) port: Port,
@@ -41,13 +42,13 @@ pub(crate) struct Managed {
     pub(crate) labels: Labels,
 }
 
-/// What Docker's nodes use for the same.
+/// Docker's gossip port.
 const PORT: u16 = 7946;
 const DATA_PATH_PORT: u16 = 4789;
 /// The port of most WireGuard installations.
 const TUNNEL_PORT: u16 = 51820;
 const KEY_FILE: &str = "/etc/netd/gossip.key";
-/// This node's file unless told otherwise.
+/// Default path of this node's file.
 pub(super) const LOCAL: &str = "/etc/netd/local.toml";
 const CLUSTER: &str = "netd";
 
@@ -62,11 +63,11 @@ const GOSSIP_ONLY: [&str; 6] = [
 ];
 /// Keys that mean nothing either where one file names all nodes.
 const ADDRESSES: [&str; 2] = ["advertise_addr", "gossip_port"];
-/// Stands for a file where managers say what a node has.
+/// Placeholder for the file name on a node that managers configure.
 const ASSIGNMENT: &str = "the node's assignment";
 
 impl Given {
-    /// The file to follow, and who tells of the others.
+    /// The file to watch, and the source of the other nodes.
     pub(super) fn neighbours(&mut self) -> (PathBuf, Option<Source>) {
         if let Some(topology) = self.text("static") {
             let keys = GOSSIP_ONLY.iter().chain(&ADDRESSES);

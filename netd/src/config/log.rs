@@ -40,8 +40,8 @@ pub(super) fn targets(text: &str) -> Result<Targets, BadDirective> {
     })
 }
 
-/// Nothing but errors of the library that looks after members, and nothing of the log's, which calls each answer that
-/// is late an error: what becomes of both netd tells itself.
+/// Limits memberlist to errors, and silences openraft, which logs every late reply as an error.
+/// netd logs the events of both itself.
 pub(super) fn quiet() -> Targets {
     Targets::new().with_targets([
         ("memberlist_core", LevelFilter::ERROR),

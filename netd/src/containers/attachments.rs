@@ -149,7 +149,7 @@ impl Attachments {
     }
 }
 
-/// Tells when the requests may have changed.
+/// Signals that the requests may have changed.
 #[derive(Debug)]
 pub(crate) struct Changes(watch::Receiver<Known>);
 

@@ -32,7 +32,7 @@ impl Containers {
             lock(&container.record).name = before;
             return Err(ContainerError::Write(error));
         }
-        self.tell("rename", container);
+        self.emit("rename", container);
         Ok(())
     }
 
@@ -78,7 +78,7 @@ impl Containers {
             (spec.restart, spec.max_restarts) = before;
             return Err(ContainerError::Write(error));
         }
-        self.tell("update", container);
+        self.emit("update", container);
         Ok(())
     }
 }
@@ -102,7 +102,7 @@ impl Containers {
             lock(&container.record).spec.task.resources = before;
             return Err(ContainerError::Write(error));
         }
-        self.tell("update", container);
+        self.emit("update", container);
         Ok(())
     }
 
@@ -188,7 +188,7 @@ impl Containers {
         if let Err(error) = replaced.await {
             lock(&container.record).spec = before.spec;
             if is_running {
-                // The first error says more.
+                // The first error is more informative.
                 let _ = self.move_running(container).await;
             }
             return Err(error);

@@ -46,11 +46,11 @@ pub(crate) struct OpenFiles {
     pub(super) _turn: Option<OwnedMutexGuard<()>>,
 }
 
-/// What a container does.
+/// Runtime state of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Phase {
     pub(crate) state: ContainerState,
-    /// What its health check says; empty without one.
+    /// Health status; empty without a health check.
     pub(crate) health: &'static str,
     /// Whether it has been removed.
     pub(crate) is_gone: bool,
@@ -88,7 +88,7 @@ impl Container {
         }
     }
 
-    /// What it is to be, and what has become of it.
+    /// The container's spec and status.
     pub(crate) fn record(&self) -> Record {
         lock(&self.record).clone()
     }
@@ -243,7 +243,7 @@ impl Queued {
             if container.phase.borrow().is_gone {
                 return Err(ContainerError::NotFound(container.name()));
             }
-            // Its shim listens before it is told here that the container runs.
+            // The shim listens before the container is marked as running here.
             sleep(start::LOOK).await;
         }
     }

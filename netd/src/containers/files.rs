@@ -135,7 +135,7 @@ impl Containers {
             }
         });
         let committed = committed.await?;
-        self.tell("commit", container);
+        self.emit("commit", container);
         Ok(committed)
     }
 
@@ -170,7 +170,7 @@ fn read_error(error: FilesError) -> images::Error {
     images::Error::ReadArchive(io::Error::other(error))
 }
 
-/// What is not a change of a container's own: places of its mounts.
+/// Paths excluded from a container's changes: its mount points.
 fn hidden(spec: &ContainerSpec, defaults: &ProcessDefaults) -> Vec<String> {
     let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);
     let mounts = mounts.map(|it| it.target.trim_end_matches('/'));

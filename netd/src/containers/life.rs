@@ -1,4 +1,4 @@
-//! The life of one container, from its start to its end, as often as its restart policy says.
+//! Lifecycle of one container, with the restarts that its policy requires.
 
 use std::future::pending;
 use std::pin::pin;
@@ -31,7 +31,7 @@ const STEADY: Duration = Duration::from_secs(10);
 const KILLED: i32 = 137;
 const NOT_STARTED: i32 = 127;
 
-/// Lives with a container until it has ended for good; `told` hears whether it has started.
+/// Supervises a container until its final exit; `told` receives the result of the start.
 pub(super) async fn live(
     containers: Containers,
     container: Arc<Container>,
@@ -45,7 +45,8 @@ pub(super) async fn live(
             Some(running) => {
                 let status = running.status().unwrap_or_default();
                 if status.started.is_none() {
-                    // netd ended while it started: no netd releases it any more, and its end says so.
+                    // netd exited during the start: no netd will release the container, and its
+                    // exit reports that.
                     let _ = running.kill().await;
                 }
                 Ok(running)
@@ -53,7 +54,7 @@ pub(super) async fn live(
             None => {
                 let started = begin(&containers, &container).await;
                 if started.is_ok() {
-                    containers.tell("start", &container);
+                    containers.emit("start", &container);
                 }
                 started
             }
@@ -89,7 +90,7 @@ pub(super) async fn live(
         }
         container.set_state(ContainerState::Restarting);
         if has_run {
-            containers.tell("die", &container);
+            containers.emit("die", &container);
         }
         container.change(|record| record.restarts += 1);
         if begun.elapsed() >= STEADY {
@@ -107,8 +108,8 @@ pub(super) async fn live(
     }
 }
 
-/// Notes that a container does not run any more. One that is removed at its end is never seen as ended. Clients look at the
-/// container when they are told, with `has_ended`.
+/// Records that a container has stopped. An auto-removed one is never seen as exited. Clients
+/// inspect the container on the `die` event, which is emitted with `has_ended`.
 async fn finish(containers: &Containers, container: &Arc<Container>, has_ended: bool) {
     let is_kept = container.is_kept.load(Ordering::Relaxed);
     let is_removed = container.record().spec.auto_remove && !is_kept;
@@ -116,7 +117,7 @@ async fn finish(containers: &Containers, container: &Arc<Container>, has_ended: 
         container.set_state(ContainerState::Exited);
     }
     if has_ended {
-        containers.tell("die", container);
+        containers.emit("die", container);
     }
     if is_removed {
         containers.forget(container).await;
@@ -239,7 +240,7 @@ async fn watch(
             condition = changed => {
                 let health = condition.as_str();
                 note(health);
-                containers.tell(&format!("health_status: {health}"), container);
+                containers.emit(&format!("health_status: {health}"), container);
             }
         }
     }

@@ -39,7 +39,7 @@ const BLOCK_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x6e65, 0x7465, 0, 0, 0, 0, 0);
 /// Numbers of containers within a quarter.
 pub(super) const FIRST: u16 = 2;
 const LAST: u16 = 1022;
-/// Ports of the node for containers that do not say which, as in Docker.
+/// Ephemeral node ports for containers that specify none, as in Docker.
 const FREE_PORTS: std::ops::Range<u16> = 32768..60999;
 /// Characters of an ID that are a name of its container.
 pub(super) const SHORT: usize = 12;
@@ -98,7 +98,7 @@ pub(crate) enum PlaceError {
     Taken(SocketAddr),
 }
 
-/// What a container is called among endpoints and namespaces.
+/// A container's name among endpoints and namespaces.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Identity<'a> {
     pub(super) id: Id,
@@ -501,7 +501,7 @@ fn stated_name(network: &NetworkName) -> &str {
     network.as_str().trim_end_matches(SUFFIX)
 }
 
-/// Whether a network is the one that containers have unless they are told otherwise.
+/// Whether a network is the default network of containers.
 pub(super) fn is_bridge(network: &str) -> bool {
     ["bridge", "default"].contains(&network)
 }

@@ -153,7 +153,8 @@ impl StoredNetwork {
 }
 
 impl Networks {
-    /// Reads them. Without them netd starts all the same, and containers that use one say so.
+    /// Loads the networks. On failure netd still starts, and containers that use one report the
+    /// error.
     pub(super) fn load(file: PathBuf) -> Self {
         let read = std::fs::read(&file).and_then(|text| Ok(serde_json::from_slice(&text)?));
         let all = match read {

@@ -1,4 +1,4 @@
-//! What is written down of a container: JSON, in which later releases may add fields.
+//! The persistent record of a container: JSON, to which later releases may add fields.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -109,7 +109,7 @@ impl Record {
     }
 }
 
-/// Whether there can be such a container, as far as that can be said without its image.
+/// Validates a spec as far as possible without its image.
 pub(super) fn check(spec: &ContainerSpec) -> Result<(), String> {
     let task = &spec.task;
     let Some(container) = &task.container else {
@@ -179,7 +179,7 @@ pub(super) fn changes(directory: &Path) -> PathBuf {
     directory.join(CHANGES)
 }
 
-/// All containers in a directory. One that cannot be read stays as it is, and is told in the log.
+/// Loads all containers in a directory. An unreadable one is logged and left in place.
 pub(super) fn load(directory: &Path) -> io::Result<Vec<(Id, Record)>> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -235,7 +235,7 @@ async fn let_go(containers: &Containers, container: &Container) -> Result<(), St
 /// Ends a container that waits for its first client.
 async fn end_early(containers: &Containers, container: &Container) {
     let running = listening(containers, container).await;
-    // Its start tells what goes wrong.
+    // The start reports any error.
     let _ = running.signal(Signal::KILL).await;
 }
 
@@ -318,7 +318,7 @@ pub(super) async fn detached(
     timeout(ATTACHING, look).await.map_err(|_| late())?
 }
 
-/// What a container takes for the host's name unless it is told otherwise.
+/// A container's default host name.
 fn short_id(container: &Container) -> String {
     container.id.container_id()[..SHORT].to_owned()
 }

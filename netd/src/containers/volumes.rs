@@ -15,7 +15,7 @@ use crate::worker;
 /// IDs of containers and tasks, by the names of their volumes.
 type Users = BTreeMap<String, Vec<String>>;
 
-/// What managers want on this node. Clones share it.
+/// The managers' assignment for this node. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Assigned(Arc<Mutex<Arc<Assignment>>>);
 

@@ -34,7 +34,7 @@ pub(super) enum Views {
 }
 
 impl Views {
-    /// Waits until there is anything to say: until then, questions do as well.
+    /// Waits for the first view of the names; queries wait until then.
     async fn ready(&mut self) {
         if let Self::Live(said) = self {
             // A sender that has gone took all tasks along.
@@ -117,7 +117,7 @@ pub(super) enum Reply {
 }
 
 impl Client {
-    /// Waits until there is anything to say.
+    /// Waits for the first view of the names.
     pub(super) async fn new(task: TaskId, mut views: Views, context: Rc<ServerContext>) -> Self {
         views.ready().await;
         let asker = match &views {

@@ -54,7 +54,7 @@ pub(super) struct Counters {
 pub(crate) struct Counts {
     /// Answered from the topology.
     pub(crate) answered: u64,
-    /// Left to the node's resolvers, or to what they have said before.
+    /// Forwarded to the node's resolvers, or answered from the cache.
     pub(crate) forwarded: u64,
     /// Refused or dropped, by the reason's name.
     pub(crate) refused: BTreeMap<&'static str, u64>,

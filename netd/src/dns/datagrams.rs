@@ -1,4 +1,4 @@
-//! Queries by UDP, in batches: what a query costs most is the way into the kernel.
+//! UDP queries, in batches: system calls dominate the cost of a query.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -51,7 +51,7 @@ pub(super) async fn serve(socket: UdpSocket, client: &Rc<Client>, batch: &RefCel
     }
 }
 
-/// Answers one batch. An error of the kind `WouldBlock` says that nothing more has come.
+/// Answers one batch. `WouldBlock` means that no query is waiting.
 fn turn(socket: &Rc<UdpSocket>, client: &Rc<Client>, batch: &mut Batch) -> io::Result<()> {
     let mut room: Vec<_> = batch
         .room

@@ -1,6 +1,6 @@
-//! A process that holds the sockets of tasks' name servers as well, and answers while netd is away, by the
-//! names that it has left. netd starts it from its own binary; it outlives netd, and gives the sockets to the
-//! next one that connects. It goes on answering until that one says, task by task, that it does so itself.
+//! A process that also holds the tasks' DNS sockets, and answers from the saved names while netd is
+//! down. netd starts it from its own binary; it outlives netd, and passes the sockets to the next
+//! netd that connects. It keeps answering until that netd takes over, task by task.
 //!
 //! It ends when it has nothing to hold: namespaces that are gone take their sockets with them.
 
@@ -28,7 +28,7 @@ use super::thread::{LOOK, identity};
 /// Holds sockets until there are none; `listener` is bound to `place`.
 ///
 /// # Errors
-/// When the kernel refuses to say who calls.
+/// When the peer's credentials cannot be read.
 pub(crate) fn run(listener: OwnedFd, place: &Path) -> io::Result<()> {
     // Signals to netd's terminal are for netd.
     let _ = rustix::process::setsid();
@@ -90,7 +90,7 @@ impl Holder {
         }
     }
 
-    /// Waits until netd calls, or says something; false when it is time to look around.
+    /// Waits for a connection or message from netd; false on timeout or interruption.
     fn wait(&self) -> io::Result<bool> {
         let caller = self.netd.as_ref().unwrap_or(&self.listener);
         let look = Timespec {
@@ -118,7 +118,7 @@ impl Holder {
         Next::GoOn
     }
 
-    /// Takes what netd says.
+    /// Handles a message from netd.
     fn hear(&mut self, place: &Path) -> Next {
         let said = self.netd.as_ref().map(message::receive);
         match said {

@@ -22,8 +22,8 @@ pub(super) struct CachedAnswer {
 /// A forwarded query: duplicates wait for the same answer.
 pub(super) type Asked = Rc<OnceCell<Option<CachedAnswer>>>;
 
-/// Questions by their keys. The older generation goes as a whole when the younger is full; what was
-/// asked for meanwhile is in the younger.
+/// Cached queries by key, in two generations. The old one is dropped when the young one is full;
+/// entries used meanwhile are in the young one.
 #[derive(Debug, Default)]
 pub(super) struct Kept {
     young: HashMap<Box<[u8]>, Asked>,

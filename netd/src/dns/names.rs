@@ -92,7 +92,7 @@ impl Names {
         &self.problems
     }
 
-    /// Opens the sockets of new tasks. Until there is something to say, queries wait there.
+    /// Opens the sockets of new tasks. Queries wait there until names are available.
     pub(crate) async fn open(&mut self, topology: &Topology) {
         self.problems.clear();
         self.fresh.look();
@@ -102,8 +102,8 @@ impl Names {
         }
     }
 
-    /// Before the kernel is brought to `desired`, which is this node's part of the topology: opens the
-    /// sockets of new tasks, and says from now on only what is true before and after.
+    /// Call before applying `desired`, this node's part of the topology. Opens the sockets of new
+    /// tasks, and restricts answers to those valid both before and after.
     pub(crate) async fn prepare(&mut self, topology: &Arc<Topology>, desired: &mut Desired) {
         self.open(topology).await;
         let resolvers = self.served.iter();
@@ -166,7 +166,7 @@ impl Names {
             return;
         }
         self.served.remove(&task.namespace);
-        // Without a namespace there is no task: the data plane says so.
+        // Without a namespace there is no task: the data plane reports that.
         if identity.is_none() {
             return;
         }
@@ -198,7 +198,7 @@ impl Names {
     }
 
     fn submit(&self, command: ServerCommand) {
-        // A thread that has ended has said why.
+        // A thread that has ended has logged the reason.
         let _ = self.commands.send(command);
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use dataplane::RESOLVER_ADDRESS;
 use rustix::net::netdevice::name_to_index;
 
-/// Where names are served, unless said otherwise.
+/// Default DNS port.
 const PORT: u16 = 53;
 /// How long a look at the file is good for.
 const GLANCE: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ pub(super) struct Resolvers {
 #[derive(Debug)]
 pub(super) struct Source {
     file: PathBuf,
-    /// Servers that the operator has chosen, whatever the file says.
+    /// Servers configured by the operator; they override the file.
     chosen: Vec<SocketAddr>,
     said: Rc<Resolvers>,
     looked_at: Option<Instant>,

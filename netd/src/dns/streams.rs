@@ -15,7 +15,7 @@ use super::counts::Loss;
 
 /// How many connections a task may have.
 const CONNECTIONS: usize = 64;
-/// How long a connection may say nothing, or take to take an answer.
+/// Timeout for reading a query or writing an answer.
 const IDLE: Duration = Duration::from_secs(10);
 /// Backoff after `accept` runs out of resources.
 const REST: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The thread that serves all tasks, and what it is told.
+//! The thread that serves all tasks, and its commands.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -43,25 +43,25 @@ pub(super) fn run(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let floor = Floor {
+    let tasks = ServedTasks {
         views,
         context: Rc::new(context),
         batch: Rc::new(RefCell::new(Batch::new())),
         served: BTreeMap::new(),
     };
-    LocalSet::new().block_on(&runtime, floor.follow(commands));
+    LocalSet::new().block_on(&runtime, tasks.follow(commands));
     Ok(())
 }
 
-/// Everybody who is served, and what they have in common.
-struct Floor {
+/// The served tasks, and their shared state.
+struct ServedTasks {
     views: Views,
     context: Rc<ServerContext>,
     batch: Rc<RefCell<Batch>>,
     served: BTreeMap<PathBuf, AbortHandle>,
 }
 
-impl Floor {
+impl ServedTasks {
     async fn follow(mut self, mut commands: mpsc::UnboundedReceiver<ServerCommand>) {
         while let Some(command) = commands.recv().await {
             match command {
@@ -124,7 +124,7 @@ async fn gone(namespace: &Path) {
     }
 }
 
-/// Tells a namespace from others that have been in its place.
+/// Distinguishes a namespace from earlier ones at the same path.
 pub(super) fn identity(namespace: &Path) -> Option<(u64, u64)> {
     let metadata = fs::metadata(namespace).ok()?;
     Some((metadata.dev(), metadata.ino()))

@@ -51,7 +51,7 @@ impl Upstream {
         }
     }
 
-    /// The answer to a query, which says so when there is none.
+    /// Returns the answer to a query, or an error response if there is none.
     pub(super) async fn answer(&self, query: &[u8], channel: Channel) -> Vec<u8> {
         let resolvers = self.source.borrow_mut().at(Instant::now());
         let reply = self.look_up(&resolvers, query, channel).await;

@@ -218,7 +218,7 @@ impl Part<'_> {
         (services, published)
     }
 
-    /// The backends to which this node leads a frontend's clients.
+    /// The backends to which this node sends a frontend's clients.
     fn behind<'f>(
         &'f self,
         frontend: &'f model::Frontend,

@@ -120,10 +120,13 @@ fn missing_namespace(endpoint: &raw::Endpoint, node: &NodeName) -> Option<(usize
     }
     let namespace = endpoint.namespace.given()?;
     let path = Path::new(NAMESPACES).join(&namespace.value);
-    Some((namespace.line, told(&path, &namespace_fault(&path)?)))
+    Some((
+        namespace.line,
+        fault_message(&path, &namespace_fault(&path)?),
+    ))
 }
 
-pub(super) fn told(path: &Path, fault: &str) -> String {
+pub(super) fn fault_message(path: &Path, fault: &str) -> String {
     format!("namespace {}: {fault}", path.display())
 }
 
@@ -155,7 +158,7 @@ pub(crate) fn unfit(loaded: &Loaded, node: &NodeName) -> Vec<LoadError> {
             let path = &endpoint.task.namespace;
             let fault = namespace_fault(path)?;
             let line = loaded.namespaces.get(name).copied().unwrap_or_default();
-            Some(error(line, told(path, &fault)))
+            Some(error(line, fault_message(path, &fault)))
         })
         .collect();
     errors.sort_by_key(|error| error.line);

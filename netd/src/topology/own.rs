@@ -10,7 +10,7 @@ use ipnetwork::IpNetwork;
 use model::raw::{self, Field, Located};
 use model::{EndpointName, NAMESPACES, Place, Problem, Topology};
 
-use super::load::{LoadError, Loaded, namespace_fault, told};
+use super::load::{LoadError, Loaded, fault_message, namespace_fault};
 use super::parse::parse;
 use crate::document::Mistake;
 
@@ -25,7 +25,7 @@ pub(crate) struct Own {
 }
 
 impl Own {
-    /// Reads and checks the file. One that is not there says that the node has nothing.
+    /// Reads and checks the file. A missing file counts as empty.
     ///
     /// # Errors
     ///
@@ -68,7 +68,7 @@ impl Own {
     /// Everything that is wrong with it.
     pub(crate) fn assigned(mut part: raw::Topology, place: &Place) -> Result<Self, Vec<LoadError>> {
         let file = PathBuf::from(ASSIGNMENT);
-        // Managers have decided who has which address there: nothing is to be made up.
+        // Managers assign the ingress addresses: they need no defaults.
         let ingress = part.ingress.take();
         let completed = model::complete(part, place).map(|part| raw::Topology { ingress, ..part });
         match completed.and_then(|part| model::validate(&part).map(|_| part)) {
@@ -87,7 +87,7 @@ impl Own {
     /// Uses the node's saved records until the file has been read.
     pub(crate) fn remembered(file: &Path, said: raw::Topology, place: &Place) -> Self {
         let part = if said.nodes.is_empty() {
-            // Nothing can be wrong with a file that says nothing.
+            // An empty file is always valid.
             model::complete(raw::Topology::default(), place).unwrap_or_default()
         } else {
             said
@@ -144,7 +144,7 @@ impl Own {
             missing.extend(fault.iter().map(|fault| LoadError {
                 file: self.file.clone(),
                 line: namespace.line,
-                message: told(&path, fault),
+                message: fault_message(&path, fault),
             }));
             fault.is_none()
         });

@@ -11,14 +11,14 @@ use tokio::time::{self, Instant};
 
 /// How long a file has to be left alone before it counts as written: editors write in steps.
 const QUIET: Duration = Duration::from_millis(50);
-/// After this long an edit is told even if more follow.
+/// After this long an edit is reported even if more follow.
 const MAX_DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// Watches the directory of a file, so that editors which replace the file are noticed too.
 #[derive(Debug)]
 pub(crate) struct Watch {
     edits: mpsc::Receiver<()>,
-    /// When the edits that have been noticed will be told.
+    /// When the pending edits will be reported.
     settling: Option<Settling>,
     _watcher: RecommendedWatcher,
 }
@@ -38,7 +38,7 @@ impl Watch {
         let mut watcher =
             notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
                 if concerns(event, &name) {
-                    // A full channel means that an edit is waiting to be told already.
+                    // A full channel means that a notification is already pending.
                     let _ = edited.try_send(());
                 }
             })

@@ -1,4 +1,4 @@
-//! What a task is started with, from what its node knows of it.
+//! Builds the files that a task starts with, from the node's assignment.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -26,7 +26,7 @@ pub(super) enum Unfit {
     /// It was assigned without something that it needs.
     #[error("{noun} {name} is not there")]
     Missing {
-        /// What it is.
+        /// The kind of object.
         noun: &'static str,
         /// Its name, or what identifies it.
         name: String,
@@ -172,7 +172,7 @@ fn missing(noun: &'static str, name: &dyn ToString) -> Unfit {
     Unfit::Missing { noun, name }
 }
 
-/// What templates of a task can name.
+/// Values that a task's templates can refer to.
 fn facts<'a>(assignment: &'a Assignment, task: &'a Task) -> Result<Facts<'a>, Unfit> {
     let service = assignment.get::<Service>(task.service);
     let node = assignment.all::<Node>().next();
@@ -271,7 +271,7 @@ fn hosts(assignment: &Assignment, task: &Task, process: &Process) -> File {
     hosts_file(hostname, addresses, further.unwrap_or_default())
 }
 
-/// `/etc/hosts` of whoever has these addresses.
+/// `/etc/hosts` for a task or container with these addresses.
 pub(crate) fn hosts_file(
     hostname: &str,
     mut addresses: Vec<String>,

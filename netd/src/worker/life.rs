@@ -20,7 +20,7 @@ use super::{Host, image};
 const ATTACHING: Duration = Duration::from_secs(30);
 /// Time between two looks at them; each enters the task's namespace, which takes a thread and waits for the data plane.
 const LOOK: Duration = Duration::from_millis(10);
-/// The same where the data plane says when there may be news.
+/// The polling interval when the data plane signals changes.
 const LONG_LOOK: Duration = Duration::from_millis(200);
 /// Round trips that a short request takes after a node has sent it to the task: connection, request, and some more for its data.
 const ROUND_TRIPS: u32 = 4;
@@ -36,12 +36,12 @@ pub(super) struct Life {
     pub(super) task: Arc<Task>,
     /// Addresses without which it does not start. Its networks may get other subnets meanwhile.
     pub(super) addresses: watch::Receiver<Vec<IpAddr>>,
-    /// What its places on networks are called.
+    /// Names of the task's endpoints.
     pub(super) endpoints: Vec<String>,
-    /// What it is to come to.
+    /// The desired state.
     pub(super) desired: watch::Receiver<TaskState>,
-    /// Hears what it has come to.
-    pub(super) news: mpsc::Sender<(Id, TaskStatus)>,
+    /// Receives status updates.
+    pub(super) statuses: mpsc::Sender<(Id, TaskStatus)>,
 }
 
 impl Life {
@@ -56,7 +56,7 @@ impl Life {
         self.go_on(Ok(running)).await;
     }
 
-    /// Tells the end when nothing is left of the task: its addresses are free then.
+    /// Reports the exit only after cleanup: the task's addresses are free then.
     async fn go_on(&self, started: Result<Running, TaskStatus>) {
         let end = match &started {
             Ok(running) => self.accompany(running).await,
@@ -167,16 +167,16 @@ impl Life {
     async fn is_to(&self, state: TaskState) {
         let mut desired = self.desired.clone();
         if desired.wait_for(|desired| *desired >= state).await.is_err() {
-            // Nobody wants anything any more: neither does this.
+            // The sender is gone: the desired state never changes again.
             std::future::pending::<()>().await;
         }
     }
 
-    /// Stays with a process until it has ended, and says how it did.
+    /// Waits for a process to exit, and returns its status.
     async fn accompany(&self, running: &Running) -> TaskStatus {
         match self.watch(running).await {
             Ok(end) => end,
-            Err(error) => failed(told(error), None),
+            Err(error) => failed(error_chain(error), None),
         }
     }
 
@@ -239,7 +239,7 @@ impl Life {
                     let missing = missing.join(", ");
                     warn!(endpoint, missing, "some nodes may still pick it");
                 }
-                // It has no place any more, or nobody can be told.
+                // The endpoint is gone, or the other nodes cannot be notified.
                 Ok(Err(_)) | Err(_) => {}
             }
         }
@@ -248,12 +248,12 @@ impl Life {
     }
 
     async fn say(&self, status: TaskStatus) {
-        // Nobody listens when netd ends.
-        let _ = self.news.send((self.task.id, status)).await;
+        // The receiver is gone during shutdown.
+        let _ = self.statuses.send((self.task.id, status)).await;
     }
 }
 
-/// What a task with a process has reached at least. Health checks tell of the rest.
+/// The minimum state of a task that has a process. Health checks determine the rest.
 pub(super) fn reached(task: &Task, running: &Running) -> TaskState {
     let defaults = running.image_defaults();
     let has_check = image::health(task.spec.process.health.as_ref(), defaults.as_ref()).is_some();
@@ -303,7 +303,7 @@ fn status(state: TaskState, message: &str) -> TaskStatus {
     }
 }
 
-/// Says that a task runs, and what its service asks for in vain.
+/// Status message of a started task, with the limits that could not be applied.
 fn started(unlimited: &[String]) -> String {
     if unlimited.is_empty() {
         return "started".to_owned();
@@ -314,7 +314,7 @@ fn started(unlimited: &[String]) -> String {
 
 fn rejected(error: impl Into<anyhow::Error>) -> TaskStatus {
     TaskStatus {
-        error: told(error),
+        error: error_chain(error),
         ..status(TaskState::Rejected, "rejected")
     }
 }
@@ -347,7 +347,7 @@ fn by_itself(running: &Running, exit: Exit) -> Result<TaskStatus, runtime::Error
             ..status(TaskState::Complete, "finished")
         },
         Exit::Code(code) => failed(format!("task: non-zero exit ({code})"), exit_code),
-        // As a shell would tell it.
+        // As a shell reports it.
         Exit::Signal(signal) => {
             failed(format!("task: non-zero exit ({})", 128 + signal), exit_code)
         }
@@ -364,6 +364,6 @@ const fn code(exit: &Exit) -> Option<i32> {
 }
 
 /// An error with all its causes.
-fn told(error: impl Into<anyhow::Error>) -> String {
+fn error_chain(error: impl Into<anyhow::Error>) -> String {
     format!("{:#}", error.into())
 }

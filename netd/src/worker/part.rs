@@ -1,4 +1,4 @@
-//! What the data plane has to know of this node's tasks: its part of the topology.
+//! This node's tasks as the data plane needs them: its part of the topology.
 
 use std::net::IpAddr;
 
@@ -9,11 +9,11 @@ use model::{Alias, BackendState, EndpointMode, Id};
 
 use super::namespace_name;
 
-/// This node's part of the topology, as if somebody had written it in a file. `state` knows what its tasks have
-/// come to.
+/// This node's part of the topology, in the form of a file. `state` returns a task's current state.
 ///
-/// Whoever is on several networks is in it once for each: on the first by its name alone, on the others by its name
-/// and the network's, with the name alone as an alias. Whoever is on none has a way out, and published ports.
+/// A task or service on several networks appears once for each: on the first under its own name, on
+/// the others under its name and the network's, with its own name as an alias. One without networks
+/// still has egress and published ports.
 pub(crate) fn part(
     assignment: &Assignment,
     state: impl Fn(Id) -> TaskState,
@@ -48,7 +48,7 @@ pub(crate) fn part(
     }
 }
 
-/// What the places of a task on its networks are called.
+/// Names of a task's endpoints, one per network.
 pub(super) fn names(assignment: &Assignment, task: &Task) -> Vec<String> {
     let name = full_name(assignment, task);
     let homes = homes(assignment, &task.spec.networks).into_iter();
@@ -65,14 +65,14 @@ pub(super) fn addresses(assignment: &Assignment, task: &Task) -> Vec<IpAddr> {
 /// One of the networks that a task and its service are on.
 #[derive(Clone, Copy)]
 struct Home<'a> {
-    /// `None` for those who are on none.
+    /// `None` without networks.
     network: Option<&'a Network>,
     aliases: &'a [Alias],
     /// Whether it is the first one.
     is_first: bool,
 }
 
-/// The networks that are used; whoever uses none is in one place all the same.
+/// The networks in use; without any, a single entry with no network.
 fn homes<'a>(assignment: &'a Assignment, uses: &'a [NetworkUse]) -> Vec<Home<'a>> {
     if uses.is_empty() {
         return vec![Home {
@@ -92,7 +92,7 @@ fn homes<'a>(assignment: &'a Assignment, uses: &'a [NetworkUse]) -> Vec<Home<'a>
 }
 
 impl Home<'_> {
-    /// What somebody is called here who has this name, and what else it goes by.
+    /// The name and aliases of `name` on this network.
     fn call(&self, name: &str) -> (String, Vec<Located<String>>) {
         let aliases = self.aliases.iter().map(|it| it.as_str().into());
         match self.network.filter(|_| !self.is_first) {
@@ -112,7 +112,7 @@ impl Home<'_> {
     }
 }
 
-/// What is known while a part is put together.
+/// Context for building a part.
 #[derive(Clone, Copy)]
 struct View<'a> {
     assignment: &'a Assignment,

@@ -26,7 +26,7 @@ pub(super) fn misfit(task: &Task, host: &NodeInfo) -> Option<Misfit> {
     let (node, placement) = (&host.node, &task.spec.placement);
     let is_ready = node.status.state == NodeState::Ready;
     let max = placement.max_per_node;
-    // A place on a network is for a container that somebody has started there.
+    // An attachment belongs to a container that a user has started on that node.
     let is_open = node.spec.availability == Availability::Active
         || matches!(task.slot, Slot::Attachment | Slot::Container);
     if !is_ready || !is_open {

@@ -25,7 +25,7 @@ pub(super) struct SlotUpdate {
     pub(super) surplus: Vec<Arc<Task>>,
     /// The task that this update has created here, in any state.
     pub(super) replacement: Option<Arc<Task>>,
-    /// When a task was told to end that still runs.
+    /// Shutdown request time of a task that still runs.
     occupied: Option<Time>,
     /// Whether the old task goes on until the new one is prepared.
     stops_first: bool,
@@ -151,7 +151,7 @@ pub(crate) fn is_preceded(task: &Task, slot: &[Arc<Task>]) -> bool {
     others.any(|other| other.desired == TaskState::Running && !other.status.state.has_ended())
 }
 
-/// The latest start of a task whose predecessor was told to end at `since`.
+/// The latest start of a task whose predecessor was asked to shut down at `since`.
 fn latest_start(task: &Task, since: Time) -> Time {
     task.meta.created.max(since).after(END_TIMEOUT)
 }

@@ -49,7 +49,7 @@ impl Gossip {
         }
         let mut writer = Writer::new(&self.settings.node, Channel::Datagram);
         writer.add(&Part::Confirm { life });
-        self.add_news(&mut writer, &self.settings.node, Some(first - 1));
+        self.add_updates(&mut writer, &self.settings.node, Some(first - 1));
         let behind: Vec<_> = self.members.behind(*last).take(ASKED).cloned().collect();
         for member in behind {
             self.send(&member, writer.clone());

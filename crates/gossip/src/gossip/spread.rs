@@ -17,8 +17,8 @@ impl Gossip {
         self.rumours.add(owner, above, times, now);
     }
 
-    /// Sends what is due, in one datagram to each of a few members. What does not fit waits.
-    pub(super) fn tell(&mut self, now: Instant) {
+    /// Sends due updates, in one datagram to each of a few members. Updates that do not fit wait.
+    pub(super) fn send_updates(&mut self, now: Instant) {
         if now < self.tell || self.rumours.next().is_none_or(|due| now < due) {
             return;
         }
@@ -29,11 +29,12 @@ impl Gossip {
         }
         let mut writer = Writer::new(&self.settings.node, Channel::Datagram);
         let due = self.rumours.due(now);
-        let told = due.take_while(|(owner, above)| self.add_news(&mut writer, owner, *above));
+        let told = due.take_while(|(owner, above)| self.add_updates(&mut writer, owner, *above));
         let told: Vec<_> = told.map(|(owner, _)| owner.clone()).collect();
         let own = told.contains(&self.settings.node);
         for owner in told {
-            self.rumours.told(&owner, now + self.settings.repeat_every);
+            self.rumours
+                .mark_sent(&owner, now + self.settings.repeat_every);
         }
         self.tell = now + self.settings.pace;
         let fan_out = if own {
@@ -49,7 +50,7 @@ impl Gossip {
     /// Adds the changes of a table above a version to a message. Without a version, or without room, it only adds the
     /// position: a node that lacks the changes requests them. So the more there is to send, the less is sent twice.
     /// Returns false if there is no room for the position either.
-    pub(super) fn add_news(
+    pub(super) fn add_updates(
         &self,
         writer: &mut Writer,
         owner: &NodeName,

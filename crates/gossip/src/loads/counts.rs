@@ -16,7 +16,7 @@ pub(super) fn of(counts: &Counts, backend: u32) -> u32 {
     counts.get(&backend).copied().unwrap_or(0)
 }
 
-/// Whether to publish `now` after `told`.
+/// Whether `now` differs enough from the published counts (`told`) to be published.
 pub(super) fn is_fresh(told: &Counts, now: &Counts) -> bool {
     told.keys().chain(now.keys()).any(|backend| {
         let (told, now) = (of(told, *backend), of(now, *backend));

@@ -1,4 +1,4 @@
-//! What is given once for a service, when it is made or changed.
+//! Single-valued options of `service create` and `service update`.
 
 use api::cluster::{
     EndpointMode, FailureAction, Health, Mode, Resources, RestartCondition, ServiceSpec, TaskSpec,

@@ -11,8 +11,8 @@ use crate::agent::peers::{Peers, own_address};
 use crate::config::Source;
 
 impl NodeAgent {
-    /// Takes part in gossip by the address that the node has now, if the former one is gone and was not
-    /// configured. Tells whether it does.
+    /// Moves gossip to the node's current address, if the former one is gone and was not
+    /// configured. Returns whether it did.
     pub(super) async fn follow_address(&mut self) -> bool {
         let is_gone = |problem: &Problem| problem.code == ProblemCode::Underlay;
         let failed = self.reached.as_ref().err();
@@ -49,7 +49,7 @@ impl NodeAgent {
         true
     }
 
-    /// Says what else would help where the operator has chosen the address.
+    /// Adds advice for the case that the operator has configured the address.
     pub(super) fn explain_address(&self, problems: &mut [Problem]) {
         let is_chosen = match &self.config.source {
             Source::Others(gossip) => gossip.address.is_some(),

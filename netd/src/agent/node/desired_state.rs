@@ -1,4 +1,4 @@
-//! A node whose managers say what it has: how it comes into a cluster, and out of it.
+//! Desired state from the managers: how a node joins and leaves a cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use crate::agent::peers::Peers;
 use crate::agent::{DesiredState, chain};
 use crate::topology::LoadError;
 
-/// How long a node waits for what managers assign to it, before it goes by what it has said before it was started. The
-/// kernel stays as it is meanwhile.
+/// How long a node waits for its assignment before it falls back to the records it published before
+/// the restart. The kernel is unchanged meanwhile.
 const PART_WAIT: Duration = Duration::from_secs(1);
 
 impl NodeAgent {
-    /// Takes what managers say, then makes a pass.
+    /// Takes a new desired state, then makes a pass.
     pub(in crate::agent) async fn follow(&mut self, desired_state: DesiredState) {
         if desired_state.encryption != self.desired_state.encryption {
             // The topology may stay as it is.
@@ -26,8 +26,8 @@ impl NodeAgent {
         self.pass().await;
     }
 
-    /// Does as managers have said last: finds the others, or leaves them, and has what it is to have. What fails
-    /// is tried again with the next pass.
+    /// Applies the latest desired state: joins or leaves gossip, and takes the assignment. Failures
+    /// are retried in the next pass.
     pub(super) async fn take_desired_state(&mut self) {
         let wanted = self.desired_state.gossip.clone();
         let is_part_coming = self.desired_state.part.is_none() && self.desired_state.is_part_coming;

@@ -24,8 +24,8 @@ impl NodeAgent {
         now >= self.audit_due || self.grace_ends.is_some_and(|end| now >= end)
     }
 
-    /// Brings the kernel to the pending topology if that `is_new` and fit, else to the one in force once more.
-    /// Says what stands in the way.
+    /// Applies the pending topology if it `is_new` and fits, else the current one again. Reports
+    /// the problems.
     pub(super) async fn bring(&mut self, is_new: bool) {
         self.grace_ends = None;
         if let Some(pending) = self.pending.as_ref().filter(|_| is_new) {

@@ -26,8 +26,8 @@ pub(crate) fn put(part: &mut raw::Topology, blocks: &[IpNetwork]) {
     part.gateway = Some(raw::Gateway::default().into());
 }
 
-/// Blocks that are other nodes' rather than this one's. Of two that were told without knowledge of each other, the one
-/// of the node whose name comes first is believed.
+/// Blocks that belong to other nodes. If two nodes published the same block concurrently, the one
+/// whose name sorts first wins.
 pub(super) fn taken(node: &NodeName, snapshot: &Snapshot) -> Vec<IpNetwork> {
     const KEY: &str = "node";
     let own = snapshot.tables.get(node);

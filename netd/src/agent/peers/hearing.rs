@@ -1,4 +1,4 @@
-//! Everybody's records at one moment.
+//! Snapshot of the records of all nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::memory::Memory;
 /// records there are, whether it lives, how many are remembered from before the start, and whether any are.
 pub(super) type Heard = BTreeMap<NodeName, (u64, usize, Option<Presence>, usize, bool)>;
 
-/// This node's records as they are to be, beside what it has told of them; the others' as they were heard.
+/// This node's desired and published records, and the records received from the others.
 pub(super) fn owners<'a>(
     (node, own, told): (&'a NodeName, &'a Records, &'a Records),
     snapshot: &'a Snapshot,
@@ -44,8 +44,8 @@ pub(super) fn owners<'a>(
     all.into_iter().map(owner).collect()
 }
 
-/// The records of everybody as they were told.
-pub(super) fn told<'a>(snapshot: &'a Snapshot, memory: &Memory) -> Vec<Owner<'a>> {
+/// The published records of all nodes.
+pub(super) fn all_published<'a>(snapshot: &'a Snapshot, memory: &Memory) -> Vec<Owner<'a>> {
     let mut owners = Vec::new();
     for (name, table) in snapshot.tables.iter() {
         owners.push(Owner {
@@ -58,8 +58,8 @@ pub(super) fn told<'a>(snapshot: &'a Snapshot, memory: &Memory) -> Vec<Owner<'a>
     owners
 }
 
-/// Of members this node has heard since they died only from others it has no word: they have been dead for as
-/// long as it listens. Those that it knew before it was started are about to be heard of.
+/// A node known only through other nodes' gossip counts as dead since this node started. Nodes
+/// remembered from before the restart do not: they are expected to appear.
 fn dead_since(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Option<Instant> {
     match snapshot.liveness.get(node) {
         Some(it) => (it.presence != Presence::Alive).then_some(it.since),
@@ -94,7 +94,7 @@ pub(super) fn desired_state(table: &Table) -> (u64, usize) {
 }
 
 /// This node's records as the others have them.
-pub(super) fn said(snapshot: &Snapshot, node: &NodeName) -> Records {
+pub(super) fn published(snapshot: &Snapshot, node: &NodeName) -> Records {
     let Some(table) = snapshot.tables.get(node) else {
         return Records::new();
     };

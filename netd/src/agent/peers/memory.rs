@@ -21,10 +21,10 @@ use super::hearing::desired_state;
 
 /// Time after the start for gossip to rediscover saved nodes.
 const REDISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// Shortest time between two writes: a crash forgets what was heard in it.
+/// Minimum interval between writes: a crash loses the records received within it.
 const REST: Duration = Duration::from_secs(1);
 
-/// Tells one start of the host from another.
+/// Identifies a boot of the host.
 const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
 /// File contents after [`record::VERSION`].
@@ -49,15 +49,15 @@ pub(super) struct Memory {
     /// Since when this node listens.
     pub(super) started: Instant,
     until: Instant,
-    /// When something was written last, and what had been heard then.
+    /// Time of the last write, and the versions written.
     written: Option<(Instant, RecordVersions)>,
-    /// Whether more has been heard since.
+    /// Whether newer records have arrived since.
     is_behind: bool,
 }
 
 impl Memory {
-    /// Reads what was written down in a state directory. Without it the node begins anew. What the node itself
-    /// has said before the host was started again counts no longer: its tasks have ended.
+    /// Loads the saved records from a state directory, or starts empty. The node's own records from
+    /// before a reboot are dropped: its tasks have ended.
     pub(super) fn load(state_dir: &Path, node: &NodeName) -> Self {
         let file = state_dir.join(dataplane::DAEMON_STATE_DIR).join("peers");
         let contents = read(&file).unwrap_or_else(|error| {
@@ -117,12 +117,12 @@ impl Memory {
             .unwrap_or_default()
     }
 
-    /// Whether a node was heard before the start, and that still counts.
+    /// Whether a node's records from before the restart are still valid.
     pub(super) fn knows(&self, node: &NodeName) -> bool {
         self.before.contains_key(node)
     }
 
-    /// The nodes that were heard before the start.
+    /// The nodes known before the restart.
     pub(super) fn nodes(&self) -> impl Iterator<Item = &NodeName> {
         self.before.keys()
     }
@@ -139,7 +139,7 @@ impl Memory {
         }
     }
 
-    /// Writes down what has been heard, at most once in a while unless it is the last time.
+    /// Saves the received records; rate-limited unless `is_last`.
     pub(super) fn keep(&mut self, snapshot: &Snapshot, is_last: bool) {
         let each = snapshot.tables.iter();
         let standings = each.map(|(name, table)| (name.clone(), desired_state(table)));

@@ -34,8 +34,9 @@ impl Peers {
         Self::resume(config, gossip, None).await
     }
 
-    /// The same for a node that knows what managers have assigned to it. If it has said anything before, it says that
-    /// at once in place of what it remembers, which may be out of date: others would take its new tasks out of service.
+    /// Starts gossip on a node that may know its assignment. If the node has published records
+    /// before, it publishes the assignment at once instead of the saved ones, which may be stale:
+    /// other nodes would take its new tasks out of service.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -115,8 +116,8 @@ impl Peers {
     }
 }
 
-/// A thread for gossip alone, which ends with this value: the others hear of this node also while the kernel
-/// takes seconds for what the agent wants of it.
+/// A dedicated gossip thread, which ends with this value: the node stays responsive while the agent
+/// waits seconds for the kernel.
 #[derive(Debug)]
 pub(super) struct GossipThread {
     runtime: Handle,
@@ -141,7 +142,7 @@ impl GossipThread {
     }
 }
 
-/// The nodes that were members before are joined as well: those that one is told to join may have gone.
+/// Adds former members to the seeds: the configured ones may be gone.
 fn with_remembered(seeds: &Discovery, memory: &Memory) -> Discovery {
     let Discovery::Static(given) = seeds else {
         return seeds.clone();

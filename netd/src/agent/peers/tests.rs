@@ -88,7 +88,7 @@ async fn pass(peers: &mut Peers, unattached: &[&str]) -> bool {
 
 /// Whether the service's backend is told as draining.
 fn drains(peers: &Peers) -> bool {
-    let told = record::join(&said(&peers.snapshots.borrow(), &peers.place.node));
+    let told = record::join(&published(&peers.snapshots.borrow(), &peers.place.node));
     let mut backends = told.services.iter().flat_map(|it| &it.value.backends);
     backends.any(|it| it.value.state.given().is_some())
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::{Answer, describe, files};
 use crate::agent::Handle;
-use crate::api::managed::network::tell;
+use crate::api::managed::network::emit;
 use crate::api::managed::read;
 use crate::api::refusal::Refusal;
 
@@ -35,7 +35,7 @@ pub(super) async fn connect(
     let container = agent.containers.own(&name)?;
     let network = wanted.network.clone();
     agent.containers.connect(&container, wanted).await?;
-    tell(&agent, "connect", &network);
+    emit(&agent, "connect", &network);
     Ok(Json(describe(&agent, &container)))
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn disconnect(
     let container = agent.containers.own(&name)?;
     let network = &query.network;
     agent.containers.disconnect(&container, network).await?;
-    tell(&agent, "disconnect", network);
+    emit(&agent, "disconnect", network);
     Ok(Json(describe(&agent, &container)))
 }
 

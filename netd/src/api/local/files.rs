@@ -78,7 +78,7 @@ pub(super) async fn read(
     Query(place): Query<Place>,
 ) -> Result<Response, Refusal> {
     let ((container, _), open) = open(&agent, &name).await?;
-    // What is missing is told before the archive begins.
+    // Report a missing path before the archive begins.
     let stat = open.files.stat(&place.path).await;
     stat.map_err(failed(&place, &container))?;
     send(&place.path, &container, open)
@@ -126,7 +126,7 @@ pub(super) async fn write(
             let part = frame.map_err(|error| FilesError::Failed(error.to_string()))?;
             let part = part.into_data().unwrap_or_default();
             if sender.write_all(&part).await.is_err() {
-                // The archive has ended, or its extraction has failed, which says why.
+                // The archive has ended, or its extraction has failed and reports the error.
                 break;
             }
         }

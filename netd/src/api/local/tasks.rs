@@ -33,7 +33,7 @@ pub(super) fn find(agent: &Handle, name: &str) -> Result<api::Container, Refusal
     })
 }
 
-/// What tests of a container's health have shown.
+/// Results of a container's health checks.
 pub(super) fn tests(log: HealthLog) -> HealthTests {
     let test = |it: runtime::HealthTest| HealthTest {
         start: it.start.into(),

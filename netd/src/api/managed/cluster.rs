@@ -160,7 +160,7 @@ async fn entered(agent: &Handle, node: Id) -> Json<Reference> {
             }
         }
     };
-    // What does not begin is a problem of its own, which `status` and the log explain.
+    // A failed start is a separate problem, which `status` and the log explain.
     let _ = tokio::time::timeout(LONGEST_START, known).await;
     reference(node)
 }
@@ -273,7 +273,7 @@ fn membership(agent: &Handle) -> Result<&Membership, Refusal> {
     agent.membership.as_ref().ok_or(Refusal::Unmanaged)
 }
 
-/// What is known here, be there a majority or not.
+/// The cluster from local state, with or without a quorum.
 fn cluster(manager: &Manager) -> Option<Cluster> {
     let state = manager.state();
     let cluster = state.cluster()?;
@@ -314,7 +314,7 @@ fn old_node(node: &control::Node) -> OldNode {
     }
 }
 
-/// A spec with what somebody wants to be otherwise.
+/// Applies the requested changes to a spec.
 fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::ClusterSpec, Refusal> {
     let ClusterSpec {
         labels,

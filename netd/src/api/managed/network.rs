@@ -42,7 +42,7 @@ pub(in crate::api) async fn create(State(agent): State<Handle>, body: Bytes) -> 
     if wanted.local {
         let id = wanted.name.clone();
         agent.containers.create_network(wanted).await?;
-        tell(&agent, "create", &id);
+        emit(&agent, "create", &id);
         return Ok(Json(Reference { id }));
     }
     let manager = manager(&agent)?;
@@ -52,7 +52,7 @@ pub(in crate::api) async fn create(State(agent): State<Handle>, body: Bytes) -> 
 }
 
 /// Notes what has happened to a network of this node.
-pub(in crate::api) fn tell(agent: &Handle, action: &str, name: &str) {
+pub(in crate::api) fn emit(agent: &Handle, action: &str, name: &str) {
     let events = agent.containers.events();
     events.object("network", action, (name, name));
 }
@@ -63,7 +63,7 @@ pub(super) async fn remove(
     Path(name): Path<String>,
 ) -> Answer<Reference> {
     if agent.containers.remove_network(&name)? {
-        tell(&agent, "destroy", &name);
+        emit(&agent, "destroy", &name);
         return Ok(Json(Reference { id: name }));
     }
     let manager = OnManager(manager(&agent)?);

@@ -13,9 +13,9 @@ use super::{Answer, OnManager, read, reference, timestamp};
 
 pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Node>> {
     let state = manager.latest().await?;
-    let seats = Seats::of(&manager);
+    let members = LogMembers::of(&manager);
     let nodes = state.all::<control::Node>();
-    let mut nodes: Vec<_> = nodes.map(|it| node(&state, it, &seats)).collect();
+    let mut nodes: Vec<_> = nodes.map(|it| node(&state, it, &members)).collect();
     nodes.sort_by(|first, second| first.name.cmp(&second.name));
     Ok(Json(nodes))
 }
@@ -23,7 +23,7 @@ pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Node>> {
 pub(super) async fn show(OnManager(manager): OnManager, Path(name): Path<String>) -> Answer<Node> {
     let state = manager.latest().await?;
     let found = state.find::<control::Node>(&name)?;
-    Ok(Json(node(&state, &found, &Seats::of(&manager))))
+    Ok(Json(node(&state, &found, &LogMembers::of(&manager))))
 }
 
 pub(super) async fn update(
@@ -65,12 +65,12 @@ async fn take_out(manager: Manager, name: &str, removal: Removal) -> Answer<Refe
 }
 
 /// Members of the Raft log.
-struct Seats {
+struct LogMembers {
     leader: Option<u64>,
     voters: BTreeSet<u64>,
 }
 
-impl Seats {
+impl LogMembers {
     fn of(manager: &Manager) -> Self {
         Self {
             leader: manager.leader(),
@@ -78,7 +78,7 @@ impl Seats {
         }
     }
 
-    /// Swarm's word for a manager. One without a vote is of no help yet when another is lost.
+    /// Swarm's manager status. A learner does not count towards the quorum yet.
     fn status(&self, manager: &control::Manager) -> &'static str {
         match manager.reachability {
             _ if self.leader == Some(manager.raft) => "leader",
@@ -89,7 +89,7 @@ impl Seats {
     }
 }
 
-fn node(state: &control::State, node: &control::Node, seats: &Seats) -> Node {
+fn node(state: &control::State, node: &control::Node, members: &LogMembers) -> Node {
     let what = &node.description;
     let problem = what
         .tunnel_problem()
@@ -105,7 +105,7 @@ fn node(state: &control::State, node: &control::Node, seats: &Seats) -> Node {
         NodeState::Ready => "ready",
         NodeState::Down => "down",
     };
-    let part = node.manager.as_ref().map(|it| seats.status(it));
+    let part = node.manager.as_ref().map(|it| members.status(it));
     Node {
         id: node.id.to_string(),
         name: what.hostname.clone(),

@@ -1,20 +1,20 @@
-//! Specs as they travel, and as managers keep them.
+//! Conversions between wire specs and stored specs.
 
 mod container;
 mod kept;
-mod told;
+mod to_wire;
 
 pub(crate) use container::{kept as container, wire as wire_container};
 pub(crate) use kept::{BadSpec, local_task};
 pub(super) use kept::{network, node, service, subnet};
-pub(super) use told::{platform, wire_node, wire_service, wire_task};
+pub(super) use to_wire::{platform, wire_node, wire_service, wire_task};
 
 /// The network of the nodes themselves, as containers of services name it.
 const HOST: &str = "host";
 
 /// Conversion to the equivalent type of another crate.
 pub(super) trait Same<T> {
-    /// Those words.
+    /// Converts the value.
     fn same(self) -> T;
 }
 

@@ -47,7 +47,7 @@ pub(in crate::api) struct Ends {
     pub(in crate::api) target: SocketAddr,
 }
 
-/// Finds out who sends a probe, and where to.
+/// Resolves the source and destination of a probe.
 pub(in crate::api) fn ends(snapshot: &Snapshot, question: &TraceQuestion) -> Result<Ends, Refusal> {
     let topology = &*snapshot.topology;
     let source = source(topology, question)?;
@@ -263,7 +263,7 @@ fn target(
             }),
             Source::Node(..) | Source::Outside(_) => false,
         };
-        // Everybody else dials the node.
+        // All other clients dial the node.
         let vip = if is_near {
             choose(&service.vips)
         } else {
@@ -285,7 +285,7 @@ fn target(
     node.map(|(_, node)| node.address).ok_or_else(unknown)
 }
 
-/// By which attachment a task sends, and with which address: what its routes say.
+/// The attachment and source address that a task's routes select.
 fn leave(
     topology: &Topology,
     name: &EndpointName,

@@ -112,7 +112,7 @@ impl Client {
     }
 
     fn submit(&self, command: HolderCommand) {
-        // A thread that could not start has said so.
+        // A thread that failed to start has logged the error.
         let _ = self.commands.send(command);
     }
 }
@@ -144,12 +144,12 @@ impl Keeper {
         loop {
             match commands.recv_timeout(self.command_timeout()) {
                 Ok(HolderCommand::Hold(namespace, sockets)) => {
-                    self.tell(|holder| message::hold(holder, &namespace, &sockets));
+                    self.send(|holder| message::hold(holder, &namespace, &sockets));
                     self.held.insert(namespace, sockets);
                     self.ensure();
                 }
                 Ok(HolderCommand::Release(namespace)) => {
-                    self.tell(|holder| message::release(holder, &namespace));
+                    self.send(|holder| message::release(holder, &namespace));
                     self.held.take(&namespace);
                 }
                 Ok(HolderCommand::Remember(names)) => self.unsaved = Some(names),
@@ -194,8 +194,8 @@ impl Keeper {
         self.due = Instant::now() + start.elapsed() * PAUSES;
     }
 
-    fn tell(&mut self, tell: impl FnOnce(&OwnedFd) -> io::Result<()>) {
-        if self.holder.as_ref().is_some_and(|it| tell(it).is_err()) {
+    fn send(&mut self, write: impl FnOnce(&OwnedFd) -> io::Result<()>) {
+        if self.holder.as_ref().is_some_and(|it| write(it).is_err()) {
             self.holder = None;
         }
     }
@@ -247,7 +247,7 @@ impl Keeper {
     }
 }
 
-/// Whether the other end of a connection on which nothing is ever said is closed.
+/// Whether the peer has closed a connection on which it never sends.
 fn has_gone(holder: &OwnedFd) -> bool {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     let now = Timespec::default();

@@ -41,7 +41,7 @@ pub(crate) fn kept(container: wire::Container) -> Box<Container> {
             has_host_ipc: container.host_ipc,
             is_unfiltered: container.unfiltered,
             apparmor: container.apparmor.clone(),
-            // The networks say it.
+            // Derived from the networks.
             has_host_network: false,
         },
         has_input: container.open_stdin,

@@ -22,10 +22,10 @@ const HEALTH_INTERVAL: Duration = Duration::from_secs(30);
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(30);
 const HEALTH_START_INTERVAL: Duration = Duration::from_secs(5);
 const HEALTH_RETRIES: u32 = 3;
-/// Everybody in the task may read its secrets and configs.
+/// All users in the task may read its secrets and configs.
 const FILE_MODE: u32 = 0o444;
 
-/// A spec that does not say what is wanted. What could be said and cannot be, `control` refuses.
+/// A spec that cannot be converted. `control` refuses those that are well-formed but invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadSpec {
     /// It refers to something that is not there.
@@ -215,7 +215,7 @@ fn capabilities(state: &State, spec: &wire::TaskSpec) -> Result<Capabilities, Ba
 
 fn health(spec: &wire::Health) -> Health {
     if spec.test.is_empty() {
-        // What is not stated is the image's, like the test.
+        // Unset values come from the image, like the test.
         let stated = |milliseconds| time(milliseconds, Duration::ZERO);
         return Health {
             test: Vec::new(),

@@ -1,4 +1,4 @@
-//! Backends that have just come, on other nodes.
+//! Delays new backends on other nodes.
 //!
 //! Nodes read the file at slightly different times. A SYN sent to a backend that its own node does not know yet is
 //! lost, and TCP retransmits it after a second. So a new backend waits until its node has had time to read.
@@ -10,7 +10,7 @@ use std::time::Duration;
 use dataplane::{Desired, Location};
 use tokio::time::Instant;
 
-/// How long a backend that has come on another node takes no new flows while others do.
+/// How long a new backend on another node takes no new flows while others do.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// A backend on another node.
@@ -24,12 +24,12 @@ struct Place {
 /// The backends on other nodes, between two passes.
 #[derive(Debug, Default)]
 pub(crate) struct NewBackends {
-    /// `None` before the first pass: what the file names then was there before this process.
+    /// `None` before the first pass: the backends in the file then predate this process.
     known: Option<BTreeMap<u32, Place>>,
 }
 
 impl NewBackends {
-    /// Takes backends that have just come out of the services that have others. Returns when the next
+    /// Removes new backends from services that have other usable backends. Returns when the next
     /// one has waited long enough.
     pub(crate) fn hold_back(&mut self, desired: &mut Desired, now: Instant) -> Option<Instant> {
         let known = self.look(desired, now);

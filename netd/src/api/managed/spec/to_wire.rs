@@ -1,4 +1,4 @@
-//! Specs as they travel, made of those that managers keep: a client can change one and send it back.
+//! Converts stored specs to wire specs: a client can change one and send it back.
 
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use crate::agent::state::{Obstacle, State};
 use crate::topology::LoadError;
 
 impl NodeAgent {
-    /// Says what was done.
+    /// Logs the changes, and records the audit.
     pub(super) fn note(&mut self, report: Report) {
         if report.changes > 0 {
             info!(changes = report.changes, "kernel changed");
@@ -30,7 +30,7 @@ impl NodeAgent {
         }
     }
 
-    /// Notes what is wrong with the file, and says it once.
+    /// Records the file's errors, and logs them once.
     pub(super) fn refuse(&mut self, errors: Vec<LoadError>) {
         if errors == self.load.errors {
             return;
@@ -49,7 +49,7 @@ impl NodeAgent {
         self.load.errors = errors;
     }
 
-    /// Notes what stands in the way, and says it once.
+    /// Records the problems, and logs each once.
     pub(super) fn complain(&mut self, problems: Vec<Problem>) {
         let mut all: Vec<Problem> = Vec::with_capacity(problems.len());
         for problem in problems {
@@ -95,7 +95,7 @@ impl NodeAgent {
         failure.or(refused.map(message)).unwrap_or_default()
     }
 
-    /// Tells everybody else how things are.
+    /// Publishes the agent's state.
     pub(super) fn publish(&self) {
         let obstacle = |problem: &Problem| Obstacle {
             code: problem.code.as_str().to_owned(),
