@@ -59,7 +59,15 @@ const TOOLS: &[Tool] = &[
         package: "runc",
     },
     Tool {
+        program: "catatonit",
+        package: "catatonit",
+    },
+    Tool {
         program: "docker",
+        package: "docker.io",
+    },
+    Tool {
+        program: "dockerd",
         package: "docker.io",
     },
     Tool {
@@ -133,10 +141,6 @@ const PEERS: &[Tool] = &[
     Tool {
         program: "etcd",
         package: "etcd-server",
-    },
-    Tool {
-        program: "dockerd",
-        package: "docker.io",
     },
     Tool {
         program: "umoci",
