@@ -29,15 +29,13 @@ use tokio::task::JoinSet;
 use tower::ServiceExt as _;
 
 use crate::error::{Error, Result};
-use crate::json::read;
+use crate::json::{read, receive};
 use crate::query::Parameters;
 use crate::server::{router, strip_version, with_headers};
 use places::Place;
 
 pub use placement::Strategy;
 
-/// Most bytes of a request that creates a container.
-const MAX_BODY: usize = 2 << 20;
 /// Processes of `docker exec` whose node is remembered, as many as nodes remember ended ones.
 const EXECS: usize = 1000;
 
@@ -314,11 +312,7 @@ fn parameter(uri: &Uri, name: &str) -> String {
 
 /// The body of a request, and what it says.
 async fn read_body(body: Body) -> Result<(Value, Body)> {
-    let long = |_| {
-        let text = "the request is longer than 2 MB";
-        Error::new(StatusCode::PAYLOAD_TOO_LARGE, text)
-    };
-    let body = to_bytes(body, MAX_BODY).await.map_err(long)?;
+    let body = receive(Request::new(body)).await?;
     let value: Value = read(&body)?;
     if !value.is_object() {
         return Err(Error::invalid("invalid JSON: an object is needed"));

@@ -70,6 +70,7 @@ mod tests {
             "",
             "GET /info HT",
             "POST /services/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{",
+            "POST /containers/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{",
         ] {
             let mut client = UnixStream::connect(&path).await.unwrap();
             client.write_all(request.as_bytes()).await.unwrap();

@@ -27,7 +27,7 @@ use update::Update;
 
 use crate::error::{Error, Result};
 use crate::exec::size;
-use crate::json::{Body, read};
+use crate::json::{Body, read, receive};
 use crate::query::Parameters;
 use crate::server::Engine;
 use crate::stream::{Streams, View, detach_keys, hijack};
@@ -162,8 +162,9 @@ pub(crate) async fn show(
 pub(crate) async fn create(
     State(engine): State<Engine>,
     parameters: Parameters,
-    body: Bytes,
+    request: Request,
 ) -> Result<(StatusCode, Json<Value>)> {
+    let body = receive(request).await?;
     let wanted: Create = read(&body)?;
     let stated: Value = read(&body)?;
     let name = parameters

@@ -21,20 +21,24 @@ pub(crate) struct Body<T>(pub(crate) T);
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = Error;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Error> {
+    async fn from_request(request: Request, _: &S) -> Result<Self, Error> {
         let version = request.extensions().get::<Version>().copied();
         // An update sends back what it has read, newer fields included.
         let version = version.filter(|_| request.uri().path().ends_with("/create"));
-        let body = timeout(TIMEOUT, Bytes::from_request(request, state)).await;
-        let body =
-            body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "the request is incomplete"))?;
-        let body = body.map_err(|error| Error::new(error.status(), error.body_text()))?;
-        let mut value = parse(&body)?;
+        let mut value = parse(&receive(request).await?)?;
         if let Some(version) = version {
             version.adapt_request(&mut value);
         }
         Ok(Self(T::deserialize(Lenient(value)).map_err(invalid)?))
     }
+}
+
+/// Receives the body of a request, within the limits for its size and time.
+pub(crate) async fn receive(request: Request) -> Result<Bytes, Error> {
+    let body = timeout(TIMEOUT, Bytes::from_request(request, &())).await;
+    let body =
+        body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "the request is incomplete"))?;
+    body.map_err(|error| Error::new(error.status(), error.body_text()))
 }
 
 /// Reads a value.

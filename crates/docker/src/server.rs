@@ -69,6 +69,7 @@ fn system_routes() -> Router<Engine> {
         )
         .route("/build/prune", post(image::prune_build))
         .route("/session", post(image::build))
+        .route("/grpc", post(image::build))
         .route("/commit", post(container::commit))
         .route("/plugins", get(system::plugins))
         .route("/plugins/{*path}", any(system::no_plugins))

@@ -216,7 +216,8 @@ fn keep(spec: &mut wire::ServiceSpec, before: &wire::ServiceSpec) {
         container.host_processes = known.host_processes;
         container.host_ipc = known.host_ipc;
         container.shm_size = known.shm_size;
-        if container.apparmor.is_empty() {
+        // Clients know whether there is a profile, but not its name.
+        if container.apparmor.is_empty() && known.apparmor != "unconfined" {
             container.apparmor.clone_from(&known.apparmor);
         }
     }

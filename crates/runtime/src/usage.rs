@@ -65,15 +65,26 @@ impl Running {
         let Some(group) = groups.first() else {
             return Ok(Vec::new());
         };
-        let list = fs::read_to_string(group.join("cgroup.procs"));
-        let list = match list {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            list => list.map_err(to("list the task's processes"))?,
-        };
-        let numbers = list.lines().filter_map(|line| line.parse().ok());
+        let numbers = members(group).map_err(to("list the task's processes"))?;
         // One may have ended just now.
-        Ok(numbers.filter_map(process).collect())
+        Ok(numbers.into_iter().filter_map(process).collect())
     }
+}
+
+/// The processes of a control group and of those below it, which a privileged container may create.
+fn members(group: &Path) -> io::Result<Vec<u32>> {
+    let list = match fs::read_to_string(group.join("cgroup.procs")) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        list => list?,
+    };
+    let mut all: Vec<_> = list.lines().filter_map(|line| line.parse().ok()).collect();
+    // Groups may be removed meanwhile.
+    for entry in fs::read_dir(group).into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|it| it.is_dir()) {
+            all.extend(members(&entry.path()).unwrap_or_default());
+        }
+    }
+    Ok(all)
 }
 
 fn process(pid: u32) -> Option<Process> {
@@ -100,8 +111,8 @@ fn process(pid: u32) -> Option<Process> {
 
 /// Interfaces of a task, by one of its processes.
 fn interfaces(groups: &[PathBuf]) -> Option<BTreeMap<String, Traffic>> {
-    let processes = fs::read_to_string(groups.first()?.join("cgroup.procs")).ok()?;
-    let process = PathBuf::from("/proc").join(processes.lines().next()?);
+    let processes = members(groups.first()?).ok()?;
+    let process = PathBuf::from(format!("/proc/{}", processes.first()?));
     let namespace = |process: &Path| fs::read_link(process.join("ns/net")).ok();
     if namespace(&process)? == namespace(Path::new("/proc/self"))? {
         return None;

@@ -154,7 +154,7 @@ pub(crate) struct Stop {
 /// Options for the terminal of a process.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Terminal {
-    /// Keys that detach from the terminal and leave the process running
+    /// Keys that detach from the terminal: a container keeps running, a command of exec gets SIGHUP
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     pub(crate) detach_keys: DetachKeys,
 }

@@ -89,7 +89,7 @@ fn address(address: &SockaddrStorage) -> Option<IpAddr> {
 }
 
 impl Addresses {
-    /// Chooses by the request, the node's settings, and the route to `peer`, in this order.
+    /// Chooses by the request, the node's settings, the listening address, and the route to `peer`, in this order.
     pub(super) async fn choose(
         context: &NodeContext,
         requested: RequestedAddresses,
@@ -97,7 +97,11 @@ impl Addresses {
     ) -> Result<Self, MembershipError> {
         let (address, port) = match requested.advertise {
             Some((address, port)) => (Some(address), port),
-            None => (context.managed.address, None),
+            None => {
+                let listen = requested.listen.map(|(address, _)| address);
+                let listen = listen.filter(|it| !it.is_unspecified());
+                (context.managed.address.or(listen), None)
+            }
         };
         let address = match address {
             // Docker's users give 127.0.0.1 for a cluster of one node. Its tasks need an address of this machine all the same.

@@ -225,7 +225,8 @@ fn fill_mounted(in_image: &Path, place: &Path) -> io::Result<()> {
     const LOCK: &str = ".netd-new";
     const TIMEOUT: Duration = Duration::from_secs(60);
     let (lock, begin) = (place.join(LOCK), Instant::now());
-    while lock.exists() || !has_files(place)? {
+    // In this order: the lock counts as a file.
+    while !has_files(place)? || lock.exists() {
         match fs::create_dir(&lock) {
             Ok(()) => {
                 if fs::read_dir(place).is_ok_and(|all| all.count() == 1) {
