@@ -116,6 +116,7 @@ fn encrypted_network_is_unreadable_and_switched_without_loss() -> Result<()> {
 
     let state = lab.netctl("n1", &["network", "inspect", "app"])?;
     ensure!(state.matches("keys from").count() == 2, "{state}");
+    ensure!(lab.ask("n1", "networks/app")?["Mtu"] == 1370, "{state}");
     lab.netctl("n1", &["network", "update", "app", "--encrypted=false"])?;
     wait::until(SWITCHED, "answers are readable", || is_readable(&lab))?;
     lab.netctl("n1", &["network", "update", "app", "--encrypted"])?;

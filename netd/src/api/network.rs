@@ -17,7 +17,11 @@ use crate::containers::{Container, StoredNetwork, is_local};
 
 pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Network>>, Refusal> {
     let mut all = match managed::manager(&agent) {
-        Ok(manager) => managed::network::list(manager).await?.0,
+        Ok(manager) => {
+            let mut all = managed::network::list(manager).await?.0;
+            all.iter_mut().for_each(|it| add_mtu(it, &agent));
+            all
+        }
         Err(_) => shared(&agent)?.into_iter().map(|it| it.network).collect(),
     };
     all.extend(local(&agent).into_iter().map(|it| it.network));
@@ -34,6 +38,7 @@ pub(super) async fn show(
     }
     if let Ok(manager) = managed::manager(&agent) {
         let mut shown = managed::network::show(manager, &name).await?;
+        add_mtu(&mut shown.network, &agent);
         add_encryption(&mut shown, &agent);
         return Ok(shown);
     }
@@ -56,6 +61,23 @@ fn add_encryption(shown: &mut NetworkDetail, agent: &Handle) {
     shown.encryption_pending = traffic != expected;
     if shown.network.encrypted {
         shown.encryption = encryption(agent);
+    }
+}
+
+/// The MTU of a network's interfaces on this node.
+fn mtu(applied: &Applied, network: &Network) -> u32 {
+    let underlay = if network.encrypted {
+        applied.encrypted_mtu
+    } else {
+        applied.overlay_mtu
+    };
+    underlay.min(network.mtu.unwrap_or(u32::MAX))
+}
+
+/// Adds that to a network of the managers' state.
+fn add_mtu(network: &mut Network, agent: &Handle) {
+    if let Some(applied) = &agent.state.borrow().applied {
+        network.mtu = Some(mtu(applied, network));
     }
 }
 
@@ -173,12 +195,7 @@ fn networks(snapshot: &Snapshot) -> Vec<NetworkDetail> {
     });
     let as_applied = |mut network: Network| {
         network.encrypted = applied.is_some_and(|it| traffic(it, &network).is_some());
-        let underlay = applied.map(|it| match network.encrypted {
-            true => it.encrypted_mtu,
-            false => it.overlay_mtu,
-        });
-        let bound = network.mtu.unwrap_or(u32::MAX);
-        network.mtu = underlay.map(|mtu| mtu.min(bound));
+        network.mtu = applied.map(|it| mtu(it, &network));
         network
     };
     named
