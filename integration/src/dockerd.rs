@@ -77,13 +77,20 @@ impl Dockerd {
         command::run("docker", &args).map(drop)
     }
 
-    /// Ends it, and leaves nothing.
+    /// Ends it.
     ///
     /// # Errors
     /// When it does not end.
     pub fn stop(self) -> Result<()> {
         ensure!(self.daemon.terminate(PATIENCE), "dockerd does not end");
-        fs::remove_dir_all(&self.directory).context("remove the files of dockerd")?;
-        command::run("ip", &["netns", "del", &self.namespace]).map(drop)
+        fs::remove_dir_all(&self.directory).context("remove the files of dockerd")
+    }
+}
+
+impl Drop for Dockerd {
+    /// Leaves nothing, also after a failure.
+    fn drop(&mut self) {
+        let _ = self.daemon.terminate(PATIENCE);
+        let _ = command::run("ip", &["netns", "del", &self.namespace]);
     }
 }

@@ -94,7 +94,7 @@ impl Default for Tuning {
             probe_timeout: Duration::from_millis(100),
             indirect_probes: 4,
             suspicion: 4,
-            lonely_suspicion: 3,
+            lonely_suspicion: 2,
             gossip_interval: Duration::from_millis(100),
             gossip_fan_out: 4,
             exchange_timeout: Duration::from_secs(2),

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use control::{Leader, State, Time};
+use control::{Leader, Node, NodeState, State, Time};
+use model::Id;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -15,11 +16,15 @@ use crate::manager::NodeReport;
 /// Decides whenever this manager is the leader.
 pub(crate) async fn run(log: Log, mut reports: mpsc::Receiver<NodeReport>) {
     let mut leadership = log.leadership();
+    let mut former = None;
     loop {
         let now = leadership.borrow_and_update().clone();
+        if let Leadership::Follower(leader) = &now {
+            former = Some(leader.id);
+        }
         if now.is_leader() {
             info!("this manager is the leader");
-            lead(&log, &now, &mut reports).await;
+            lead(&log, (&now, former.take()), &mut reports).await;
             info!("this manager is no longer the leader");
         }
         tokio::select! {
@@ -38,7 +43,11 @@ pub(crate) async fn run(log: Log, mut reports: mpsc::Receiver<NodeReport>) {
 
 /// Decides during one term. After another leader in between, this one has to start with the state again: it has missed
 /// reports.
-async fn lead(log: &Log, term: &Leadership, reports: &mut mpsc::Receiver<NodeReport>) {
+async fn lead(
+    log: &Log,
+    (term, former): (&Leadership, Option<u64>),
+    reports: &mut mpsc::Receiver<NodeReport>,
+) {
     let mut events = log.events();
     let mut leadership = log.leadership();
     let committed = log.state();
@@ -46,6 +55,9 @@ async fn lead(log: &Log, term: &Leadership, reports: &mut mpsc::Receiver<NodeRep
     let clock = &log.clock;
     clock.set(&*log.host, state().time());
     let mut leader = Leader::new(&state());
+    if let Some((node, time)) = former.and_then(|it| last_heartbeat(log, &state(), it)) {
+        leader.handle_heartbeat(node, time);
+    }
     while *leadership.borrow_and_update() == *term {
         if let Some(step) = clock.catch_up(&*log.host) {
             warn!(?step, "the clock of this host has jumped forwards");
@@ -84,6 +96,18 @@ async fn lead(log: &Log, term: &Leadership, reports: &mut mpsc::Receiver<NodeRep
             _ = leadership.changed() => {}
         }
     }
+}
+
+/// The node of the former leader, and the time of its last message: its loss is then noticed as soon as that of any other
+/// node. `None` after a longer time without a leader, from which all nodes need time to recover.
+fn last_heartbeat(log: &Log, state: &State, former: u64) -> Option<(Id, Time)> {
+    const ELECTION: Duration = Duration::from_millis(1500);
+    let silence = (*log.leader_seen.borrow())?.elapsed();
+    let mut nodes = state.all::<Node>();
+    let node = nodes.find(|it| it.manager.as_ref().is_some_and(|it| it.raft == former))?;
+    let millis = u64::try_from(silence.as_millis()).ok()?;
+    let time = Time(log.clock.now().0.saturating_sub(millis));
+    (silence < ELECTION && node.status.state == NodeState::Ready).then_some((node.id, time))
 }
 
 fn handle_event(leader: &mut Leader, event: StateEvent, state: impl Fn() -> State) {

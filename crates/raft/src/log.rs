@@ -230,10 +230,12 @@ impl Log {
     pub async fn barrier(&self) -> Result<(), Unavailable> {
         const PAUSE: Duration = Duration::from_millis(50);
         within_timeout(async {
+            let mut leadership = self.leadership();
             let index = loop {
+                leadership.mark_unchanged();
                 match self.read_index().await? {
                     Some(index) => break index,
-                    None => time::sleep(PAUSE).await,
+                    None => drop(time::timeout(PAUSE, leadership.changed()).await),
                 }
             };
             let mut state = self.state.clone();

@@ -184,7 +184,15 @@ async fn leave(State(agent): State<Handle>, force: bool) -> Answer<Reference> {
 
 async fn update(OnManager(manager): OnManager, body: Bytes) -> Answer<Reference> {
     let change: Change<ClusterSpec> = read(&body)?;
-    let state = manager.latest().await?;
+    // The log refuses a change of an old version, which saves two round trips. A request that changes nothing never gets there.
+    let is_change = |it: &control::Cluster| {
+        let wanted = changed(it.spec.clone(), change.spec.clone());
+        it.meta.version == change.version && wanted.is_ok_and(|wanted| wanted != it.spec)
+    };
+    let mut state = manager.state();
+    if !state.cluster().is_some_and(|it| is_change(it)) {
+        state = manager.latest().await?;
+    }
     let cluster = state.cluster().ok_or(Refusal::NoCluster)?;
     let wanted = changed(cluster.spec.clone(), change.spec)?;
     let updating =
