@@ -25,7 +25,7 @@ pub(crate) fn queue() -> (mpsc::Sender<Proposal>, mpsc::Receiver<Proposal>) {
 }
 
 /// How long an entry waits for as many proposals as the one before had: clients that were answered together often
-/// propose together again.
+/// propose together again. That saves messages to followers; a single manager is faster without it.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(1);
 
 /// Writes queued proposals until all senders are dropped.
@@ -33,7 +33,7 @@ pub(crate) async fn run(raft: Raft, mut queue: mpsc::Receiver<Proposal>) {
     let mut waiting = Vec::with_capacity(MAX_TRANSACTIONS);
     let mut usual = 1;
     while queue.recv_many(&mut waiting, MAX_TRANSACTIONS).await > 0 {
-        if waiting.len() < usual {
+        if waiting.len() < usual && has_followers(&raft) {
             let rest = async {
                 while waiting.len() < usual
                     && let Some(next) = queue.recv().await
@@ -50,6 +50,11 @@ pub(crate) async fn run(raft: Raft, mut queue: mpsc::Receiver<Proposal>) {
             commit(&raft, std::mem::take(&mut waiting)).await;
         }
     }
+}
+
+fn has_followers(raft: &Raft) -> bool {
+    let metrics = raft.metrics();
+    metrics.borrow().membership_config.nodes().count() > 1
 }
 
 async fn commit(raft: &Raft, batch: Vec<Proposal>) {
