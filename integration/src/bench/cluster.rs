@@ -110,8 +110,7 @@ fn leader_kill_at(site: Site, effort: &Effort) -> Result<Vec<Row>> {
         })
         .with_context(|| keep_logs(&lab))?;
         took.push(begin.elapsed().as_secs_f64());
-        lab.start(&leader)?;
-        lab.wait_managers(site.managers().into())?;
+        recover(&mut lab, site, &leader)?;
     }
     lab.down()?;
     let (middle, spread) = median(&took).context("something was measured")?;
@@ -122,6 +121,17 @@ fn leader_kill_at(site: Site, effort: &Effort) -> Result<Vec<Row>> {
             ..Row::absolute("leader-kill", &site.variant("median"), middle, "s")
         },
     ])
+}
+
+/// Starts a node, and waits until it has caught up: others list it as reachable before, and the next round would measure
+/// two failures.
+fn recover(lab: &mut Lab, site: Site, node: &str) -> Result<()> {
+    lab.start(node)?;
+    if lab.managers().iter().any(|it| it == node) {
+        let answers = || lab.ask(node, "nodes").is_ok();
+        wait::until(PATIENCE, "the manager has the log", answers)?;
+    }
+    lab.wait_managers(site.managers().into())
 }
 
 /// Copies the logs of all nodes, which are removed with the lab, and says where to.
@@ -139,19 +149,28 @@ fn keep_logs(lab: &Lab) -> String {
     }
 }
 
-/// From the death of a machine to the replacement of its task.
+/// From the death of a machine to the replacement of its task. Rounds in which that machine has the leader, and an election
+/// comes first, are a variant of their own.
 pub(super) fn worker_kill(effort: &Effort) -> Result<Vec<Row>> {
-    let rows = Site::ALL.map(|site| worker_kill_at(site, effort));
-    rows.into_iter().collect()
+    let mut rows = Vec::new();
+    for site in Site::ALL {
+        rows.extend(worker_kill_at(site, effort)?);
+    }
+    Ok(rows)
 }
 
-fn worker_kill_at(site: Site, effort: &Effort) -> Result<Row> {
+fn worker_kill_at(site: Site, effort: &Effort) -> Result<Vec<Row>> {
     progress(&site.variant("worker-kill: machines die"));
     let mut lab = site.lab("worker", 1)?;
     lab.serve_web(1, &[])?;
-    let mut took = Vec::new();
-    for _ in 0..effort.rounds {
+    let (mut others, mut leaders) = (Vec::new(), Vec::new());
+    while others.len() < effort.rounds && leaders.len() < 4 * effort.rounds {
         let place = place(&lab, None)?;
+        let took = if place == lab.leader()? {
+            &mut leaders
+        } else {
+            &mut others
+        };
         lab.kill(&place)?;
         lab.unplug(&place)?;
         let begin = Instant::now();
@@ -160,15 +179,18 @@ fn worker_kill_at(site: Site, effort: &Effort) -> Result<Row> {
         })?;
         took.push(begin.elapsed().as_secs_f64());
         lab.plug(&place)?;
-        lab.start(&place)?;
-        lab.wait_managers(site.managers().into())?;
+        recover(&mut lab, site, &place)?;
     }
     lab.down()?;
-    let (middle, spread) = median(&took).context("something was measured")?;
-    Ok(Row {
-        spread: Some(spread),
-        ..Row::absolute("worker-kill", &site.variant("running"), middle, "s")
-    })
+    let row = |(name, took): (&str, Vec<f64>)| {
+        let (middle, spread) = median(&took)?;
+        Some(Row {
+            spread: Some(spread),
+            ..Row::absolute("worker-kill", &site.variant(name), middle, "s")
+        })
+    };
+    let variants = [("running", others), ("leader", leaders)];
+    Ok(variants.into_iter().filter_map(row).collect())
 }
 
 /// Where the service's only task runs, if not on a node that is gone.
