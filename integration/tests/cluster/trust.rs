@@ -105,6 +105,33 @@ fn no_manager_listens_to_a_demoted_one() -> Result<()> {
 }
 
 #[test]
+fn the_next_command_sees_a_promotion_or_demotion() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 2 },
+        ..Spec::new(&Spec::unique_name("roles"), 3)
+    })?;
+    let status = [
+        "node",
+        "inspect",
+        "n3",
+        "--format={{.Role}} {{.ManagerStatus}}",
+    ];
+    for _ in 0..3 {
+        lab.netctl("n1", &["node", "promote", "n3"])?;
+        let shown = lab.netctl("n3", &status)?;
+        ensure!(shown.trim() == "manager reachable", "{shown}");
+        lab.netctl("n2", &["node", "demote", "n3"])?;
+        let shown = lab.netctl("n1", &status)?;
+        ensure!(shown.trim() == "worker", "{shown}");
+    }
+    lab.down()
+}
+
+#[test]
 fn newer_and_foreign_files_are_named_and_left_alone() -> Result<()> {
     if !can_make_labs() {
         return Ok(());

@@ -168,7 +168,8 @@ fn check_demotion(draft: &Draft, node: &Node) -> Result<(), CommandError> {
         return Err(CommandError::LastManager);
     }
     if node.manager.is_none() {
-        return Err(CommandError::NoMember);
+        // Its promotion is cancelled.
+        return Ok(());
     }
     let others = draft.all::<Node>().filter(|other| other.id != node.id);
     let others: Vec<&Manager> = others.filter_map(|it| it.manager.as_ref()).collect();

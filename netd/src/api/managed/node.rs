@@ -1,15 +1,23 @@
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use api::cluster::{Change, Node, NodeSpec, Reference};
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::Path;
+use axum::extract::{Path, State};
 use control::command::{self, Removal};
 use control::{NodeState, Reachability};
+use model::Id;
+use model::spec::Role;
 use raft::Manager;
+use tokio::time::sleep;
 
 use super::spec::{self, Same as _};
 use super::{Answer, OnManager, read, reference, timestamp};
+use crate::agent::Handle;
+
+/// Longest wait for a node to take another role.
+const ROLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Node>> {
     let state = manager.latest().await?;
@@ -27,6 +35,7 @@ pub(super) async fn show(OnManager(manager): OnManager, Path(name): Path<String>
 }
 
 pub(super) async fn update(
+    State(agent): State<Handle>,
     OnManager(manager): OnManager,
     Path(name): Path<String>,
     body: Bytes,
@@ -34,11 +43,35 @@ pub(super) async fn update(
     let change: Change<NodeSpec> = read(&body)?;
     let wanted = spec::node(change.spec);
     let updating = manager.command(|draft| {
-        let id = draft.find::<control::Node>(&name)?.id;
-        command::update_node(draft, id, change.version, wanted.clone())?;
-        Ok(id)
+        let node = draft.find::<control::Node>(&name)?;
+        command::update_node(draft, node.id, change.version, wanted.clone())?;
+        Ok((node.id, node.spec.role))
     });
-    Ok(reference(updating.await?))
+    let (id, former_role) = updating.await?;
+    if former_role != wanted.role {
+        let mut own = agent.manager.clone();
+        // The change goes on without this request.
+        tokio::select! {
+            () = wait_for_role(&manager, id) => {}
+            _ = own.wait_for(Option::is_none) => {}
+            () = sleep(ROLE_TIMEOUT) => {}
+        }
+    }
+    Ok(reference(id))
+}
+
+/// Returns when a promoted node counts for the quorum, or a demoted one has left the log. A promoted node
+/// that is not ready is not waited for.
+async fn wait_for_role(manager: &Manager, id: Id) {
+    let is_pending = |node: &control::Node| match (node.spec.role, &node.manager) {
+        (Role::Manager, Some(it)) if manager.voters().contains(&it.raft) => false,
+        (Role::Manager, _) => node.status.state == NodeState::Ready,
+        (Role::Worker, _) => node.role != Role::Worker,
+    };
+    let mut index = 0;
+    while manager.state().get(id).is_some_and(|it| is_pending(it)) {
+        index = manager.changed(index).await;
+    }
 }
 
 pub(super) async fn remove(

@@ -74,14 +74,15 @@ fn enough_managers_stay_that_can_be_reached() {
 }
 
 #[test]
-fn who_is_not_a_manager_yet_cannot_be_demoted() {
+fn a_demotion_cancels_a_promotion() {
     let mut world = managers(1, &[]);
     let mut promoted = node(2);
     promoted.spec.role = Role::Manager;
     world.put(promoted);
     let command = demote(&world, 2);
-    let text = "can't find manager in raft memberlist".to_owned();
-    assert_eq!(world.refusal(command), (CommandErrorKind::NotFound, text));
+    world.ask(command).unwrap();
+    let node = world.state.get::<Node>(Id::new(2)).unwrap();
+    assert_eq!(node.spec.role, Role::Worker);
 }
 
 #[test]
