@@ -65,7 +65,7 @@ pub(super) fn encrypt(fabric: &Fabric, members: &[Member; 2]) -> Result<()> {
             let pair = format!("src {from} dst {to}");
             batch.push_str(&format!(
                 "xfrm state add {pair} proto esp spi {spi} mode transport aead rfc4106(gcm(aes)) 0x{key} 64\n\
-                 xfrm policy add {pair} proto udp dport {PORT} dir {direction} tmpl proto esp mode transport\n"
+                 xfrm policy add {pair} proto 17 dport {PORT} dir {direction} tmpl proto esp mode transport\n"
             ));
         }
         command::ip_batch(Some(&lab.namespace(member.node)), &batch)?;
