@@ -26,7 +26,7 @@ fn json_is_one_object_a_line_in_the_order_of_the_api() {
         r#"{"ID":"4097","Name":"app","Vni":4097,"Subnets":["10.0.1.0/24"],"#,
         r#""Gateways":["10.0.1.1"],"Internal":false,"Mtu":1450,"Encrypted":false,"#,
         r#""SocketLb":true,"Endpoints":3,"Services":1,"Settings":{"Created":null,"Labels":{},"#,
-        r#""DriverOptions":{},"Attachable":false,"Ingress":false,"Local":false}}"#,
+        r#""Ranges":[],"DriverOptions":{},"Attachable":false,"Ingress":false,"Local":false}}"#,
     );
     let expected = format!("{line}\n{line}\n");
     assert_eq!(shown(Some("json"), &two), expected);
