@@ -39,7 +39,8 @@ pub trait Disk: std::fmt::Debug + Send + Sync + 'static {
     /// When it cannot be read, or is shorter.
     fn read_part(&self, name: &str, part: Range<u64>) -> io::Result<Vec<u8>>;
 
-    /// Truncates an existing file to `end` and appends `content`. Returns when that is durable.
+    /// Truncates an existing file to `end` and appends `content`. Returns when that is durable. Zeros may follow the
+    /// content, which readers of all releases take for a torn frame.
     ///
     /// # Errors
     /// When it cannot be written, or is shorter than `end`. It may then have a part of `content`.

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Power loss during a write leaves a torn frame: some sectors are written and others are zero. That distinguishes it
-//! from a complete frame that is damaged.
+//! from a complete frame that is damaged. Zeros after the last frame count as a torn one.
 
 /// Size of an atomic write in bytes. Frames do not share sectors: a failed write cannot damage the previous frame.
 pub(crate) const SECTOR: usize = 512;
@@ -47,7 +47,9 @@ fn length(bytes: &[u8]) -> Option<usize> {
 pub(crate) fn is_torn(bytes: &[u8]) -> bool {
     let end = length(bytes).map_or(SECTOR, padded_length);
     let mut sectors = bytes.chunks(SECTOR).take(end / SECTOR);
-    bytes.len() < end || sectors.any(|sector| sector.iter().all(|byte| *byte == 0))
+    // A write over zeros may end anywhere. Content ends with an authentication tag.
+    let is_cut = content(bytes).is_some_and(|it| it.ends_with(&[0; 8]));
+    bytes.len() < end || is_cut || sectors.any(|sector| sector.iter().all(|byte| *byte == 0))
 }
 
 #[cfg(test)]
@@ -74,6 +76,11 @@ mod tests {
             let mut torn = frame.clone();
             torn[sector * SECTOR..][..SECTOR].fill(0);
             assert!(is_torn(&torn), "{sector}");
+        }
+        for end in HEADER..=1200 {
+            let mut cut = frame.clone();
+            cut[end..].fill(0);
+            assert!(is_torn(&cut), "{end}");
         }
         for place in 0..frame.len() {
             let mut damaged = frame.clone();

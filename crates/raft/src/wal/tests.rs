@@ -102,14 +102,21 @@ fn replaced_entries_are_not_read() {
 
 #[test]
 fn a_torn_frame_counts_as_never_written() {
-    let files = Files::new();
-    write(&files.open().unwrap(), 1, 0..3);
-    files.change(|content| content.truncate(content.len() - 1));
-    let journal = files.open().unwrap();
-    assert_eq!(terms(&journal), [1, 1]);
-    write(&journal, 2, 2..4);
-    drop(journal);
-    assert_eq!(terms(&files.open().unwrap()), [1, 1, 2, 2]);
+    let tears: [fn(&mut Vec<u8>); 3] = [
+        |content| content.truncate(3 * SECTOR - 1),
+        |content| content[2 * SECTOR..].fill(0),
+        |content| content[2 * SECTOR + 20..].fill(0),
+    ];
+    for tear in tears {
+        let files = Files::new();
+        write(&files.open().unwrap(), 1, 0..3);
+        files.change(tear);
+        let journal = files.open().unwrap();
+        assert_eq!(terms(&journal), [1, 1]);
+        write(&journal, 2, 2..4);
+        drop(journal);
+        assert_eq!(terms(&files.open().unwrap()), [1, 1, 2, 2]);
+    }
 }
 
 #[test]
