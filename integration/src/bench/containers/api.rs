@@ -19,10 +19,26 @@ use crate::http;
 const SERVICES: usize = 10_000;
 /// Services that are changed or shown one by one.
 const SOME: usize = 1_000;
-/// Clients at the same time.
-const CLIENTS: usize = 16;
+/// Clients that connect for each request. They wait for the disk too often to keep two processors busy.
+const FEW: Clients = Clients {
+    count: 16,
+    connection: "close",
+};
+/// Clients that keep their connections, as Docker's libraries do, and saturate the daemon.
+const MANY: Clients = Clients {
+    count: 64,
+    connection: "keep-alive",
+};
 /// Lines of 100 bytes in a log.
 const LINES: usize = 200_000;
+
+/// Clients at the same time.
+#[derive(Clone, Copy)]
+struct Clients {
+    count: usize,
+    /// The header `Connection` of their requests.
+    connection: &'static str,
+}
 
 /// A request: method, path and body.
 type Request = (&'static str, String, Option<Value>);
@@ -48,16 +64,7 @@ pub(in crate::bench) fn run(effort: &Effort) -> Result<Vec<Row>> {
         Ok::<_, anyhow::Error>(())
     };
     compare("create", "1/s", &|socket| {
-        let create = |number: usize| {
-            let spec = json!({
-                "Name": format!("s-{number}"),
-                "Labels": {"number": number.to_string()},
-                "TaskTemplate": {"ContainerSpec": {"Image": IMAGE}},
-                "Mode": {"Replicated": {"Replicas": 0}},
-            });
-            ("POST", "/v1.41/services/create".to_owned(), Some(spec))
-        };
-        Ok(vec![rate(socket, SERVICES, create)?])
+        Ok(vec![rate(socket, (FEW, SERVICES), create)?])
     })?;
     compare("list", "1/s", &|socket| {
         let list = |_| ("GET", "/v1.41/services".to_owned(), None);
@@ -66,7 +73,14 @@ pub(in crate::bench) fn run(effort: &Effort) -> Result<Vec<Row>> {
     })?;
     compare("inspect", "1/s", &|socket| {
         let inspect = |number| ("GET", format!("/v1.41/services/s-{number}"), None);
-        Ok(vec![rate(socket, SOME, inspect)?])
+        Ok(vec![rate(socket, (FEW, SOME), inspect)?])
+    })?;
+    compare("tasks", "1/s", &|socket| {
+        let tasks = |number| {
+            let filters = format!("%7B%22service%22:[%22s-{number}%22]%7D");
+            ("GET", format!("/v1.41/tasks?filters={filters}"), None)
+        };
+        Ok(vec![rate(socket, (FEW, SOME), tasks)?])
     })?;
     compare("update", "1/s", &|socket| {
         let services = ask(socket, &("GET", "/v1.41/services".to_owned(), None))?;
@@ -80,7 +94,11 @@ pub(in crate::bench) fn run(effort: &Effort) -> Result<Vec<Row>> {
             let path = format!("/v1.41/services/{id}/update?version={version}");
             ("POST", path, Some(spec))
         };
-        Ok(vec![rate(socket, SOME, update)?])
+        Ok(vec![rate(socket, (FEW, SOME), update)?])
+    })?;
+    compare("create-saturated", "1/s", &|socket| {
+        let another = |number| create(SERVICES + number);
+        Ok(vec![rate(socket, (MANY, SERVICES), another)?])
     })?;
     compare("logs", "MB/s", &|socket| {
         let host = format!("unix://{}", socket.display());
@@ -100,6 +118,16 @@ pub(in crate::bench) fn run(effort: &Effort) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
+fn create(number: usize) -> Request {
+    let spec = json!({
+        "Name": format!("s-{number}"),
+        "Labels": {"number": number.to_string()},
+        "TaskTemplate": {"ContainerSpec": {"Image": IMAGE}},
+        "Mode": {"Replicated": {"Replicas": 0}},
+    });
+    ("POST", "/v1.41/services/create".to_owned(), Some(spec))
+}
+
 /// Rates, and ours ÷ Docker's.
 fn compared((variant, unit): (&str, &'static str), ours: &[f64], theirs: &[f64]) -> Result<Row> {
     let (own, _) = median(ours).context("something was measured")?;
@@ -113,20 +141,27 @@ fn compared((variant, unit): (&str, &'static str), ours: &[f64], theirs: &[f64])
 }
 
 /// Requests per second of several clients at once, for all numbers below `count`.
-fn rate(socket: &Path, count: usize, request: impl Fn(usize) -> Request + Sync) -> Result<f64> {
+fn rate(
+    socket: &Path,
+    (clients, count): (Clients, usize),
+    request: impl Fn(usize) -> Request,
+) -> Result<f64> {
+    // Clients share the processors with the daemon, and should take little of them.
+    let requests = (0..count).map(|number| encode(&request(number), clients.connection));
+    let requests = requests.collect::<Result<Vec<_>>>()?;
     let next = AtomicUsize::new(0);
     let begin = Instant::now();
     let work = || {
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            if number >= count {
-                return Ok(());
-            }
-            ask(socket, &request(number))?;
+        let mut kept = None;
+        while let Some(request) = requests.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let mut stream = kept.take().map_or_else(|| connect(socket), Ok)?;
+            exchange(&mut stream, request)?;
+            kept = (clients.connection != "close").then_some(stream);
         }
+        Ok(())
     };
     thread::scope(|scope| {
-        let clients: Vec<_> = (0..CLIENTS).map(|_| scope.spawn(work)).collect();
+        let clients: Vec<_> = (0..clients.count).map(|_| scope.spawn(work)).collect();
         let mut ended = clients.into_iter().map(|it| it.join());
         ended.try_for_each(|it| it.unwrap_or_else(|_| bail!("a client has panicked")))
     })?;
@@ -139,23 +174,40 @@ fn timed(socket: &Path, request: &Request) -> Result<f64> {
     Ok(begin.elapsed().as_secs_f64())
 }
 
-/// The body of the answer.
-fn ask(socket: &Path, (method, path, body): &Request) -> Result<Vec<u8>> {
-    let mut stream = UnixStream::connect(socket)?;
+fn connect(socket: &Path) -> Result<BufReader<UnixStream>> {
+    Ok(BufReader::new(UnixStream::connect(socket)?))
+}
+
+fn ask(socket: &Path, request: &Request) -> Result<Vec<u8>> {
+    exchange(&mut connect(socket)?, &encode(request, "close")?)
+}
+
+/// Head and body for one write, as Docker's client sends them.
+fn encode((method, path, body): &Request, connection: &str) -> Result<Vec<u8>> {
     let body = body.as_ref().map(Value::to_string).unwrap_or_default();
     let more = format!(
-        "Connection: close\r\nContent-Type: application/json\r\nContent-Length: {}\r\n",
+        "Connection: {connection}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n",
         body.len()
     );
-    http::write_request(&mut stream, method, path, &more)?;
-    stream.write_all(body.as_bytes())?;
-    let answer = http::read_response(&mut BufReader::new(stream))?;
-    let text = || String::from_utf8_lossy(&answer.body).into_owned();
+    let mut request = Vec::new();
+    http::write_request(&mut request, method, path, &more)?;
+    request.extend(body.as_bytes());
+    Ok(request)
+}
+
+/// The body of the answer.
+fn exchange(stream: &mut BufReader<UnixStream>, request: &[u8]) -> Result<Vec<u8>> {
+    stream.get_mut().write_all(request)?;
+    let answer = http::read_response(stream)?;
     ensure!(
         answer.status < 300,
-        "{method} {path}: {} {}",
+        "{}: {} {}",
+        String::from_utf8_lossy(request)
+            .lines()
+            .next()
+            .unwrap_or_default(),
         answer.status,
-        text()
+        String::from_utf8_lossy(&answer.body)
     );
     Ok(answer.body)
 }
