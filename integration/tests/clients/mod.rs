@@ -56,3 +56,8 @@ fn debians_command_line_works() -> Result<()> {
 fn swarm_behaves_as_dockers_own() -> Result<()> {
     run("swarm")
 }
+
+#[test]
+fn context_over_ssh_works() -> Result<()> {
+    run("ssh")
+}
