@@ -202,7 +202,7 @@ configs: {settings: {file: ./stack.yml}}
     let expected = "This node is not a swarm manager. Use \"docker swarm init\"\nLoaded image: web:1\n\
         This node joined a swarm as a worker.\nThis node joined a swarm as a worker.\n\
         Worker nodes can't be used to view or modify cluster state\nn1 Ready Active Leader\nn2 Ready Active \nn3 Ready Active \n\
-        web replicated 3/3 *:8080->8080/tcp\n1 8080\nsecret\nfrom an image\nweb\nweb\nrollback_completed 0\nweb scaled to 4\nn2\n4\n\
+        web replicated 3/3 *:8080->8080/tcp\n2 8080\nsecret\nfrom an image\nweb\nweb\nrollback_completed 0\nweb scaled to 4\nn2\n4\n\
         Manager n3 demoted in the swarm.\nservice web already exists\nis in use by\nweb\n1\ns_talk\n1\n3\ns_talk\nweb\nkey\n\
         Node left the swarm.\nuse `--force`\n";
     ensure!(output == expected, "{output}");

@@ -41,6 +41,8 @@ POST /containers/aa/start
 POST /containers/aa/start
 GET /containers/aa/json
 GET /containers/json
+GET /containers/json?size=1
+GET /containers/aa/json?size=1
 GET /containers/zz/json
 POST /containers/zz/start
 DELETE /containers/zz
@@ -77,6 +79,7 @@ GET /networks/nope
 POST /networks/create {"Name":"nn"}
 POST /networks/create {"Name":"nn","CheckDuplicate":true}
 POST /networks/create {"Name":"n3","Driver":"nope"}
+? POST /networks/create {"Name":"n4","IPAM":{"Driver":"nope"}}
 POST /networks/create {"Name":"n5","Driver":"overlay"}
 POST /networks/nn/connect {"Container":"aa"}
 POST /networks/nn/connect {"Container":"aa"}
@@ -133,26 +136,7 @@ DELETE /containers/aa?force=1&v=1
 
 /// Fields of Docker's answers that netd's lack, by the beginning of their path.
 const MISSING: &[&str] = &[
-    // Later releases of Docker do not have them either.
-    ".BuilderSize",
-    ".Config",
-    ".Container",
-    ".ContainerConfig",
-    ".ContainerdCommit.Expected",
-    ".HostConfig.KernelMemory",
-    ".HostConfig.KernelMemoryTCP",
-    ".Images[].VirtualSize",
-    ".InitCommit.Expected",
-    ".KernelMemory",
-    ".KernelMemoryTCP",
-    ".RegistryConfig.AllowNondistributableArtifactsCIDRs",
-    ".RegistryConfig.AllowNondistributableArtifactsHostnames",
-    ".RuncCommit.Expected",
-    ".VirtualSize",
-    "[].VirtualSize",
-    // netd has no bridge, no firewall for one, and other layers.
-    ".BridgeNfIp6tables",
-    ".BridgeNfIptables",
+    // netd has no bridge, and other layers.
     ".GraphDriver.Data",
     ".HostConfig.MaskedPaths",
     ".HostConfig.ReadonlyPaths",
@@ -160,17 +144,11 @@ const MISSING: &[&str] = &[
     ".Runtimes",
     "[].IPAM.Config",
     "[].Options.com.docker.network",
-    // Published ports need no VIP.
-    ".Endpoint.VirtualIPs",
-    "[].Endpoint.VirtualIPs",
     // Counters of the host.
     ".blkio_stats",
     ".cpu_stats.cpu_usage.percpu_usage",
     ".precpu_stats.cpu_usage.percpu_usage",
     ".memory_stats",
-    // Nobody has measured them.
-    ".Containers[].SizeRootFs",
-    ".Volumes[].CreatedAt",
 ];
 
 #[test]

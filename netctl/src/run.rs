@@ -208,7 +208,7 @@ async fn list(
         List::Secrets => show(client.secrets().await?, |_| true, style, out),
         List::Containers(filter) => {
             let all = if filter.tasks {
-                client.all_containers().await?
+                client.container_history().await?
             } else {
                 client.containers().await?
             };

@@ -6,6 +6,7 @@
 //! seconds what they do, what concerns all members, and what managers are asked for.
 
 mod digest;
+mod direct;
 mod dns;
 mod doctor;
 mod drops;
@@ -33,7 +34,8 @@ mod trace;
 mod vip;
 mod volume;
 
-pub(crate) use managed::{BadSpec, container, local_task as task};
+pub(crate) use direct::client;
+pub(crate) use managed::{BadSpec, container, local_task as task, timestamp, wire_container};
 pub(crate) use server::{BindError, Server};
 
 use std::ops::Add as _;

@@ -14,6 +14,7 @@
 mod attachments;
 mod change;
 mod container;
+mod description;
 mod error;
 mod files;
 mod life;
@@ -51,6 +52,7 @@ use crate::worker::{TASKS, shim};
 pub(crate) use attachments::Attachments;
 use container::Wish;
 pub(crate) use container::{Container, OpenFiles};
+pub(crate) use description::{exit_code, health_tests};
 pub(crate) use error::ContainerError;
 use network::Network;
 pub(crate) use network::is_local;
@@ -58,6 +60,7 @@ use networks::Networks;
 pub(crate) use networks::{NetworkError, StoredNetwork};
 pub(crate) use record::Record;
 pub(crate) use start::StartError;
+pub(crate) use tasks::keep_description;
 pub(crate) use volumes::Assigned;
 
 /// Where containers are, in the state directory.

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use images::{Credentials, Digest, Error, Image, Name, Progress, Registry, Settings, Store};
+use images::{
+    Credentials, Digest, Error, Image, Name, Outline, Progress, Registry, Settings, Store,
+};
 use model::spec::{Container, RegistryLogin};
 use raft::Manager;
 use rpc::Tls;
@@ -182,6 +184,34 @@ impl Images {
             None => self.others.resolve(&name, true).await,
         };
         Ok(digest.map_or_else(|| name.short(), |digest| name.at(&digest).short()))
+    }
+
+    /// Media type and platforms of the image with this digest, as far as this node or the registry knows them.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub(crate) async fn outline(
+        &self,
+        (name, digest): (&Name, &Digest),
+        credentials: Option<&Credentials>,
+    ) -> Result<Option<Outline>, Error> {
+        let store = self.store()?;
+        let read = || {
+            let (store, digest) = (store.clone(), digest.clone());
+            blocking(move || store.outline(&digest))
+        };
+        // `pin` has not asked the registry for such a name.
+        if name.digest().is_some() && !store.blob(digest).exists() {
+            self.newest(name, credentials).await;
+        }
+        let Some(outline) = read().await? else {
+            return Ok(None);
+        };
+        let registry = Registry::new(store.clone(), self.registries.clone());
+        // Without an answer the image is for all platforms.
+        let completing = registry.complete((name, &outline), credentials);
+        let _ = timeout(REGISTRY_TIMEOUT, completing).await;
+        read().await
     }
 
     /// The digest that a name stands for in its registry, if that answers in time.

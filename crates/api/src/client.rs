@@ -20,7 +20,6 @@ use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 
-use crate::cluster::Service;
 use crate::{
     DropCount, Endpoint, ErrorBody, Finding, Flow, Network, NetworkDetail, Port, ProbeSent,
     Sighting, Status, Trace, TraceQuestion, Vip, Watched, path,
@@ -28,6 +27,7 @@ use crate::{
 
 mod cluster;
 mod containers;
+mod direct;
 mod events;
 mod images;
 mod lines;
@@ -36,6 +36,7 @@ mod managed;
 mod volumes;
 
 pub use containers::{InputStream, Output, OutputStream};
+pub use direct::{Direct, Pending};
 pub use events::Events;
 pub use images::PullEvents;
 pub use logs::Logs;
@@ -50,7 +51,7 @@ pub struct Client {
     socket: PathBuf,
     timeout: Duration,
     is_content: bool,
-    direct: Option<Direct>,
+    direct: Option<Arc<dyn Direct>>,
     dial: Option<Dial>,
 }
 
@@ -64,25 +65,6 @@ struct Dial(Arc<dyn Fn() -> Dialing + Send + Sync>);
 impl std::fmt::Debug for Dial {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Dial")
-    }
-}
-
-/// The answer to a request whose body has one part.
-pub type Answer = Pin<Box<dyn Future<Output = (StatusCode, Bytes)> + Send>>;
-
-/// All services.
-pub type AllServices = Pin<Box<dyn Future<Output = Result<Vec<Service>, ClientError>> + Send>>;
-
-/// Answers requests in this process.
-#[derive(Clone)]
-struct Direct {
-    answer: Arc<dyn Fn(Request<Bytes>) -> Answer + Send + Sync>,
-    services: Arc<dyn Fn() -> AllServices + Send + Sync>,
-}
-
-impl std::fmt::Debug for Direct {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Direct")
     }
 }
 
@@ -163,30 +145,11 @@ impl Client {
         }
     }
 
-    /// The same client for netd itself, which answers without the socket, and lists services without JSON. The socket remains for
-    /// streams.
+    /// The same client for netd itself. The socket remains for streams.
     #[must_use]
-    pub fn with_direct(
-        mut self,
-        answer: impl Fn(Request<Bytes>) -> Answer + Send + Sync + 'static,
-        services: impl Fn() -> AllServices + Send + Sync + 'static,
-    ) -> Self {
-        self.direct = Some(Direct {
-            answer: Arc::new(answer),
-            services: Arc::new(services),
-        });
+    pub fn with_direct(mut self, direct: impl Direct + 'static) -> Self {
+        self.direct = Some(Arc::new(direct));
         self
-    }
-
-    /// All services, as [`Self::services`] has them.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn listed_services(&self) -> Result<Vec<Service>, ClientError> {
-        match &self.direct {
-            Some(direct) => (direct.services)().await,
-            None => self.services().await,
-        }
     }
 
     /// The same client with another limit for each request; 10 s if never called.
@@ -378,10 +341,10 @@ impl Client {
         question: (Method, &str),
         body: Bytes,
     ) -> Result<(StatusCode, Bytes), ClientError> {
-        if let Some(Direct { answer, .. }) = &self.direct {
+        if let Some(direct) = &self.direct {
             let request = self.head(question).body(body);
             let request = request.map_err(|error| self.hung_up(error.into()))?;
-            return Ok(answer(request).await);
+            return direct.answer(request).await;
         }
         let stream = self.connect().await?;
         self.request(stream, question, body)

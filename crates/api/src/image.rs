@@ -17,6 +17,22 @@ pub struct RegistryCheck {
     pub login: RegistryLogin,
 }
 
+/// The manifest, or index of manifests, that the name of an image stands for. Only the digest is known of an image that is on
+/// another node alone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImageOutline {
+    /// Its digest.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Its media type.
+    pub media_type: String,
+    /// Its length in bytes.
+    pub size: u64,
+    /// What the image runs on: `linux/arm64/v8`.
+    pub platforms: Vec<String>,
+}
+
 /// An image that the node has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

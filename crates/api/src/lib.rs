@@ -38,8 +38,8 @@ mod vip;
 mod volume;
 
 pub use client::{
-    AllServices, Answer, Client, ClientError, Dialing, Events, InputStream, Logs, Output,
-    OutputStream, PullEvents,
+    Client, ClientError, Dialing, Direct, Events, InputStream, Logs, Output, OutputStream, Pending,
+    PullEvents,
 };
 pub use convergence::{Convergence, Holder};
 pub use detach::{BadDetachKeys, DetachKeys};
@@ -52,13 +52,14 @@ pub use error::ErrorBody;
 pub use event::Event;
 pub use flow::{Flow, FlowState, Transfer};
 pub use image::{
-    BlobProgress, Image, ImagePull, ImageStep, ImageTag, Pruned, PullEvent, RegistryCheck,
+    BlobProgress, Image, ImageOutline, ImagePull, ImageStep, ImageTag, Pruned, PullEvent,
+    RegistryCheck,
 };
 pub use key::KeyRotation;
 pub use local::{
-    Commit, Connecting, Container, ContainerPort, ContainerSpec, ContainerState, Exec, FileChange,
-    FileChangeKind, FileStat, HealthTest, HealthTests, Process, RestartPolicy, Stop, Traffic,
-    Usage,
+    Commit, Connecting, Container, ContainerPort, ContainerSpec, ContainerState, DiskSize, Exec,
+    FileChange, FileChangeKind, FileStat, HealthTest, HealthTests, Process, RestartPolicy, Stop,
+    Traffic, Usage,
 };
 pub use member::{Departure, Member, MemberState};
 pub use network::{Network, NetworkDetail, NetworkSettings};

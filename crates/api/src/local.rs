@@ -81,6 +81,14 @@ pub struct Commit {
     pub no_pause: bool,
 }
 
+/// Size of some files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DiskSize {
+    /// The sum of their lengths; a file with several links counts once.
+    pub bytes: u64,
+}
+
 /// A file that a container has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

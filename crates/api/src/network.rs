@@ -53,6 +53,9 @@ pub struct NetworkSettings {
     pub labels: Labels,
     /// Parts of its subnets from which addresses are assigned; empty for whole subnets.
     pub ranges: Vec<IpNetwork>,
+    /// Upper bound of its MTU in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u16>,
     /// Options for drivers of Docker.
     pub driver_options: Labels,
     /// Whether containers of no service may be on it.

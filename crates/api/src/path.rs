@@ -80,7 +80,7 @@ pub const ROTATE_MANAGER: &str = "/netd/v1/cluster/tokens/manager/rotate";
 pub const NODES: &str = "/netd/v1/nodes";
 /// Likewise [`crate::cluster::Service`]; a [`crate::cluster::ServiceSpec`] that is posted makes one.
 pub const SERVICES: &str = "/netd/v1/services";
-/// Likewise [`crate::cluster::Task`].
+/// Likewise [`crate::cluster::Task`]; with `service=ID` the list has those of one service.
 pub const TASKS: &str = "/netd/v1/tasks";
 /// POST of a [`crate::cluster::Attaching`]: gives a node a place on a network, for whoever enters it there; a
 /// [`crate::cluster::Reference`] to the task that stands for it. [`REMOVE`] takes it back.
@@ -100,6 +100,8 @@ pub const ROLLBACK: &str = "/rollback";
 /// Behind the path of a service or task: its logs. The query has the fields of [`crate::cluster::LogQuery`]; each line of the
 /// response is a [`crate::cluster::LogEvent`], or empty.
 pub const LOGS: &str = "/logs";
+/// Behind the path of a container: a [`crate::DiskSize`] of the files that it has changed; of a volume: of its files.
+pub const SIZE: &str = "/size";
 /// Behind the path of an object: removes it.
 pub const REMOVE: &str = "/remove";
 /// Behind that of a node: removes it though it may come back.
@@ -117,7 +119,7 @@ pub const IMAGE_ARCHIVE: &str = "/netd/v1/image-archive";
 /// POST of an archive with the files of a root directory: makes an image of them, with the name `name` and the instructions
 /// `change`, which may be repeated; an [`crate::Image`].
 pub const IMAGE_IMPORT: &str = "/netd/v1/image-import";
-/// POST of a [`crate::ImagePull`]: a reference to the digest that a service with this image would get.
+/// POST of a [`crate::ImagePull`]: the [`crate::ImageOutline`] with the digest that a service with this image would get.
 pub const IMAGE_DIGEST: &str = "/netd/v1/image-digest";
 /// POST of a [`crate::ImagePull`]: uploads an image to its registry; answered as a pull is.
 pub const IMAGE_PUSH: &str = "/netd/v1/image-push";
@@ -133,7 +135,8 @@ pub const EVENTS: &str = "/netd/v1/events";
 /// with its files; both are answered with the volume.
 pub const VOLUMES: &str = "/netd/v1/volumes";
 
-/// A list of [`crate::Container`] that belong to no service, with `tasks=true` also those of tasks; with `/{name or id}` one of them. POST of a
+/// A list of [`crate::Container`] that belong to no service, with `tasks=true` also those of tasks, with `ended=true` even of
+/// ended ones; with `/{name or id}` one of them. POST of a
 /// [`crate::ContainerSpec`]: makes one; a [`crate::cluster::Reference`]. What follows is behind the path of a container, POST and
 /// answered with the container unless it says otherwise; [`LOGS`] and [`REMOVE`], with `force=true` for one that runs, are as for
 /// other objects.

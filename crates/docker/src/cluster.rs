@@ -268,12 +268,16 @@ impl Cluster {
     async fn prune(&self, request: Request) -> Result<Response> {
         let places = self.places().await?.complete()?;
         let answers = ask_all(places.all, request).await?;
+        let freed = answers
+            .iter()
+            .filter_map(|(_, it)| it["SpaceReclaimed"].as_u64());
+        let freed = freed.fold(0, u64::saturating_add);
         let removed = answers.into_iter().flat_map(|(_, mut answer)| {
             let removed = answer["ContainersDeleted"].take();
             removed.as_array().cloned().unwrap_or_default()
         });
         let removed: Vec<_> = removed.collect();
-        let answer = serde_json::json!({"ContainersDeleted": removed, "SpaceReclaimed": 0});
+        let answer = serde_json::json!({"ContainersDeleted": removed, "SpaceReclaimed": freed});
         Ok(with_headers(axum::Json(answer).into_response()))
     }
 

@@ -2,6 +2,7 @@
 
 mod create;
 mod describe;
+mod list;
 mod objects;
 mod request;
 mod update;
@@ -10,17 +11,17 @@ use std::time::Duration;
 
 use api::body::Channel;
 use api::{Commit, Container, ContainerSpec, ContainerState, FileChangeKind, Stop, Usage, path};
-use axum::Json;
 use axum::body::Body as ResponseBody;
 use axum::extract::{Path, Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use bytes::Bytes;
-use regex::Regex;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 pub(crate) use describe::summary;
+pub(crate) use list::{list, unreachable};
 pub(crate) use objects::Objects;
 pub(crate) use request::{Create, EndpointSettings};
 use update::Update;
@@ -31,6 +32,7 @@ use crate::json::{Body, read, receive};
 use crate::query::Parameters;
 use crate::server::Engine;
 use crate::stream::{Streams, View, detach_keys, hijack};
+use crate::version::Version;
 use crate::volume::is_anonymous;
 
 /// Time between two looks at a container that is about to start.
@@ -38,125 +40,42 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Time between two measurements of `docker stats`.
 const SAMPLE: Duration = Duration::from_secs(1);
 
-pub(crate) async fn list(
-    State(engine): State<Engine>,
-    parameters: Parameters,
-) -> Result<Json<Value>> {
-    let known = [
-        "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "name",
-        "network", "publish", "since", "status", "volume",
-    ];
-    let filters = parameters.filters(&known)?;
-    let has_all = parameters.is_set("all")
-        || !filters.values("status").is_empty()
-        || !filters.values("exited").is_empty();
-    // Clients that want all say -1.
-    let limit = parameters.get("limit").map(str::parse::<i64>).transpose();
-    let limit = limit.map_err(|_| Error::invalid("invalid value for limit"))?;
-    let limit = limit.and_then(|it| usize::try_from(it).ok());
-    let limit = limit.filter(|it| *it != 0);
-    let mut names = Vec::new();
-    for name in filters.values("name") {
-        let pattern = Regex::new(name);
-        names.push(
-            pattern.map_err(|error| Error::invalid(format!("invalid filter 'name': {error}")))?,
-        );
+/// Whether it is the container of a task that has ended, of which only description and log are left.
+pub(crate) fn is_ended_task(it: &Container) -> bool {
+    is_task(it) && it.state == ContainerState::Exited
+}
+
+fn is_task(it: &Container) -> bool {
+    it.spec.task.labels.contains_key("com.docker.swarm.task.id")
+}
+
+/// Adds the size of a container's changes, and that with its image, unless the container has gone.
+pub(crate) async fn add_size(
+    engine: &Engine,
+    (container, objects): (&Container, &Objects),
+    description: &mut Value,
+) {
+    if let Ok(changed) = engine.client.container_size(&container.id).await {
+        let image = objects.image(container).map_or(0, |it| it.size);
+        description["SizeRw"] = json!(changed.bytes);
+        description["SizeRootFs"] = json!(changed.bytes.saturating_add(image));
     }
-    let mut all = engine.client.all_containers().await?;
-    let objects = Objects::load(&engine).await?;
-    // Others are filtered by when these were created.
-    let mut bounds = [("before", None), ("since", None)];
-    for (word, bound) in &mut bounds {
-        if let Some(name) = filters.values(word).first() {
-            *bound = Some(engine.client.container(name).await?.created);
-        }
-    }
-    let [(_, before), (_, since)] = bounds;
-    all.sort_by_key(|it| std::cmp::Reverse(it.created));
-    all.retain(|it| {
-        let task = &it.spec.task;
-        let is_task = task.labels.contains_key("com.docker.swarm.task.id");
-        let mounts = task.container.iter().flat_map(|it| &it.mounts);
-        let places = mounts
-            .flat_map(|it| [Some(&it.target), it.source.as_ref()])
-            .flatten();
-        (has_all || limit.is_some() || it.state.is_active())
-            && filters.any("id", |id| it.id.starts_with(id))
-            && (names.is_empty() || names.iter().any(|pattern| is_named(pattern, &it.name)))
-            && filters.any("status", |status| it.state.as_str() == status)
-            && filters.any("health", |health| {
-                health == it.health || health == "none" && it.health.is_empty()
-            })
-            && filters.any("exited", |code| {
-                it.exit.is_some_and(|exit| exit.to_string() == code)
-            })
-            && filters.any("ancestor", |image| {
-                it.image == image || it.image.starts_with(&format!("{image}:"))
-            })
-            && filters.any("network", |network| it.addresses.contains_key(network))
-            && before.is_none_or(|before| it.created < before)
-            && since.is_none_or(|since| it.created > since)
-            && filters.any("publish", |port| is_port(port, &published(it)))
-            && filters.any("expose", |port| {
-                let exposed = describe::exposed(it, objects.image(it)).cloned();
-                let all: Vec<_> = exposed.chain(published(it)).collect();
-                is_port(port, &all)
-            })
-            && filters.any("is-task", |wanted| {
-                ["true", "1"].contains(&wanted) == is_task
-            })
-            && filters.any("volume", |volume| places.clone().any(|it| it == volume))
-            && filters.labels("label", &task.labels)
-    });
-    if let Some(limit) = limit {
-        all.truncate(limit);
-    }
-    Ok(Json(all.iter().map(|it| summary(it, &objects)).collect()))
-}
-
-/// Ports of a container that are published, with their protocol.
-fn published(it: &Container) -> Vec<String> {
-    let ports = it.ports.iter();
-    ports
-        .map(|port| format!("{}/{}", port.target, port.protocol))
-        .collect()
-}
-
-/// Whether one of the ports is meant by `80`, `80/udp` or `8000-8010/tcp`.
-fn is_port(wanted: &str, ports: &[String]) -> bool {
-    let (range, protocol) = wanted.split_once('/').unwrap_or((wanted, "tcp"));
-    let (first, last) = range.split_once('-').unwrap_or((range, range));
-    let (Ok(first), Ok(last)) = (first.parse::<u16>(), last.parse::<u16>()) else {
-        return false;
-    };
-    let is_it = |port: &String| {
-        let (port, kind) = port.split_once('/').unwrap_or_default();
-        let port = port.parse::<u16>();
-        kind == protocol && port.is_ok_and(|port| (first..=last).contains(&port))
-    };
-    ports.iter().any(is_it)
-}
-
-/// Whether a pattern finds a name, which may begin with a slash as in Docker.
-fn is_named(pattern: &Regex, name: &str) -> bool {
-    pattern.is_match(name) || pattern.is_match(&format!("/{name}"))
-}
-
-/// An entry of `docker ps` for a container whose node is down.
-pub(crate) fn unreachable(it: &Container) -> Value {
-    let mut entry = summary(it, &Objects::default());
-    entry["State"] = json!("dead");
-    entry["Status"] = json!("Host Down");
-    entry
 }
 
 pub(crate) async fn show(
     State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
     Path(name): Path<String>,
+    parameters: Parameters,
 ) -> Result<Json<Value>> {
     let container = engine.client.container(&name).await?;
     let objects = Objects::load(&engine).await?;
-    Ok(Json(describe::detail(&container, &objects)))
+    let mut detail = describe::detail(&container, &objects);
+    if parameters.is_set("size") {
+        add_size(&engine, (&container, &objects), &mut detail).await;
+    }
+    version.adapt_container(&mut detail);
+    Ok(Json(detail))
 }
 
 pub(crate) async fn create(
@@ -381,25 +300,23 @@ pub(crate) async fn prune(
 ) -> Result<Json<Value>> {
     let filters = parameters.filters(&["label", "label!", "until"])?;
     let until = filters.time("until")?;
-    let mut removed = Vec::new();
-    for container in engine.client.containers().await? {
-        let is_meant = !container.state.is_active()
-            && until.is_none_or(|until| container.created.0 < until)
-            && filters.labels("label", &container.spec.task.labels);
-        // One that has been started meanwhile stays.
-        if is_meant
-            && engine
-                .client
-                .remove_container(&container.id, false)
-                .await
-                .is_ok()
-        {
-            removed.push(container.id);
+    let (mut removed, mut freed) = (Vec::new(), 0_u64);
+    let mut all = engine.client.container_history().await?;
+    all.retain(|it| {
+        !it.state.is_active()
+            && until.is_none_or(|until| it.created.0 < until)
+            && filters.labels("label", &it.spec.task.labels)
+    });
+    for Container { id, .. } in all {
+        let size = engine.client.container_size(&id).await;
+        // One that has been started meanwhile stays, and so does a task that is about to start.
+        if engine.client.remove_container(&id, false).await.is_ok() {
+            freed = freed.saturating_add(size.map_or(0, |it| it.bytes));
+            removed.push(id);
         }
     }
-    Ok(Json(
-        json!({"ContainersDeleted": removed, "SpaceReclaimed": 0}),
-    ))
+    let answer = json!({"ContainersDeleted": removed, "SpaceReclaimed": freed});
+    Ok(Json(answer))
 }
 
 /// Answers when the container has ended. Clients wait for the headers before they start it.

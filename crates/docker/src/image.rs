@@ -1,15 +1,16 @@
 //! Images of the node.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::{SystemTime, UNIX_EPOCH};
+mod describe;
+
+use std::collections::BTreeSet;
 
 use api::body::{Channel, Sender};
 use api::{Image, ImagePull, Pruned, PullEvent, PullEvents, path};
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -20,6 +21,9 @@ use crate::error::{Error, Result};
 use crate::query::Parameters;
 use crate::server::Engine;
 use crate::service::login;
+use crate::version::Version;
+pub(crate) use describe::summary;
+use describe::{built, detail, history, seconds};
 
 /// Lines that may wait for the client.
 const QUEUE: usize = 16;
@@ -28,114 +32,9 @@ const SHORT: usize = 12;
 const BUILD: &str = "netd does not build images by itself. Use \"docker buildx create --use --driver docker-container\", then \
      \"docker buildx build --load\"";
 
-/// When an image was built; long ago if it does not say so.
-fn built(image: &Image) -> SystemTime {
-    let time = image.created.as_ref();
-    let time = time.and_then(|it| humantime::parse_rfc3339_weak(it).ok());
-    time.unwrap_or(UNIX_EPOCH)
-}
-
-pub(crate) fn seconds(image: &Image) -> u64 {
-    let age = built(image).duration_since(UNIX_EPOCH);
-    age.map_or(0, |it| it.as_secs())
-}
-
-/// `nginx@sha256:…` for each repository.
-fn digests(image: &Image) -> Vec<String> {
-    let repository = |name: &String| {
-        let name = name.split('@').next().unwrap_or_default();
-        let end = name.rfind(':').filter(|end| !name[*end..].contains('/'));
-        let repository = end.map_or(name, |end| &name[..end]);
-        format!("{repository}@{}", image.digest)
-    };
-    let mut all: Vec<_> = image.names.iter().map(repository).collect();
-    all.dedup();
-    all
-}
-
-/// Names without a digest.
-pub(crate) fn tags(image: &Image) -> Vec<&String> {
-    image.names.iter().filter(|it| !it.contains('@')).collect()
-}
-
-fn summary(image: &Image) -> Value {
-    json!({
-        "Id": image.id,
-        "ParentId": "",
-        "RepoTags": tags(image),
-        "RepoDigests": digests(image),
-        "Created": seconds(image),
-        "Size": image.size,
-        "SharedSize": -1,
-        "Labels": image.labels,
-        "Containers": -1,
-    })
-}
-
-/// An object with these keys.
-fn set(keys: &[String]) -> BTreeMap<&str, Value> {
-    keys.iter().map(|key| (key.as_str(), json!({}))).collect()
-}
-
-fn detail(image: &Image) -> Value {
-    let (os, architecture) = image
-        .platform
-        .split_once('/')
-        .unwrap_or((&image.platform, ""));
-    let created = image.created.clone();
-    json!({
-        "Id": image.id,
-        "RepoTags": tags(image),
-        "RepoDigests": digests(image),
-        "Parent": "",
-        "Comment": "",
-        "Created": created.unwrap_or_else(|| "1970-01-01T00:00:00Z".to_owned()),
-        "DockerVersion": "",
-        "Author": "",
-        "Config": {
-            "User": image.user,
-            "ExposedPorts": set(&image.ports),
-            "Env": image.environment,
-            "Cmd": image.command,
-            "Entrypoint": (!image.entrypoint.is_empty()).then_some(&image.entrypoint),
-            "Volumes": set(&image.volumes),
-            "WorkingDir": image.directory,
-            "Labels": image.labels,
-        },
-        "Architecture": architecture,
-        "Os": os,
-        "Size": image.size,
-        "GraphDriver": {"Name": "overlay2", "Data": {}},
-        "RootFS": {"Type": "layers", "Layers": image.layers},
-        "Metadata": {"LastTagTime": "0001-01-01T00:00:00Z"},
-    })
-}
-
-/// The steps of a build, the last one first. Only that one has the ID and the names of the image.
-fn history(image: &Image) -> Value {
-    if image.history.is_empty() {
-        return json!([{"Id": image.id, "Created": seconds(image), "CreatedBy": "", "Tags": image.names, "Size": image.size,
-            "Comment": ""}]);
-    }
-    let steps = image.history.iter().rev().enumerate();
-    let steps = steps.map(|(number, step)| {
-        let created = step.created.as_deref();
-        let created = created.and_then(|text| humantime::parse_rfc3339_weak(text).ok());
-        let created = created.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-        json!({
-            "Id": if number == 0 { image.id.as_str() } else { "<missing>" },
-            "Created": created.unwrap_or_default().as_secs(),
-            "CreatedBy": step.command,
-            "Tags": (number == 0).then_some(&image.names),
-            "Size": step.size,
-            "Comment": step.comment,
-        })
-    });
-    steps.collect()
-}
-
 pub(crate) async fn list(
     State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
     let known = ["before", "dangling", "label", "reference", "since", "until"];
@@ -170,7 +69,7 @@ pub(crate) async fn list(
             .retain(|name| filters.any("reference", |reference| is_reference(reference, name)));
     }
     images.sort_by_key(|it| std::cmp::Reverse(seconds(it)));
-    Ok(Json(images.iter().map(summary).collect()))
+    Ok(Json(images.iter().map(|it| summary(it, version)).collect()))
 }
 
 /// Whether a name is meant by `nginx`, `nginx:1` or a pattern with `*` and `?`, as in Docker.
@@ -218,11 +117,12 @@ fn is_part(pattern: &[u8], text: &[u8]) -> bool {
 
 pub(crate) async fn show(
     State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
     Path(path): Path<String>,
 ) -> Result<Response> {
     if let Some(name) = path.strip_suffix("/json") {
         let image = engine.client.image(name).await?;
-        return Ok(Json(detail(&image)).into_response());
+        return Ok(Json(detail(&image, version)).into_response());
     }
     if let Some(name) = path.strip_suffix("/get") {
         return archive(&engine, &[name.to_owned()]).await;
@@ -518,7 +418,7 @@ async fn fail(lines: &mut Sender<Bytes>, message: &str) {
     let _ = lines.send_data(line(&event)).await;
 }
 
-/// The digest of an image that this node has: clients write it down in services.
+/// Digest and platforms of an image: clients write them down in services.
 pub(crate) async fn distribution(
     State(engine): State<Engine>,
     Path(path): Path<String>,
@@ -526,20 +426,9 @@ pub(crate) async fn distribution(
 ) -> Result<Json<Value>> {
     let name = path.strip_suffix("/json");
     let name = name.ok_or_else(|| Error::not_found("page not found"))?;
-    let digest = engine
-        .client
-        .image_digest(&with_login(name.to_owned(), &headers)?)
-        .await?
-        .id;
-    Ok(Json(json!({
-        "Descriptor": {
-            "mediaType": "application/vnd.oci.image.manifest.v1+json",
-            "digest": digest,
-            "size": 0,
-        },
-        // Clients would restrict the service to these. Each node selects its own when it pulls.
-        "Platforms": [],
-    })))
+    let wanted = with_login(name.to_owned(), &headers)?;
+    let outline = engine.client.image_digest(&wanted).await?;
+    Ok(Json(describe::distribution(&outline)))
 }
 
 pub(crate) async fn search() -> Error {

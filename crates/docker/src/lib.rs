@@ -35,10 +35,11 @@ mod swarm;
 mod system;
 mod task;
 mod tls;
+mod usage;
 mod version;
 mod volume;
 
 pub use cluster::{Strategy, cluster_router};
 pub use connections::serve;
-pub use server::router;
+pub use server::{Routes, router};
 pub use tls::{TlsError, TlsServer};

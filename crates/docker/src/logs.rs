@@ -1,9 +1,10 @@
 //! Logs of containers, services and tasks.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use api::body::Channel;
-use api::cluster::{LogEvent, LogLine, LogQuery, Task, TaskSpec};
+use api::cluster::{LogEvent, LogLine, LogQuery, TaskSpec};
 use api::{Client, Logs, Timestamp};
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -170,29 +171,38 @@ pub(crate) async fn of_task(
 /// Identifiers in front of lines, which clients read.
 struct Details {
     client: Client,
-    tasks: Vec<Task>,
+    /// By task.
+    known: BTreeMap<String, String>,
 }
 
 impl Details {
     fn new(client: &Client, options: &Options) -> Option<Self> {
         options.attributes.is_some().then(|| Self {
             client: client.clone(),
-            tasks: Vec::new(),
+            known: BTreeMap::new(),
         })
     }
 
     async fn of(&mut self, line: &LogLine) -> String {
-        let is_it = |task: &Task| task.id == line.task_id;
-        if !self.tasks.iter().any(is_it) {
-            // Services get new tasks while their logs are followed.
-            self.tasks = self.client.tasks().await.unwrap_or_default();
+        /// Services get new tasks while their logs are followed.
+        const MAX_KNOWN: usize = 10_000;
+        let id = &line.task_id;
+        if let Some(text) = self.known.get(id) {
+            return text.clone();
         }
-        let task = self.tasks.iter().find(|it| is_it(it));
-        let (node, service) = task.map_or(("", ""), |it| (&it.node_id, &it.service_id));
-        format!(
-            "com.docker.swarm.node.id={node},com.docker.swarm.service.id={service},com.docker.swarm.task.id={}",
-            line.task_id
-        )
+        let task = self.client.task(id).await.ok();
+        let ids = task.as_ref().map(|it| (&*it.node_id, &*it.service_id));
+        let (node, service) = ids.unwrap_or_default();
+        let text = format!(
+            "com.docker.swarm.node.id={node},com.docker.swarm.service.id={service},com.docker.swarm.task.id={id}"
+        );
+        if self.known.len() == MAX_KNOWN {
+            self.known.clear();
+        }
+        if task.is_some() {
+            self.known.insert(id.clone(), text.clone());
+        }
+        text
     }
 }
 

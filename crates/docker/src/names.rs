@@ -1,5 +1,7 @@
 //! Names and identifiers of objects to which others refer.
 
+use std::net::IpAddr;
+
 use api::Client;
 use api::cluster::References;
 use ipnetwork::IpNetwork;
@@ -29,12 +31,22 @@ impl Names {
         self.0.configs.get(name).cloned().unwrap_or_default()
     }
 
-    /// An address with the length of its subnet's prefix, as Docker writes it.
-    pub(crate) fn with_prefix(&self, network: &str, address: std::net::IpAddr) -> String {
-        let subnets = self.0.networks.get(network).into_iter();
-        let mut subnets = subnets.flat_map(|it| &it.subnets);
-        let subnet: Option<&IpNetwork> = subnets.find(|it| it.contains(address));
-        let length = subnet.map_or(if address.is_ipv4() { 32 } else { 128 }, |it| it.prefix());
-        format!("{address}/{length}")
+    /// The same as [`with_prefix`], in a network of the cluster.
+    pub(crate) fn with_prefix(&self, network: &str, address: IpAddr) -> String {
+        let network = self.0.networks.get(network);
+        with_prefix(address, network.map_or(&[], |it| &it.subnets))
     }
+
+    /// The ingress network, and the address there from which this node balances published ports.
+    pub(crate) fn ingress(&self) -> Option<(&str, IpAddr)> {
+        let mut networks = self.0.networks.iter();
+        networks.find_map(|(name, it)| Some((name.as_str(), it.node_address?)))
+    }
+}
+
+/// An address with the length of its subnet's prefix, as Docker writes it.
+pub(crate) fn with_prefix(address: IpAddr, subnets: &[IpNetwork]) -> String {
+    let subnet = subnets.iter().find(|it| it.contains(address));
+    let length = subnet.map_or(if address.is_ipv4() { 32 } else { 128 }, |it| it.prefix());
+    format!("{address}/{length}")
 }

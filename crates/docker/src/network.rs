@@ -1,15 +1,15 @@
 //! Networks: those of the cluster have the driver `overlay`, those of the node `bridge`.
 
-use std::collections::BTreeSet;
+mod members;
 
 use api::cluster::{NetworkSpec, SubnetSpec};
-use api::{ClientError, Connecting, Container, Network, path};
-use axum::Json;
+use api::{ClientError, Connecting, Network, path};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use ipnetwork::IpNetwork;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::container::EndpointSettings;
 use crate::error::{Error, Result};
@@ -17,11 +17,15 @@ use crate::json::{Body, unless_empty};
 use crate::query::Parameters;
 use crate::server::Engine;
 use crate::spec::Labels;
+use crate::version::Version;
+use members::{Members, add_balancer};
 
 /// Networks that every node of Docker has.
 const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
 const MTU: &str = "com.docker.network.driver.mtu";
 const VXLAN_IDS: &str = "com.docker.network.driver.overlay.vxlanid_list";
+/// Prefix of IPAM options among the options of the driver, with which netd keeps them.
+const IPAM_OPTION: &str = "netd.ipam.";
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -45,6 +49,8 @@ pub(crate) struct Create {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Ipam {
+    driver: String,
+    options: Labels,
     config: Vec<IpamConfig>,
 }
 
@@ -89,6 +95,11 @@ impl Create {
             "overlay" => false,
             other => return Err(Error::not_found(format!("plugin \"{other}\" not found"))),
         };
+        match self.ipam.driver.as_str() {
+            "" | "default" => {}
+            "null" => return Err(Error::unsupported("netd has no networks without addresses")),
+            other => return Err(Error::not_found(format!("plugin \"{other}\" not found"))),
+        }
         if self.config_only {
             return Err(Error::unsupported(
                 "netd has no networks that are a configuration only",
@@ -115,6 +126,8 @@ impl Create {
                 range: it.ip_range,
             })
         };
+        let ipam = self.ipam.options.into_iter();
+        let ipam = ipam.map(|(name, value)| (format!("{IPAM_OPTION}{name}"), value));
         Ok(NetworkSpec {
             name: self.name,
             labels: self.labels,
@@ -125,11 +138,7 @@ impl Create {
             ingress: self.ingress,
             mtu: mtu.map_err(|_| Error::invalid(format!("invalid value for {MTU}")))?,
             vni,
-            driver_options: if is_local {
-                Labels::new()
-            } else {
-                self.options
-            },
+            driver_options: self.options.into_iter().chain(ipam).collect(),
             encrypted: false,
             local: is_local,
         })
@@ -143,6 +152,12 @@ fn scope(network: &Network) -> &'static str {
     } else {
         "swarm"
     }
+}
+
+/// Workers know no settings, and the ingress network by this name only.
+fn is_ingress(network: &Network) -> bool {
+    let settings = network.settings.as_ref();
+    settings.map_or(network.name == "ingress", |it| it.ingress)
 }
 
 fn driver(network: &Network) -> &'static str {
@@ -164,7 +179,16 @@ fn describe(network: &Network) -> Value {
         }
         config
     });
-    let mut options = settings.driver_options;
+    let (mut options, mut ipam) = (Labels::new(), Labels::new());
+    for (name, value) in settings.driver_options {
+        match name.strip_prefix(IPAM_OPTION) {
+            Some(name) => ipam.insert(name.to_owned(), value),
+            None => options.insert(name, value),
+        };
+    }
+    if let Some(mtu) = settings.mtu {
+        options.insert(MTU.to_owned(), mtu.to_string());
+    }
     if scope(network) == "swarm" {
         options.insert(VXLAN_IDS.to_owned(), network.vni.to_string());
     }
@@ -176,10 +200,10 @@ fn describe(network: &Network) -> Value {
         "Driver": driver(network),
         "EnableIPv4": true,
         "EnableIPv6": network.subnets.iter().any(IpNetwork::is_ipv6),
-        "IPAM": {"Driver": "default", "Options": null, "Config": config.collect::<Vec<_>>()},
+        "IPAM": {"Driver": "default", "Options": (!ipam.is_empty()).then_some(ipam), "Config": config.collect::<Vec<_>>()},
         "Internal": network.internal,
         "Attachable": settings.attachable,
-        "Ingress": settings.ingress,
+        "Ingress": is_ingress(network),
         "ConfigFrom": {"Network": ""},
         "ConfigOnly": false,
         "Containers": {},
@@ -199,17 +223,27 @@ fn predefined(name: &str) -> Value {
 
 pub(crate) async fn list(
     State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
     let known = ["dangling", "driver", "id", "label", "name", "scope", "type"];
     let filters = parameters.filters(&known)?;
     let networks = engine.client.networks().await?;
-    let own = PREDEFINED
-        .into_iter()
-        .map(|name| (predefined(name), Labels::new(), true));
+    let members = if version.lists_endpoints() {
+        Members::read(&engine).await?
+    } else {
+        Members::default()
+    };
+    let own = PREDEFINED.into_iter().map(|name| {
+        let mut network = predefined(name);
+        network["Containers"] = members.containers(name, &[]);
+        (network, Labels::new(), true)
+    });
     let others = networks.iter().map(|it| {
         let labels = it.settings.as_ref().map(|it| it.labels.clone());
-        (describe(it), labels.unwrap_or_default(), it.endpoints > 0)
+        let mut network = describe(it);
+        network["Containers"] = members.containers(&it.name, &it.subnets);
+        (network, labels.unwrap_or_default(), it.endpoints > 0)
     });
     let all = own.chain(others).filter(|(network, labels, is_used)| {
         let is = |field: &str, text: &str| network[field] == text;
@@ -235,12 +269,12 @@ pub(crate) async fn show(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
-    let containers = engine.client.all_containers().await?;
+    let members = Members::read(&engine).await?;
     let scope_is = |scope: &str| parameters.get("scope").is_none_or(|it| it == scope);
     // Services can be on the network of their nodes.
     if PREDEFINED.contains(&name.as_str()) && (scope_is("local") || name == "host") {
         let mut network = predefined(&name);
-        network["Containers"] = on(&name, &containers, &[]);
+        network["Containers"] = members.containers(&name, &[]);
         return Ok(Json(network));
     }
     let found = engine.client.network(&name).await?.network;
@@ -248,85 +282,15 @@ pub(crate) async fn show(
         return Err(Error::not_found(format!("network {name} not found")));
     }
     let mut network = describe(&found);
-    network["Containers"] = on(&found.name, &containers, &found.subnets);
+    network["Containers"] = members.containers(&found.name, &found.subnets);
     if scope(&found) == "swarm" {
-        // Tools look for the load balancer of each network.
-        let is_ingress = found.settings.as_ref().is_some_and(|it| it.ingress);
-        let (id, name) = if is_ingress {
-            ("ingress-sbox".to_owned(), "ingress-endpoint".to_owned())
-        } else {
-            let name = format!("{}-endpoint", found.name);
-            (format!("lb-{}", found.name), name)
-        };
-        if is_ingress
-            || network["Containers"]
-                .as_object()
-                .is_some_and(|it| !it.is_empty())
-        {
-            // Each node answers for the gateway's address.
-            let mut gateways = found
-                .gateways
-                .iter()
-                .zip(&found.subnets)
-                .filter(|(it, _)| it.is_ipv4());
-            let address = gateways
-                .next()
-                .map(|(address, subnet)| format!("{address}/{}", subnet.prefix()));
-            network["Containers"][id] = json!({"Name": name, "EndpointID": "", "MacAddress": "", "IPv4Address": address, "IPv6Address": ""});
-        }
-        // A node without a topology has no endpoints.
-        let mut endpoints = engine.client.endpoints().await.unwrap_or_default();
-        endpoints.retain(|it| it.network == found.name || is_ingress && !it.ingress.is_empty());
-        let peers: BTreeSet<_> = endpoints.iter().map(|it| (&it.node, it.vtep)).collect();
-        network["Peers"] = peers
-            .iter()
-            .map(|(name, address)| json!({"Name": name, "IP": address}))
-            .collect();
+        add_balancer(&found, &mut network["Containers"]);
+        network["Peers"] = members.peers(&found);
         if parameters.is_set("verbose") {
-            let vips = engine.client.vips().await?;
-            let vips = vips.iter().filter(|it| it.network == found.name);
-            network["Services"] = vips
-                .map(|it| (&it.service, service(it, &endpoints)))
-                .collect();
+            network["Services"] = members.services(&engine, &found).await?;
         }
     }
     Ok(Json(network))
-}
-
-/// Containers of this node on a network.
-fn on(network: &str, containers: &[Container], subnets: &[IpNetwork]) -> Value {
-    let mut all = Map::new();
-    for container in containers {
-        let Some(addresses) = container.addresses.get(network) else {
-            continue;
-        };
-        let address = |is_v4: bool| {
-            let address = addresses.iter().find(|it| it.is_ipv4() == is_v4)?;
-            let subnet = subnets.iter().find(|it| it.contains(*address));
-            let length = subnet.map_or(if is_v4 { 32 } else { 128 }, |it| it.prefix());
-            Some(format!("{address}/{length}"))
-        };
-        let entry = json!({
-            "Name": container.name,
-            "EndpointID": container.id,
-            "MacAddress": "",
-            "IPv4Address": address(true).unwrap_or_default(),
-            "IPv6Address": address(false).unwrap_or_default(),
-        });
-        all.insert(container.id.clone(), entry);
-    }
-    Value::Object(all)
-}
-
-/// A service with its tasks on all nodes.
-fn service(vip: &api::Vip, endpoints: &[api::Endpoint]) -> Value {
-    let tasks = endpoints
-        .iter()
-        .filter(|it| it.services.contains(&vip.service));
-    let tasks = tasks.map(|it| {
-        json!({"Name": it.name, "EndpointID": it.id, "EndpointIP": it.addresses.first(), "Info": {"Host IP": it.vtep}})
-    });
-    json!({"VIP": vip.addresses.first(), "Ports": [], "LocalLBIndex": 0, "Tasks": tasks.collect::<Vec<_>>()})
 }
 
 pub(crate) async fn create(

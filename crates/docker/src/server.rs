@@ -1,16 +1,18 @@
 //! Routes, versions and the headers of all responses.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll};
 
 use api::Client;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::uri::PathAndQuery;
-use axum::http::{HeaderValue, Uri};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, delete, get, post};
-use tower::ServiceExt as _;
+use tower::Service;
 
 use crate::error::{Error, Result};
 use crate::exec::Execs;
@@ -18,7 +20,7 @@ use crate::stream::Terminals;
 use crate::version::Version;
 use crate::{
     archive, container, data, events, exec, image, logs, network, node, service, swarm, system,
-    task, volume,
+    task, usage, volume,
 };
 
 /// The newest version that is answered, and the oldest: major and minor number.
@@ -38,21 +40,61 @@ pub(crate) struct Engine {
 
 /// Answers Docker's clients for the netd that `client` asks.
 pub fn router(client: Client) -> Router {
-    let engine = Engine {
-        client,
-        execs: Arc::default(),
-        terminals: Arc::default(),
-    };
-    let routes = Router::new()
-        .merge(system_routes())
-        .merge(container_routes())
-        .merge(object_routes())
-        .merge(cluster_routes())
-        .fallback(async || Error::not_found("page not found"))
-        .method_not_allowed_fallback(async || Error::not_found("page not found"))
-        .with_state(engine)
-        .with_state(());
-    Router::new().fallback(async move |request: Request| serve(routes.clone(), request).await)
+    Router::new().fallback_service(Routes::new(client))
+}
+
+/// The same as a service, for a router that has other routes, too.
+#[derive(Clone, Debug)]
+pub struct Routes(Router);
+
+impl Routes {
+    /// Answers for the netd that `client` asks.
+    #[must_use]
+    pub fn new(client: Client) -> Self {
+        let engine = Engine {
+            client,
+            execs: Arc::default(),
+            terminals: Arc::default(),
+        };
+        let routes = Router::new()
+            .merge(system_routes())
+            .merge(container_routes())
+            .merge(object_routes())
+            .merge(cluster_routes())
+            .fallback(async || Error::not_found("page not found"))
+            .method_not_allowed_fallback(async || Error::not_found("page not found"))
+            .with_state(engine)
+            .with_state(());
+        Self(routes)
+    }
+}
+
+impl Service<Request> for Routes {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = std::result::Result<Response, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<std::result::Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: Request) -> Self::Future {
+        let answering = strip_version(request.uri()).map(|(version, uri)| {
+            *request.uri_mut() = uri;
+            request.extensions_mut().insert(version);
+            (version, self.0.call(request))
+        });
+        Box::pin(async move {
+            Ok(with_headers(match answering {
+                Ok((version, answer)) => {
+                    let Ok(mut response) = answer.await;
+                    version.adapt_response(response.headers_mut());
+                    response
+                }
+                Err(error) => error.into_response(),
+            }))
+        })
+    }
 }
 
 fn system_routes() -> Router<Engine> {
@@ -61,7 +103,7 @@ fn system_routes() -> Router<Engine> {
         .route("/version", get(system::version))
         .route("/info", get(system::info))
         .route("/auth", post(system::log_in))
-        .route("/system/df", get(system::usage))
+        .route("/system/df", get(usage::show))
         .route("/events", get(events::stream))
         .route(
             "/build",
@@ -189,25 +231,6 @@ fn cluster_routes() -> Router<Engine> {
         .route("/configs/{name}/update", post(data::update_config))
 }
 
-async fn serve(routes: Router, mut request: Request) -> Response {
-    let version = match strip_version(request.uri()) {
-        Ok((version, uri)) => {
-            *request.uri_mut() = uri;
-            version
-        }
-        Err(error) => return with_headers(error.into_response()),
-    };
-    request.extensions_mut().insert(version);
-    let response: std::result::Result<Response, Infallible> = routes.oneshot(request).await;
-    match response {
-        Ok(mut response) => {
-            version.adapt_response(response.headers_mut());
-            with_headers(response)
-        }
-        Err(never) => match never {},
-    }
-}
-
 /// Takes `/v1.41` from the beginning of a path.
 pub(crate) fn strip_version(uri: &Uri) -> Result<(Version, Uri)> {
     let text = uri.path_and_query().map_or("/", PathAndQuery::as_str);
@@ -242,18 +265,25 @@ pub(crate) fn strip_version(uri: &Uri) -> Result<(Version, Uri)> {
 }
 
 pub(crate) fn with_headers(mut response: Response) -> Response {
+    static HEADERS: LazyLock<HeaderMap> = LazyLock::new(|| {
+        let all = [
+            ("api-version", format!("{}.{}", NEWEST.0, NEWEST.1)),
+            ("docker-experimental", "false".to_owned()),
+            ("ostype", "linux".to_owned()),
+            ("server", format!("Docker/{RELEASE} (linux)")),
+        ];
+        let header = |(name, value): (_, String)| {
+            // A static value is cloned without allocating.
+            (
+                HeaderName::from_static(name),
+                HeaderValue::from_static(value.leak()),
+            )
+        };
+        all.into_iter().map(header).collect()
+    });
     let headers = response.headers_mut();
-    let server = format!("Docker/{RELEASE} (linux)");
-    let all = [
-        ("api-version", format!("{}.{}", NEWEST.0, NEWEST.1)),
-        ("docker-experimental", "false".to_owned()),
-        ("ostype", "linux".to_owned()),
-        ("server", server),
-    ];
-    for (name, value) in all {
-        if let Ok(value) = HeaderValue::from_str(&value) {
-            headers.insert(name, value);
-        }
+    for (name, value) in &*HEADERS {
+        headers.insert(name, value.clone());
     }
     response
 }

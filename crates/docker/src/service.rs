@@ -1,7 +1,7 @@
 //! Services.
 
 use api::cluster::{self as wire, Change};
-use api::{Timestamp, path};
+use api::{PortMode, Timestamp, path};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -55,7 +55,7 @@ pub(crate) async fn list(State(engine): State<Engine>, parameters: Parameters) -
     let filters = parameters.filters(&["id", "label", "mode", "name", "runtime"])?;
     let has_status = parameters.is_set("status");
     let names = Names::read(&engine.client).await?;
-    let services = engine.client.listed_services().await?;
+    let services = engine.client.services().await?;
     let services = services.iter().filter(|it| {
         filters.any("id", |id| it.id.starts_with(id))
             && filters.any("name", |name| it.name.starts_with(name))
@@ -310,9 +310,17 @@ impl<'a> Shown<'a> {
     fn new(it: &'a wire::Service, names: &Names) -> Self {
         let spec = ServiceSpec::show(&it.spec, names);
         let previous = it.previous_spec.as_ref();
-        let vips = it.vips.iter().map(|vip| VirtualIp {
-            network_id: names.network(&vip.network),
-            addr: names.with_prefix(&vip.network, vip.address),
+        // Published ports need no VIP here. Docker shows one first, and Prometheus finds no service without any.
+        let is_published = it.ports.iter().any(|it| it.mode == PortMode::Ingress);
+        let ingress = names.ingress().filter(|_| is_published);
+        let own = it
+            .vips
+            .iter()
+            .map(|vip| (vip.network.as_str(), vip.address));
+        let vips = ingress.into_iter().chain(own);
+        let vips = vips.map(|(network, address)| VirtualIp {
+            network_id: names.network(network),
+            addr: names.with_prefix(network, address),
         });
         Self {
             id: &it.id,

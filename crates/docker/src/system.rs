@@ -2,21 +2,20 @@
 
 use api::cluster::{Membership, RegistryLogin};
 use api::{Container, ContainerState, RegistryCheck};
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::HeaderValue;
 use axum::response::Response;
+use axum::{Extension, Json};
 use rustix::system::{sysinfo, uname};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::container::{Objects, summary};
 use crate::error::{Error, Result};
-use crate::image::{seconds as built, tags};
 use crate::json;
 use crate::server::{Engine, NEWEST, RELEASE};
 use crate::swarm::{describe, tls_info};
+use crate::version::Version;
 
 const PLUGINS: [&str; 4] = ["bridge", "host", "null", "overlay"];
 const LOG_DRIVERS: [&str; 5] = ["journald", "json-file", "local", "none", "syslog"];
@@ -104,9 +103,12 @@ fn count(containers: &[Container], state: ContainerState) -> usize {
     containers.iter().filter(|it| it.state == state).count()
 }
 
-pub(crate) async fn info(State(engine): State<Engine>) -> Result<Json<Value>> {
+pub(crate) async fn info(
+    State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
+) -> Result<Json<Value>> {
     let client = &engine.client;
-    let (status, containers) = (client.status().await?, client.all_containers().await?);
+    let (status, containers) = (client.status().await?, client.container_history().await?);
     let images = client.images().await?;
     let host = uname();
     let memory = sysinfo();
@@ -119,7 +121,7 @@ pub(crate) async fn info(State(engine): State<Engine>) -> Result<Json<Value>> {
     let os = os
         .lines()
         .find_map(|line| line.strip_prefix("PRETTY_NAME="));
-    Ok(Json(json!({
+    let mut info = json!({
         "ID": status.node,
         "Name": host.nodename().to_string_lossy(),
         "ServerVersion": RELEASE,
@@ -161,7 +163,9 @@ pub(crate) async fn info(State(engine): State<Engine>) -> Result<Json<Value>> {
         "ContainerdCommit": {"ID": ""}, "RuncCommit": {"ID": ""}, "InitCommit": {"ID": ""},
         "SecurityOptions": ["name=seccomp,profile=builtin"],
         "Warnings": [],
-    })))
+    });
+    version.adapt_info(&mut info);
+    Ok(Json(info))
 }
 
 async fn swarm(engine: &Engine, status: &api::Status) -> Result<Value> {
@@ -243,33 +247,6 @@ pub(crate) async fn log_in(
     Ok(Json(
         json!({"Status": "Login Succeeded", "IdentityToken": ""}),
     ))
-}
-
-pub(crate) async fn usage(State(engine): State<Engine>) -> Result<Json<Value>> {
-    let client = &engine.client;
-    let images = client.images().await?;
-    let size: u64 = images.iter().map(|it| it.size).sum();
-    let containers = client.all_containers().await?;
-    let objects = Objects::load(&engine).await?;
-    let entry = |it: &api::Image| {
-        let users = containers
-            .iter()
-            .filter(|container| it.names.contains(&container.image));
-        json!({"Id": it.id, "ParentId": "", "RepoTags": tags(it), "RepoDigests": [], "Created": built(it), "Size": it.size, "SharedSize": 0,
-            "Labels": it.labels, "Containers": users.count()})
-    };
-    let volumes = client.volumes().await?;
-    let volume = |it: &api::Volume| {
-        json!({"Name": it.name, "Driver": it.driver, "Mountpoint": it.mountpoint, "Labels": it.labels, "Scope": "local",
-            "Options": it.options, "UsageData": {"Size": -1, "RefCount": it.used_by.len()}})
-    };
-    Ok(Json(json!({
-        "LayersSize": size,
-        "Images": images.iter().map(entry).collect::<Vec<_>>(),
-        "Containers": containers.iter().map(|it| summary(it, &objects)).collect::<Vec<_>>(),
-        "Volumes": volumes.iter().map(volume).collect::<Vec<_>>(),
-        "BuildCache": [],
-    })))
 }
 
 /// There are none. `docker inspect` looks for one of each name, too.

@@ -1,8 +1,8 @@
 //! Tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use api::cluster as wire;
+use api::{ClientError, cluster as wire};
 use axum::Json;
 use axum::extract::{Path, State};
 use serde_json::{Value, json};
@@ -40,24 +40,20 @@ pub(crate) async fn list(
     parameters: Parameters,
 ) -> Result<Json<Value>> {
     let filters = parameters.filters(&FILTERS)?;
-    let view = View::read(&engine).await?;
-    let (mut services, mut nodes) = (Vec::new(), Vec::new());
-    for name in filters.values("service") {
-        services.push(engine.client.service(name).await?.id);
-    }
+    let (services, tasks) = read(&engine, filters.values("service")).await?;
+    let view = View::new(&engine, services, &tasks).await?;
+    let mut nodes = Vec::new();
     for name in filters.values("node") {
         nodes.push(match name.as_str() {
             "self" => engine.client.membership().await?.node_id,
             name => engine.client.node(name).await?.id,
         });
     }
-    let tasks = engine.client.tasks().await?.into_iter();
-    let tasks = tasks.filter(|it| {
+    let tasks = tasks.iter().filter(|it| {
         // Attachments without a service are no containers.
         !it.service_id.is_empty()
             && filters.any("id", |id| it.id.starts_with(id))
             && filters.any("name", |name| it.name.starts_with(name))
-            && filters.any("service", |_| services.contains(&it.service_id))
             && filters.any("node", |_| nodes.contains(&it.node_id))
             && filters.any("desired-state", |state| match state {
                 "running" => ["running", "ready"].contains(&it.desired_state.as_str()),
@@ -68,7 +64,24 @@ pub(crate) async fn list(
             && filters.any("runtime", |runtime| runtime == "container")
             && filters.labels("label", view.labels(it))
     });
-    Ok(Json(tasks.map(|it| view.task(&it)).collect()))
+    Ok(Json(tasks.map(|it| view.task(it)).collect()))
+}
+
+/// The services with these names and their tasks; without names all of both. Proxies ask for each service in turn.
+async fn read(engine: &Engine, names: &[String]) -> Result<(Vec<wire::Service>, Vec<wire::Task>)> {
+    let client = &engine.client;
+    if names.is_empty() {
+        return Ok((client.services().await?, client.tasks().await?));
+    }
+    let (mut services, mut tasks) = (Vec::<wire::Service>::new(), Vec::new());
+    for name in names {
+        let service = client.service(name).await?;
+        if services.iter().all(|it| it.id != service.id) {
+            tasks.extend(client.tasks_of(&service.id).await?);
+            services.push(service);
+        }
+    }
+    Ok((services, tasks))
 }
 
 pub(crate) async fn show(
@@ -79,7 +92,13 @@ pub(crate) async fn show(
     if found.service_id.is_empty() {
         return Err(Error::not_found(format!("task {name} not found")));
     }
-    Ok(Json(View::read(&engine).await?.task(&found)))
+    let services = match engine.client.service(&found.service_id).await {
+        // Tasks outlive their service while they end.
+        Err(ClientError::Refused { status: 404, .. }) => Vec::new(),
+        service => vec![service?],
+    };
+    let view = View::new(&engine, services, std::slice::from_ref(&found)).await?;
+    Ok(Json(view.task(&found)))
 }
 
 /// What tasks refer to.
@@ -89,9 +108,14 @@ struct View {
 }
 
 impl View {
-    async fn read(engine: &Engine) -> Result<Self> {
+    async fn new(
+        engine: &Engine,
+        services: Vec<wire::Service>,
+        tasks: &[wire::Task],
+    ) -> Result<Self> {
         let names = Names::read(&engine.client).await?;
-        let services = engine.client.listed_services().await?.into_iter();
+        let used: BTreeSet<_> = tasks.iter().map(|it| &it.service_id).collect();
+        let services = services.into_iter().filter(|it| used.contains(&it.id));
         let template = |it: wire::Service| {
             let template = json!(ServiceSpec::show(&it.spec, &names).task_template);
             (it.id, (it.spec, template))

@@ -36,7 +36,7 @@ pub(crate) struct Create {
     labels: Labels,
 }
 
-fn describe(it: &Volume) -> Value {
+pub(crate) fn describe(it: &Volume) -> Value {
     json!({
         "Name": it.name,
         "Driver": it.driver,
@@ -125,17 +125,19 @@ pub(crate) async fn prune(
             .values("all")
             .iter()
             .any(|it| ["true", "1"].contains(&it.as_str()));
-    let mut removed = Vec::new();
+    let (mut removed, mut freed) = (Vec::new(), 0_u64);
     for volume in engine.client.volumes().await? {
         let is_meant = volume.used_by.is_empty() && (has_all || is_anonymous(&volume.name));
         if is_meant && filters.labels("label", &volume.labels) {
+            let size = engine.client.volume_size(&volume.name).await;
             // One that has been taken meanwhile stays.
             if engine.client.remove_volume(&volume.name).await.is_ok() {
+                freed = freed.saturating_add(size.map_or(0, |it| it.bytes));
                 removed.push(volume.name);
             }
         }
     }
     Ok(Json(
-        json!({"VolumesDeleted": removed, "SpaceReclaimed": 0}),
+        json!({"VolumesDeleted": removed, "SpaceReclaimed": freed}),
     ))
 }

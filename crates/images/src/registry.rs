@@ -26,6 +26,7 @@ use crate::document::{
 };
 use crate::error::Error;
 use crate::name::Name;
+use crate::outline::Outline;
 use crate::store::{Image, Store};
 
 mod rate_limit;
@@ -222,6 +223,36 @@ impl Registry {
                 return Ok(digest);
             }
         }
+    }
+
+    /// Downloads what the store lacks to know the platform of an image.
+    ///
+    /// # Errors
+    /// As [`pull`](Self::pull).
+    pub async fn complete(
+        &self,
+        (name, outline): (&Name, &Outline),
+        credentials: Option<&Credentials>,
+    ) -> Result<(), Error> {
+        let Some(config) = outline
+            .missing
+            .as_ref()
+            .filter(|it| it.size <= MAX_DOCUMENT)
+        else {
+            return Ok(());
+        };
+        let mut outcome = Ok(());
+        for place in self.settings.places(name) {
+            let request = self.request((name, place), credentials, &|_| {});
+            outcome = match request.log_in(RegistryOperation::Pull).await {
+                Ok(()) => request.blob(config.clone()).await,
+                refused => refused,
+            };
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        outcome
     }
 
     /// Asks a registry, by host and port, whether it accepts a login.

@@ -11,6 +11,7 @@ use images::Digest;
 use model::Id;
 use model::spec::{Process, Resources};
 use nix::mount::{MsFlags, mount};
+use serde::de::DeserializeOwned;
 use shim::{Limits, Mount, Task};
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
@@ -20,11 +21,11 @@ use crate::container::{self, NoRuntime, OciRuntime, Root};
 use crate::files::{self, Files};
 use crate::log_reader::LogReader;
 use crate::logging;
-use crate::running::{FILES, Running};
+use crate::running::{FILES, Running, SUMMARY};
 use crate::volumes::{self, VOLUMES};
 use crate::{Error, to};
 
-/// Directory with the logs of ended tasks, in the directory of tasks. Task IDs contain no hyphen.
+/// Directory with the logs and summaries of ended tasks, in the directory of tasks. Task IDs contain no hyphen.
 const ENDED: &str = "ended-tasks";
 
 /// Runs tasks, in containers or as processes on the host's file system.
@@ -226,7 +227,22 @@ impl Executor {
         files::remove(place).map_err(to("unmount the container's files"))
     }
 
-    /// Removes the log of an ended task.
+    /// The summaries of removed tasks ([`Running::set_summary`]), without those that cannot be read.
+    #[must_use]
+    pub fn summaries<T: DeserializeOwned>(
+        &self,
+        is_wanted: impl Fn(Id) -> bool,
+    ) -> BTreeMap<Id, T> {
+        let entries = fs::read_dir(self.tasks.join(ENDED)).into_iter().flatten();
+        let read = |entry: fs::DirEntry| {
+            let id = entry.file_name().to_str()?.parse().ok();
+            let id = id.filter(|id| is_wanted(*id))?;
+            Some((id, shim::read(&entry.path().join(SUMMARY)).ok()?))
+        };
+        entries.flatten().filter_map(read).collect()
+    }
+
+    /// Removes log and summary of an ended task.
     ///
     /// # Errors
     /// When it cannot be removed.
@@ -277,7 +293,7 @@ impl Executor {
         LogReader::open(directories, tail).map_err(to("read the task's log"))
     }
 
-    /// Removes the logs of all ended tasks but these.
+    /// Removes logs and summaries of all ended tasks but these.
     ///
     /// # Errors
     /// When a log cannot be removed.

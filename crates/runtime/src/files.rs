@@ -66,6 +66,12 @@ impl Files {
         command
     }
 
+    /// Bytes in all of them. This blocks.
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        crate::size_bytes(&self.root)
+    }
+
     /// What is at a path.
     ///
     /// # Errors

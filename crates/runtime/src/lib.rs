@@ -12,6 +12,7 @@ mod log_reader;
 mod logging;
 mod running;
 mod signal;
+mod size;
 mod usage;
 mod volumes;
 
@@ -25,6 +26,7 @@ pub use log_reader::{LogLine, LogReader};
 pub use running::Running;
 pub use shim::{End, Exec, Exit, FileStat, Status, stream};
 pub use signal::{NoSignal, Signal};
+pub use size::size_bytes;
 pub use usage::{Process, Traffic, Usage};
 pub use volumes::{Volume, VolumeError, VolumeSettings, Volumes};
 

@@ -12,6 +12,8 @@ use images::ProcessDefaults;
 use model::spec::Resources;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use shim::{Exec, Exit, Status, cgroup};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::join;
@@ -28,6 +30,8 @@ use crate::{Error, Signal, to};
 
 /// What tests of its health have shown, in its directory.
 const HEALTH: &str = "health";
+/// The caller's summary of the task, which is kept with its log.
+pub(crate) const SUMMARY: &str = "summary";
 /// Bytes that are kept of what a test writes, as in Docker.
 const MAX_OUTPUT: usize = 4096;
 /// Time for the last of it.
@@ -114,7 +118,23 @@ impl Running {
         self.wait().await
     }
 
-    /// Kills it if it runs, and leaves nothing of it but its log, unless that is empty: no control group, mount or
+    /// Writes a summary that outlives the task, as its log does: see [`crate::Executor::summaries`].
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub fn set_summary(&self, summary: &impl Serialize) -> Result<(), Error> {
+        let written = shim::write(&self.directory.join(SUMMARY), summary);
+        written.map_err(to("write the task's summary"))
+    }
+
+    /// The summary, once it has been written. The rest may have been removed then.
+    #[must_use]
+    pub fn summary<T: DeserializeOwned>(&self) -> Option<T> {
+        let mut places = [&self.directory, &self.ended].into_iter();
+        places.find_map(|it| shim::read(&it.join(SUMMARY)).ok())
+    }
+
+    /// Kills it if it runs, and leaves nothing of it but its log and summary, if it has any: no control group, mount or
     /// other file.
     ///
     /// # Errors
@@ -154,7 +174,7 @@ impl Running {
             Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
             Err(error) => return Err(error.into()),
         }
-        if self.has_written() {
+        if self.has_written() || self.directory.join(SUMMARY).exists() {
             return self.keep_log();
         }
         match fs::remove_dir_all(&self.directory) {
@@ -170,7 +190,7 @@ impl Running {
             .any(|name| size(name) > 0)
     }
 
-    /// Removes everything but the log, and moves the directory. The rename is atomic for a [`LogReader`](crate::LogReader).
+    /// Removes everything but log and summary, and moves the directory. The rename is atomic for a [`LogReader`](crate::LogReader).
     fn keep_log(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
@@ -178,7 +198,7 @@ impl Running {
             let is_log = name.to_str().is_some_and(|it| shim::log_age(it).is_some());
             if entry.file_type()?.is_dir() {
                 fs::remove_dir_all(entry.path())?;
-            } else if !is_log {
+            } else if !is_log && name != SUMMARY {
                 fs::remove_file(entry.path())?;
             }
         }
@@ -269,6 +289,12 @@ impl Running {
     #[must_use]
     pub fn root(&self) -> PathBuf {
         self.directory.join(container::ROOT)
+    }
+
+    /// The files that the container of a service's task has changed.
+    #[must_use]
+    pub fn changed_files(&self) -> Files {
+        Files::at(self.shim.clone(), container::changed(&self.directory))
     }
 
     /// Whether its shim listens.

@@ -46,7 +46,7 @@ for target in json.load(sys.stdin)["data"]["activeTargets"]:
 }
 
 eventually prints 'n1,manager,ready,up n2,worker,ready,up n3,worker,ready,up' targets nodes '{node_hostname},{node_role},{node_status},{health}'
-eventually prints 'back,shop,replicated*' targets services '{network_name},{service_label_team},{service_mode}'
+eventually prints 'back,shop,replicated*ingress,shop,replicated' targets services '{network_name},{service_label_team},{service_mode}'
 eventually prints 'back,1,running back,2,running ingress,*' targets web '{network_name},{task_slot},{task_state}'
 eventually prints "n1,$NODE:9100,host,up n2,*:9100,host,up n3,*:9100,host,up" \
     targets exporter '{node_hostname},{__address__},{task_port_publish_mode},{health}'

@@ -97,13 +97,82 @@ addresses_come_from_the_ip_range() {
     done
 }
 
+networks_keep_their_options() {
+    local driver
+    for driver in overlay bridge; do
+        docker network create --driver $driver --opt color=red --ipam-opt foo=bar --ipam-opt serial=true noted
+        prints 'red {"foo":"bar","serial":"true"}' docker network inspect --format '{{.Options.color}} {{json .IPAM.Options}}' noted
+        prints '!(*foo*)' docker network inspect --format '{{json .Options}}' noted
+        docker network rm noted
+    done
+    docker network create --driver overlay --opt com.docker.network.driver.mtu=9000 wide
+    prints 9000 docker network inspect --format '{{index .Options "com.docker.network.driver.mtu"}}' wide
+    prints '!(*mtu*)' docker network inspect --format '{{json .Options}}' ingress
+    refuses 'plugin "other" not found' docker network create --ipam-driver other noted
+}
+
+published_service_is_on_ingress() {
+    local network address
+    create open --constraint node.hostname==n2 --publish 8088:8080 web:1
+    runs open 1
+    read -r network address <<<"$(service open '{{range .Endpoint.VirtualIPs}}{{.NetworkID}} {{.Addr}}{{end}}')"
+    prints ingress docker network inspect --format '{{.Name}}' "$network"
+    prints "*inet ${address%/*}/*" ip -netns "$LAB-n1" -4 address
+    eventually prints '?Target: 8080, Publish: 8088? 1' docker network inspect --verbose \
+        --format '{{.Services.open.Ports}} {{len .Services.open.Tasks}}' ingress
+    prints 'true *"ingress-sbox"*' on n2 network inspect --format '{{.Ingress}} {{json .Containers}}' ingress
+}
+
+service_gets_the_platform_of_its_image() {
+    docker service create --detach --name fitting --replicas 1 --stop-signal KILL web:1
+    prints "linux/$(docker version --format '{{.Server.Arch}}')" service fitting \
+        '{{range .Spec.TaskTemplate.Placement.Platforms}}{{.OS}}/{{.Architecture}}{{end}}'
+    runs fitting 1
+}
+
+ended_tasks_are_listed_while_they_are_history() {
+    local first
+    ended() { docker ps --all --filter name=crash --filter status=exited "$@"; }
+    create crash --constraint node.hostname==n1 --restart-max-attempts 2 web:1 sh -c 'echo last words; exit 3'
+    eventually prints 'failed failed failed' sorted tasks crash '{{.Status.State}}'
+    prints 3 count ended --quiet
+    prints '' docker ps --quiet --filter name=crash
+    first=$(ended --last 1 --format '{{.Names}}')
+    prints 'last words' docker logs "$first"
+    prints 3 docker wait "$first"
+    prints 'exited 3 crash' docker inspect --type container \
+        --format '{{.State.Status}} {{.State.ExitCode}} {{index .Config.Labels "com.docker.swarm.service.name"}}' "$first"
+    refuses 'is not running' docker exec "$first" true
+    refuses 'belongs to a service' docker start "$first"
+    docker rm "$first"
+    prints 2 count ended --quiet
+    docker service rm crash
+    eventually prints '' ended --quiet
+
+    create crash --constraint node.hostname==n1 --restart-condition none web:1 true
+    eventually prints complete tasks crash '{{.Status.State}}'
+    prints 'Exited (0) *' ended --format '{{.Status}}'
+    docker container prune --force
+    prints '' ended --quiet
+}
+
+sizes_are_measured() {
+    docker run --name writer --volume written:/data web:1 sh -c 'head -c 3000000 /dev/zero >/file; head -c 2000000 /dev/zero >/data/file'
+    prints '3MB (virtual *' docker ps --all --size --filter name=writer --format '{{.Size}}'
+    prints '*written*2MB*' docker system df --verbose
+    prints '*Total reclaimed space: 3MB' docker container prune --force
+    prints '*Total reclaimed space: 2MB' env DOCKER_API_VERSION=1.41 docker volume prune --force
+    create writer --constraint node.hostname==n1 web:1 sh -c 'head -c 1000000 /dev/zero >/file; exec sleep 3600'
+    eventually prints '1MB (virtual *' docker ps --size --filter name=writer --format '{{.Size}}'
+}
+
 network_shows_services_and_peers() {
     docker network create --driver overlay seen
     create seen --mode global --network seen web:1
     runs seen 3
     eventually prints 3 docker network inspect --verbose --format '{{len .Services.seen.Tasks}}' seen
     eventually prints 3 on n2 network inspect --format '{{len .Peers}}' seen
-    prints '*"lb-seen"*' docker network inspect --format '{{json .Containers}}' seen
+    prints '*"MacAddress":"02:*"lb-seen"*' docker network inspect --format '{{json .Containers}}' seen
     update seen --network-rm seen
     eventually prints 0 docker network inspect --format '{{len .Containers}}' seen
 }
@@ -268,6 +337,11 @@ remove_services() {
     stack_is_deployed_and_removed \
     encrypted_network_connects_nodes \
     addresses_come_from_the_ip_range \
+    networks_keep_their_options \
+    published_service_is_on_ingress \
+    service_gets_the_platform_of_its_image \
+    ended_tasks_are_listed_while_they_are_history \
+    sizes_are_measured \
     network_shows_services_and_peers \
     worker_knows_itself_and_its_manager \
     scaling_keeps_tasks_and_a_killed_one_is_replaced \

@@ -1,5 +1,6 @@
 //! Sends mutations to the managers and prints the results.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
@@ -145,25 +146,28 @@ async fn finish(
 
 /// The tasks that were asked for.
 pub(super) async fn tasks(client: &Client, of: TasksOf) -> Result<Vec<Task>, Failure> {
-    let mut wanted = Vec::new();
-    let is_wanted: fn(&[String], &Task) -> bool = match of {
-        TasksOf::All => return Ok(client.tasks().await?),
+    let mut wanted = BTreeSet::new();
+    match of {
+        TasksOf::All => Ok(client.tasks().await?),
         TasksOf::Services(names) => {
             for name in names {
-                wanted.push(client.service(&name).await?.name);
+                wanted.insert(client.service(&name).await?.id);
             }
-            |services, task| services.contains(&task.service)
+            let mut tasks = Vec::new();
+            for service in wanted {
+                tasks.extend(client.tasks_of(&service).await?);
+            }
+            Ok(tasks)
         }
         TasksOf::Nodes(names) => {
             for name in names {
-                wanted.push(client.node(&name).await?.id);
+                wanted.insert(client.node(&name).await?.id);
             }
-            |nodes, task| nodes.contains(&task.node_id)
+            let mut tasks = client.tasks().await?;
+            tasks.retain(|task| wanted.contains(&task.node_id));
+            Ok(tasks)
         }
-    };
-    let mut tasks = client.tasks().await?;
-    tasks.retain(|task| is_wanted(&wanted, task));
-    Ok(tasks)
+    }
 }
 
 /// Maps a successful answer to `text`.

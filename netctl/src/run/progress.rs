@@ -195,7 +195,7 @@ async fn renewal(client: &Client) -> Result<Authority, Failure> {
 
 async fn look(client: &Client, service: &str) -> Result<Progress, ClientError> {
     let service = client.service(service).await?;
-    Ok(Progress::of(&service, &client.tasks().await?))
+    Ok(Progress::of(&service, &client.tasks_of(&service.id).await?))
 }
 
 /// How far a service is.

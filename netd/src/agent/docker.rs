@@ -51,9 +51,8 @@ impl Listeners {
         })
     }
 
-    /// Answers, by the local API on `socket`, until this process ends.
-    pub(super) fn serve(self, socket: &Path, others: &OtherNodes) {
-        let here = Client::new(socket);
+    /// Answers, by the local API that `here` asks, until this process ends.
+    pub(super) fn serve(self, here: &Client, others: &OtherNodes) {
         self.node.serve(|| router(here.clone()));
         self.cluster.serve(|| {
             let others = others.clone();

@@ -103,7 +103,10 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         images,
         containers,
     });
-    docker.serve(server.socket(), &others);
+    docker.serve(
+        &crate::api::client(server.socket(), handle.clone()),
+        &others,
+    );
     // Whichever way the sender goes, serving is over.
     let mut serving = tokio::spawn(server.serve(handle, async { drop(stopped.await) }));
     supervisor::ready(&agent.states().borrow());

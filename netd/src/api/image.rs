@@ -6,8 +6,8 @@ use std::io::{self, Read, Write};
 use api::body::Channel;
 use api::cluster::Reference;
 use api::{
-    BlobProgress, ErrorBody, Image, ImagePull, ImageStep, ImageTag, Pruned, PullEvent,
-    RegistryCheck,
+    BlobProgress, ErrorBody, Image, ImageOutline, ImagePull, ImageStep, ImageTag, Pruned,
+    PullEvent, RegistryCheck,
 };
 use axum::Json;
 use axum::body::{Body, Bytes};
@@ -84,17 +84,24 @@ pub(super) async fn check_login(State(agent): State<Handle>, body: Bytes) -> Ans
     Ok(Json(Reference { id: registry }))
 }
 
-pub(super) async fn digest(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
+pub(super) async fn digest(State(agent): State<Handle>, body: Bytes) -> Answer<ImageOutline> {
     let wanted: ImagePull = read(&body)?;
-    let pinned = agent
-        .images
-        .pin(&wanted.name, credentials(&wanted).as_ref())
-        .await?;
-    let (_, digest) = pinned
-        .split_once('@')
-        .ok_or(images::Error::NotFound(wanted.name))?;
-    Ok(Json(Reference {
-        id: digest.to_owned(),
+    let login = credentials(&wanted);
+    let parse = |text: &str| text.parse::<Name>().map_err(images::Error::from);
+    let name = parse(&wanted.name)?;
+    let pinned = agent.images.pin(&wanted.name, login.as_ref()).await?;
+    let digest = parse(&pinned)?.digest();
+    let digest = digest.ok_or(images::Error::NotFound(wanted.name))?;
+    let outline = agent.images.outline((&name, &digest), login.as_ref());
+    let outline = outline.await?.map(|it| ImageOutline {
+        id: String::new(),
+        media_type: it.media_type,
+        size: it.size,
+        platforms: it.platforms.iter().map(ToString::to_string).collect(),
+    });
+    Ok(Json(ImageOutline {
+        id: digest.to_string(),
+        ..outline.unwrap_or_default()
     }))
 }
 

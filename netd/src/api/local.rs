@@ -26,7 +26,8 @@ use tokio::time::sleep;
 use super::managed::read;
 use super::refusal::Refusal;
 use crate::agent::Handle;
-use crate::containers::{Container, ContainerError};
+use crate::containers::{Container, ContainerError, health_tests};
+use crate::images::blocking;
 
 /// Parts of a log that may wait for the client.
 const QUEUE: usize = 4;
@@ -65,6 +66,7 @@ pub(super) fn router() -> Router<Handle> {
         .route(&of(path::CONNECT), post(alter::connect))
         .route(&of(path::DISCONNECT), post(alter::disconnect))
         .route(&of(path::CHANGES), get(alter::changes))
+        .route(&of(path::SIZE), get(alter::size))
         .route(&of(path::EXPORT), get(alter::export))
         .route(&of(path::COMMIT), post(alter::commit))
         .route(&of(path::FILE), get(files::stat))
@@ -88,25 +90,30 @@ struct Listing {
     /// Whether to include containers of tasks.
     #[serde(default)]
     tasks: bool,
+    /// Whether to include those of ended tasks as well.
+    #[serde(default)]
+    ended: bool,
 }
 
 async fn list(
     State(agent): State<Handle>,
     Query(query): Query<Listing>,
-) -> Json<Vec<api::Container>> {
+) -> Answer<Vec<api::Container>> {
     let all = agent.containers.list();
     let mut all: Vec<_> = all.iter().map(|it| describe(&agent, it)).collect();
-    if query.tasks {
-        all.extend(tasks::all(&agent));
+    if query.ended {
+        all.extend(blocking(move || Ok(agent.containers.task_history())).await?);
+    } else if query.tasks {
+        all.extend(agent.containers.task_containers());
     }
-    Json(all)
+    Ok(Json(all))
 }
 
 /// The name of a container, or task, that has the image with this digest.
 pub(super) fn user_of(agent: &Handle, image: &str) -> Option<String> {
     let own = agent.containers.list().into_iter();
     let own = own.map(|it| it.record()).map(|it| (it.name, it.image));
-    let tasks = tasks::all(agent).into_iter();
+    let tasks = agent.containers.task_containers().into_iter();
     let tasks = tasks.map(|it| (it.name, it.image_digest));
     let mut all = own.chain(tasks);
     all.find(|(_, used)| used == image).map(|(name, _)| name)
@@ -115,7 +122,7 @@ pub(super) fn user_of(agent: &Handle, image: &str) -> Option<String> {
 async fn show(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<api::Container> {
     match agent.containers.find(&name) {
         Ok(container) => Ok(Json(describe(&agent, &container))),
-        Err(ContainerError::NotFound(_)) => Ok(Json(tasks::find(&agent, &name)?)),
+        Err(ContainerError::NotFound(_)) => Ok(Json(agent.containers.task_container(&name)?.1)),
         Err(error) => Err(error.into()),
     }
 }
@@ -137,7 +144,7 @@ fn describe(agent: &Handle, container: &Container) -> api::Container {
         created: record.created,
         state: phase.state,
         health: phase.health.to_owned(),
-        health_tests: tests.map(tasks::tests).unwrap_or_default(),
+        health_tests: tests.map(health_tests).unwrap_or_default(),
         started: record.started,
         finished: record.finished,
         exit: record.exit,
@@ -210,6 +217,7 @@ async fn restart(
     let container = match agent.containers.find(&name) {
         // Its service starts another one in its place.
         Err(ContainerError::NotFound(_)) => {
+            agent.containers.task(&name)?;
             let how = how_to_end(signal, grace_ms);
             return Ok(Json(tasks::end(&agent, &name, how).await?));
         }
@@ -236,7 +244,7 @@ async fn signal(
     let signal = query.signal.parse().map_err(ContainerError::Signal)?;
     let container = match agent.containers.find(&name) {
         Err(ContainerError::NotFound(_)) => {
-            let container = tasks::find(&agent, &name)?;
+            let (_, container) = agent.containers.task_container(&name)?;
             let running = agent.containers.process(&name)?;
             let sending = running.signal(signal).await;
             sending.map_err(ContainerError::from)?;
@@ -281,7 +289,13 @@ async fn wait(
     Query(query): Query<Waiting>,
 ) -> Answer<api::Container> {
     let container = match agent.containers.find(&name) {
-        Err(ContainerError::NotFound(_)) => return Ok(Json(tasks::wait(&agent, &name).await?)),
+        Err(ContainerError::NotFound(_)) => {
+            let ended = tasks::wait(&agent, &name).await?;
+            if query.removed {
+                tasks::gone(&agent, &ended.id).await;
+            }
+            return Ok(Json(ended));
+        }
         found => found?,
     };
     if query.removed {
@@ -305,13 +319,7 @@ async fn remove(
 ) -> Answer<Reference> {
     let container = match agent.containers.find(&name) {
         Err(ContainerError::NotFound(_)) => {
-            let container = tasks::find(&agent, &name)?;
-            if !query.force {
-                return Err(ContainerError::Running(container.name).into());
-            }
-            let id = tasks::end(&agent, &name, (Signal::KILL, Duration::ZERO))
-                .await?
-                .id;
+            let id = tasks::remove(&agent, &name, query.force).await?;
             return Ok(Json(Reference { id }));
         }
         found => found?,
@@ -339,12 +347,16 @@ async fn logs(
             (writer, reader)
         }
         Err(ContainerError::NotFound(_)) => {
-            let (id, running) = agent.containers.task(&name)?;
-            let is_active = move || running.status().is_ok_and(|it| it.end.is_none());
+            let (id, container) = agent.containers.task_container(&name)?;
+            let running = agent.containers.task_process(id);
+            let is_active = move || {
+                let status = running.as_ref().and_then(|it| it.status().ok());
+                status.is_some_and(|it| it.end.is_none())
+            };
             let writer = Writer {
                 node,
-                name: tasks::find(&agent, &name)?.name,
-                id: id.container_id(),
+                name: container.name,
+                id: container.id,
                 is_active: Box::new(is_active),
             };
             (writer, agent.containers.task_log(id, query.tail)?)

@@ -8,7 +8,7 @@ mod data;
 mod logs;
 pub(super) mod network;
 mod node;
-mod service;
+pub(super) mod service;
 mod spec;
 mod task;
 
@@ -19,7 +19,7 @@ use std::time::{Duration, SystemTime};
 use api::cluster::{NetworkReference, Reference, References};
 use api::{Timestamp, path};
 use axum::body::Bytes;
-use axum::extract::{FromRequestParts, Path};
+use axum::extract::{FromRequestParts, Path, State};
 use axum::http::request::Parts;
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -34,23 +34,31 @@ use super::refusal::Refusal;
 use crate::agent::Handle;
 use crate::cluster::{Membership, MembershipError};
 
-/// All services, for netd itself.
-pub(super) async fn all_services(agent: &Handle) -> Result<Vec<api::cluster::Service>, Refusal> {
-    service::all(&manager(agent)?).await
+async fn show_references(
+    State(agent): State<Handle>,
+    OnManager(manager): OnManager,
+) -> Answer<References> {
+    references(&agent, &manager).await.map(Json)
 }
 
-async fn references(OnManager(manager): OnManager) -> Answer<References> {
+pub(super) async fn references(agent: &Handle, manager: &Manager) -> Result<References, Refusal> {
     let state = manager.latest().await?;
+    let facts = agent.membership.as_ref().and_then(Membership::status);
+    let node = facts.and_then(|it| state.get::<control::Node>(it.node));
+    let ingress = node.and_then(|it| it.ingress.as_ref());
     let network = |it: &std::sync::Arc<control::Network>| {
         let reference = NetworkReference {
             id: it.id.to_string(),
             subnets: it.subnets.clone(),
+            node_address: ingress
+                .filter(|ingress| ingress.network == it.id)
+                .and_then(|ingress| ingress.addresses.first().copied()),
         };
         (it.spec.name.to_string(), reference)
     };
     let secrets = state.all::<control::Secret>();
     let configs = state.all::<control::Config>();
-    Ok(Json(References {
+    Ok(References {
         networks: state.all::<control::Network>().map(network).collect(),
         secrets: secrets
             .map(|it| (it.spec.name.to_string(), it.id.to_string()))
@@ -58,7 +66,7 @@ async fn references(OnManager(manager): OnManager) -> Answer<References> {
         configs: configs
             .map(|it| (it.spec.name.to_string(), it.id.to_string()))
             .collect(),
-    }))
+    })
 }
 
 pub(super) fn router() -> Router<Handle> {
@@ -73,7 +81,7 @@ pub(super) fn router() -> Router<Handle> {
             &order(path::NODES, path::FORCE_REMOVE),
             post(node::force_remove),
         )
-        .route(path::REFERENCES, get(references))
+        .route(path::REFERENCES, get(show_references))
         .route(path::SERVICES, get(service::list).post(service::create))
         .route(&one(path::SERVICES), get(service::show))
         .route(&order(path::SERVICES, path::UPDATE), post(service::update))
@@ -168,6 +176,6 @@ async fn remove<T: Stored>(
     Ok(reference(removing.await?))
 }
 
-pub(super) fn timestamp(time: Time) -> Timestamp {
+pub(crate) fn timestamp(time: Time) -> Timestamp {
     Timestamp(SystemTime::UNIX_EPOCH + Duration::from_millis(time.0))
 }

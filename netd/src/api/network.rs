@@ -124,6 +124,7 @@ fn local(agent: &Handle) -> Vec<NetworkDetail> {
                     created: network.created,
                     labels: network.labels,
                     ranges: network.ranges,
+                    driver_options: network.driver_options,
                     local: true,
                     ..NetworkSettings::default()
                 }),

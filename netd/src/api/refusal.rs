@@ -178,6 +178,7 @@ const fn container(error: &ContainerError) -> StatusCode {
         ContainerError::NameTaken { .. }
         | ContainerError::OfService(_)
         | ContainerError::Running(_)
+        | ContainerError::Removing(_)
         | ContainerError::NotRunning(_)
         | ContainerError::Shared(_)
         | ContainerError::Frozen(_)

@@ -1,21 +1,15 @@
 //! The socket, from its creation to its removal.
 
-use std::convert::Infallible;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use api::{AllServices, Answer, Client, ClientError};
 use axum::Router;
-use axum::body::{Body, Bytes, to_bytes};
-use axum::http::Request;
-use axum::response::Response;
 use tokio::net::UnixListener;
-use tower::ServiceExt as _;
 
-use super::{managed, router};
+use super::{direct, router};
 use crate::agent::Handle;
 use crate::config::Config;
 use clients::Clients;
@@ -127,44 +121,11 @@ impl Server {
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) {
         // Docker's requests become requests to netd's own API.
-        let services = services(agent.clone());
-        let own = router(agent);
-        let client = Client::new(&self.file.path)
-            .with_direct(directly(own.clone().with_state(())), services);
+        let docker = docker::Routes::new(direct::client(&self.file.path, agent.clone()));
         // With a state, axum prepares all routes now instead of for each request.
-        let routes = own.fallback_service(docker::router(client)).with_state(());
+        let routes = router(agent).fallback_service(docker).with_state(());
         docker::serve(self.clients, routes, shutdown).await;
         drop(self.file);
-    }
-}
-
-/// Lists services for this process.
-fn services(agent: Handle) -> impl Fn() -> AllServices + Send + Sync {
-    move || {
-        let agent = agent.clone();
-        Box::pin(async move {
-            let all = managed::all_services(&agent).await;
-            all.map_err(|refusal| ClientError::Refused {
-                status: refusal.status().as_u16(),
-                message: refusal.to_string(),
-            })
-        })
-    }
-}
-
-/// Answers requests of this process.
-fn directly(routes: Router) -> impl Fn(Request<Bytes>) -> Answer + Send + Sync {
-    move |request| {
-        let routes = routes.clone();
-        Box::pin(async move {
-            let answered: Result<Response, Infallible> =
-                routes.oneshot(request.map(Body::from)).await;
-            let Ok(response) = answered;
-            let status = response.status();
-            // netd's own answers are complete.
-            let body = to_bytes(response.into_body(), usize::MAX).await;
-            (status, body.unwrap_or_default())
-        })
     }
 }
 

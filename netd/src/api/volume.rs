@@ -2,16 +2,17 @@
 
 use std::path::PathBuf;
 
-use api::{VolumeSpec, path};
+use api::{DiskSize, VolumeSpec, path};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use runtime::{Volume, VolumeSettings};
+use runtime::{Volume, VolumeSettings, size_bytes};
 
 use super::managed::read;
 use super::refusal::Refusal;
 use crate::agent::Handle;
+use crate::images::blocking;
 
 type Answer<T> = Result<Json<T>, Refusal>;
 
@@ -20,6 +21,7 @@ pub(super) fn router() -> Router<Handle> {
     Router::new()
         .route(path::VOLUMES, get(list).post(create))
         .route(&of(""), get(show))
+        .route(&of(path::SIZE), get(size))
         .route(&of(path::REMOVE), post(remove))
 }
 
@@ -30,6 +32,16 @@ async fn list(State(agent): State<Handle>) -> Answer<Vec<api::Volume>> {
 
 async fn show(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<api::Volume> {
     Ok(Json(describe(agent.containers.volume(name).await?)))
+}
+
+async fn size(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<DiskSize> {
+    let volume = describe(agent.containers.volume(name).await?);
+    if !volume.options.is_empty() {
+        let text = format!("volume {} is a mount, which is not measured", volume.name);
+        return Err(Refusal::Unusable(text));
+    }
+    let bytes = blocking(move || Ok(size_bytes(volume.mountpoint.as_ref()))).await?;
+    Ok(Json(DiskSize { bytes }))
 }
 
 async fn create(State(agent): State<Handle>, body: Bytes) -> Answer<api::Volume> {

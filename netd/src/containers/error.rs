@@ -45,6 +45,9 @@ pub(crate) enum ContainerError {
         "cannot remove container \"/{0}\": container is running: stop the container before removing or force remove"
     )]
     Running(String),
+    /// The files of an ended task are still being removed.
+    #[error("removal of container {0} is already in progress")]
+    Removing(String),
     /// It does not run.
     #[error("container {0} is not running")]
     NotRunning(String),

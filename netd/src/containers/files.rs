@@ -100,6 +100,18 @@ impl Containers {
         Ok(changes.await?)
     }
 
+    /// Size of the files that a container, or that of a task, has changed.
+    pub(crate) async fn changed_bytes(&self, name: &str) -> Result<u64, ContainerError> {
+        let files = match self.find(name) {
+            Err(ContainerError::NotFound(_)) => {
+                let (id, _) = self.task_container(name)?;
+                self.task_process(id).map(|it| it.changed_files())
+            }
+            found => self.changed_files(&*found?),
+        };
+        Ok(blocking(move || Ok(files.map_or(0, |it| it.size_bytes()))).await?)
+    }
+
     /// Makes an image of a container: its own with one more layer. Of `commit`, the settings are added to the container's.
     pub(crate) async fn commit(
         &self,

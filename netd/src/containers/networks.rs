@@ -39,6 +39,9 @@ pub(crate) struct StoredNetwork {
     pub(crate) internal: bool,
     #[serde(default)]
     pub(crate) labels: Labels,
+    /// Options for drivers of Docker, which are kept for its clients.
+    #[serde(default)]
+    pub(crate) driver_options: Labels,
     #[serde(default)]
     pub(crate) created: Option<Timestamp>,
 }
@@ -229,6 +232,7 @@ impl Networks {
             ranges: spec.subnets.iter().filter_map(|it| it.range).collect(),
             internal: spec.internal,
             labels: spec.labels,
+            driver_options: spec.driver_options,
             created: Some(SystemTime::now().into()),
         };
         network.assignable().next().ok_or(NetworkError::Range)?;

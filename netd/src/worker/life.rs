@@ -15,6 +15,7 @@ use tracing::warn;
 
 use super::files::Unfit;
 use super::{Host, image};
+use crate::containers::keep_description;
 
 /// For how long a task waits for its addresses before it is given up.
 const ATTACHING: Duration = Duration::from_secs(30);
@@ -68,6 +69,10 @@ impl Life {
             let attachments = &self.host.attachments;
             attachments.refuse(self.task.id, reason.unwrap_or(ended).to_owned());
             attachments.released(self.task.id).await;
+        }
+        if let Ok(running) = &started {
+            let assignment = self.host.assigned.get();
+            keep_description(&assignment, self.task.id, running, &end.error);
         }
         clear(&self.host, self.task.id, started.ok()).await;
         self.say(end).await;

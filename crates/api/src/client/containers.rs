@@ -1,6 +1,7 @@
 //! Containers of the node, and streams of their input and output.
 
 use std::io::{Read, Write};
+use std::time::Duration;
 
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
@@ -17,8 +18,8 @@ use super::logs::Logs;
 use super::{Client, ClientError, refusal};
 use crate::cluster::{LogQuery, Reference, Resources};
 use crate::{
-    Commit, Connecting, Container, ContainerSpec, Exec, FileChange, FileStat, Image, Process,
-    RestartPolicy, Stop, Usage, path,
+    Commit, Connecting, Container, ContainerSpec, DiskSize, Exec, FileChange, FileStat, Image,
+    Process, RestartPolicy, Stop, Usage, path,
 };
 
 /// Kinds of frames; see `shim::stream`.
@@ -76,6 +77,15 @@ impl Client {
     pub async fn all_containers(&self) -> Result<Vec<Container>, ClientError> {
         self.get(&path::with(path::CONTAINERS, &[("tasks", "true")]))
             .await
+    }
+
+    /// The same with those of ended tasks, which releases before 0.7 do not keep.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn container_history(&self) -> Result<Vec<Container>, ClientError> {
+        let query = [("tasks", "true"), ("ended", "true")];
+        self.get(&path::with(path::CONTAINERS, &query)).await
     }
 
     /// One of them, or that of a task, by name, ID or the beginning of its ID.
@@ -254,6 +264,21 @@ impl Client {
             .await
     }
 
+    /// Size of the files that a container has changed.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn container_size(&self, name: &str) -> Result<DiskSize, ClientError> {
+        self.size(path::CONTAINERS, name).await
+    }
+
+    pub(super) async fn size(&self, collection: &str, name: &str) -> Result<DiskSize, ClientError> {
+        /// There may be millions of files.
+        const TIMEOUT: Duration = Duration::from_secs(600);
+        let path = path::of(collection, name) + path::SIZE;
+        self.ask((Method::GET, &path), Bytes::new(), TIMEOUT).await
+    }
+
     /// Writes a tar archive of a container's files, without what is mounted in it.
     ///
     /// # Errors
@@ -391,7 +416,7 @@ impl Client {
         path: &str,
         value: &(impl Serialize + Sync),
     ) -> Result<T, ClientError> {
-        const SLOW: std::time::Duration = std::time::Duration::from_secs(600);
+        const SLOW: Duration = Duration::from_secs(600);
         let body = body(path, value)?;
         self.ask((Method::POST, path), body, SLOW).await
     }

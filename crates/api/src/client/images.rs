@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 use super::lines::Lines;
 use super::{Client, ClientError, refusal};
 use crate::cluster::Reference;
-use crate::{Image, ImagePull, ImageTag, Pruned, PullEvent, RegistryCheck, path};
+use crate::{Image, ImageOutline, ImagePull, ImageTag, Pruned, PullEvent, RegistryCheck, path};
 
 /// Size of the parts in which archives are sent.
 const STEP: usize = 1 << 20;
@@ -61,7 +61,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn image_digest(&self, image: &ImagePull) -> Result<Reference, ClientError> {
+    pub async fn image_digest(&self, image: &ImagePull) -> Result<ImageOutline, ClientError> {
         self.post(path::IMAGE_DIGEST, image).await
     }
 

@@ -42,19 +42,55 @@ macro_rules! kinds {
 
 kinds! {
     NODES Node: nodes node,
-    SERVICES Service: services service,
     TASKS Task: tasks task,
     SECRETS Data: secrets secret,
     CONFIGS Data: configs config,
 }
 
 impl Client {
+    /// All services.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn services(&self) -> Result<Vec<Service>, ClientError> {
+        match &self.direct {
+            Some(direct) => direct.services().await,
+            None => self.get(path::SERVICES).await,
+        }
+    }
+
+    /// One of them, by name, ID or the beginning of its ID.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn service(&self, name: &str) -> Result<Service, ClientError> {
+        match &self.direct {
+            Some(direct) => direct.service(name).await,
+            None => self.get(&path::of(path::SERVICES, name)).await,
+        }
+    }
+
+    /// The tasks of the service with this ID.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn tasks_of(&self, service: &str) -> Result<Vec<Task>, ClientError> {
+        let path = path::with(path::TASKS, &[("service", service)]);
+        let mut tasks: Vec<Task> = self.get(&path).await?;
+        // Releases before 0.7 answer with all tasks.
+        tasks.retain(|it| it.service_id == service);
+        Ok(tasks)
+    }
+
     /// Names and identifiers of what services refer to.
     ///
     /// # Errors
     /// See [`ClientError`].
     pub async fn references(&self) -> Result<References, ClientError> {
-        self.get(path::REFERENCES).await
+        match &self.direct {
+            Some(direct) => direct.references().await,
+            None => self.get(path::REFERENCES).await,
+        }
     }
 
     /// How the node stands in its cluster.
@@ -207,8 +243,11 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn create_service(&self, spec: &ServiceSpec) -> Result<Reference, ClientError> {
-        // A manager may wait for the registry of its image.
-        self.tell_slowly(path::SERVICES, spec).await
+        match &self.direct {
+            Some(direct) => direct.create_service(spec).await,
+            // A manager may wait for the registry of its image.
+            None => self.tell_slowly(path::SERVICES, spec).await,
+        }
     }
 
     /// Makes a network.
@@ -266,6 +305,9 @@ impl Client {
         name: &str,
         change: &Change<ServiceSpec>,
     ) -> Result<Reference, ClientError> {
+        if let Some(direct) = &self.direct {
+            return direct.update_service(name, change).await;
+        }
         let path = path::of(path::SERVICES, name) + path::UPDATE;
         self.tell_slowly(&path, change).await
     }

@@ -1,7 +1,7 @@
 //! Volumes of the node.
 
 use super::{Client, ClientError};
-use crate::{Volume, VolumeSpec, path};
+use crate::{DiskSize, Volume, VolumeSpec, path};
 
 impl Client {
     /// All volumes.
@@ -18,6 +18,14 @@ impl Client {
     /// See [`ClientError`].
     pub async fn volume(&self, name: &str) -> Result<Volume, ClientError> {
         self.get(&path::of(path::VOLUMES, name)).await
+    }
+
+    /// Size of its files.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; status 400 for a volume that is a mount.
+    pub async fn volume_size(&self, name: &str) -> Result<DiskSize, ClientError> {
+        self.size(path::VOLUMES, name).await
     }
 
     /// Creates a volume, unless there is one of the same name and settings.

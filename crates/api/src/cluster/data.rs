@@ -112,4 +112,7 @@ pub struct NetworkReference {
     pub id: String,
     /// Its subnets.
     pub subnets: Vec<IpNetwork>,
+    /// In the ingress network: the first address of the node that answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_address: Option<std::net::IpAddr>,
 }

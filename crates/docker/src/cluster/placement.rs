@@ -9,6 +9,7 @@ use api::{Container, ContainerPort, ContainerState, Image};
 use regex::Regex;
 use serde_json::Value;
 
+use crate::container::is_ended_task;
 use crate::error::{Error, Result};
 
 /// Labels of a container with its conditions, each a JSON list.
@@ -122,9 +123,10 @@ impl Condition {
 
     fn holds(&self, candidate: &Candidate) -> bool {
         let matches = |text: &str| self.value.is_match(text);
+        let mut present = candidate.containers.iter().filter(|it| !is_ended_task(it));
         let found = if self.is_affinity {
             match self.key.as_str() {
-                "container" => candidate.containers.iter().any(|it| {
+                "container" => present.any(|it| {
                     // IDs may be short, as everywhere.
                     matches(&it.name) || matches(&it.id) || matches(&it.id[..it.id.len().min(12)])
                 }),
@@ -137,7 +139,7 @@ impl Condition {
                 }),
                 key => {
                     let labels = |it: &Container| it.spec.task.labels.get(key).cloned();
-                    let mut labels = candidate.containers.iter().filter_map(labels);
+                    let mut labels = present.filter_map(labels);
                     labels.any(|label| matches(&label))
                 }
             }

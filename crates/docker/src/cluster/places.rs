@@ -99,7 +99,7 @@ async fn ask(nodes: Vec<(Node, Engine)>) -> Vec<(String, Option<Place>)> {
     let mut asked = JoinSet::new();
     for (node, engine) in nodes {
         asked.spawn(async move {
-            let answer = timeout(ANSWERING, engine.client.all_containers()).await;
+            let answer = timeout(ANSWERING, engine.client.container_history()).await;
             let name = node.name.clone();
             let place = answer.ok().and_then(std::result::Result::ok);
             let place = place.map(|containers| Place {

@@ -61,6 +61,11 @@ pub(super) fn warnings(host: &Value) -> Vec<String> {
         Value::Bool(true) => true,
     };
     let stated = IGNORED.iter().filter(is_stated);
+    // Containers get as much swap as memory, which is also Docker's default.
+    let number = |name: &str| host[name].as_i64().unwrap_or_default();
+    let (memory, with_swap) = (number("Memory"), number("MemorySwap"));
+    let has_other_swap = memory > 0 && ![0, memory.saturating_mul(2)].contains(&with_swap);
+    let stated = stated.chain(has_other_swap.then_some(&"MemorySwap"));
     let ignored = stated.map(|name| format!("netd does not apply {name}."));
     let ports = host["PortBindings"].as_object();
     let is_on_host = host["NetworkMode"] == "host" && ports.is_some_and(|it| !it.is_empty());

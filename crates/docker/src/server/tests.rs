@@ -1,6 +1,8 @@
 use axum::body::{Body, to_bytes};
 use axum::http::StatusCode;
 
+use tower::ServiceExt as _;
+
 use super::*;
 
 #[test]

@@ -116,6 +116,8 @@ impl ContainerArgs {
     /// Changes what is given. An image makes containers of processes on the host's file system.
     pub(super) fn apply(self, task: &mut TaskSpec) {
         if let Some(image) = self.image {
+            // Docker's clients note the platforms of the image that they set.
+            task.placement.platforms.clear();
             task.container.get_or_insert_default().image = image;
         }
         // Managers refuse a container without an image.

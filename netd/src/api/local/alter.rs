@@ -1,7 +1,7 @@
 //! Limits and networks of containers, and what they have changed.
 
 use api::cluster::Resources;
-use api::{Commit, Connecting, FileChange, FileChangeKind, Image};
+use api::{Commit, Connecting, DiskSize, FileChange, FileChangeKind, Image};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
@@ -71,6 +71,14 @@ pub(super) async fn changes(
         },
     });
     Ok(Json(changes.collect()))
+}
+
+pub(super) async fn size(
+    State(agent): State<Handle>,
+    Path(name): Path<String>,
+) -> Answer<DiskSize> {
+    let bytes = agent.containers.changed_bytes(&name).await?;
+    Ok(Json(DiskSize { bytes }))
 }
 
 pub(super) async fn export(

@@ -164,6 +164,7 @@ fn network(state: &control::State, network: &control::Network) -> NetworkDetail 
                     .iter()
                     .filter_map(|it| it.range)
                     .collect(),
+                mtu: network.spec.mtu,
                 driver_options: network.spec.driver_options.clone(),
                 attachable: network.spec.attachable,
                 ingress: network.spec.ingress,

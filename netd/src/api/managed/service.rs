@@ -18,7 +18,7 @@ pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Service>> 
     Ok(Json(all(&manager).await?))
 }
 
-pub(super) async fn all(manager: &Manager) -> Result<Vec<Service>, Refusal> {
+pub(in crate::api) async fn all(manager: &Manager) -> Result<Vec<Service>, Refusal> {
     let state = manager.latest().await?;
     let mut services: Vec<_> = state.all::<control::Service>().collect();
     services.sort_by(|first, second| first.spec.name.cmp(&second.spec.name));
@@ -30,9 +30,13 @@ pub(super) async fn show(
     OnManager(manager): OnManager,
     Path(name): Path<String>,
 ) -> Answer<Service> {
+    one(&manager, &name).await.map(Json)
+}
+
+pub(in crate::api) async fn one(manager: &Manager, name: &str) -> Result<Service, Refusal> {
     let state = manager.latest().await?;
-    let found = state.find::<control::Service>(&name)?;
-    Ok(Json(service(&state, &found)))
+    let found = state.find::<control::Service>(name)?;
+    Ok(service(&state, &found))
 }
 
 /// Makes sure that services use networks of the cluster.
@@ -78,8 +82,15 @@ pub(super) async fn create(
     OnManager(manager): OnManager,
     body: Bytes,
 ) -> Answer<Reference> {
-    let wanted: ServiceSpec = read(&body)?;
-    check_networks(&agent, &wanted)?;
+    add(&agent, &manager, &read(&body)?).await.map(Json)
+}
+
+pub(in crate::api) async fn add(
+    agent: &Handle,
+    manager: &Manager,
+    wanted: &ServiceSpec,
+) -> Result<Reference, Refusal> {
+    check_networks(agent, wanted)?;
     let task = &wanted.task;
     // The log itself refuses a name that is taken.
     let needs_others =
@@ -89,11 +100,11 @@ pub(super) async fn create(
     } else {
         manager.state()
     };
-    let mut wanted = spec::service(&state, &wanted)?;
+    let mut wanted = spec::service(&state, wanted)?;
     drop(state);
-    pin(&agent, &mut wanted).await?;
+    pin(agent, &mut wanted).await?;
     let creating = manager.command(|draft| command::create_service(draft, wanted.clone()));
-    Ok(reference(creating.await?))
+    Ok(reference(creating.await?).0)
 }
 
 pub(super) async fn update(
@@ -102,11 +113,19 @@ pub(super) async fn update(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Answer<Reference> {
-    let change: Change<ServiceSpec> = read(&body)?;
+    let wanted = read(&body)?;
+    change(&agent, &manager, (&name, &wanted)).await.map(Json)
+}
+
+pub(in crate::api) async fn change(
+    agent: &Handle,
+    manager: &Manager,
+    (name, change): (&str, &Change<ServiceSpec>),
+) -> Result<Reference, Refusal> {
     let state = manager.latest().await?;
-    let found = state.find::<control::Service>(&name)?;
+    let found = state.find::<control::Service>(name)?;
     let id = found.id;
-    check_networks(&agent, &change.spec)?;
+    check_networks(agent, &change.spec)?;
     let mut wanted = spec::service(&state, &change.spec)?;
     let task = &change.spec.task;
     let now = found.spec.task.process.capabilities;
@@ -120,13 +139,13 @@ pub(super) async fn update(
         wanted.task.process.capabilities = changed;
     }
     keep_login(&mut wanted, &found.spec);
-    pin(&agent, &mut wanted).await?;
+    pin(agent, &mut wanted).await?;
     let updating = manager.command(|draft| {
         let (version, spec) = (change.version, wanted.clone());
         command::update_service(draft, id, version, spec, Rollback::None)
     });
     updating.await?;
-    Ok(reference(id))
+    Ok(reference(id).0)
 }
 
 pub(super) async fn scale(

@@ -1,14 +1,29 @@
 use api::cluster::{Task, TaskNetwork};
 use axum::Json;
-use axum::extract::Path;
+use axum::extract::{Path, Query};
 use control::{Attachment, Slot, State};
 use model::PublishMode;
+use serde::Deserialize;
 
 use super::{Answer, OnManager, network, spec, timestamp};
+use crate::api::refusal::Refusal;
 
-pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Task>> {
+#[derive(Debug, Deserialize)]
+pub(super) struct Listing {
+    /// ID of the only service whose tasks are wanted.
+    service: Option<String>,
+}
+
+pub(super) async fn list(
+    OnManager(manager): OnManager,
+    Query(query): Query<Listing>,
+) -> Answer<Vec<Task>> {
     let state = manager.latest().await?;
-    let mut tasks: Vec<_> = state.all::<control::Task>().collect();
+    let mut tasks: Vec<_> = match query.service.map(|id| id.parse()) {
+        None => state.all::<control::Task>().collect(),
+        Some(Ok(id)) => state.tasks_of(id).collect(),
+        Some(Err(_)) => return Err(Refusal::Unusable("`service` is no ID".to_owned())),
+    };
     // Within a slot the newest is the first.
     tasks.sort_by_key(|it| (it.service, it.slot, std::cmp::Reverse(it.meta.created)));
     Ok(Json(tasks.iter().map(|it| task(&state, it)).collect()))

@@ -43,13 +43,17 @@ fn is_confined(stream: &UnixStream, hidden: &Path) -> io::Result<bool> {
     let Some(pid) = stream.peer_cred()?.pid().filter(|it| *it > 0) else {
         return Ok(false);
     };
-    if !fs::read_to_string(format!("/proc/{pid}/cgroup"))?.contains("/netd-") {
-        return Ok(false);
-    }
     let sees = |path: &Path| {
         let path = path.canonicalize()?;
         let inside = format!("/proc/{pid}/root{}/.", path.display());
         io::Result::Ok(super::identity(Path::new(&inside))? == super::identity(&path)?)
     };
+    // The usual case first: control groups take long to read.
+    if sees(hidden).unwrap_or(false) {
+        return Ok(false);
+    }
+    if !fs::read_to_string(format!("/proc/{pid}/cgroup"))?.contains("/netd-") {
+        return Ok(false);
+    }
     Ok(sees(Path::new("/"))? && !sees(hidden)?)
 }

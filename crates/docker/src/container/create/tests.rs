@@ -80,3 +80,13 @@ fn a_container_may_have_an_address_of_its_choice() {
     assert_eq!(spec.addresses, expected);
     assert!(wanted("much").wire(None).is_err());
 }
+
+#[test]
+fn swap_other_than_the_default_is_not_applied_silently() {
+    let warned = |swap: i64| warnings(&json!({"Memory": 100, "MemorySwap": swap}));
+    assert_eq!([warned(0), warned(200)], [[""; 0]; 2]);
+    assert_eq!(
+        [warned(100), warned(-1)],
+        [["netd does not apply MemorySwap."]; 2]
+    );
+}

@@ -1,0 +1,150 @@
+//! Containers of tasks, described like those that belong to no service.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use api::{ContainerState, HealthTest, HealthTests};
+use control::{Assignment, Network, Service, Task, Time};
+use model::Id;
+use runtime::{Exit, HealthLog, Running};
+
+use crate::api::{timestamp, wire_container};
+use crate::worker;
+
+/// Results of a container's health checks.
+pub(crate) fn health_tests(log: HealthLog) -> HealthTests {
+    let test = |it: runtime::HealthTest| HealthTest {
+        start: it.start.into(),
+        end: it.end.into(),
+        exit: it.exit,
+        output: it.output,
+    };
+    HealthTests {
+        failures: log.failures,
+        last: log.tests.into_iter().map(test).collect(),
+    }
+}
+
+/// The exit code that a shell would report.
+pub(crate) fn exit_code(exit: &Exit) -> Option<i32> {
+    match exit {
+        Exit::Code(code) => Some(*code),
+        Exit::Signal(signal) => Some(128 + signal),
+        Exit::Failed(_) => None,
+    }
+}
+
+/// `None` for a command of the host.
+pub(super) fn describe(
+    assignment: &Assignment,
+    id: Id,
+    running: &Running,
+) -> Option<api::Container> {
+    let task = assignment.get::<Task>(id)?;
+    let process = &task.spec.process;
+    let container = process.container.as_deref()?;
+    let status = running.status().unwrap_or_default();
+    // After the status, which is removed when there is a summary.
+    if let Some(summary) = running
+        .summary()
+        .filter(|_| status.pid.is_none() || status.end.is_some())
+    {
+        return Some(summary);
+    }
+    let end = status.end.as_ref();
+    let state = match (end, status.started) {
+        (Some(_), _) => ContainerState::Exited,
+        (None, Some(_)) if running.is_frozen() => ContainerState::Paused,
+        (None, Some(_)) => ContainerState::Running,
+        (None, None) => ContainerState::Created,
+    };
+    let health = running.health();
+    let mut labels = process.labels.clone();
+    labels.extend(origin(assignment, task));
+    let image = container.image.clone();
+    let digest = image.split_once('@').map(|(_, digest)| digest.to_owned());
+    Some(api::Container {
+        id: id.container_id(),
+        name: worker::full_name(assignment, task),
+        image,
+        image_digest: digest.unwrap_or_default(),
+        command: process.command.clone(),
+        created: created(task.meta.created, status.started),
+        state,
+        health: health
+            .as_ref()
+            .map_or("", |it| it.condition.as_str())
+            .to_owned(),
+        health_tests: health.map(health_tests).unwrap_or_default(),
+        started: status.started.map(Into::into),
+        finished: end.map(|it| it.time.into()),
+        exit: end.and_then(|it| exit_code(&it.exit)),
+        out_of_memory: end.is_some_and(|it| it.out_of_memory),
+        error: String::new(),
+        pid: status.pid,
+        restarts: 0,
+        addresses: addresses(assignment, task),
+        ports: Vec::new(),
+        spec: api::ContainerSpec {
+            task: api::cluster::TaskSpec {
+                command: process.command.clone(),
+                environment: process.environment.clone(),
+                directory: process.directory.clone(),
+                user: process.user.clone(),
+                hostname: process.hostname.clone(),
+                labels,
+                stop_signal: process.stop_signal.clone(),
+                container: Some(wire_container(container)),
+                ..api::cluster::TaskSpec::default()
+            },
+            open_stdin: container.has_input,
+            ..api::ContainerSpec::default()
+        },
+    })
+}
+
+/// A container after its end, which is also the end of one whose shim was killed.
+pub(super) fn ended(container: api::Container, error: String) -> api::Container {
+    api::Container {
+        state: ContainerState::Exited,
+        finished: container
+            .finished
+            .or_else(|| Some(std::time::SystemTime::now().into())),
+        // As Docker reports a container that was lost.
+        exit: container.exit.or(Some(255)),
+        error,
+        pid: None,
+        addresses: BTreeMap::new(),
+        ..container
+    }
+}
+
+fn created(task: Time, started: Option<std::time::SystemTime>) -> api::Timestamp {
+    started.map_or_else(|| timestamp(task), Into::into)
+}
+
+/// The labels by which Docker's tools find the containers of a service.
+fn origin(assignment: &Assignment, task: &Task) -> BTreeMap<String, String> {
+    let service = assignment.get::<Service>(task.service);
+    let name = service.map_or_else(String::new, |it| it.spec.name.to_string());
+    let node = task.node.map_or_else(String::new, |it| it.to_string());
+    let labels = [
+        ("node.id", node),
+        ("service.id", task.service.to_string()),
+        ("service.name", name),
+        ("task", String::new()),
+        ("task.id", task.id.to_string()),
+        ("task.name", worker::full_name(assignment, task)),
+    ];
+    let label = |(name, value)| (format!("com.docker.swarm.{name}"), value);
+    labels.into_iter().map(label).collect()
+}
+
+fn addresses(assignment: &Assignment, task: &Task) -> BTreeMap<String, Vec<IpAddr>> {
+    let attachments = task.attachments.iter();
+    let places = attachments.filter_map(|it| {
+        let network = assignment.get::<Network>(it.network)?;
+        Some((network.spec.name.to_string(), it.addresses.clone()))
+    });
+    places.collect()
+}
