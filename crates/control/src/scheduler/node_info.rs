@@ -60,6 +60,8 @@ pub(super) struct NodeInfo {
     tasks: u64,
     /// Number of tasks of the present service.
     pub(super) of_service: u64,
+    /// Those among them that run only until their successors are ready. Counting them would make each update less even.
+    replaced: u64,
     failures: u64,
 }
 
@@ -81,6 +83,7 @@ impl NodeInfo {
             },
             tasks: 0,
             of_service: 0,
+            replaced: 0,
             failures: 0,
         }
     }
@@ -94,7 +97,16 @@ impl NodeInfo {
         /// Fewer failures may be the service's fault.
         const TOO_MANY: u64 = 5;
         let failures = Some(self.failures).filter(|it| *it >= TOO_MANY);
-        (failures.unwrap_or(0), self.of_service, self.tasks)
+        (
+            failures.unwrap_or(0),
+            self.lasting(),
+            self.tasks - self.replaced,
+        )
+    }
+
+    /// Number of tasks of the present service that have no successor.
+    pub(super) const fn lasting(&self) -> u64 {
+        self.of_service - self.replaced
     }
 
     /// Adds a task of the present service.
@@ -141,13 +153,16 @@ impl NodeSet {
         failures: impl Iterator<Item = Id>,
     ) {
         for host in &mut self.0 {
-            (host.of_service, host.failures) = (0, 0);
+            (host.of_service, host.replaced, host.failures) = (0, 0, 0);
         }
-        let tasks = state.tasks_of(service);
-        let tasks = tasks.filter(|task| is_placed(task) && is_wanted(task));
-        for node in tasks.filter_map(|task| task.node) {
-            if let Some(host) = self.get_mut(node) {
-                host.of_service += 1;
+        let wanted: Vec<_> = state.tasks_of(service).filter(|it| is_wanted(it)).collect();
+        for slot in wanted.chunk_by(|one, next| one.slot == next.slot) {
+            let newest = slot.iter().map(|it| it.generation).max();
+            for task in slot.iter().filter(|it| is_placed(it)) {
+                if let Some(host) = task.node.and_then(|node| self.get_mut(node)) {
+                    host.of_service += 1;
+                    host.replaced += u64::from(Some(task.generation) < newest);
+                }
             }
         }
         for node in failures {

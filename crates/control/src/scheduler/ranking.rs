@@ -36,7 +36,7 @@ impl<'a> Ranking<'a> {
             let keys = task.spec.placement.spread.iter();
             let values = keys.filter_map(|key| label(&host.node, key)).collect();
             let (tasks, nodes) = buckets.entry(values).or_default();
-            *tasks += host.of_service;
+            *tasks += host.lasting();
             if misfit(task, host).is_none() {
                 nodes.push(Reverse((host.rank(), index)));
             }

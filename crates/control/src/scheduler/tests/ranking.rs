@@ -187,3 +187,20 @@ fn spread(keys: &[&str]) -> Service {
     service.spec.task.placement.spread = keys.collect();
     service
 }
+
+#[test]
+fn a_successor_takes_the_place_of_the_task_that_still_runs() {
+    for slot in 1..=3 {
+        let mut world = World::with_nodes(3);
+        let mut web = service(10, "web", 3);
+        add(&mut world, &web, 3);
+        schedule(&mut world);
+        web.generation += 1;
+        world.put(task(900, &web, slot));
+        schedule(&mut world);
+
+        let tasks = world.state.tasks_in(web.id, Slot::Number(slot));
+        let nodes: Vec<_> = tasks.map(|it| it.node.unwrap()).collect();
+        assert_eq!(nodes, [nodes[0]; 2], "slot {slot}");
+    }
+}
