@@ -10,7 +10,11 @@ mod update;
 use std::time::Duration;
 
 use api::body::Channel;
-use api::{Commit, Container, ContainerSpec, ContainerState, FileChangeKind, Stop, Usage, path};
+use api::cluster::MountKind;
+use api::{
+    ClientError, Commit, Container, ContainerSpec, ContainerState, FileChangeKind, Stop, Usage,
+    path,
+};
 use axum::body::Body as ResponseBody;
 use axum::extract::{Path, Request, State};
 use axum::http::{Method, StatusCode};
@@ -43,6 +47,16 @@ const SAMPLE: Duration = Duration::from_secs(1);
 /// Whether it is the container of a task that has ended, of which only description and log are left.
 pub(crate) fn is_ended_task(it: &Container) -> bool {
     is_task(it) && it.state == ContainerState::Exited
+}
+
+/// Names of the volumes that ended tasks have had: their successors will need them.
+pub(crate) fn volumes_of_ended_tasks(all: &[Container]) -> Vec<&String> {
+    let ended = all.iter().filter(|it| is_ended_task(it));
+    let mounts = ended
+        .flat_map(|it| &it.spec.task.container)
+        .flat_map(|it| &it.mounts);
+    let volumes = mounts.filter(|it| it.kind == MountKind::Volume);
+    volumes.filter_map(|it| it.source.as_ref()).collect()
 }
 
 fn is_task(it: &Container) -> bool {
@@ -363,7 +377,7 @@ pub(crate) async fn wait(
 async fn next_exit(
     engine: &Engine,
     before: &Container,
-) -> std::result::Result<Container, api::ClientError> {
+) -> std::result::Result<Container, ClientError> {
     loop {
         let now = engine.client.container(&before.id).await?;
         if now.state.is_active() {
@@ -402,8 +416,11 @@ pub(crate) async fn stats(
     tokio::spawn(async move {
         let mut before = None;
         loop {
-            let Ok(now) = engine.client.usage(&container.id).await else {
-                return;
+            let now = match engine.client.usage(&container.id).await {
+                Ok(now) => now,
+                // One that does not run uses nothing.
+                Err(ClientError::Refused { status: 409, .. }) => Usage::default(),
+                Err(_) => return,
             };
             // Clients calculate the share of processors from two measurements.
             if before.is_some() || is_one_shot {

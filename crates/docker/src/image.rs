@@ -21,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::query::Parameters;
 use crate::server::Engine;
 use crate::service::login;
+use crate::system::architecture;
 use crate::version::Version;
 pub(crate) use describe::summary;
 use describe::{built, detail, history, seconds};
@@ -267,6 +268,16 @@ async fn import(engine: &Engine, parameters: &Parameters, archive: Body) -> Resu
         return Err(Error::unsupported(
             "netd downloads no archives: curl URL | docker import - NAME",
         ));
+    }
+    let own = format!("linux/{}", architecture());
+    let platform = parameters.get("platform").unwrap_or(&own);
+    if !platform
+        .split('/')
+        .zip(own.split('/'))
+        .all(|(one, other)| one == other)
+    {
+        let text = format!("netd imports images for the node's platform only, which is {own}");
+        return Err(Error::unsupported(text));
     }
     let tag = parameters.get("tag").map(|it| format!(":{it}"));
     let name = parameters

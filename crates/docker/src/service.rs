@@ -368,7 +368,7 @@ mod tests {
             port: Some(80),
             target: 80,
             protocol: api::Protocol::Tcp,
-            mode: api::PortMode::Ingress,
+            mode: PortMode::Ingress,
             algorithm: None,
             affinity: 0,
             direct_return: false,

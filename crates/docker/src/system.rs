@@ -91,7 +91,7 @@ pub(crate) async fn version(State(engine): State<Engine>) -> Result<Json<Value>>
 }
 
 /// The processor in Go's words.
-fn architecture() -> &'static str {
+pub(crate) fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

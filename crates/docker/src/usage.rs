@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use serde_json::{Value, json};
 
-use crate::container::{Objects, add_size, is_ended_task, summary};
+use crate::container::{Objects, add_size, is_ended_task, summary, volumes_of_ended_tasks};
 use crate::error::{Error, Result};
 use crate::query::Parameters;
 use crate::server::Engine;
@@ -38,7 +38,7 @@ pub(crate) async fn show(
         usage["Containers"] = containers(&engine, &all).await?;
     }
     if is_wanted("volume") {
-        usage["Volumes"] = volumes(&engine).await?;
+        usage["Volumes"] = volumes(&engine, &all).await?;
     }
     version.adapt_usage(&mut usage);
     Ok(Json(usage))
@@ -63,13 +63,15 @@ async fn containers(engine: &Engine, all: &[Container]) -> Result<Value> {
     Ok(entries.into())
 }
 
-async fn volumes(engine: &Engine) -> Result<Value> {
+async fn volumes(engine: &Engine, containers: &[Container]) -> Result<Value> {
+    let needed = volumes_of_ended_tasks(containers);
     let mut entries = Vec::new();
     for found in engine.client.volumes().await? {
         let size = engine.client.volume_size(&found.name).await;
         let size = size.map_or_else(|_| json!(-1), |it| json!(it.bytes));
         let mut entry = volume::describe(&found);
-        entry["UsageData"] = json!({"Size": size, "RefCount": found.used_by.len()});
+        let ended = needed.iter().filter(|it| ***it == found.name).count();
+        entry["UsageData"] = json!({"Size": size, "RefCount": found.used_by.len() + ended});
         entries.push(entry);
     }
     Ok(entries.into())

@@ -7,6 +7,7 @@ use axum::{Extension, Json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::container::volumes_of_ended_tasks;
 use crate::error::{Error, Result};
 use crate::json::Body;
 use crate::query::Parameters;
@@ -125,9 +126,12 @@ pub(crate) async fn prune(
             .values("all")
             .iter()
             .any(|it| ["true", "1"].contains(&it.as_str()));
+    let containers = engine.client.container_history().await?;
+    let needed = volumes_of_ended_tasks(&containers);
     let (mut removed, mut freed) = (Vec::new(), 0_u64);
     for volume in engine.client.volumes().await? {
-        let is_meant = volume.used_by.is_empty() && (has_all || is_anonymous(&volume.name));
+        let is_unused = volume.used_by.is_empty() && !needed.contains(&&volume.name);
+        let is_meant = is_unused && (has_all || is_anonymous(&volume.name));
         if is_meant && filters.labels("label", &volume.labels) {
             let size = engine.client.volume_size(&volume.name).await;
             // One that has been taken meanwhile stays.

@@ -133,13 +133,17 @@ service_gets_the_platform_of_its_image() {
 ended_tasks_are_listed_while_they_are_history() {
     local first
     ended() { docker ps --all --filter name=crash --filter status=exited "$@"; }
-    create crash --constraint node.hostname==n1 --restart-max-attempts 2 web:1 sh -c 'echo last words; exit 3'
+    docker network create --driver overlay wreck
+    create crash --constraint node.hostname==n1 --network wreck --mount type=volume,src=salvage,dst=/data --restart-max-attempts 2 \
+        web:1 sh -c 'echo last words; exit 3'
     eventually prints 'failed failed failed' sorted tasks crash '{{.Status.State}}'
-    prints 3 count ended --quiet
+    prints 3 count ended --quiet --filter network=wreck --filter ancestor=web:1
+    prints '!(*salvage*)' env DOCKER_API_VERSION=1.41 docker volume prune --force
     prints '' docker ps --quiet --filter name=crash
     first=$(ended --last 1 --format '{{.Names}}')
     prints 'last words' docker logs "$first"
     prints 3 docker wait "$first"
+    prints 0 docker stats --no-stream --format '{{.PIDs}}' "$first"
     prints 'exited 3 crash' docker inspect --type container \
         --format '{{.State.Status}} {{.State.ExitCode}} {{index .Config.Labels "com.docker.swarm.service.name"}}' "$first"
     refuses 'is not running' docker exec "$first" true
@@ -154,6 +158,18 @@ ended_tasks_are_listed_while_they_are_history() {
     prints 'Exited (0) *' ended --format '{{.Status}}'
     docker container prune --force
     prints '' ended --quiet
+}
+
+task_keeps_its_name_while_its_service_goes() {
+    create slow --constraint node.hostname==n1 --stop-signal CONT --stop-grace-period 10m web:1
+    runs slow 1
+    docker service rm slow
+    # The node has heard of the removal when it has a task of a later service.
+    create later --constraint node.hostname==n1 web:1
+    runs later 1
+    prints 'slow.1.*' docker ps --filter label=com.docker.swarm.service.name=slow --format '{{.Names}}'
+    docker rm --force "$(docker ps --quiet --filter name=slow)"
+    prints '' docker ps --all --quiet --filter name=slow
 }
 
 sizes_are_measured() {
@@ -341,6 +357,7 @@ remove_services() {
     published_service_is_on_ingress \
     service_gets_the_platform_of_its_image \
     ended_tasks_are_listed_while_they_are_history \
+    task_keeps_its_name_while_its_service_goes \
     sizes_are_measured \
     network_shows_services_and_peers \
     worker_knows_itself_and_its_manager \

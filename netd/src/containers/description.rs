@@ -93,6 +93,7 @@ pub(super) fn describe(
                 user: process.user.clone(),
                 hostname: process.hostname.clone(),
                 labels,
+                networks: networks(assignment, task),
                 stop_signal: process.stop_signal.clone(),
                 container: Some(wire_container(container)),
                 ..api::cluster::TaskSpec::default()
@@ -138,6 +139,16 @@ fn origin(assignment: &Assignment, task: &Task) -> BTreeMap<String, String> {
     ];
     let label = |(name, value)| (format!("com.docker.swarm.{name}"), value);
     labels.into_iter().map(label).collect()
+}
+
+fn networks(assignment: &Assignment, task: &Task) -> Vec<api::cluster::NetworkUse> {
+    let known = task.spec.networks.iter().filter_map(|it| {
+        Some(api::cluster::NetworkUse {
+            network: assignment.get::<Network>(it.network)?.spec.name.to_string(),
+            aliases: it.aliases.iter().map(ToString::to_string).collect(),
+        })
+    });
+    known.collect()
 }
 
 fn addresses(assignment: &Assignment, task: &Task) -> BTreeMap<String, Vec<IpAddr>> {

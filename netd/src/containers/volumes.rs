@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use api::cluster::MountKind;
-use control::Assignment;
+use control::{Assignment, Difference, Object, Service};
 use runtime::{Volume, VolumeError, VolumeSettings};
 use tokio::task::spawn_blocking;
 
@@ -20,9 +20,18 @@ type Users = BTreeMap<String, Vec<String>>;
 pub(crate) struct Assigned(Arc<Mutex<Arc<Assignment>>>);
 
 impl Assigned {
-    /// Replaces what is known.
-    pub(crate) fn set(&self, assignment: Arc<Assignment>) {
-        *lock(&self.0) = assignment;
+    /// Replaces what is known. A removed service stays known while its tasks end: their containers keep name and labels.
+    pub(crate) fn set(&self, mut assignment: Arc<Assignment>) {
+        let mut known = lock(&self.0);
+        let services = assignment.tasks().map(|it| it.service);
+        let removed = services.filter(|id| assignment.get::<Service>(*id).is_none());
+        let removed = removed.filter_map(|id| known.get::<Service>(id).cloned());
+        let put: Vec<_> = removed.map(Object::Service).collect();
+        if !put.is_empty() {
+            let gone = Vec::new();
+            Arc::make_mut(&mut assignment).apply(Difference { put, gone });
+        }
+        *known = assignment;
     }
 
     /// The newest that is known.

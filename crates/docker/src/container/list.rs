@@ -67,9 +67,14 @@ pub(crate) async fn list(
                 it.exit.is_some_and(|exit| exit.to_string() == code)
             })
             && filters.any("ancestor", |image| {
-                it.image == image || it.image.starts_with(&format!("{image}:"))
+                // The name may lack the tag or the digest.
+                let rest = it.image.strip_prefix(image);
+                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '@']))
             })
-            && filters.any("network", |network| it.addresses.contains_key(network))
+            && filters.any("network", |network| {
+                it.addresses.contains_key(network)
+                    || task.networks.iter().any(|it| it.network == network)
+            })
             && before.is_none_or(|before| it.created < before)
             && since.is_none_or(|since| it.created > since)
             && filters.any("publish", |port| is_port(port, &published(it)))
