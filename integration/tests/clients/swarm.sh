@@ -188,7 +188,7 @@ network_shows_services_and_peers() {
     runs seen 3
     eventually prints 3 docker network inspect --verbose --format '{{len .Services.seen.Tasks}}' seen
     eventually prints 3 on n2 network inspect --format '{{len .Peers}}' seen
-    prints '*"MacAddress":"02:*"lb-seen"*' docker network inspect --format '{{json .Containers}}' seen
+    prints '*"MacAddress":"??:??:??:??:??:??"*"lb-seen"*' docker network inspect --format '{{json .Containers}}' seen
     update seen --network-rm seen
     eventually prints 0 docker network inspect --format '{{len .Containers}}' seen
 }
