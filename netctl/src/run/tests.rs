@@ -310,7 +310,10 @@ fn body(path: &str) -> Option<String> {
         api::path::DOCTOR => json(&[Finding::example()]),
         api::path::DROPS => json(&[DropCount::example(), never]),
         api::path::NODES => json(&[Node::example()]),
-        tasks if tasks.split('?').next() == Some(api::path::TASKS) => json(&[Task::example()]),
+        tasks if tasks.split('?').next() == Some(api::path::TASKS) => json(&[Task {
+            service_id: Service::example().id,
+            ..Task::example()
+        }]),
         api::path::SERVICES => json(&[Service::example()]),
         api::path::SECRETS | api::path::CONFIGS => json(&[Data::example()]),
         "/netd/v1/nodes/n1" => json(&Node::example()),
