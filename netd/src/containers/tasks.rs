@@ -45,7 +45,7 @@ impl Containers {
         all
     }
 
-    /// The container of a task, which may have ended, by the names that [`Self::task`] takes.
+    /// The container of a task, by the names that [`Self::task`] takes; that of an ended one by its own name or ID only.
     pub(crate) fn task_container(
         &self,
         name: &str,
@@ -92,7 +92,9 @@ impl Containers {
     }
 
     fn ended_task(&self, name: &str) -> Result<(Id, api::Container), ContainerError> {
-        let all = self.0.tasks.summaries(|id| is_named(id, name));
+        // `docker inspect` looks for a container first, and has to find the task by the task's ID.
+        let is_it = |id: Id| is_named(id, name) && !id.to_string().starts_with(name);
+        let all = self.0.tasks.summaries(is_it);
         only(name, all.into_iter())
     }
 
