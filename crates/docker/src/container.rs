@@ -60,7 +60,11 @@ pub(crate) fn volumes_of_ended_tasks(all: &[Container]) -> Vec<&String> {
 }
 
 fn is_task(it: &Container) -> bool {
-    it.spec.task.labels.contains_key("com.docker.swarm.task.id")
+    task_id(it).is_some()
+}
+
+fn task_id(it: &Container) -> Option<&String> {
+    it.spec.task.labels.get("com.docker.swarm.task.id")
 }
 
 /// Adds the size of a container's changes, and that with its image, unless the container has gone.
@@ -83,6 +87,11 @@ pub(crate) async fn show(
     parameters: Parameters,
 ) -> Result<Json<Value>> {
     let container = engine.client.container(&name).await?;
+    // netd finds a container by its task's ID, too. `docker inspect` asks for a container first, and has to go on to the task.
+    let is_own = container.name == name.trim_start_matches('/') || container.id.starts_with(&name);
+    if !is_own && task_id(&container).is_some_and(|it| it.starts_with(&name)) {
+        return Err(Error::not_found(format!("No such container: {name}")));
+    }
     let objects = Objects::load(&engine).await?;
     let mut detail = describe::detail(&container, &objects);
     if parameters.is_set("size") {
