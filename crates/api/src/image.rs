@@ -72,6 +72,17 @@ pub struct Image {
     /// How it was built, the first step first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<ImageStep>,
+    /// Sizes in bytes of the compressed layers that other images have, too, by digest. Only lists of images have them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shared_layers: BTreeMap<String, u64>,
+}
+
+impl Image {
+    /// The part of its size that other images have, too.
+    #[must_use]
+    pub fn shared_size(&self) -> u64 {
+        self.shared_layers.values().sum()
+    }
 }
 
 /// A step of the build of an image.

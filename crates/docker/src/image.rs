@@ -70,7 +70,14 @@ pub(crate) async fn list(
             .retain(|name| filters.any("reference", |reference| is_reference(reference, name)));
     }
     images.sort_by_key(|it| std::cmp::Reverse(seconds(it)));
-    Ok(Json(images.iter().map(|it| summary(it, version)).collect()))
+    let entry = |image| {
+        let mut entry = summary(image, version);
+        if parameters.is_set("shared-size") {
+            entry["SharedSize"] = json!(image.shared_size());
+        }
+        entry
+    };
+    Ok(Json(images.iter().map(entry).collect()))
 }
 
 /// Whether a name is meant by `nginx`, `nginx:1` or a pattern with `*` and `?`, as in Docker.
@@ -212,10 +219,10 @@ pub(crate) async fn prune(
     let Pruned { freed } = engine.client.prune_images(has_all).await?;
     let after = engine.client.images().await?;
     let is_gone = |it: &&Image| !after.iter().any(|other| other.id == it.id);
-    let gone = before
-        .iter()
-        .filter(is_gone)
-        .map(|it| json!({"Deleted": it.id}));
+    let gone = before.iter().filter(is_gone).flat_map(|image| {
+        let names = image.names.iter().map(|it| json!({"Untagged": it}));
+        names.chain([json!({"Deleted": image.id})])
+    });
     Ok(Json(
         json!({"ImagesDeleted": gone.collect::<Vec<_>>(), "SpaceReclaimed": freed}),
     ))

@@ -1,5 +1,7 @@
 //! Disk usage of images, containers and volumes: `docker system df`.
 
+use std::collections::BTreeMap;
+
 use api::{Container, Image};
 use axum::extract::State;
 use axum::{Extension, Json};
@@ -28,7 +30,7 @@ pub(crate) async fn show(
     let all = engine.client.container_history().await?;
     if is_wanted("image") {
         let images = engine.client.images().await?;
-        usage["LayersSize"] = json!(images.iter().map(|it| it.size).sum::<u64>());
+        usage["LayersSize"] = json!(layers_size(&images));
         usage["Images"] = images
             .iter()
             .map(|it| of_image(it, &all, version))
@@ -44,10 +46,17 @@ pub(crate) async fn show(
     Ok(Json(usage))
 }
 
+/// Size of all images, with each layer counted once.
+fn layers_size(images: &[Image]) -> u64 {
+    let own = |it: &Image| it.size.saturating_sub(it.shared_size());
+    let shared: BTreeMap<_, _> = images.iter().flat_map(|it| &it.shared_layers).collect();
+    images.iter().map(own).sum::<u64>() + shared.into_values().sum::<u64>()
+}
+
 fn of_image(image: &Image, containers: &[Container], version: Version) -> Value {
     let uses = |it: &&Container| it.image_digest == image.digest && !is_ended_task(it);
     let mut entry = image::summary(image, version);
-    entry["SharedSize"] = json!(0);
+    entry["SharedSize"] = json!(image.shared_size());
     entry["Containers"] = json!(containers.iter().filter(uses).count());
     entry
 }

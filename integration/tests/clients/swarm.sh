@@ -14,7 +14,7 @@ update_node() {
 
 # tasks SERVICE TEMPLATE: a line for each task, ended ones included.
 tasks() {
-    docker inspect --type task --format "$2" $(docker service ps -q "$1")
+    docker inspect --format "$2" $(docker service ps -q "$1")
 }
 
 update_becomes() {
@@ -182,6 +182,22 @@ sizes_are_measured() {
     eventually prints '1MB (virtual *' docker ps --size --filter name=writer --format '{{.Size}}'
 }
 
+shared_layers_count_once() {
+    local before base derived
+    layers() { api n1 /system/df | grep --only-matching '"LayersSize":[0-9]*' | cut --delimiter : --fields 2; }
+    before=$(layers)
+    docker run --name changer web:1 touch /file
+    docker commit --change 'LABEL kind=derived' changer derived:1
+    docker tag derived:1 derived:2
+    docker rm changer
+    base=$(docker image inspect --format '{{.Size}}' web:1)
+    derived=$(docker image inspect --format '{{.Size}}' derived:1)
+    prints $((before + derived - base)) layers
+    prints "*\"SharedSize\":$base[,\}]*" api n1 '/images/json?shared-size=1'
+    prints '*untagged: derived:1?untagged: derived:2?deleted: sha256:*' docker image prune --all --force --filter label=kind=derived
+    prints "$before" layers
+}
+
 network_shows_services_and_peers() {
     docker network create --driver overlay seen
     create seen --mode global --network seen web:1
@@ -204,6 +220,7 @@ scaling_keeps_tasks_and_a_killed_one_is_replaced() {
     create kept --constraint node.role==manager web:1
     runs kept 1
     first=$(running kept '{{.ID}}')
+    prints 'running 1' docker inspect --format '{{.DesiredState}} {{.Slot}}' "$first"
     update kept --replicas 2
     runs kept 2
     prints "*$first*" running kept '{{.ID}}'
@@ -359,6 +376,7 @@ remove_services() {
     ended_tasks_are_listed_while_they_are_history \
     task_keeps_its_name_while_its_service_goes \
     sizes_are_measured \
+    shared_layers_count_once \
     network_shows_services_and_peers \
     worker_knows_itself_and_its_manager \
     scaling_keeps_tasks_and_a_killed_one_is_replaced \

@@ -30,6 +30,7 @@ impl Shown for Image {
             labels: BTreeMap::new(),
             layers: vec![format!("sha256:{:064}", 3)],
             history: vec![ImageStep::default()],
+            shared_layers: BTreeMap::from([(format!("sha256:{:064}", 4), 1 << 19)]),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Images of this node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 
 use api::body::Channel;
@@ -14,7 +14,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use http_body_util::BodyExt as _;
-use images::{Credentials, Name, ProcessDefaults};
+use images::{Credentials, Digest, Name, ProcessDefaults};
 use serde::Deserialize;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::mpsc;
@@ -35,12 +35,19 @@ type Answer<T> = Result<Json<T>, Refusal>;
 pub(super) async fn list(State(agent): State<Handle>) -> Answer<Vec<Image>> {
     let store = agent.images.store()?;
     let all = blocking(move || store.list()).await?;
+    let shared = shared_blobs(&all);
     let mut images: BTreeMap<String, Image> = BTreeMap::new();
     for (name, found) in all {
         let entry = images.entry(found.digest.to_string());
         let entry = entry.or_insert_with(|| Image {
             layers: Vec::new(),
             history: Vec::new(),
+            shared_layers: found
+                .layers
+                .iter()
+                .filter(|it| shared.contains(&it.blob))
+                .map(|it| (it.blob.to_string(), it.size))
+                .collect(),
             ..image(found, Vec::new())
         });
         entry.names.push(name.short());
@@ -48,6 +55,19 @@ pub(super) async fn list(State(agent): State<Handle>) -> Answer<Vec<Image>> {
     let mut images: Vec<_> = images.into_values().collect();
     images.sort_by(|one, other| one.names.cmp(&other.names));
     Ok(Json(images))
+}
+
+/// Blobs of layers that belong to more than one image.
+fn shared_blobs(named: &[(Name, images::Image)]) -> BTreeSet<Digest> {
+    let (mut owners, mut shared) = (BTreeMap::new(), BTreeSet::new());
+    for (_, image) in named {
+        for layer in &image.layers {
+            if *owners.entry(&layer.blob).or_insert(&image.digest) != &image.digest {
+                shared.insert(layer.blob.clone());
+            }
+        }
+    }
+    shared
 }
 
 pub(super) async fn show(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<Image> {
@@ -498,5 +518,6 @@ pub(super) fn image(image: images::Image, names: Vec<String>) -> Image {
             .map(|it| it.content.to_string())
             .collect(),
         history,
+        shared_layers: BTreeMap::new(),
     }
 }
