@@ -63,6 +63,11 @@ pub(in crate::bench) fn run(effort: &Effort) -> Result<Vec<Row>> {
         rows.push(row);
         Ok::<_, anyhow::Error>(())
     };
+    // A request without work: the upper limit for all others of these clients.
+    compare("ping", "1/s", &|socket| {
+        let ping = |_| ("GET", "/_ping".to_owned(), None);
+        Ok(vec![rate(socket, (FEW, SERVICES), ping)?])
+    })?;
     compare("create", "1/s", &|socket| {
         Ok(vec![rate(socket, (FEW, SERVICES), create)?])
     })?;
