@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use model::spec::{Process, Source};
+
 use crate::object::{Node, Service, Task};
 
 /// Objects that a task's templates can refer to.
@@ -79,69 +81,94 @@ impl Facts<'_> {
     /// # Errors
     /// When the text is not a template.
     pub fn expand(&self, text: &str, files: &Files<'_>) -> Result<String, BadTemplate> {
-        let mut filled = String::new();
-        let mut rest = text;
-        while let Some((before, action)) = rest.split_once("{{") {
-            let Some((action, after)) = action.split_once("}}") else {
-                let text = text.to_owned();
-                return Err(BadTemplate::Unclosed { text });
-            };
-            let (trims_before, trims_after) = (action.starts_with("- "), action.ends_with(" -"));
-            filled.push_str(if trims_before {
-                before.trim_end()
-            } else {
-                before
-            });
-            let action = action.trim_start_matches('-').trim_end_matches('-').trim();
-            let unknown = || BadTemplate::Unknown {
-                text: text.to_owned(),
-                action: action.to_owned(),
-            };
-            let value = self.find(action).or_else(|| files.find(action));
-            filled.push_str(&value.ok_or_else(unknown)?);
-            rest = if trims_after {
-                after.trim_start()
-            } else {
-                after
-            };
-        }
-        filled.push_str(rest);
-        Ok(filled)
-    }
-
-    fn find(&self, action: &str) -> Option<Cow<'_, str>> {
-        let Self {
-            task,
-            service,
-            node,
-        } = self;
-        let name = service.spec.name.as_str();
-        let platform = &node.description.platform;
-        Some(match action {
-            ".Service.ID" => service.id.to_string().into(),
-            ".Service.Name" => name.into(),
-            ".Node.ID" => node.id.to_string().into(),
-            ".Node.Hostname" => node.description.hostname.as_str().into(),
-            ".Node.Platform.OS" => platform.os.as_str().into(),
-            ".Node.Platform.Architecture" => platform.architecture.as_str().into(),
-            ".Task.ID" => task.id.to_string().into(),
-            ".Task.Name" => task.full_name(name).into(),
-            ".Task.Slot" => task.slot.to_string().into(),
-            label => self.label(label)?.into(),
+        substitute(text, |action| {
+            self.find(action).or_else(|| files.find(action))
         })
     }
 
-    /// `.Service.Labels.NAME` or `index .Service.Labels "NAME"`; empty if there is no such label.
-    fn label(&self, action: &str) -> Option<&str> {
-        let quoted = |text: &str| {
-            let text = text.strip_prefix("index .Service.Labels")?.trim();
-            Some(text.strip_prefix('"')?.strip_suffix('"')?.to_owned())
-        };
-        let plain = |text: &str| text.strip_prefix(".Service.Labels.").map(str::to_owned);
-        let name = quoted(action).or_else(|| plain(action))?;
-        let labels = &self.service.spec.labels;
-        Some(labels.get(&name).map_or("", String::as_str))
+    fn find(&self, action: &str) -> Option<Cow<'_, str>> {
+        if let Some(value) = field(action) {
+            return Some(value(self).into());
+        }
+        let label = self.service.spec.labels.get(label_name(action)?);
+        Some(label.map_or("", String::as_str).into())
     }
+}
+
+/// Checks the templates that nodes expand for a task: its variables, its host name and the sources of its mounts.
+pub(crate) fn check(process: &Process) -> Result<(), BadTemplate> {
+    let mounts = process.container.iter().flat_map(|it| &it.mounts);
+    let sources = mounts.filter_map(|mount| match &mount.source {
+        Source::Bind { path, .. } => Some(path),
+        Source::Volume { name, .. } => name.as_ref(),
+        Source::Memory { .. } => None,
+    });
+    let any_value = |action: &str| {
+        let is_known = field(action).is_some() || label_name(action).is_some();
+        is_known.then(Cow::default)
+    };
+    let texts = process.environment.iter().chain(&process.hostname);
+    texts
+        .chain(sources)
+        .try_for_each(|text| substitute(text, any_value).map(drop))
+}
+
+/// Replaces each action by its value.
+fn substitute<'a>(
+    text: &str,
+    value: impl Fn(&str) -> Option<Cow<'a, str>>,
+) -> Result<String, BadTemplate> {
+    let mut filled = String::new();
+    let mut rest = text;
+    while let Some((before, action)) = rest.split_once("{{") {
+        let Some((action, after)) = action.split_once("}}") else {
+            let text = text.to_owned();
+            return Err(BadTemplate::Unclosed { text });
+        };
+        let (trims_before, trims_after) = (action.starts_with("- "), action.ends_with(" -"));
+        filled.push_str(if trims_before {
+            before.trim_end()
+        } else {
+            before
+        });
+        let action = action.trim_start_matches('-').trim_end_matches('-').trim();
+        let unknown = || BadTemplate::Unknown {
+            text: text.to_owned(),
+            action: action.to_owned(),
+        };
+        filled.push_str(&value(action).ok_or_else(unknown)?);
+        rest = if trims_after {
+            after.trim_start()
+        } else {
+            after
+        };
+    }
+    filled.push_str(rest);
+    Ok(filled)
+}
+
+/// The function that reads a field such as `.Task.Slot`.
+fn field(action: &str) -> Option<fn(&Facts<'_>) -> String> {
+    Some(match action {
+        ".Service.ID" => |it| it.service.id.to_string(),
+        ".Service.Name" => |it| it.service.spec.name.to_string(),
+        ".Node.ID" => |it| it.node.id.to_string(),
+        ".Node.Hostname" => |it| it.node.description.hostname.clone(),
+        ".Node.Platform.OS" => |it| it.node.description.platform.os.clone(),
+        ".Node.Platform.Architecture" => |it| it.node.description.platform.architecture.clone(),
+        ".Task.ID" => |it| it.task.id.to_string(),
+        ".Task.Name" => |it| it.task.full_name(it.service.spec.name.as_str()),
+        ".Task.Slot" => |it| it.task.slot.to_string(),
+        _ => return None,
+    })
+}
+
+/// The name in `.Service.Labels.NAME` or `index .Service.Labels "NAME"`.
+fn label_name(action: &str) -> Option<&str> {
+    action.strip_prefix(".Service.Labels.").or_else(|| {
+        let quoted = action.strip_prefix("index .Service.Labels")?.trim();
+        quoted.strip_prefix('"')?.strip_suffix('"')
+    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The persistent record of a container: JSON, to which later releases may add fields.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -143,6 +144,11 @@ pub(super) fn check(spec: &ContainerSpec) -> Result<(), String> {
         && let Some(name) = networks.find(|name| is_special(name))
     {
         return Err(format!("a container on network {name} is on no other one"));
+    }
+    let mut seen = BTreeSet::new();
+    let mut networks = task.networks.iter().map(|it| &it.network);
+    if let Some(name) = networks.find(|name| !seen.insert(*name)) {
+        return Err(format!("network \"{name}\" is specified multiple times"));
     }
     let mut networks = task.networks.iter();
     if networks.any(|it| other(&it.network).is_some()) && !spec.ports.is_empty() {

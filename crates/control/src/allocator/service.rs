@@ -1,5 +1,7 @@
 //! VIPs and published ports of services.
 
+use std::collections::BTreeSet;
+
 use model::spec::PublishSpec;
 use model::{EndpointMode, Id, Port, PublishMode};
 
@@ -33,7 +35,9 @@ impl Allocator {
             return (vips, outcome);
         }
         let (networks, ingress) = (service.spec.task.networks.iter(), self.ingress);
-        let networks = networks.map(|it| it.network);
+        // Releases before 0.8.0 have stored specs with a network twice.
+        let mut seen = BTreeSet::new();
+        let networks = networks.map(|it| it.network).filter(|id| seen.insert(*id));
         for network in networks.filter(|id| Some(*id) != ingress) {
             let before = service.endpoint.vips.iter();
             let before = before.filter(|vip| vip.network == network);

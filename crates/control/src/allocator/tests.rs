@@ -396,3 +396,12 @@ fn addresses_come_from_the_range_that_was_asked_for() {
     let vip = world.get::<Service>(200).endpoint.vips[0].address;
     assert_eq!(vip.to_string(), "10.9.0.132");
 }
+
+#[test]
+fn a_stored_service_with_a_network_twice_has_one_vip() {
+    let mut world = World::new();
+    world.decide(|draft| draft.put(service(10, &[APP, APP])));
+    world.decide(|_| {});
+    assert_eq!(world.get::<Service>(10).endpoint.vips.len(), 1);
+    assert!(world.changed.is_empty());
+}

@@ -6,6 +6,7 @@ use model::{BadName, Family, Id, Port, PublishMode, ServiceName};
 
 use crate::object::Kind;
 use crate::state::{FindError, Refusal};
+use crate::template::BadTemplate;
 
 /// The reason why a command was refused; the draft is unchanged. Clients look for some of the texts, which are Swarm's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +32,9 @@ pub enum CommandError {
     /// The config's spec is invalid.
     #[error(transparent)]
     Config(#[from] BadConfig),
+    /// No node could expand a template in the service's spec.
+    #[error(transparent)]
+    Template(#[from] BadTemplate),
 
     /// A replicated service cannot become a global one, nor a job.
     #[error("service mode change is not allowed")]
@@ -58,6 +62,9 @@ pub enum CommandError {
     /// Services join the ingress network by publishing ports.
     #[error("Service cannot be explicitly attached to the ingress network \"{name}\"")]
     ExplicitIngress { name: String },
+    /// Two of the service's networks are the same one.
+    #[error("service is attached to network {name} more than once")]
+    SameNetwork { name: String },
     /// The service publishes ports, and the ingress network was removed.
     #[error("service needs ingress network, but no ingress network is present")]
     NoIngress,
@@ -246,6 +253,8 @@ impl CommandError {
             | Self::NoClient { .. }
             | Self::Missing { .. }
             | Self::ExplicitIngress { .. }
+            | Self::SameNetwork { .. }
+            | Self::Template(_)
             | Self::DataUsed { .. }
             | Self::BadAlias { .. }
             | Self::SubnetTaken { .. }

@@ -2,7 +2,7 @@
 
 mod clients;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{discriminant, replace};
 
 use model::spec::{DataFile, ServiceSpec};
@@ -12,6 +12,7 @@ use super::network::ingress;
 use super::{CommandError, check_releases, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Network, Secret, Service, Stored, Update, UpdateState};
+use crate::template;
 
 /// Source of the new spec in an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,6 +99,7 @@ const IMAGE_HEALTH_SINCE: (u32, u32) = (0, 4);
 
 fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     spec.check()?;
+    template::check(&spec.task.process)?;
     check_networks(draft, spec)?;
     check_ports(draft, id, spec)?;
     clients::check(draft, id, spec)?;
@@ -114,11 +116,16 @@ fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> 
 }
 
 fn check_networks(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandError> {
+    let mut seen = BTreeSet::new();
     for used in &spec.task.networks {
         let network = draft.existing::<Network>(used.network)?;
         if network.spec.ingress {
             let name = network.spec.name.to_string();
             return Err(CommandError::ExplicitIngress { name });
+        }
+        if !seen.insert(network.id) {
+            let name = network.spec.name.to_string();
+            return Err(CommandError::SameNetwork { name });
         }
     }
     if spec.endpoint.needs_ingress() && ingress(draft).is_none() {

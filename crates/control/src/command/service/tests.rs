@@ -329,3 +329,31 @@ fn secrets_and_configs_of_a_service_are_there() {
     let text = "secrets not found: a, b".to_owned();
     assert_eq!(create_refused(&mut world, web), (INVALID, text));
 }
+
+#[test]
+fn a_network_is_named_once() {
+    let (mut world, ingress) = world();
+    let app = NetworkSpec {
+        name: "app".parse().unwrap(),
+        ingress: false,
+        ..world.state.get::<Network>(ingress).unwrap().spec.clone()
+    };
+    let network = world.ask(|draft| create_network(draft, app)).unwrap();
+    let aliases = Vec::new();
+    let mut twice = spec("web");
+    twice.task.networks = vec![NetworkUse { network, aliases }; 2];
+    let text = "service is attached to network app more than once".to_owned();
+    assert_eq!(create_refused(&mut world, twice), (INVALID, text));
+}
+
+#[test]
+fn templates_are_checked_before_there_is_a_task() {
+    let (mut world, _) = world();
+    let mut wanted = spec("web");
+    wanted.task.process.environment = vec!["A={{.Task.Slot}}{{.Service.Labels.b}}".to_owned()];
+    wanted.task.process.hostname = Some("{{.Nope}}".to_owned());
+    let text = r#"template "{{.Nope}}": there is no ".Nope""#.to_owned();
+    assert_eq!(create_refused(&mut world, wanted.clone()), (INVALID, text));
+    wanted.task.process.hostname = None;
+    create(&mut world, wanted);
+}
