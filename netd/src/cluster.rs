@@ -65,6 +65,7 @@ pub(crate) struct Membership {
     tls: watch::Receiver<Option<Tls>>,
     rotation: Arc<KeyRotation>,
     tunnel: watch::Receiver<TunnelStatus>,
+    settings: Arc<Managed>,
 }
 
 /// Rotation of the gossip key by managers.
@@ -179,6 +180,7 @@ pub(crate) fn start(
             tls: context.tls.subscribe(),
             rotation: context.rotation.clone(),
             tunnel: context.tunnel_status.subscribe(),
+            settings: Arc::new(context.managed.clone()),
         },
         desired_state: context.desired_state.subscribe(),
         manager: context.manager.subscribe(),
@@ -188,6 +190,11 @@ pub(crate) fn start(
 }
 
 impl Membership {
+    /// This node's own settings.
+    pub(crate) fn settings(&self) -> &Managed {
+        &self.settings
+    }
+
     /// Status of the encrypted underlay.
     pub(crate) fn tunnel(&self) -> TunnelStatus {
         self.tunnel.borrow().clone()

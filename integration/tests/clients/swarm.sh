@@ -79,7 +79,10 @@ stack_is_deployed_and_removed() {
 }
 
 encrypted_network_connects_nodes() {
+    create vpn --replicas 0 --publish 51820:51820/udp web:1
+    docker service rm vpn
     docker network create --driver overlay --opt encrypted --attachable safe
+    refuses 'for encrypted networks' create vpn --publish 51820:51820/udp web:1
     prints '*"encrypted":*' docker network inspect --format '{{json .Options}}' safe
     create vault --network name=safe,alias=bank --constraint node.hostname==n2 web:1
     on n3 run -d --name visitor --network safe web:1
@@ -327,6 +330,12 @@ mistakes_get_dockers_errors() {
     refuses 'scale can only be used with replicated' docker service scale each=2
     refuses 'does not have a previous spec' docker service rollback each
     refuses 'is already present' docker network create --driver overlay --ingress second
+    refuses 'cannot be used with services' create local --network bridge web:1
+    docker network create --driver overlay twice
+    refuses 'attached to network twice more than once' create twice --network twice --network twice web:1
+    refuses "port '2377/tcp' is already in use by the cluster" create rival --publish 2377:80 web:1
+    refuses 'for gossip' create rival --publish published=7946,target=80,mode=host web:1
+    refuses 'for VXLAN' docker service update --publish-add 4789:80/udp each
     refuses 'already part of a swarm' docker swarm init
     refuses 'last manager' docker node demote n1
     refuses "is not down and can't be removed" docker node rm n2

@@ -8,6 +8,7 @@ mod data;
 mod logs;
 pub(super) mod network;
 mod node;
+mod own_ports;
 pub(super) mod service;
 mod spec;
 mod task;

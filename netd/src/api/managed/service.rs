@@ -10,7 +10,7 @@ use model::spec::{Capabilities, Container, Mode};
 use raft::Manager;
 
 use super::spec::{self, Same as _};
-use super::{Answer, BadSpec, OnManager, network, read, reference, timestamp};
+use super::{Answer, BadSpec, OnManager, network, own_ports, read, reference, timestamp};
 use crate::agent::Handle;
 use crate::api::refusal::Refusal;
 
@@ -39,11 +39,26 @@ pub(in crate::api) async fn one(manager: &Manager, name: &str) -> Result<Service
     Ok(service(&state, &found))
 }
 
+/// Converts a client's spec, with the checks that need this node's settings.
+fn accept(
+    agent: &Handle,
+    state: &State,
+    wanted: &ServiceSpec,
+) -> Result<model::spec::ServiceSpec, Refusal> {
+    check_networks(agent, state, wanted)?;
+    let spec = spec::service(state, wanted)?;
+    own_ports::check(agent, state, &spec)?;
+    Ok(spec)
+}
+
 /// Makes sure that services use networks of the cluster.
-fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result<(), Refusal> {
+fn check_networks(agent: &Handle, state: &State, spec: &ServiceSpec) -> Result<(), Refusal> {
     let own = agent.containers.networks();
+    let is_built_in = |name: &str| {
+        ["bridge", "none"].contains(&name) && state.named::<control::Network>(name).is_none()
+    };
     let mut uses = spec.task.networks.iter();
-    match uses.find(|it| own.contains_key(&it.network)) {
+    match uses.find(|it| own.contains_key(&it.network) || is_built_in(&it.network)) {
         Some(used) => Err(Refusal::Unusable(format!(
             "network {} cannot be used with services. Only networks scoped to the swarm can be used, such as those created \
              with the overlay driver.",
@@ -90,7 +105,6 @@ pub(in crate::api) async fn add(
     manager: &Manager,
     wanted: &ServiceSpec,
 ) -> Result<Reference, Refusal> {
-    check_networks(agent, wanted)?;
     let task = &wanted.task;
     // The log itself refuses a name that is taken.
     let needs_others =
@@ -100,7 +114,7 @@ pub(in crate::api) async fn add(
     } else {
         manager.state()
     };
-    let mut wanted = spec::service(&state, wanted)?;
+    let mut wanted = accept(agent, &state, wanted)?;
     drop(state);
     pin(agent, &mut wanted).await?;
     let creating = manager.command(|draft| command::create_service(draft, wanted.clone()));
@@ -125,8 +139,7 @@ pub(in crate::api) async fn change(
     let state = manager.latest().await?;
     let found = state.find::<control::Service>(name)?;
     let id = found.id;
-    check_networks(agent, &change.spec)?;
-    let mut wanted = spec::service(&state, &change.spec)?;
+    let mut wanted = accept(agent, &state, &change.spec)?;
     let task = &change.spec.task;
     let now = found.spec.task.process.capabilities;
     if task.cap_add.is_none() && task.cap_drop.is_none() {
