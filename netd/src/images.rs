@@ -383,6 +383,24 @@ impl Images {
             .collect()
     }
 
+    /// All images, once for each name. One whose name was removed or has moved on is there without, while a container uses it.
+    /// This blocks.
+    ///
+    /// # Errors
+    /// When the store or the tasks cannot be read.
+    pub(crate) fn list(&self) -> Result<Vec<(Option<Name>, Image)>, Error> {
+        let store = self.store()?;
+        let mut unnamed = self.used()?;
+        let mut all = Vec::new();
+        for (name, image) in store.list()? {
+            unnamed.remove(&image.digest);
+            all.push((Some(name), image));
+        }
+        let unnamed = unnamed.iter().filter_map(|it| store.image(it).ok()?);
+        all.extend(unnamed.map(|image| (None, image)));
+        Ok(all)
+    }
+
     /// The digests of images that tasks use.
     ///
     /// # Errors

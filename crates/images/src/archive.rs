@@ -136,7 +136,10 @@ impl Store {
                 what: MANIFEST.to_owned(),
                 source,
             })?;
-            let digest = self.write(&text)?;
+            let digest = match self.original(files, &manifest) {
+                Some(digest) => digest,
+                None => self.write(&text)?,
+            };
             let tags = image.repo_tags.iter().flatten();
             let mut names = tags
                 .map(|it| it.parse())
@@ -147,6 +150,20 @@ impl Store {
             images.extend(names.into_iter().map(|name| (name, digest.clone())));
         }
         Ok(images)
+    }
+
+    /// The digest that an image has in the archive's OCI image layout, if there is one. Nodes then agree on the digest of an image
+    /// that was saved on one of them and loaded on another.
+    fn original(&self, files: &Files, converted: &Manifest) -> Option<Digest> {
+        let index: Index = read(&INDEX, files.lists.get(Path::new(INDEX))?).ok()?;
+        let is_same = |image: &Image| {
+            let blobs = image.layers.iter().map(|it| &it.blob);
+            image.id == converted.config.digest
+                && blobs.eq(converted.layers.iter().map(|it| &it.digest))
+        };
+        let entries = index.manifests.iter();
+        let mut images = entries.filter_map(|it| self.image(&it.digest).ok()?);
+        images.find(is_same).map(|it| it.digest)
     }
 
     /// Writes images as an archive that Docker, containerd, podman and netd load. Blocks.

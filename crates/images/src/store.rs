@@ -95,6 +95,14 @@ impl Image {
     pub fn size(&self) -> u64 {
         self.layers.iter().map(|layer| layer.size).sum()
     }
+
+    /// Whether a text is its ID or digest, or the beginning of one.
+    #[must_use]
+    pub fn has_id(&self, text: &str) -> bool {
+        let digits = text.strip_prefix("sha256:").unwrap_or(text);
+        let mut own = [&self.id, &self.digest].into_iter();
+        digits.len() >= MIN_ID && own.any(|it| it.hex().starts_with(digits))
+    }
 }
 
 impl Store {
@@ -276,13 +284,9 @@ impl Store {
         if let Some(digest) = named {
             return self.image(&digest?)?.ok_or_else(missing);
         }
-        let digits = text.strip_prefix("sha256:").unwrap_or(text);
-        if digits.len() < MIN_ID || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(missing());
-        }
         let mut found: BTreeMap<Digest, Image> = BTreeMap::new();
         for (_, image) in self.list()? {
-            if image.id.hex().starts_with(digits) || image.digest.hex().starts_with(digits) {
+            if image.has_id(text) {
                 found.insert(image.id.clone(), image);
             }
         }

@@ -201,6 +201,21 @@ shared_layers_count_once() {
     prints "$before" layers
 }
 
+container_keeps_an_image_whose_name_moves_on() {
+    local image
+    docker create --name origin web:1
+    image=$(docker commit --change 'CMD ["echo", "old"]' --change 'STOPSIGNAL SIGQUIT' origin moving:1)
+    docker create --name old moving:1
+    docker tag web:1 moving:1
+    prints "$image ?echo old? SIGQUIT" docker inspect --format '{{.Image}} {{.Config.Cmd}} {{.Config.StopSignal}}' old
+    prints "$image" docker images --quiet --no-trunc --filter dangling=true
+    prints SIGQUIT docker image inspect --format '{{.Config.StopSignal}}' "$image"
+    refuses 'container old is using' docker rmi "$image"
+    docker rm old origin
+    docker rmi moving:1
+    prints '' docker images --quiet --filter dangling=true
+}
+
 network_shows_services_and_peers() {
     docker network create --driver overlay seen
     create seen --mode global --network seen web:1
@@ -386,6 +401,7 @@ remove_services() {
     task_keeps_its_name_while_its_service_goes \
     sizes_are_measured \
     shared_layers_count_once \
+    container_keeps_an_image_whose_name_moves_on \
     network_shows_services_and_peers \
     worker_knows_itself_and_its_manager \
     scaling_keeps_tasks_and_a_killed_one_is_replaced \

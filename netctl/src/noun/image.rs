@@ -28,6 +28,7 @@ impl Shown for Image {
             ports: vec!["80/tcp".to_owned()],
             volumes: vec!["/data".to_owned()],
             labels: BTreeMap::new(),
+            stop_signal: Some("SIGQUIT".to_owned()),
             layers: vec![format!("sha256:{:064}", 3)],
             history: vec![ImageStep::default()],
             shared_layers: BTreeMap::from([(format!("sha256:{:064}", 4), 1 << 19)]),

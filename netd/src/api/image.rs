@@ -33,8 +33,7 @@ const EVENTS: usize = 1024;
 type Answer<T> = Result<Json<T>, Refusal>;
 
 pub(super) async fn list(State(agent): State<Handle>) -> Answer<Vec<Image>> {
-    let store = agent.images.store()?;
-    let all = blocking(move || store.list()).await?;
+    let all = blocking(move || agent.images.list()).await?;
     let shared = shared_blobs(&all);
     let mut images: BTreeMap<String, Image> = BTreeMap::new();
     for (name, found) in all {
@@ -50,7 +49,7 @@ pub(super) async fn list(State(agent): State<Handle>) -> Answer<Vec<Image>> {
                 .collect(),
             ..image(found, Vec::new())
         });
-        entry.names.push(name.short());
+        entry.names.extend(name.map(|it| it.short()));
     }
     let mut images: Vec<_> = images.into_values().collect();
     images.sort_by(|one, other| one.names.cmp(&other.names));
@@ -58,9 +57,9 @@ pub(super) async fn list(State(agent): State<Handle>) -> Answer<Vec<Image>> {
 }
 
 /// Blobs of layers that belong to more than one image.
-fn shared_blobs(named: &[(Name, images::Image)]) -> BTreeSet<Digest> {
+fn shared_blobs(all: &[(Option<Name>, images::Image)]) -> BTreeSet<Digest> {
     let (mut owners, mut shared) = (BTreeMap::new(), BTreeSet::new());
-    for (_, image) in named {
+    for (_, image) in all {
         for layer in &image.layers {
             if *owners.entry(&layer.blob).or_insert(&image.digest) != &image.digest {
                 shared.insert(layer.blob.clone());
@@ -75,9 +74,15 @@ pub(super) async fn show(State(agent): State<Handle>, Path(name): Path<String>) 
 }
 
 async fn find(agent: &Handle, name: String) -> Result<Image, Refusal> {
-    let store = agent.images.store()?;
+    let (store, images) = (agent.images.store()?, agent.images.clone());
     let found = blocking(move || {
-        let found = store.find(&name)?;
+        let found = match store.find(&name) {
+            Err(error @ images::Error::NotFound(_)) => {
+                let mut all = images.list()?.into_iter().map(|(_, image)| image);
+                all.find(|it| it.has_id(&name)).ok_or(error)?
+            }
+            found => found?,
+        };
         let names = store.list()?.into_iter();
         let names = names.filter(|(_, image)| image.digest == found.digest);
         let names = names.map(|(name, _)| name.short()).collect();
@@ -512,6 +517,7 @@ pub(super) fn image(image: images::Image, names: Vec<String>) -> Image {
         ports: keys(defaults.exposed_ports),
         volumes: keys(defaults.volumes),
         labels: defaults.labels.unwrap_or_default(),
+        stop_signal: defaults.stop_signal,
         layers: image
             .layers
             .iter()

@@ -271,7 +271,7 @@ pub(super) fn detail(it: &Container, objects: &Objects) -> Value {
             "Entrypoint": (!entrypoint.is_empty()).then_some(entrypoint),
             "OnBuild": null,
             "Labels": labels,
-            "StopSignal": task.stop_signal,
+            "StopSignal": task.stop_signal.as_ref().or_else(|| image?.stop_signal.as_ref()),
             "StopTimeout": task.stop_grace_ms.map(|it| i32::try_from(it / 1000).unwrap_or(-1)),
         },
         "NetworkSettings": network_settings(it, objects),

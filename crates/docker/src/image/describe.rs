@@ -91,6 +91,9 @@ pub(super) fn detail(image: &Image, version: Version) -> Value {
         "RootFS": {"Type": "layers", "Layers": image.layers},
         "Metadata": {"LastTagTime": "0001-01-01T00:00:00Z"},
     });
+    if let Some(signal) = &image.stop_signal {
+        detail["Config"]["StopSignal"] = json!(signal);
+    }
     version.adapt_image(&mut detail);
     detail
 }

@@ -74,6 +74,20 @@ fn an_archive_of_docker_is_loaded_saved_and_loaded_again() {
 }
 
 #[test]
+fn an_imported_image_keeps_its_digest_in_an_archive() {
+    let (_first, one) = store();
+    let files = Cursor::new(layer(&[Entry::File("a", b"1")]));
+    let defaults = crate::ProcessDefaults::default();
+    let (name, image) = one.import("app:1".parse().ok(), &defaults, files).unwrap();
+    let mut archive = Vec::new();
+    one.save(&[(Some(name), image.clone())], &mut archive)
+        .unwrap();
+    let (_second, two) = store();
+    two.load(Cursor::new(archive)).unwrap();
+    assert_eq!(two.find("app:1").unwrap().digest, image.digest);
+}
+
+#[test]
 fn an_image_without_a_name_has_its_digest() {
     let (_directory, store) = store();
     let loaded = store.load(Cursor::new(old_archive(&[]))).unwrap();
