@@ -35,7 +35,7 @@ mod vip;
 mod volume;
 
 pub(crate) use direct::client;
-pub(crate) use managed::{BadSpec, container, local_task as task, timestamp, wire_container};
+pub(crate) use managed::{BadSpec, container, local_task as task, timestamp, wire_task};
 pub(crate) use server::{BindError, Server};
 
 use std::ops::Add as _;

@@ -28,7 +28,10 @@ pub(crate) async fn list(
     parameters: Parameters,
 ) -> Result<Json<Value>> {
     let known = ["id", "label", "membership", "name", "node.label", "role"];
-    let filters = parameters.filters(&known)?;
+    let filters = parameters
+        .filters(&known)?
+        .restrict("role", &["manager", "worker"])?
+        .restrict("membership", &["accepted", "pending"])?;
     let tls = tls_info(&engine.client).await?;
     let nodes = engine.client.nodes().await?.into_iter();
     let nodes = nodes.filter(|it| {

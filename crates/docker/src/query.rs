@@ -135,6 +135,17 @@ impl Parameters {
 pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
 
 impl Filters {
+    /// Refuses values of a filter that are none of `words`, and makes the others lower case.
+    pub(crate) fn restrict(mut self, name: &str, words: &[&str]) -> Result<Self> {
+        for value in self.0.get_mut(name).into_iter().flatten() {
+            if !words.iter().any(|it| it.eq_ignore_ascii_case(value)) {
+                return Err(Error::invalid(format!("invalid filter '{name}={value}'")));
+            }
+            value.make_ascii_lowercase();
+        }
+        Ok(self)
+    }
+
     /// Whether one of the values is accepted; true without any.
     pub(crate) fn any(&self, name: &str, accepts: impl Fn(&str) -> bool) -> bool {
         let values = self.0.get(name).filter(|it| !it.is_empty());

@@ -52,7 +52,10 @@ pub(crate) fn login(headers: &HeaderMap) -> Result<Option<wire::RegistryLogin>> 
 }
 
 pub(crate) async fn list(State(engine): State<Engine>, parameters: Parameters) -> Result<Response> {
-    let filters = parameters.filters(&["id", "label", "mode", "name", "runtime"])?;
+    let modes = ["global", "global-job", "replicated", "replicated-job"];
+    let filters = parameters
+        .filters(&["id", "label", "mode", "name", "runtime"])?
+        .restrict("mode", &modes)?;
     let has_status = parameters.is_set("status");
     let names = Names::read(&engine.client).await?;
     let services = engine.client.services().await?;

@@ -39,7 +39,25 @@ pub(crate) async fn list(
     State(engine): State<Engine>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
-    let filters = parameters.filters(&FILTERS)?;
+    let states = [
+        "new",
+        "pending",
+        "assigned",
+        "accepted",
+        "preparing",
+        "ready",
+        "starting",
+        "running",
+        "complete",
+        "shutdown",
+        "failed",
+        "rejected",
+        "remove",
+        "orphaned",
+    ];
+    let filters = parameters
+        .filters(&FILTERS)?
+        .restrict("desired-state", &states)?;
     let (services, tasks) = read(&engine, filters.values("service")).await?;
     let view = View::new(&engine, services, &tasks).await?;
     let mut nodes = Vec::new();

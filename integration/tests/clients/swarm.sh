@@ -312,6 +312,18 @@ ports_are_added_once_and_may_share_a_target() {
     refuses 'ingress network cannot be removed because service' docker network rm ingress <<<y
 }
 
+container_of_a_task_shows_its_settings() {
+    local container task
+    create shown --constraint node.hostname==n2 --publish mode=host,published=8092,target=8080 --publish 8093:81 \
+        --limit-memory 64m --stop-grace-period 7s web:1
+    runs shown 1
+    container=$(on n2 ps --quiet --filter name=shown)
+    prints '8080/tcp -> 0.0.0.0:8092?8080/tcp -> ?::?:8092' on n2 port "$container"
+    prints "$((64 << 20)) 7" on n2 inspect --format '{{.HostConfig.Memory}} {{.Config.StopTimeout}}' "$container"
+    task=$(running shown '{{.ID}}')
+    prints "$task" docker inspect --format '{{.ID}}' "shown.1.$task"
+}
+
 job_runs_again_when_forced() {
     docker service create --detach --no-resolve-image --name job --mode replicated-job --replicas 2 web:1 true
     eventually prints '0/2 (2/2 completed)' docker service ls -f name=job --format '{{.Replicas}}'
@@ -351,6 +363,8 @@ mistakes_get_dockers_errors() {
     refuses "port '2377/tcp' is already in use by the cluster" create rival --publish 2377:80 web:1
     refuses 'for gossip' create rival --publish published=7946,target=80,mode=host web:1
     refuses 'for VXLAN' docker service update --publish-add 4789:80/udp each
+    refuses "invalid filter 'status=gone'" docker ps --filter status=gone
+    refuses "invalid filter 'role=boss'" docker node ls --filter role=boss
     refuses 'already part of a swarm' docker swarm init
     refuses 'last manager' docker node demote n1
     refuses "is not down and can't be removed" docker node rm n2
@@ -411,6 +425,7 @@ remove_services() {
     preferences_spread_over_labels \
     options_reach_the_container \
     ports_are_added_once_and_may_share_a_target \
+    container_of_a_task_shows_its_settings \
     job_runs_again_when_forced \
     logs_are_complete_and_have_a_tail \
     events_tell_what_changed \

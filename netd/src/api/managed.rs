@@ -13,7 +13,7 @@ pub(super) mod service;
 mod spec;
 mod task;
 
-pub(crate) use spec::{BadSpec, container, local_task, wire_container};
+pub(crate) use spec::{BadSpec, container, local_task, wire_task};
 
 use std::time::{Duration, SystemTime};
 

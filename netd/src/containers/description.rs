@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use api::{ContainerState, HealthTest, HealthTests};
+use api::{ContainerPort, ContainerState, HealthTest, HealthTests};
 use control::{Assignment, Network, Service, Task, Time};
-use model::Id;
+use model::{Id, Protocol, PublishMode};
 use runtime::{Exit, HealthLog, Running};
 
-use crate::api::{timestamp, wire_container};
+use crate::api::{timestamp, wire_task};
 use crate::worker;
 
 /// Results of a container's health checks.
@@ -84,19 +84,12 @@ pub(super) fn describe(
         pid: status.pid,
         restarts: 0,
         addresses: addresses(assignment, task),
-        ports: Vec::new(),
+        ports: ports(task),
         spec: api::ContainerSpec {
             task: api::cluster::TaskSpec {
-                command: process.command.clone(),
-                environment: process.environment.clone(),
-                directory: process.directory.clone(),
-                user: process.user.clone(),
-                hostname: process.hostname.clone(),
                 labels,
                 networks: networks(assignment, task),
-                stop_signal: process.stop_signal.clone(),
-                container: Some(wire_container(container)),
-                ..api::cluster::TaskSpec::default()
+                ..wire_task(&task.spec, |id| id.to_string())
             },
             open_stdin: container.has_input,
             ..api::ContainerSpec::default()
@@ -116,6 +109,7 @@ pub(super) fn ended(container: api::Container, error: String) -> api::Container 
         error,
         pid: None,
         addresses: BTreeMap::new(),
+        ports: Vec::new(),
         ..container
     }
 }
@@ -139,6 +133,22 @@ fn origin(assignment: &Assignment, task: &Task) -> BTreeMap<String, String> {
     ];
     let label = |(name, value)| (format!("com.docker.swarm.{name}"), value);
     labels.into_iter().map(label).collect()
+}
+
+/// Ports in host mode. Those of the routing mesh belong to the service.
+fn ports(task: &Task) -> Vec<ContainerPort> {
+    let ports = task.endpoint.ports.iter();
+    let ports = ports.filter(|it| it.spec.mode == PublishMode::Host);
+    let ports = ports.map(|it| ContainerPort {
+        address: None,
+        port: Some(it.port.get()),
+        target: it.spec.target.get(),
+        protocol: match it.spec.protocol {
+            Protocol::Tcp => api::Protocol::Tcp,
+            Protocol::Udp => api::Protocol::Udp,
+        },
+    });
+    ports.collect()
 }
 
 fn networks(assignment: &Assignment, task: &Task) -> Vec<api::cluster::NetworkUse> {

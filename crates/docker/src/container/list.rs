@@ -19,7 +19,19 @@ pub(crate) async fn list(
         "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "name",
         "network", "publish", "since", "status", "volume",
     ];
-    let filters = parameters.filters(&known)?;
+    let states = [
+        "created",
+        "dead",
+        "exited",
+        "paused",
+        "removing",
+        "restarting",
+        "running",
+    ];
+    let filters = parameters
+        .filters(&known)?
+        .restrict("status", &states)?
+        .restrict("health", &["healthy", "none", "starting", "unhealthy"])?;
     let has_all = parameters.is_set("all")
         || !filters.values("status").is_empty()
         || !filters.values("exited").is_empty();

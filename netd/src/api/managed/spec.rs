@@ -4,10 +4,11 @@ mod container;
 mod kept;
 mod to_wire;
 
-pub(crate) use container::{kept as container, wire as wire_container};
+pub(crate) use container::kept as container;
 pub(crate) use kept::{BadSpec, local_task};
 pub(super) use kept::{network, node, service, subnet};
-pub(super) use to_wire::{platform, wire_node, wire_service, wire_task};
+pub(crate) use to_wire::wire_task;
+pub(super) use to_wire::{platform, wire_node, wire_service};
 
 /// The network of the nodes themselves, as containers of services name it.
 const HOST: &str = "host";

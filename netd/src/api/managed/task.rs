@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use api::cluster::{Task, TaskNetwork};
 use axum::Json;
 use axum::extract::{Path, Query};
@@ -31,8 +33,18 @@ pub(super) async fn list(
 
 pub(super) async fn show(OnManager(manager): OnManager, Path(name): Path<String>) -> Answer<Task> {
     let state = manager.latest().await?;
-    let found = state.find::<control::Task>(&name)?;
+    let found = match named(&state, &name) {
+        Some(found) => found.clone(),
+        None => state.find::<control::Task>(&name)?,
+    };
     Ok(Json(task(&state, &found)))
+}
+
+/// The task with this full name: `web.1.ID`.
+fn named<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
+    let (slot, id) = text.rsplit_once('.')?;
+    let found = state.get::<control::Task>(id.parse().ok()?)?;
+    (name(state, found) == slot).then_some(found)
 }
 
 /// Its service and slot: `web.1`.
@@ -106,7 +118,7 @@ fn task(state: &State, task: &control::Task) -> Task {
             .get::<control::Service>(task.service)
             .is_some_and(|service| !control::is_outdated(state, service, task)),
         iteration: task.iteration,
-        spec: differs.then(|| Box::new(spec::wire_task(state, &task.spec))),
+        spec: differs.then(|| Box::new(spec::wire_task(&task.spec, |id| network::name(state, id)))),
         host_ports: host_ports.map(super::service::port).collect(),
     }
 }

@@ -82,7 +82,7 @@ fn mount(mount: wire::Mount) -> Mount {
     }
 }
 
-pub(crate) fn wire(container: &Container) -> wire::Container {
+pub(super) fn wire(container: &Container) -> wire::Container {
     let host = |(name, address): &(String, _)| wire::ExtraHost {
         name: name.clone(),
         address: *address,

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use api::cluster as wire;
 use control::State;
-use model::Returns;
 use model::spec::{
     DataFile, Health, NetworkUse, NodeSpec, Platform, PublishSpec, ServiceSpec, TaskSpec,
     UpdateSpec,
 };
+use model::{Id, Returns};
 
 use super::super::network;
 use super::{HOST, Same as _, container};
@@ -23,7 +23,7 @@ pub(in crate::api::managed) fn wire_service(
         name: spec.name.to_string(),
         labels: spec.labels.clone(),
         mode: spec.mode.same(),
-        task: wire_task(state, &spec.task),
+        task: wire_task(&spec.task, |id| network::name(state, id)),
         endpoint_mode: endpoint.mode.same(),
         algorithm: Some(endpoint.balancing.algorithm.to_string()),
         affinity: endpoint.balancing.affinity.seconds(),
@@ -43,13 +43,14 @@ pub(in crate::api::managed) fn wire_node(spec: &NodeSpec) -> wire::NodeSpec {
     }
 }
 
-pub(in crate::api::managed) fn wire_task(state: &State, spec: &TaskSpec) -> wire::TaskSpec {
+/// A task. `name` returns that of a network.
+pub(crate) fn wire_task(spec: &TaskSpec, name: impl Fn(Id) -> String) -> wire::TaskSpec {
     let (process, resources, restart) = (&spec.process, &spec.resources, &spec.restart);
     let (cap_add, cap_drop) = process.capabilities.words().unzip();
     let constraints = spec.placement.constraints.iter();
     let platforms = spec.placement.platforms.iter();
     let attachment = |it: &NetworkUse| wire::NetworkUse {
-        network: network::name(state, it.network),
+        network: name(it.network),
         aliases: it.aliases.iter().map(ToString::to_string).collect(),
     };
     let access = process.container.as_ref().map(|it| &it.host_access);
