@@ -248,6 +248,7 @@ async fn volumes_outlive_containers_and_begin_with_the_images_files() {
         name: name.map(str::to_owned),
         options: BTreeMap::new(),
         is_empty: false,
+        labels: BTreeMap::new(),
     };
     let bind = |path: &Path| Source::Bind {
         path: path.to_str().unwrap().to_owned(),

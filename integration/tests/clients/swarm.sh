@@ -65,11 +65,13 @@ tutorial() {
 }
 
 stack_is_deployed_and_removed() {
-    local before
+    local before node
     docker stack deploy --detach --resolve-image never -c "$HERE/stack.yml" app
     eventually prints '1/1 2/2' sorted docker stack services --format '{{.Replicas}}' app
     eventually prints 'from an image' page 8090
     eventually prints 'version:*' inside app_front timeout 5 wget -qO- back:8080
+    node=$(running app_back '{{.Node}}')
+    prints app_data on "$node" volume ls --quiet --filter label=com.docker.stack.namespace=app
     before=$(sorted docker stack ps -q app)
     docker stack deploy --detach --resolve-image never -c "$HERE/stack.yml" app
     prints "$before" sorted docker stack ps -q app
@@ -289,6 +291,19 @@ preferences_spread_over_labels() {
     eventually prints 'n1 n2 n3 n3' sorted running spread '{{.Node}}'
 }
 
+labels_are_for_new_volumes() {
+    local task
+    docker run --rm --mount src=own,dst=/data,volume-label=kind=own web:1 true
+    prints own docker volume ls --quiet --filter label=kind=own
+    create store --mount src=store,dst=/data web:1
+    runs store 1
+    task=$(running store '{{.ID}}')
+    update store --mount-add src=store,dst=/data,volume-label=kind=late --replicas 2
+    runs store 2
+    prints '*"kind":"late"*' service store '{{json .Spec.TaskTemplate.ContainerSpec.Mounts}}'
+    prints running docker inspect --format '{{.DesiredState}}' "$task"
+}
+
 options_reach_the_container() {
     echo '{{.Service.Name}}' | docker config create --template-driver golang templated -
     create tuned --hostname '{{.Service.Name}}-{{.Task.Slot}}-{{.Node.Hostname}}' --host db:10.20.1.1 --dns-search lab.test \
@@ -423,6 +438,7 @@ remove_services() {
     start_first_keeps_the_old_task_until_the_new_one_is_healthy \
     constraints_and_limits_leave_tasks_pending \
     preferences_spread_over_labels \
+    labels_are_for_new_volumes \
     options_reach_the_container \
     ports_are_added_once_and_may_share_a_target \
     container_of_a_task_shows_its_settings \

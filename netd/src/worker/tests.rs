@@ -210,6 +210,7 @@ fn volumes_of_tasks_are_known_before_they_run() {
             name: Some(name.to_owned()),
             options: BTreeMap::new(),
             is_empty: false,
+            labels: BTreeMap::new(),
         },
     };
     let mounts = vec![mount("data"), mount("data-{{.Task.Slot}}")];

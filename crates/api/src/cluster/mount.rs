@@ -23,6 +23,9 @@ pub struct Mount {
     pub propagation: Option<String>,
     /// Options of the volume's driver: `type`, `device` and `o`.
     pub volume_options: BTreeMap<String, String>,
+    /// Labels of a new volume. Left out if there are none: releases before 0.8.0 do not know them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_labels: BTreeMap<String, String>,
     /// Whether a new volume gets no files from the image.
     pub no_copy: bool,
     /// Maximum size of a tmpfs in bytes; 0 for half of the host's memory.

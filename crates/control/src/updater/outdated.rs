@@ -28,20 +28,18 @@ pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
     differ(&moved, wanted) || !may_stay
 }
 
-/// Whether tasks by these specs differ. Another login for the registry changes nothing for a task that has its image.
+/// Whether tasks by these specs differ. Another login for the registry changes nothing for a task that has its image, nor do other
+/// labels for volumes that exist.
 fn differ(is: &TaskSpec, wanted: &TaskSpec) -> bool {
-    let login = |spec: &TaskSpec| spec.process.container.as_ref().map(|it| it.login.clone());
-    if login(is) == login(wanted) {
-        return is != wanted;
-    }
     let without = |spec: &TaskSpec| {
         let mut spec = spec.clone();
         if let Some(container) = &mut spec.process.container {
             container.login = None;
+            container.clear_volume_labels();
         }
         spec
     };
-    without(is) != without(wanted)
+    is != wanted && without(is) != without(wanted)
 }
 
 /// Whether two endpoints are equal for the tasks behind them. Labels of the service determine the balancing, so a

@@ -1,7 +1,5 @@
 //! Containers of services.
 
-use std::collections::BTreeMap;
-
 use api::cluster as wire;
 use serde::{Deserialize, Serialize};
 
@@ -493,6 +491,7 @@ pub(crate) fn mount(mount: &Mount) -> Result<wire::Mount> {
         read_only: mount.read_only,
         propagation: stated(&bind.propagation),
         volume_options: driver.options,
+        volume_labels: volume.labels,
         no_copy: volume.no_copy,
         tmpfs_size: memory.size_bytes,
         tmpfs_mode: memory.mode,
@@ -501,9 +500,9 @@ pub(crate) fn mount(mount: &Mount) -> Result<wire::Mount> {
 
 impl Mount {
     pub(crate) fn of(mount: &wire::Mount) -> Self {
-        let has_options = mount.no_copy || !mount.volume_options.is_empty();
         let has_memory = mount.tmpfs_size != 0 || mount.tmpfs_mode.is_some();
         let has_driver = !mount.volume_options.is_empty();
+        let has_options = mount.no_copy || has_driver || !mount.volume_labels.is_empty();
         let is_memory = mount.kind == wire::MountKind::Tmpfs;
         Self {
             kind: mount.kind.as_str().to_owned(),
@@ -516,7 +515,7 @@ impl Mount {
                 .map(|propagation| BindOptions { propagation }),
             volume_options: has_options.then(|| VolumeOptions {
                 no_copy: mount.no_copy,
-                labels: BTreeMap::new(),
+                labels: mount.volume_labels.clone(),
                 driver_config: has_driver.then(|| VolumeDriver {
                     name: "local".to_owned(),
                     options: mount.volume_options.clone(),

@@ -115,6 +115,9 @@ pub enum Source {
         options: BTreeMap<String, String>,
         /// Whether a new volume gets no files from the image.
         is_empty: bool,
+        /// Labels of a new volume.
+        #[serde(default)]
+        labels: BTreeMap<String, String>,
     },
     /// Memory.
     Memory {
@@ -194,6 +197,15 @@ const PROPAGATIONS: [&str; 6] = [
 ];
 
 impl Container {
+    /// Removes the labels of its volumes.
+    pub fn clear_volume_labels(&mut self) {
+        for mount in &mut self.mounts {
+            if let Source::Volume { labels, .. } = &mut mount.source {
+                labels.clear();
+            }
+        }
+    }
+
     /// Whether there can be such a container, as far as that can be said without its image and node.
     ///
     /// # Errors
@@ -285,6 +297,7 @@ mod tests {
             name: Some(name.to_owned()),
             options: BTreeMap::new(),
             is_empty: false,
+            labels: BTreeMap::new(),
         }
     }
 
@@ -314,6 +327,7 @@ mod tests {
             name: None,
             options: BTreeMap::from([("type".to_owned(), "nfs".to_owned())]),
             is_empty: false,
+            labels: BTreeMap::new(),
         };
         assert!(refused(&[("/a", unnamed)]).ends_with("add source=NAME"));
         assert!(refused(&[("/a", bind("data", None))]).starts_with("invalid bind mount source"));

@@ -95,6 +95,7 @@ pub(super) fn mounts(
                 name: None,
                 options: BTreeMap::new(),
                 is_empty: false,
+                labels: BTreeMap::new(),
             },
         };
         create(
@@ -153,6 +154,7 @@ fn create(
         name,
         options,
         is_empty,
+        labels,
     } = &mount.source
     else {
         return Ok(());
@@ -176,7 +178,7 @@ fn create(
                 copy(in_image, &new)?;
             }
             if name.is_some() {
-                let (options, labels) = (options.clone(), BTreeMap::new());
+                let (options, labels) = (options.clone(), labels.clone());
                 stored::write(place, &VolumeSettings { options, labels })?;
             }
             fs::rename(&new, place)?;

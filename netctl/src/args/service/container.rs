@@ -34,7 +34,7 @@ pub(super) struct ContainerArgs {
 pub(in crate::args) struct ContainerLists {
     /// Mount a volume, a directory of the host or memory: type=volume,source=data,target=/data, type=bind,source=/srv,target=/srv
     /// or type=tmpfs,target=/tmp; with any of readonly, bind-propagation=WORD, volume-nocopy, volume-opt=NAME=VALUE,
-    /// tmpfs-size=BYTES, tmpfs-mode=MODE
+    /// volume-label=NAME=VALUE, tmpfs-size=BYTES, tmpfs-mode=MODE
     #[arg(long, value_name = "MOUNT", value_parser = mount)]
     mount: Vec<Mount>,
     /// Supplementary group of the containers' user
@@ -242,6 +242,12 @@ fn mount(text: &str) -> Result<Mount, String> {
                     .ok_or("expected volume-opt=NAME=VALUE")?;
                 mount
                     .volume_options
+                    .insert(name.to_owned(), value.to_owned());
+            }
+            "volume-label" => {
+                let (name, value) = value.split_once('=').unwrap_or((value, ""));
+                mount
+                    .volume_labels
                     .insert(name.to_owned(), value.to_owned());
             }
             "tmpfs-size" => {

@@ -6,6 +6,7 @@ use axum::body::Bytes;
 use axum::extract::{self, Path};
 use control::command::{self, Rollback};
 use control::{State, TaskState, UpdateState};
+use formats::Format;
 use model::spec::{Capabilities, Container, Mode};
 use raft::Manager;
 
@@ -13,6 +14,9 @@ use super::spec::{self, Same as _};
 use super::{Answer, BadSpec, OnManager, network, own_ports, read, reference, timestamp};
 use crate::agent::Handle;
 use crate::api::refusal::Refusal;
+
+/// First format in which mounts have labels for their volumes.
+const VOLUME_LABELS_SINCE: Format = Format::new(7);
 
 pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Service>> {
     Ok(Json(all(&manager).await?))
@@ -46,8 +50,14 @@ fn accept(
     wanted: &ServiceSpec,
 ) -> Result<model::spec::ServiceSpec, Refusal> {
     check_networks(agent, state, wanted)?;
-    let spec = spec::service(state, wanted)?;
+    let mut spec = spec::service(state, wanted)?;
     own_ports::check(agent, state, &spec)?;
+    // Every stack labels its volumes, and has to deploy during an upgrade, too.
+    if state.format() < VOLUME_LABELS_SINCE
+        && let Some(container) = &mut spec.task.process.container
+    {
+        container.clear_volume_labels();
+    }
     Ok(spec)
 }
 

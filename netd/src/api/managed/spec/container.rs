@@ -69,6 +69,7 @@ fn mount(mount: wire::Mount) -> Mount {
             name: mount.source.filter(|name| !name.is_empty()),
             options: mount.volume_options,
             is_empty: mount.no_copy,
+            labels: mount.volume_labels,
         },
         wire::MountKind::Tmpfs => Source::Memory {
             size: mount.tmpfs_size,
@@ -152,11 +153,13 @@ fn wire_mount(mount: &Mount) -> wire::Mount {
             name,
             options,
             is_empty,
+            labels,
         } => wire::Mount {
             kind: wire::MountKind::Volume,
             source: name.clone(),
             volume_options: options.clone(),
             no_copy: *is_empty,
+            volume_labels: labels.clone(),
             ..common
         },
         Source::Memory { size, mode } => wire::Mount {
@@ -176,7 +179,7 @@ mod tests {
     fn a_container_reads_back_as_it_was_given() {
         let text = r#"{"Image":"nginx","Entrypoint":["run"],"Groups":["1"],"ReadOnly":true,"Init":true,"Tty":true,
             "Mounts":[{"Type":"bind","Source":"/x","Target":"/a","Propagation":"rslave"},
-                {"Type":"volume","Source":"v","Target":"/b","VolumeOptions":{"type":"nfs"},"NoCopy":true},
+                {"Type":"volume","Source":"v","Target":"/b","VolumeOptions":{"type":"nfs"},"NoCopy":true,"VolumeLabels":{"a":"b"}},
                 {"Type":"tmpfs","Target":"/c","ReadOnly":true,"TmpfsSize":5,"TmpfsMode":448}],
             "Hosts":[{"Name":"db","Address":"192.0.2.1"}],"DnsSearch":["a"],"DnsOptions":["b"],
             "Sysctls":{"net.a":"1"},"Ulimits":{"nofile":{"Soft":1,"Hard":2}},
