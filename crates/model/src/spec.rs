@@ -28,7 +28,7 @@ pub use name::{BadObjectName, parse_name};
 pub use network::{BadNetwork, NetworkSpec, SubnetSpec};
 pub use node::{Availability, NodeSpec, Role};
 pub use placement::{BadConstraint, Constraint, Operator, Placement, Platform};
-pub use service::{BadService, EndpointSpec, Mode, PublishSpec, ServiceSpec};
+pub use service::{BadService, EndpointSpec, MAX_REPLICAS, Mode, PublishSpec, ServiceSpec};
 pub use task::{
     DataFile, Health, NetworkUse, Process, Resources, RestartCondition, RestartSpec, TaskSpec,
 };

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::Id;
+use model::spec::MAX_REPLICAS;
 
 use super::{NewTasks, dismiss, is_filled};
 use crate::draft::Draft;
 use crate::object::{Service, Slot, Task, TaskState};
 
 pub(super) fn decide(draft: &mut Draft, service: &Service, replicas: u64) {
-    let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
+    // Releases before 0.8.0 have stored any number.
+    let replicas = usize::try_from(replicas.min(MAX_REPLICAS)).unwrap_or(usize::MAX);
     let tasks = draft.tasks_of(service.id);
     let tasks = tasks.filter(|task| task.desired != TaskState::Remove);
     let tasks: Vec<_> = tasks.cloned().collect();

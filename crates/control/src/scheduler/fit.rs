@@ -19,6 +19,7 @@ pub(super) enum Misfit {
     HostPort,
     MaxReplicas,
     Encryption,
+    Addresses,
 }
 
 /// The reason why a node cannot run a task; `None` if it can.
@@ -43,6 +44,8 @@ pub(super) fn misfit(task: &Task, host: &NodeInfo) -> Option<Misfit> {
         Some(Misfit::MaxReplicas)
     } else if !host.reaches_networks(task) {
         Some(Misfit::Encryption)
+    } else if host.is_full_for(task) {
+        Some(Misfit::Addresses)
     } else {
         None
     }
@@ -85,6 +88,7 @@ pub(super) fn explain(task: &Task, hosts: &[NodeInfo]) -> String {
             Misfit::Encryption => {
                 format!("encrypted networks not supported on {count} {nodes}")
             }
+            Misfit::Addresses => format!("no gateway address left on {count} {nodes}"),
             Misfit::MaxReplicas => "max replicas per node limit exceed".to_owned(),
         }
     });

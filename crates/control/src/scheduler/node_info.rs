@@ -9,7 +9,10 @@ use model::{Id, Port, Protocol, PublishMode};
 use super::{is_placed, is_wanted};
 use crate::State;
 use crate::encryption::EncryptedNetworks;
-use crate::object::{Node, Task};
+use crate::object::{Network, Node, Task};
+
+/// Addresses for tasks in a node's gateway block, a /24. With one task more the node could not apply its topology.
+const GATEWAY_ADDRESSES: u64 = 253;
 
 /// Free resources of a node.
 #[derive(Debug)]
@@ -57,6 +60,10 @@ pub(super) struct NodeInfo {
     pub(super) ports: BTreeSet<(Protocol, Port)>,
     /// Encrypted networks, if the node cannot encrypt.
     unreachable: Arc<EncryptedNetworks>,
+    /// Networks without a gateway.
+    internal: Arc<BTreeSet<Id>>,
+    /// Number of tasks with a gateway address, including those that are shutting down.
+    gateways: u64,
     tasks: u64,
     /// Number of tasks of the present service.
     pub(super) of_service: u64,
@@ -69,7 +76,11 @@ pub(super) struct NodeInfo {
 pub(super) type Rank = (u64, u64, u64);
 
 impl NodeInfo {
-    fn new(node: &Arc<Node>, encrypted: &Arc<EncryptedNetworks>) -> Self {
+    fn new(
+        node: &Arc<Node>,
+        encrypted: &Arc<EncryptedNetworks>,
+        internal: &Arc<BTreeSet<Id>>,
+    ) -> Self {
         let can_encrypt = encrypted.is_empty()
             || node.description.tunnel().is_some() && node.description.tunnel_problem().is_none();
         Self {
@@ -81,6 +92,8 @@ impl NodeInfo {
             } else {
                 encrypted.clone()
             },
+            internal: internal.clone(),
+            gateways: 0,
             tasks: 0,
             of_service: 0,
             replaced: 0,
@@ -91,6 +104,16 @@ impl NodeInfo {
     /// Whether the node can have the task on all its networks.
     pub(super) fn reaches_networks(&self, task: &Task) -> bool {
         !self.unreachable.have(task)
+    }
+
+    /// Whether the task needs a gateway address, and the node has none left.
+    pub(super) fn is_full_for(&self, task: &Task) -> bool {
+        self.gateways >= GATEWAY_ADDRESSES && self.needs_gateway(task)
+    }
+
+    fn needs_gateway(&self, task: &Task) -> bool {
+        let mut networks = task.attachments.iter().map(|it| it.network);
+        task.attachments.is_empty() || networks.any(|it| !self.internal.contains(&it))
     }
 
     pub(super) fn rank(&self) -> Rank {
@@ -113,6 +136,7 @@ impl NodeInfo {
     pub(super) fn take(&mut self, task: &Task) {
         self.room.take(&task.spec.resources);
         self.ports.extend(host_ports(task));
+        self.gateways += u64::from(self.needs_gateway(task));
         if is_wanted(task) {
             self.tasks += 1;
             self.of_service += 1;
@@ -135,8 +159,14 @@ pub(super) struct NodeSet(Vec<NodeInfo>);
 impl NodeSet {
     pub(super) fn of(state: &State) -> Self {
         let encrypted = Arc::new(state.encrypted_networks());
+        let internal = state.all::<Network>().filter(|it| it.spec.internal);
+        let internal = Arc::new(internal.map(|it| it.id).collect());
         let hosts = state.all::<Node>();
-        let mut hosts = Self(hosts.map(|it| NodeInfo::new(it, &encrypted)).collect());
+        let mut hosts = Self(
+            hosts
+                .map(|it| NodeInfo::new(it, &encrypted, &internal))
+                .collect(),
+        );
         for task in state.all::<Task>().filter(|task| is_placed(task)) {
             if let Some(host) = task.node.and_then(|node| hosts.get_mut(node)) {
                 host.take(task);

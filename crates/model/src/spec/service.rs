@@ -4,7 +4,7 @@ mod check;
 
 use serde::{Deserialize, Serialize};
 
-pub use check::BadService;
+pub use check::{BadService, MAX_REPLICAS};
 
 use super::{Labels, Process, TaskSpec, UpdateSpec};
 use crate::{

@@ -17,6 +17,8 @@ const LEAST_MEMORY_BYTES: u64 = 4 << 20;
 const LEAST_HEALTH_TIME: Duration = Duration::from_millis(1);
 /// Clients that mean -1 send more.
 const MOST_TASKS: u64 = u64::MAX / 2;
+/// Maximum number of a service's tasks at a time: the leader creates all of them in one decision.
+pub const MAX_REPLICAS: u64 = 100_000;
 
 /// A service that cannot be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -75,6 +77,9 @@ pub enum BadService {
     /// The same of tasks altogether.
     #[error("Total completed jobs must not be negative")]
     Total,
+    /// More than [`MAX_REPLICAS`].
+    #[error("a service can have at most {MAX_REPLICAS} tasks at a time")]
+    TooManyTasks,
     /// Tasks of a job are never replaced.
     #[error("Jobs may not have an update config")]
     JobUpdate,
@@ -173,6 +178,12 @@ const fn check_mode(mode: Mode) -> Result<(), BadService> {
             Err(BadService::Concurrent)
         }
         Mode::ReplicatedJob { total, .. } if total > MOST_TASKS => Err(BadService::Total),
+        Mode::Replicated { replicas } if replicas > MAX_REPLICAS => Err(BadService::TooManyTasks),
+        Mode::ReplicatedJob { concurrent, total }
+            if concurrent > MAX_REPLICAS && total > MAX_REPLICAS =>
+        {
+            Err(BadService::TooManyTasks)
+        }
         Mode::Replicated { .. } | Mode::Global | Mode::ReplicatedJob { .. } | Mode::GlobalJob => {
             Ok(())
         }

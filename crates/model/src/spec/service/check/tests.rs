@@ -118,6 +118,26 @@ fn a_number_of_tasks_was_never_negative() {
 }
 
 #[test]
+fn tasks_at_a_time_have_a_limit() {
+    let many = MAX_REPLICAS + 1;
+    let job = Mode::ReplicatedJob {
+        concurrent: many,
+        total: many,
+    };
+    for mode in [Mode::Replicated { replicas: many }, job] {
+        let text = refusal(|spec| spec.mode = mode);
+        assert_eq!(text, "a service can have at most 100000 tasks at a time");
+    }
+    assert_eq!(
+        check_mode(Mode::ReplicatedJob {
+            concurrent: 2,
+            total: many
+        }),
+        Ok(())
+    );
+}
+
+#[test]
 fn tasks_of_jobs_are_not_replaced() {
     let text = refusal(|spec| {
         spec.mode = Mode::GlobalJob;
