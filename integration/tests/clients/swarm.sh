@@ -367,14 +367,17 @@ events_tell_what_changed() {
 }
 
 mistakes_get_dockers_errors() {
+    local id
     create each --mode global --constraint node.hostname==none web:1
     refuses 'service each already exists' create each web:1
     refuses 'scale can only be used with replicated' docker service scale each=2
     refuses 'does not have a previous spec' docker service rollback each
     refuses 'is already present' docker network create --driver overlay --ingress second
     refuses 'cannot be used with services' create local --network bridge web:1
-    docker network create --driver overlay twice
-    refuses 'attached to network twice more than once' create twice --network twice --network twice web:1
+    id=$(docker network create --driver overlay --attachable twice)
+    refuses 'specified multiple times' create twice --network twice --network twice web:1
+    refuses 'specified multiple times' docker run --rm --network twice --network "$id" web:1 true
+    refuses 'at most 100000 tasks' create many --replicas 1000000000 web:1
     refuses "port '2377/tcp' is already in use by the cluster" create rival --publish 2377:80 web:1
     refuses 'for gossip' create rival --publish published=7946,target=80,mode=host web:1
     refuses 'for VXLAN' docker service update --publish-add 4789:80/udp each

@@ -35,12 +35,14 @@ impl Allocator {
             return (vips, outcome);
         }
         let (networks, ingress) = (service.spec.task.networks.iter(), self.ingress);
-        // Releases before 0.8.0 have stored specs with a network twice.
+        // Releases before 0.8.0 have stored specs with a network twice, and its VIPs many times.
         let mut seen = BTreeSet::new();
         let networks = networks.map(|it| it.network).filter(|id| seen.insert(*id));
         for network in networks.filter(|id| Some(*id) != ingress) {
             let before = service.endpoint.vips.iter();
-            let before = before.filter(|vip| vip.network == network);
+            let mut families = BTreeSet::new();
+            let before = before
+                .filter(|vip| vip.network == network && families.insert(vip.address.is_ipv4()));
             let count = vips.len();
             vips.extend(before);
             if vips.len() > count {
@@ -63,13 +65,7 @@ impl Allocator {
         for spec in &service.spec.endpoint.ports {
             let port = match spec.published {
                 Some(port) => self.certain_port(service.id, spec, port),
-                None => {
-                    let before = service.endpoint.ports.iter();
-                    let mut before = before.filter(|it| is_same(&it.spec, spec));
-                    let kept = before.find(|it| !ports.iter().any(|taken| taken.port == it.port));
-                    kept.map(|it| it.port)
-                        .or_else(|| self.any_port(service.id, spec))
-                }
+                None => self.automatic_port(service, spec, &ports),
             };
             if let Some(port) = port {
                 let spec = spec.clone();
@@ -89,6 +85,33 @@ impl Allocator {
         let claim = (Space::Ports(spec.protocol), (number, number));
         let is_free = self.ledger.claim((Kind::Service, service), claim);
         (is_free || spec.mode == PublishMode::Host).then_some(port)
+    }
+
+    /// The port that it had, or any other: none that the service states, or has `chosen` already.
+    fn automatic_port(
+        &mut self,
+        service: &Service,
+        spec: &PublishSpec,
+        chosen: &[Published],
+    ) -> Option<Port> {
+        let is_free = |port: &Port| {
+            let stated = service
+                .spec
+                .endpoint
+                .ports
+                .iter()
+                .map(|it| (it.published, it.protocol));
+            let chosen = chosen.iter().map(|it| (Some(it.port), it.spec.protocol));
+            !stated
+                .chain(chosen)
+                .any(|it| it == (Some(*port), spec.protocol))
+        };
+        let before = service.endpoint.ports.iter();
+        let before = before
+            .filter(|it| is_same(&it.spec, spec))
+            .map(|it| it.port);
+        let others = std::iter::from_fn(|| self.any_port(service.id, spec));
+        before.chain(others).find(is_free)
     }
 
     fn any_port(&mut self, service: Id, spec: &PublishSpec) -> Option<Port> {

@@ -400,8 +400,27 @@ fn addresses_come_from_the_range_that_was_asked_for() {
 #[test]
 fn a_stored_service_with_a_network_twice_has_one_vip() {
     let mut world = World::new();
-    world.decide(|draft| draft.put(service(10, &[APP, APP])));
+    let mut twice = service(10, &[APP, APP]);
+    let (network, address) = (Id::new(APP), [10, 0, 1, 128].into());
+    twice.endpoint.vips = vec![crate::Vip { network, address }; 4];
+    world.decide(|draft| draft.put(twice));
     world.decide(|_| {});
     assert_eq!(world.get::<Service>(10).endpoint.vips.len(), 1);
     assert!(world.changed.is_empty());
+}
+
+#[test]
+fn an_automatic_port_yields_to_one_that_its_service_states() {
+    let mut world = World::new();
+    world.decide(|draft| draft.put(publishing(200, None)));
+    world.decide(|draft| {
+        draft.change(Id::new(200), |it: &mut Service| {
+            let stated = [30_000, 30_001].map(|port| publish(Some(port), PublishMode::Ingress));
+            it.spec.endpoint.ports.extend(stated);
+        });
+    });
+    world.decide(|_| {});
+    let service = world.get::<Service>(200);
+    let ports = service.endpoint.ports.iter().map(|it| it.port.get());
+    assert_eq!(ports.collect::<Vec<_>>(), [30_002, 30_000, 30_001]);
 }

@@ -62,8 +62,8 @@ pub enum CommandError {
     /// Services join the ingress network by publishing ports.
     #[error("Service cannot be explicitly attached to the ingress network \"{name}\"")]
     ExplicitIngress { name: String },
-    /// Two of the service's networks are the same one.
-    #[error("service is attached to network {name} more than once")]
+    /// Two networks of a service or container are the same one.
+    #[error("network \"{name}\" is specified multiple times")]
     SameNetwork { name: String },
     /// The service publishes ports, and the ingress network was removed.
     #[error("service needs ingress network, but no ingress network is present")]

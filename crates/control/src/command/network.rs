@@ -199,10 +199,14 @@ pub fn attach_container(
     if containers >= MAX_CONTAINERS || wanted.networks.len() > MAX_NETWORKS {
         return Err(CommandError::TooManyContainers);
     }
-    let mut networks = Vec::new();
+    let mut networks: Vec<NetworkUse> = Vec::new();
     for (name, aliases) in &wanted.networks {
         let network = draft.find::<Network>(name)?;
         check_attachable(&network)?;
+        if networks.iter().any(|it| it.network == network.id) {
+            let name = network.spec.name.to_string();
+            return Err(CommandError::SameNetwork { name });
+        }
         networks.push(NetworkUse {
             network: network.id,
             aliases: aliases.clone(),

@@ -110,7 +110,10 @@ impl NetworkSpec {
         if self.attachable && self.ingress {
             return Err(BadNetwork::AttachableIngress);
         }
-        parse_name::<NetworkName>(self.name.as_str())?;
+        let name = parse_name::<NetworkName>(self.name.as_str())?;
+        if !self.ingress && name.as_str() == NetworkName::INGRESS {
+            return Err(ProblemKind::ReservedName { name }.into());
+        }
         let mut subnets = PerFamily::default();
         for SubnetSpec { subnet, range } in self.subnets.iter().copied() {
             if let Some(fault) = fault(subnet) {

@@ -46,6 +46,8 @@ fn a_network_has_a_name_of_its_own() {
     assert_eq!(refusal, (CommandErrorKind::AlreadyExists, text));
     let refusal = world.refusal(|draft| create_network(draft, network("a.b")));
     assert_eq!(refusal.0, CommandErrorKind::InvalidArgument);
+    let (_, text) = world.refusal(|draft| create_network(draft, network("ingress")));
+    assert!(text.ends_with("take another name"), "{text}");
 }
 
 #[test]

@@ -342,7 +342,7 @@ fn a_network_is_named_once() {
     let aliases = Vec::new();
     let mut twice = spec("web");
     twice.task.networks = vec![NetworkUse { network, aliases }; 2];
-    let text = "service is attached to network app more than once".to_owned();
+    let text = r#"network "app" is specified multiple times"#.to_owned();
     assert_eq!(create_refused(&mut world, twice), (INVALID, text));
 }
 
