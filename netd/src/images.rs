@@ -383,14 +383,18 @@ impl Images {
             .collect()
     }
 
-    /// All images, once for each name. One whose name was removed or has moved on is there without, while a container uses it.
-    /// This blocks.
+    /// All images, once for each name. One whose name was removed or has moved on is there without, while a task uses it, or
+    /// it is among those `of_containers`. This blocks.
     ///
     /// # Errors
     /// When the store or the tasks cannot be read.
-    pub(crate) fn list(&self) -> Result<Vec<(Option<Name>, Image)>, Error> {
+    pub(crate) fn list(
+        &self,
+        of_containers: BTreeSet<Digest>,
+    ) -> Result<Vec<(Option<Name>, Image)>, Error> {
         let store = self.store()?;
-        let mut unnamed = self.used()?;
+        let mut unnamed = of_containers;
+        unnamed.extend(self.executor.used_images().map_err(|_| Error::Tasks)?);
         let mut all = Vec::new();
         for (name, image) in store.list()? {
             unnamed.remove(&image.digest);

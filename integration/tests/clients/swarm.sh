@@ -213,6 +213,7 @@ container_keeps_an_image_whose_name_moves_on() {
     prints "$image" docker images --quiet --no-trunc --filter dangling=true
     prints SIGQUIT docker image inspect --format '{{.Config.StopSignal}}' "$image"
     refuses 'container old is using' docker rmi "$image"
+    docker tag "$image" moving:1
     docker rm old origin
     docker rmi moving:1
     prints '' docker images --quiet --filter dangling=true

@@ -33,7 +33,7 @@ const EVENTS: usize = 1024;
 type Answer<T> = Result<Json<T>, Refusal>;
 
 pub(super) async fn list(State(agent): State<Handle>) -> Answer<Vec<Image>> {
-    let all = blocking(move || agent.images.list()).await?;
+    let all = blocking(move || all(&agent)).await?;
     let shared = shared_blobs(&all);
     let mut images: BTreeMap<String, Image> = BTreeMap::new();
     for (name, found) in all {
@@ -73,16 +73,28 @@ pub(super) async fn show(State(agent): State<Handle>, Path(name): Path<String>) 
     Ok(Json(find(&agent, name).await?))
 }
 
+/// All images, with those of containers that have lost their names. This blocks.
+fn all(agent: &Handle) -> Result<Vec<(Option<Name>, images::Image)>, images::Error> {
+    let containers = agent.containers.list().into_iter();
+    let used = containers.filter_map(|it| it.record().image.parse().ok());
+    agent.images.list(used.collect())
+}
+
+/// One of [`all`], by name or ID. This blocks.
+fn one(agent: &Handle, text: &str) -> Result<images::Image, images::Error> {
+    match agent.images.store()?.find(text) {
+        Err(error @ images::Error::NotFound(_)) => {
+            let mut images = all(agent)?.into_iter().map(|(_, image)| image);
+            images.find(|it| it.has_id(text)).ok_or(error)
+        }
+        found => found,
+    }
+}
+
 async fn find(agent: &Handle, name: String) -> Result<Image, Refusal> {
-    let (store, images) = (agent.images.store()?, agent.images.clone());
+    let (store, agent) = (agent.images.store()?, agent.clone());
     let found = blocking(move || {
-        let found = match store.find(&name) {
-            Err(error @ images::Error::NotFound(_)) => {
-                let mut all = images.list()?.into_iter().map(|(_, image)| image);
-                all.find(|it| it.has_id(&name)).ok_or(error)?
-            }
-            found => found?,
-        };
+        let found = one(&agent, &name)?;
         let names = store.list()?.into_iter();
         let names = names.filter(|(_, image)| image.digest == found.digest);
         let names = names.map(|(name, _)| name.short()).collect();
@@ -349,7 +361,7 @@ pub(super) async fn save(
             let is_name = |it: &Name| it.digest().is_none();
             let named = name.parse().ok().filter(is_name);
             let named = named.filter(|it| store.resolve(it).is_ok_and(|it| it.is_some()));
-            Ok((named, store.find(name)?))
+            Ok((named, one(&agent, name)?))
         };
         let images = names
             .iter()
@@ -382,8 +394,8 @@ pub(super) async fn tag(
         return Err(Refusal::Unusable(text.to_owned()));
     }
     let store = agent.images.store()?;
-    let (old, short) = (name.clone(), new.short());
-    blocking(move || store.tag(&new, &store.find(&old)?.digest)).await?;
+    let (node, old, short) = (agent.clone(), name.clone(), new.short());
+    blocking(move || store.tag(&new, &one(&node, &old)?.digest)).await?;
     let found = find(&agent, name).await?;
     let events = agent.containers.events();
     events.object("image", "tag", (&found.id, &short));
