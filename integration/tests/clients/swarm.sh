@@ -374,7 +374,6 @@ mistakes_get_dockers_errors() {
     refuses 'scale can only be used with replicated' docker service scale each=2
     refuses 'does not have a previous spec' docker service rollback each
     refuses 'is already present' docker network create --driver overlay --ingress second
-    refuses 'cannot be used with services' create local --network bridge web:1
     id=$(docker network create --driver overlay --attachable twice)
     refuses 'specified multiple times' create twice --network twice --network twice web:1
     refuses 'specified multiple times' docker run --rm --network twice --network "$id" web:1 true

@@ -49,7 +49,7 @@ fn accept(
     state: &State,
     wanted: &ServiceSpec,
 ) -> Result<model::spec::ServiceSpec, Refusal> {
-    check_networks(agent, state, wanted)?;
+    check_networks(agent, wanted)?;
     let mut spec = spec::service(state, wanted)?;
     own_ports::check(agent, state, &spec)?;
     // Every stack labels its volumes, and has to deploy during an upgrade, too.
@@ -62,13 +62,10 @@ fn accept(
 }
 
 /// Makes sure that services use networks of the cluster.
-fn check_networks(agent: &Handle, state: &State, spec: &ServiceSpec) -> Result<(), Refusal> {
+fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result<(), Refusal> {
     let own = agent.containers.networks();
-    let is_built_in = |name: &str| {
-        ["bridge", "none"].contains(&name) && state.named::<control::Network>(name).is_none()
-    };
     let mut uses = spec.task.networks.iter();
-    match uses.find(|it| own.contains_key(&it.network) || is_built_in(&it.network)) {
+    match uses.find(|it| own.contains_key(&it.network)) {
         Some(used) => Err(Refusal::Unusable(format!(
             "network {} cannot be used with services. Only networks scoped to the swarm can be used, such as those created \
              with the overlay driver.",
