@@ -14,7 +14,15 @@ fn no_request_fails_during_cluster_changes() -> Result<()> {
     }
     let _alone = alone();
     let lab = five("busy")?;
-    lab.serve_web(10, &["--update-parallelism", "2"])?;
+    // Without a health check a task gets connections from its start, which on a busy machine is before it listens.
+    let options = [
+        "--update-parallelism=2",
+        "--health-cmd=bash -c ': </dev/tcp/127.0.0.1/8080'",
+        "--health-start-period=1m",
+        "--health-start-interval=200ms",
+        "--health-interval=1h",
+    ];
+    lab.serve_web(10, &options)?;
     all_answer(&lab)?;
 
     let clients = busy(&lab, "n5")?;
