@@ -66,7 +66,7 @@ pub struct Image {
     pub volumes: Vec<String>,
     /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// The signal that asks its containers to end; left out for `SIGTERM`, the default.
+    /// The signal that asks its containers to end; left out if the image states none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_signal: Option<String>,
     /// The digests of its uncompressed layers, the lowest first. Lists of images lack them, and the history.
