@@ -19,6 +19,7 @@ mod init;
 mod issuing;
 mod join;
 mod keys;
+mod leader_search;
 mod leader_session;
 mod leaving;
 mod liveness;

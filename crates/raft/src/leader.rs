@@ -99,13 +99,15 @@ async fn lead(
 }
 
 /// The node of the former leader, and the time of its last message: its loss is then noticed as soon as that of any other
-/// node. `None` after a longer time without a leader, from which all nodes need time to recover.
+/// node. A slow election does not count in full: a node that only restarts needs time to find this leader. `None` after a
+/// longer time without a leader, from which all nodes need time to recover.
 fn last_heartbeat(log: &Log, state: &State, former: u64) -> Option<(Id, Time)> {
     const ELECTION: Duration = Duration::from_millis(1500);
+    const COUNTED: Duration = Duration::from_millis(400);
     let silence = (*log.leader_seen.borrow())?.elapsed();
     let mut nodes = state.all::<Node>();
     let node = nodes.find(|it| it.manager.as_ref().is_some_and(|it| it.raft == former))?;
-    let millis = u64::try_from(silence.as_millis()).ok()?;
+    let millis = u64::try_from(silence.min(COUNTED).as_millis()).ok()?;
     let time = Time(log.clock.now().0.saturating_sub(millis));
     (silence < ELECTION && node.status.state == NodeState::Ready).then_some((node.id, time))
 }

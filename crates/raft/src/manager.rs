@@ -5,6 +5,7 @@
 //! and its manager drafts it again.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use control::command::CommandError;
 use control::{
@@ -144,6 +145,12 @@ impl Manager {
     /// Whether this manager is the leader.
     pub fn leads(&self) -> bool {
         self.log.leadership().borrow().is_leader()
+    }
+
+    /// Time since a follower has last answered this manager as the leader; `None` if it never has.
+    #[must_use]
+    pub fn silence(&self, member: u64) -> Option<Duration> {
+        self.log.contacts.silence(member)
     }
 
     /// The present leader, and its changes.

@@ -1,5 +1,6 @@
 //! openraft's requests to other members.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -28,6 +29,24 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) durable: Durable,
     pub(crate) write_format: WriteFormat,
+    pub(crate) contacts: Contacts,
+}
+
+/// Time of each follower's last answer to this member as the leader. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Contacts(Arc<Mutex<BTreeMap<u64, Instant>>>);
+
+impl Contacts {
+    fn record(&self, member: u64) {
+        let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        times.insert(member, Instant::now());
+    }
+
+    /// Time since the last answer; `None` without one.
+    pub(crate) fn silence(&self, member: u64) -> Option<Duration> {
+        let times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        times.get(&member).map(Instant::elapsed)
+    }
 }
 
 /// Sends requests to one member.
@@ -36,6 +55,7 @@ pub(crate) struct MemberClient {
     to: Member,
     durable: Durable,
     write_format: WriteFormat,
+    contacts: Contacts,
     /// The present `AppendEntries` request. openraft gives up after the heartbeat interval, 100 ms, and sends the same
     /// request again: a large entry would never arrive, nor any answer from a distant member. The mutex only makes the
     /// future `Sync`.
@@ -123,6 +143,7 @@ impl RaftNetworkFactory<Types> for Network {
             to: Member { id, address },
             durable: self.durable.clone(),
             write_format: self.write_format.clone(),
+            contacts: self.contacts.clone(),
             under_way: Mutex::default(),
         }
     }
@@ -153,7 +174,9 @@ impl RaftNetwork<Types> for MemberClient {
         let (_, request) = under_way.insert(same.unwrap_or_else(|| (sent, send())));
         let answer: Answered<AppendAnswer> = request.answered().await;
         *under_way = None;
-        answer?.map(Into::into).map_err(|()| no_answer())
+        let answer = answer?;
+        self.contacts.record(self.to.id);
+        answer.map(Into::into).map_err(|()| no_answer())
     }
 
     async fn install_snapshot(

@@ -15,7 +15,7 @@ use crate::leadership;
 use crate::log::Log;
 use crate::log_size;
 use crate::machine::Machine;
-use crate::network::Network;
+use crate::network::{Contacts, Network};
 use crate::proposals;
 use crate::rekey;
 use crate::seal::Key;
@@ -80,7 +80,9 @@ impl Log {
         writer.set_saved(machine.saved());
         let durable = writer.durable().clone();
         machine.set_log(&durable, &write_format);
+        let contacts = Contacts::default();
         let network = Network {
+            contacts: contacts.clone(),
             transport: transport.clone(),
             durable: durable.clone(),
             write_format: write_format.clone(),
@@ -120,6 +122,7 @@ impl Log {
             leader_seen,
             refused,
             is_transferring,
+            contacts,
             durable,
             write_format,
             files: closing,

@@ -15,6 +15,28 @@ const LEADERLESS: Duration = Duration::from_secs(2);
 const REFUSED: Duration = Duration::from_secs(4);
 
 #[test]
+fn restarts_of_the_leader_replace_no_task() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let mut lab = five("restarts")?;
+    lab.serve_web(5, &[])?;
+    let tasks = |lab: &Lab| lab.netctl("n1", &["service", "ps", "--quiet", "web"]);
+    let before = tasks(&lab)?;
+    for _ in 0..3 {
+        let leader = lab.leader()?;
+        lab.stop(&leader)?;
+        lab.start(&leader)?;
+        lab.wait_managers(3)?;
+        ensure!(lab.leader()? != leader, "{leader} has not resigned");
+    }
+    ensure!(tasks(&lab)? == before, "tasks were replaced");
+    all_answer(&lab)?;
+    lab.down()
+}
+
+#[test]
 fn new_leader_is_elected_after_a_loss() -> Result<()> {
     if !can_make_labs() {
         return Ok(());

@@ -79,6 +79,9 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         let stored = (images.clone(), containers.clone());
         cluster::start((config, managed), stored, (live, others), agent.states())
     });
+    if let Some(place) = &place {
+        agent.rejoin(place.desired_state.clone()).await;
+    }
     agent.reload().await;
 
     let (stop, stopped) = oneshot::channel::<()>();

@@ -17,14 +17,12 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::NodeContext;
+use super::leader_search::LeaderSearch;
 use super::state_dir::GossipSettings;
 use super::{blobs, task_logs, tunnels};
 
 /// Interval that managers expect.
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// Delay before the next manager is tried: the first one, doubled up to [`MAX_DELAY`].
-const MIN_DELAY: Duration = Duration::from_millis(50);
-const MAX_DELAY: Duration = Duration::from_secs(1);
 /// How long managers must deny that they know this node before its tasks end: one manager may have been behind.
 const REMOVED: Duration = Duration::from_secs(10);
 /// Timeout for telling the leader that this node leaves.
@@ -134,10 +132,7 @@ impl SessionHandle {
 /// State that outlives a session.
 #[derive(Debug, Default)]
 struct Progress {
-    /// Address of the manager of the present session.
-    present: String,
-    /// Address of the leader, as the last manager has named it.
-    leader: Option<String>,
+    search: LeaderSearch,
     /// Statuses that have not been sent yet.
     unsent: BTreeMap<Id, TaskStatus>,
     /// Time of the first of the answers that the node was removed.
@@ -148,28 +143,23 @@ impl LeaderSession {
     /// Connects to one manager after the other until the node leaves.
     pub(super) async fn run(mut self) {
         let mut progress = Progress::default();
-        let (mut turn, mut delay) = (0, MIN_DELAY);
         let mut observed = self.context.observed.subscribe();
         let _ = observed.wait_for(Option::is_some).await;
         while !*self.leaving.borrow() {
             let managers = self.updates.managers.borrow().clone();
-            turn += 1;
-            let next = managers.get(turn % managers.len().max(1)).cloned();
-            let Some(address) = progress.leader.take().or(next) else {
+            let Some(address) = progress.search.next(&managers) else {
                 warn!("no address of a manager is known");
                 return;
             };
-            progress.present.clone_from(&address);
             let tls = self.tls.clone();
             let opening = rpc::session(&address, &tls);
             let opened = collecting(&mut self.reports, &mut progress, opening).await;
             let ended = match opened {
-                Ok(session) => self.talk(session, &mut progress, &mut delay).await,
+                Ok(session) => self.talk(session, &mut progress).await,
                 Err(error) => Err(error),
             };
             match ended {
-                // Another manager leads.
-                Ok(()) if progress.leader.as_ref().is_some_and(|it| *it != address) => continue,
+                Ok(()) if progress.search.is_redirected() => continue,
                 Ok(()) => {}
                 Err(error) => {
                     debug!(address, %error, "no session with this manager");
@@ -177,8 +167,8 @@ impl LeaderSession {
                     self.check_removal(&error, &mut progress);
                 }
             }
+            let delay = progress.search.delay(Instant::now());
             collecting(&mut self.reports, &mut progress, sleep(delay)).await;
-            delay = (delay * 2).min(MAX_DELAY);
         }
     }
 
@@ -209,7 +199,6 @@ impl LeaderSession {
         &mut self,
         session: Session<FromNode, FromManager>,
         progress: &mut Progress,
-        delay: &mut Duration,
     ) -> Result<(), Error> {
         let Session {
             mut sender,
@@ -252,7 +241,7 @@ impl LeaderSession {
                 message = receiver.next() => match message {
                     Err(Error::Closed) => return Ok(()),
                     message => if self.handle(message?, progress) {
-                        *delay = MIN_DELAY;
+                        progress.search.found();
                     },
                 },
                 _ = heartbeat.tick() => {
@@ -283,7 +272,7 @@ impl LeaderSession {
         match message {
             FromManager::Heartbeat => return false,
             FromManager::Managers { leader, all } => {
-                progress.leader = leader;
+                progress.search.handle_leader(leader);
                 if !all.is_empty() {
                     self.updates.managers.send_if_modified(|known| {
                         let is_new = *known != all;
@@ -312,7 +301,7 @@ impl LeaderSession {
                 self.updates.encryption.send_replace(Some(encryption));
             }
             FromManager::Assignment(assignment) => {
-                let leader = (progress.present.clone(), self.tls.clone());
+                let leader = (progress.search.present().to_owned(), self.tls.clone());
                 self.context.images.set_leader(leader);
                 let tasks = assignment.tasks().count();
                 info!(tasks, "the leader has sent the node's assignment");
@@ -330,11 +319,11 @@ impl LeaderSession {
                 }
             }
             FromManager::SendLogs(request) => {
-                let (leader, tls) = (progress.present.clone(), self.tls.clone());
+                let (leader, tls) = (progress.search.present().to_owned(), self.tls.clone());
                 tokio::spawn(task_logs::send(leader, tls, request, self.executor.clone()));
             }
             FromManager::SendBlob(request) => {
-                let (leader, tls) = (progress.present.clone(), self.tls.clone());
+                let (leader, tls) = (progress.search.present().to_owned(), self.tls.clone());
                 tokio::spawn(blobs::send(
                     leader,
                     tls,
@@ -343,7 +332,7 @@ impl LeaderSession {
                 ));
             }
             FromManager::OpenTunnel(request) => {
-                let (leader, tls) = (progress.present.clone(), self.tls.clone());
+                let (leader, tls) = (progress.search.present().to_owned(), self.tls.clone());
                 let socket = self.context.config.socket.clone();
                 tokio::spawn(tunnels::accept(leader, tls, request, socket));
             }

@@ -12,6 +12,9 @@ use tokio::time::{MissedTickBehavior, interval};
 
 /// Interval at which gossip is checked.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// A manager that has answered the leader within this time is alive, whatever gossip says: after a restart it takes part
+/// in Raft before it gossips and has found the leader. Shorter than gossip needs to notice a failure.
+const RAFT_SILENCE: Duration = Duration::from_millis(500);
 
 /// Runs until it is dropped.
 pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<members::Cluster>>) {
@@ -31,10 +34,15 @@ pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<members
             let name = node.description.hostname.parse().ok()?;
             Some(snapshot.liveness.get(&name)?.presence)
         };
+        let follows = |node: &Node| {
+            let member = node.manager.as_ref();
+            let silence = member.and_then(|it| manager.silence(it.raft));
+            silence.is_some_and(|it| it < RAFT_SILENCE)
+        };
         for node in manager.state().all::<Node>() {
             let gossip = match presence(node) {
-                Some(Presence::Dead | Presence::Left) => GossipState::Dead,
-                Some(Presence::Alive) | None => GossipState::Alive,
+                Some(Presence::Dead | Presence::Left) if !follows(node) => GossipState::Dead,
+                Some(_) | None => GossipState::Alive,
             };
             if reported.insert(node.id, gossip).unwrap_or_default() != gossip {
                 manager.report(NodeReport::Gossip(node.id, gossip)).await;

@@ -105,6 +105,11 @@ impl ManagerRuntime {
         }
     }
 
+    /// Has another manager take over if this one leads.
+    pub(super) async fn resign(&self) {
+        self.log.resign().await;
+    }
+
     /// Returns when the files are closed. The other managers elect a new leader if this one led.
     pub(super) async fn close(self) {
         self.log.close().await;

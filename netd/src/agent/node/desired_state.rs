@@ -3,7 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use dataplane::Dataplane;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep_until};
 use tracing::info;
 
 use super::NodeAgent;
@@ -16,6 +20,29 @@ use crate::topology::LoadError;
 const PART_WAIT: Duration = Duration::from_secs(1);
 
 impl NodeAgent {
+    /// Opens the data plane, and joins gossip meanwhile. After an upgrade the kernel verifies all programs, which takes
+    /// longer than other nodes wait for this one. An error is left to the first pass, which tries again and reports it.
+    pub(in crate::agent) async fn rejoin(&mut self, mut desired: watch::Receiver<DesiredState>) {
+        let (runtime, settings) = (Handle::current(), self.settings());
+        let mut opening = spawn_blocking(move || runtime.block_on(Dataplane::open(settings)));
+        let opened = loop {
+            let due = self.part_due.filter(|it| *it > Instant::now());
+            tokio::select! {
+                opened = &mut opening => break opened,
+                Ok(()) = desired.changed() => {
+                    self.desired_state = desired.borrow_and_update().clone();
+                }
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+            }
+            if self.desired_state.gossip.is_some() {
+                self.take_desired_state().await;
+            }
+        };
+        if let Ok(Ok(opened)) = opened {
+            self.keep(opened);
+        }
+    }
+
     /// Takes a new desired state, then makes a pass.
     pub(in crate::agent) async fn follow(&mut self, desired_state: DesiredState) {
         if desired_state.encryption != self.desired_state.encryption {

@@ -74,25 +74,31 @@ impl NodeAgent {
 
     async fn open(&mut self) -> Result<(), Vec<Problem>> {
         if self.dataplane.is_none() {
-            let settings = Settings {
-                instance: self.config.instance.clone(),
-                bpffs: self.config.bpffs.clone(),
-                state_dir: self.config.state_dir.clone(),
-                flow_capacity: self.config.flow_capacity,
-                replace_layout: self.config.replace_layout,
-                attach: self.config.attach,
-                forwards_for_others: self.config.forwards_for_others,
-            };
-            let opened = Dataplane::open(settings)
-                .await
-                .map_err(|error| error.problems)?;
-            info!(instance = %self.config.instance, "data plane opened");
-            if self.peers.is_none() {
-                forget_others(&opened);
-            }
-            self.dataplane = Some(opened);
+            let opened = Dataplane::open(self.settings()).await;
+            self.keep(opened.map_err(|error| error.problems)?);
         }
         self.listen()
+    }
+
+    pub(super) fn settings(&self) -> Settings {
+        Settings {
+            instance: self.config.instance.clone(),
+            bpffs: self.config.bpffs.clone(),
+            state_dir: self.config.state_dir.clone(),
+            flow_capacity: self.config.flow_capacity,
+            replace_layout: self.config.replace_layout,
+            attach: self.config.attach,
+            forwards_for_others: self.config.forwards_for_others,
+        }
+    }
+
+    /// Takes a data plane that has just been opened.
+    pub(super) fn keep(&mut self, opened: Dataplane) {
+        info!(instance = %self.config.instance, "data plane opened");
+        if self.peers.is_none() {
+            forget_others(&opened);
+        }
+        self.dataplane = Some(opened);
     }
 
     /// Makes sure that changes of the node's interfaces, and of what netd has set up, call for a pass.

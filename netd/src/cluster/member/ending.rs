@@ -37,6 +37,7 @@ impl MemberTask {
         self.renewal.cancel();
         match ending {
             Ending::Close => {
+                self.manager.resign().await;
                 // The worker gets no assignment without tasks: they continue to run.
                 self.session.abort();
                 self.manager.close().await;

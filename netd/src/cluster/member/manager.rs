@@ -67,6 +67,12 @@ impl ManagerSlot {
         }
     }
 
+    pub(super) async fn resign(&self) {
+        if let Some(runtime) = &self.runtime {
+            runtime.resign().await;
+        }
+    }
+
     pub(super) async fn close(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.close().await;
