@@ -159,7 +159,7 @@ pub fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>> {
         Measurement::Pull => containers::pull(effort),
         Measurement::ShimMemory => containers::memory(),
         Measurement::Encrypted => encrypted::run(effort),
-        Measurement::Api => containers::api(effort),
+        Measurement::Api => containers::api(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Docker's API with many services and a long log, against Docker's daemon.
 
 use std::io::{BufReader, Write as _};
+use std::ops::Range;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,14 +12,17 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use super::{IMAGE, lab};
+use crate::bench::cpu::Idle;
+use crate::bench::progress;
 use crate::bench::report::{Row, median};
-use crate::bench::{Effort, progress};
 use crate::dockerd::Dockerd;
 use crate::http;
 
 const SERVICES: usize = 10_000;
 /// Services that are changed or shown one by one.
-const SOME: usize = 1_000;
+const SOME: usize = 5_000;
+/// netd and dockerd take turns, each with a part of the requests: the speed of a machine changes within seconds.
+const ROUNDS: usize = 5;
 /// Clients that connect for each request. They wait for the disk too often to keep two processors busy.
 const FEW: Clients = Clients {
     count: 16,
@@ -43,8 +47,17 @@ struct Clients {
 /// A request: method, path and body.
 type Request = (&'static str, String, Option<Value>);
 
+/// One round of one daemon.
+#[derive(Clone, Copy)]
+struct Sample {
+    /// Operations per second.
+    rate: f64,
+    /// CPU time of the machine per operation, in seconds.
+    cpu: f64,
+}
+
 /// Requests per second and bytes of a log per second, of both.
-pub(in crate::bench) fn run(effort: &Effort) -> Result<Vec<Row>> {
+pub(in crate::bench) fn run() -> Result<Vec<Row>> {
     progress("api: 10,000 services by Docker's API");
     let lab = lab("api")?;
     let docker = Dockerd::start(&lab)?;
@@ -52,9 +65,9 @@ pub(in crate::bench) fn run(effort: &Effort) -> Result<Vec<Row>> {
     docker.run(&["swarm", "init", "--advertise-addr", "127.0.0.1"])?;
     let (own, other) = (lab.socket("n1"), docker.socket());
     let mut rows = Vec::new();
-    let mut compare = |variant: &str, unit, measure: &dyn Fn(&Path) -> Result<Vec<f64>>| {
-        let (ours, theirs) = (measure(&own)?, measure(&other)?);
-        let row = compared((variant, unit), &ours, &theirs)?;
+    let mut compare = |variant: &str, unit, measure: &dyn Fn(&Path, usize) -> Result<Sample>| {
+        let rounds = (0..ROUNDS).map(|round| Ok((measure(&own, round)?, measure(&other, round)?)));
+        let row = compared((variant, unit), &rounds.collect::<Result<Vec<_>>>()?)?;
         progress(&format!(
             "  {variant}: {:.0} {unit}, dockerd {:.0}",
             row.ours,
@@ -64,58 +77,46 @@ pub(in crate::bench) fn run(effort: &Effort) -> Result<Vec<Row>> {
         Ok::<_, anyhow::Error>(())
     };
     // A request without work: the upper limit for all others of these clients.
-    compare("ping", "1/s", &|socket| {
+    compare("ping", "1/s", &|socket, round| {
         let ping = |_| ("GET", "/_ping".to_owned(), None);
-        Ok(vec![rate(socket, (FEW, SERVICES), ping)?])
+        requests(socket, (FEW, part(SERVICES, round)), ping)
     })?;
-    compare("create", "1/s", &|socket| {
-        Ok(vec![rate(socket, (FEW, SERVICES), create)?])
+    compare("create", "1/s", &|socket, round| {
+        requests(socket, (FEW, part(SERVICES, round)), create)
     })?;
-    compare("list", "1/s", &|socket| {
-        let list = |_| ("GET", "/v1.41/services".to_owned(), None);
-        let once = |_| Ok(1.0 / timed(socket, &list(0))?);
-        (0..effort.rounds.max(3)).map(once).collect()
+    compare("list", "1/s", &|socket, _| {
+        sample(1.0, || list(socket).map(drop))
     })?;
-    compare("inspect", "1/s", &|socket| {
+    compare("inspect", "1/s", &|socket, round| {
         let inspect = |number| ("GET", format!("/v1.41/services/s-{number}"), None);
-        Ok(vec![rate(socket, (FEW, SOME), inspect)?])
+        requests(socket, (FEW, part(SOME, round)), inspect)
     })?;
-    compare("tasks", "1/s", &|socket| {
+    compare("tasks", "1/s", &|socket, round| {
         let tasks = |number| {
             let filters = format!("%7B%22service%22:[%22s-{number}%22]%7D");
             ("GET", format!("/v1.41/tasks?filters={filters}"), None)
         };
-        Ok(vec![rate(socket, (FEW, SOME), tasks)?])
+        requests(socket, (FEW, part(SOME, round)), tasks)
     })?;
-    compare("update", "1/s", &|socket| {
-        let services = ask(socket, &("GET", "/v1.41/services".to_owned(), None))?;
-        let services: Vec<Value> = serde_json::from_slice(&services)?;
-        let update = |number: usize| {
-            let service = &services[number];
-            let mut spec = service["Spec"].clone();
-            spec["Labels"]["changed"] = json!("yes");
-            let (id, version) = (&service["ID"], &service["Version"]["Index"]);
-            let id = id.as_str().unwrap_or_default();
-            let path = format!("/v1.41/services/{id}/update?version={version}");
-            ("POST", path, Some(spec))
-        };
-        Ok(vec![rate(socket, (FEW, SOME), update)?])
+    compare("update", "1/s", &|socket, round| {
+        let services: Vec<Value> = serde_json::from_slice(&list(socket)?)?;
+        requests(socket, (FEW, part(SOME, round)), |number| {
+            update(&services[number], round)
+        })
     })?;
-    compare("create-saturated", "1/s", &|socket| {
+    compare("create-saturated", "1/s", &|socket, round| {
         let another = |number| create(SERVICES + number);
-        Ok(vec![rate(socket, (MANY, SERVICES), another)?])
+        requests(socket, (MANY, part(SERVICES, round)), another)
     })?;
-    compare("logs", "MB/s", &|socket| {
-        let host = format!("unix://{}", socket.display());
-        let write = format!("yes {} | head -n {LINES}", "x".repeat(99));
-        let run = [
-            "--host", &host, "run", "--name", "log", IMAGE, "sh", "-c", &write,
-        ];
-        ensure!(crate::command::run("docker", &run)?.len() == 100 * LINES);
-        let path = "/v1.41/containers/log/logs?stdout=1";
-        let read =
-            |_| Ok((100 * LINES) as f64 / 1e6 / timed(socket, &("GET", path.to_owned(), None))?);
-        (0..effort.rounds.max(3)).map(read).collect()
+    write_log(&own)?;
+    write_log(&other)?;
+    compare("logs", "MB/s", &|socket, _| {
+        let logs = (
+            "GET",
+            "/v1.41/containers/log/logs?stdout=1".to_owned(),
+            None,
+        );
+        sample((100 * LINES) as f64 / 1e6, || ask(socket, &logs).map(drop))
     })?;
     docker.stop()?;
     lab.netctl("n1", &["container", "rm", "--force", "log"])?;
@@ -133,29 +134,72 @@ fn create(number: usize) -> Request {
     ("POST", "/v1.41/services/create".to_owned(), Some(spec))
 }
 
-/// Rates, and ours ÷ Docker's.
-fn compared((variant, unit): (&str, &'static str), ours: &[f64], theirs: &[f64]) -> Result<Row> {
-    let (own, _) = median(ours).context("something was measured")?;
-    let (other, _) = median(theirs).context("something was measured")?;
+fn update(service: &Value, round: usize) -> Request {
+    let mut spec = service["Spec"].clone();
+    spec["Labels"]["changed"] = json!(round.to_string());
+    let (id, version) = (&service["ID"], &service["Version"]["Index"]);
+    let id = id.as_str().unwrap_or_default();
+    let path = format!("/v1.41/services/{id}/update?version={version}");
+    ("POST", path, Some(spec))
+}
+
+fn list(socket: &Path) -> Result<Vec<u8>> {
+    ask(socket, &("GET", "/v1.41/services".to_owned(), None))
+}
+
+/// Runs a container named `log` that writes [`LINES`] lines.
+fn write_log(socket: &Path) -> Result<()> {
+    let host = format!("unix://{}", socket.display());
+    let write = format!("yes {} | head -n {LINES}", "x".repeat(99));
+    let run = [
+        "--host", &host, "run", "--name", "log", IMAGE, "sh", "-c", &write,
+    ];
+    ensure!(crate::command::run("docker", &run)?.len() == 100 * LINES);
+    Ok(())
+}
+
+/// The numbers below `count` that belong to a round.
+const fn part(count: usize, round: usize) -> Range<usize> {
+    count * round / ROUNDS..count * (round + 1) / ROUNDS
+}
+
+/// The median rates, and the median of Docker's CPU time per operation ÷ ours.
+fn compared((variant, unit): (&str, &'static str), rounds: &[(Sample, Sample)]) -> Result<Row> {
+    let middle = |of: fn(&(Sample, Sample)) -> f64| {
+        median(&rounds.iter().map(of).collect::<Vec<_>>()).context("something was measured")
+    };
+    let (ratio, spread) = middle(|(ours, theirs)| theirs.cpu / ours.cpu)?;
     Ok(Row {
         peer: Some("dockerd".to_owned()),
-        peer_value: Some(other),
-        ratio: Some(own / other),
-        ..Row::absolute("api", variant, own, unit)
+        peer_value: Some(middle(|(_, theirs)| theirs.rate)?.0),
+        ratio: Some(ratio),
+        cpu_ns_per_op: Some(middle(|(ours, _)| ours.cpu)?.0 * 1e9),
+        spread: Some(spread),
+        ..Row::absolute("api", variant, middle(|(ours, _)| ours.rate)?.0, unit)
     })
 }
 
-/// Requests per second of several clients at once, for all numbers below `count`.
-fn rate(
+/// Measures work that consists of so many operations.
+fn sample(operations: f64, work: impl FnOnce() -> Result<()>) -> Result<Sample> {
+    let (idle, begin) = (Idle::now()?, Instant::now());
+    work()?;
+    let wall = begin.elapsed().as_secs_f64();
+    Ok(Sample {
+        rate: operations / wall,
+        cpu: Idle::now()?.busy_since(idle, wall) / operations,
+    })
+}
+
+/// Has several clients at once make one request for each of the numbers.
+fn requests(
     socket: &Path,
-    (clients, count): (Clients, usize),
+    (clients, numbers): (Clients, Range<usize>),
     request: impl Fn(usize) -> Request,
-) -> Result<f64> {
+) -> Result<Sample> {
     // Clients share the processors with the daemon, and should take little of them.
-    let requests = (0..count).map(|number| encode(&request(number), clients.connection));
+    let requests = numbers.map(|number| encode(&request(number), clients.connection));
     let requests = requests.collect::<Result<Vec<_>>>()?;
     let next = AtomicUsize::new(0);
-    let begin = Instant::now();
     let work = || {
         let mut kept = None;
         while let Some(request) = requests.get(next.fetch_add(1, Ordering::Relaxed)) {
@@ -165,18 +209,13 @@ fn rate(
         }
         Ok(())
     };
-    thread::scope(|scope| {
-        let clients: Vec<_> = (0..clients.count).map(|_| scope.spawn(work)).collect();
-        let mut ended = clients.into_iter().map(|it| it.join());
-        ended.try_for_each(|it| it.unwrap_or_else(|_| bail!("a client has panicked")))
-    })?;
-    Ok(count as f64 / begin.elapsed().as_secs_f64())
-}
-
-fn timed(socket: &Path, request: &Request) -> Result<f64> {
-    let begin = Instant::now();
-    ask(socket, request)?;
-    Ok(begin.elapsed().as_secs_f64())
+    sample(requests.len() as f64, || {
+        thread::scope(|scope| {
+            let clients: Vec<_> = (0..clients.count).map(|_| scope.spawn(work)).collect();
+            let mut ended = clients.into_iter().map(|it| it.join());
+            ended.try_for_each(|it| it.unwrap_or_else(|_| bail!("a client has panicked")))
+        })
+    })
 }
 
 fn connect(socket: &Path) -> Result<BufReader<UnixStream>> {
