@@ -60,6 +60,7 @@ mod seal;
 mod snapshot;
 mod start;
 mod store;
+mod succession;
 mod transport;
 mod wal;
 mod wire;

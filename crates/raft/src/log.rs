@@ -15,12 +15,11 @@ use tokio::time::{self, Instant};
 
 use crate::clock::Clock;
 use crate::durable::Durable;
-use crate::elections::{HEARTBEAT, LEASE};
+use crate::elections::LEASE;
 use crate::events::{Committed, StateEvent, StateEvents};
 use crate::host::Host;
 use crate::leadership::Leadership;
 use crate::network::{self, PendingRequest};
-use crate::pre_vote;
 use crate::proposals::Proposal;
 use crate::rekey::Rekey;
 use crate::transport::{Member, Transport};
@@ -31,8 +30,6 @@ mod requests;
 
 /// Timeout of all operations that need a quorum.
 pub(crate) const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
-/// Longest delay of a leader's shutdown. An election takes up to 1.2 s.
-const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The replicated log. Clones share it.
 #[derive(Clone)]
@@ -215,27 +212,6 @@ impl Log {
     /// Transfers the leadership to another manager, if there is one that can take it. Proposals and reads wait
     /// meanwhile: followers would take either for a heartbeat.
     pub async fn transfer_leadership(&self) {
-        self.transfer_until(time::sleep(QUORUM_TIMEOUT)).await;
-    }
-
-    /// Transfers the leadership before this manager stops, so that it finds a leader as soon as it has restarted. Returns
-    /// early if the others stop too, or cannot go on alone.
-    pub async fn resign(&self) {
-        let voters = self.members().iter().filter(|it| it.votes).count();
-        if voters < 3 || !self.leadership.borrow().is_leader() {
-            return;
-        }
-        let transport = (&*self.transport, self.write_format.format());
-        let deserted = async {
-            while pre_vote::reaches_quorum(&self.raft, transport).await {
-                time::sleep(HEARTBEAT).await;
-            }
-        };
-        self.transfer_until(time::timeout(RESIGN_TIMEOUT, deserted))
-            .await;
-    }
-
-    async fn transfer_until(&self, end: impl Future) {
         let set_transferring = |is_transferring: bool| {
             self.raft.runtime_config().heartbeat(!is_transferring);
             self.is_transferring.send_replace(is_transferring);
@@ -244,10 +220,7 @@ impl Log {
         let mut leadership = self.leadership();
         let gone = leadership.wait_for(|now| matches!(now, Leadership::Follower(_)));
         // Without a new leader this manager remains the leader.
-        tokio::select! {
-            _ = gone => {}
-            _ = end => {}
-        }
+        let _ = time::timeout(QUORUM_TIMEOUT, gone).await;
         set_transferring(false);
     }
 

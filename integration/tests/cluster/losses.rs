@@ -29,7 +29,7 @@ fn restarts_of_the_leader_replace_no_task() -> Result<()> {
         lab.stop(&leader)?;
         lab.start(&leader)?;
         lab.wait_managers(3)?;
-        ensure!(lab.leader()? != leader, "{leader} has not resigned");
+        ensure!(lab.leader()? != leader, "{leader} has no successor");
     }
     ensure!(tasks(&lab)? == before, "tasks were replaced");
     all_answer(&lab)?;

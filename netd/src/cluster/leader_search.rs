@@ -30,7 +30,7 @@ impl LeaderSearch {
 
     /// Notes the leader that the present manager names.
     pub(super) fn handle_leader(&mut self, leader: Option<String>) {
-        // One that names itself and closes the session does not lead: it has restarted, or lost its quorum.
+        // When a session with the leader ends, the leader may be gone: another manager knows sooner than a timeout.
         self.named = leader.filter(|it| *it != self.present);
     }
 

@@ -105,9 +105,14 @@ impl ManagerRuntime {
         }
     }
 
-    /// Has another manager take over if this one leads.
-    pub(super) async fn resign(&self) {
-        self.log.resign().await;
+    /// Closes the manager before netd stops. A leader waits for its successor.
+    pub(super) async fn resign(self) {
+        let (log, led) = (self.log.clone(), self.manager.leads());
+        // The others begin an election as soon as this manager refuses their connections.
+        self.close().await;
+        if led {
+            log.wait_for_successor().await;
+        }
     }
 
     /// Returns when the files are closed. The other managers elect a new leader if this one led.

@@ -105,35 +105,16 @@ async fn a_leader_that_transfers_its_leadership_becomes_a_follower() {
 }
 
 #[tokio::test]
-async fn leader_that_resigns_has_a_successor_that_hears_from_it() {
-    let cluster = Cluster::of(3).await;
+async fn leader_knows_which_followers_are_silent() {
+    let cluster = Cluster::of(2).await;
     let leader = cluster.leader().await;
-    leader.resign().await;
-    let leadership = leader.leadership().borrow().clone();
-    assert!(matches!(leadership, Leadership::Follower(_)));
-    let next = cluster.leader().await;
-    let heard = async {
-        while next.contacts.silence(leader.id).is_none() {
-            time::sleep(HEARTBEAT).await;
-        }
-    };
-    timeout(QUORUM_TIMEOUT, heard).await.unwrap();
-    cluster.kill(leader.id);
-    time::sleep(5 * HEARTBEAT).await;
-    assert!(next.contacts.silence(leader.id).unwrap() > 2 * HEARTBEAT);
-}
-
-#[tokio::test]
-async fn leader_does_not_wait_for_a_successor_if_there_can_be_none() {
-    for (managers, killed) in [(1, 0), (2, 0), (3, 2)] {
-        let cluster = Cluster::of(managers).await;
-        let leader = cluster.leader().await;
-        for follower in cluster.followers().await.iter().take(killed) {
-            cluster.kill(follower.id);
-        }
-        let resigned = timeout(RESIGN_TIMEOUT / 2, leader.resign()).await;
-        assert!(resigned.is_ok(), "{managers} managers");
-    }
+    let follower = cluster.followers().await[0].id;
+    let begin = Instant::now();
+    add(&leader, 7).await.unwrap();
+    assert!(leader.contacts.silence(follower).unwrap() <= begin.elapsed());
+    cluster.kill(follower);
+    time::sleep(LEASE).await;
+    assert!(leader.contacts.silence(follower).unwrap() > LEASE / 2);
 }
 
 #[tokio::test]

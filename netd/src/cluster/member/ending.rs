@@ -40,7 +40,6 @@ impl MemberTask {
                 self.manager.resign().await;
                 // The worker gets no assignment without tasks: they continue to run.
                 self.session.abort();
-                self.manager.close().await;
                 self.node.lock
             }
             Ending::Leave => {

@@ -67,8 +67,8 @@ impl ManagerSlot {
         }
     }
 
-    pub(super) async fn resign(&self) {
-        if let Some(runtime) = &self.runtime {
+    pub(super) async fn resign(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
             runtime.resign().await;
         }
     }
