@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
@@ -19,10 +19,15 @@ use crate::dockerd::Dockerd;
 use crate::http;
 
 const SERVICES: usize = 10_000;
-/// Services that are changed or shown one by one.
+/// Services that are changed.
 const SOME: usize = 5_000;
 /// netd and dockerd take turns, each with a part of the requests: the speed of a machine changes within seconds.
 const ROUNDS: usize = 5;
+/// Requests that only read, and lists of all services, in a round: idle time is counted in steps of 10 ms.
+const READS: usize = 5_000;
+const LISTS: usize = 5;
+/// Time after a round that counts towards its CPU time: daemons finish snapshots and garbage collection.
+const AFTERWARDS: Duration = Duration::from_millis(200);
 /// Clients that connect for each request. They wait for the disk too often to keep two processors busy.
 const FEW: Clients = Clients {
     count: 16,
@@ -77,26 +82,28 @@ pub(in crate::bench) fn run() -> Result<Vec<Row>> {
         Ok::<_, anyhow::Error>(())
     };
     // A request without work: the upper limit for all others of these clients.
-    compare("ping", "1/s", &|socket, round| {
+    compare("ping", "1/s", &|socket, _| {
         let ping = |_| ("GET", "/_ping".to_owned(), None);
-        requests(socket, (FEW, part(SERVICES, round)), ping)
+        requests(socket, (FEW, 0..READS), ping)
     })?;
     compare("create", "1/s", &|socket, round| {
         requests(socket, (FEW, part(SERVICES, round)), create)
     })?;
     compare("list", "1/s", &|socket, _| {
-        sample(1.0, || list(socket).map(drop))
+        sample(LISTS as f64, || {
+            (0..LISTS).try_for_each(|_| list(socket).map(drop))
+        })
     })?;
-    compare("inspect", "1/s", &|socket, round| {
+    compare("inspect", "1/s", &|socket, _| {
         let inspect = |number| ("GET", format!("/v1.41/services/s-{number}"), None);
-        requests(socket, (FEW, part(SOME, round)), inspect)
+        requests(socket, (FEW, 0..READS), inspect)
     })?;
-    compare("tasks", "1/s", &|socket, round| {
+    compare("tasks", "1/s", &|socket, _| {
         let tasks = |number| {
             let filters = format!("%7B%22service%22:[%22s-{number}%22]%7D");
             ("GET", format!("/v1.41/tasks?filters={filters}"), None)
         };
-        requests(socket, (FEW, part(SOME, round)), tasks)
+        requests(socket, (FEW, 0..READS), tasks)
     })?;
     compare("update", "1/s", &|socket, round| {
         let services: Vec<Value> = serde_json::from_slice(&list(socket)?)?;
@@ -184,9 +191,11 @@ fn sample(operations: f64, work: impl FnOnce() -> Result<()>) -> Result<Sample> 
     let (idle, begin) = (Idle::now()?, Instant::now());
     work()?;
     let wall = begin.elapsed().as_secs_f64();
+    thread::sleep(AFTERWARDS);
+    let busy = Idle::now()?.busy_since(idle, begin.elapsed().as_secs_f64());
     Ok(Sample {
         rate: operations / wall,
-        cpu: Idle::now()?.busy_since(idle, wall) / operations,
+        cpu: busy / operations,
     })
 }
 
