@@ -35,16 +35,17 @@ impl Log {
         let transport = (&*self.transport, self.write_format.format());
         let mut answers = JoinSet::new();
         for other in voters.iter().filter(|it| it.member.id != self.id) {
-            let mut request = network::ask(transport, &other.member, Request::Presence);
+            // Every release answers this, and only a leader with an index.
+            let mut request = network::ask(transport, &other.member, Request::ReadIndex);
             answers.spawn(timeout(10 * INTERVAL, async move {
-                request.answer::<bool>().await
+                request.answer::<Option<u64>>().await
             }));
         }
         let mut present = 0;
         while let Some(answer) = answers.join_next().await {
             match answer {
-                Ok(Ok(Ok(Some(true)))) => return false,
-                Ok(Ok(Ok(Some(false)))) => present += 1,
+                Ok(Ok(Ok(Some(Some(_))))) => return false,
+                Ok(Ok(Ok(Some(None)))) => present += 1,
                 _ => {}
             }
         }
@@ -54,7 +55,6 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::testing::Cluster;
 
     #[tokio::test]
@@ -63,7 +63,8 @@ mod tests {
         let (leader, others) = (cluster.leader().await, cluster.followers().await);
         cluster.close(leader.id).await;
         leader.wait_for_successor().await;
-        assert!(others.iter().any(|it| it.leadership().borrow().is_leader()));
+        let leads = |it: &crate::Log| it.raft.metrics().borrow().current_leader == Some(it.id);
+        assert!(others.iter().any(leads));
     }
 
     #[tokio::test]
