@@ -50,6 +50,7 @@ mod machine;
 mod manager;
 mod members;
 mod network;
+mod poll;
 mod pre_vote;
 mod proposals;
 mod record;

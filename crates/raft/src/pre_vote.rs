@@ -7,14 +7,13 @@
 use std::collections::BTreeSet;
 
 use formats::Format;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::elections::LEASE;
 use crate::log::QUORUM_TIMEOUT;
+use crate::poll::Poll;
 use crate::transport::Transport;
 use crate::wire::{Raft, Request};
-use crate::{leadership, network};
 
 /// The first format with [`Request::PreVote`].
 const SINCE: Format = Format::new(6);
@@ -36,26 +35,15 @@ async fn ask(
     request: fn() -> Request,
     agrees: fn(Option<bool>) -> bool,
 ) -> bool {
-    let now = raft.metrics().borrow().clone();
-    let members = now.membership_config.membership();
-    let others = members.voter_ids().filter(|it| *it != now.id);
-    let mut answers = JoinSet::new();
-    for other in others.filter_map(|it| leadership::member(&now, it)) {
-        let mut request = network::ask(transport, &other, request());
-        answers.spawn(async move { (other.id, request.answer::<bool>().await) });
-    }
-    let is_quorum = |granted: &BTreeSet<u64>| {
-        let mut sets = members.get_joint_config().iter();
-        sets.all(|voters| 2 * voters.intersection(granted).count() > voters.len())
-    };
-    let mut granted = BTreeSet::from([now.id]);
+    let mut poll = Poll::start(raft, transport, request);
+    let mut granted = BTreeSet::from([raft.metrics().borrow().id]);
     let mut deadline = Instant::now() + QUORUM_TIMEOUT;
-    while !is_quorum(&granted) {
-        match timeout_at(deadline, answers.join_next()).await {
-            Ok(Some(Ok((id, Ok(answer))))) if agrees(answer) => drop(granted.insert(id)),
+    while !poll.is_quorum(&granted) {
+        match poll.next(deadline).await {
+            Some((id, Ok(answer))) if agrees(answer) => drop(granted.insert(id)),
             // This member may agree next time: a silent one must not delay that.
-            Ok(Some(_)) => deadline = deadline.min(Instant::now() + LEASE),
-            Ok(None) | Err(_) => return false,
+            Some(_) => deadline = deadline.min(Instant::now() + LEASE),
+            None => return false,
         }
     }
     true

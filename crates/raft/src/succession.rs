@@ -3,19 +3,21 @@
 //! It then finds that leader as soon as it has restarted. Otherwise it would look for one during the election, and might be
 //! declared down before it has a session.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::log::Log;
-use crate::network;
+use crate::poll::Poll;
 use crate::wire::Request;
 
 /// Longest wait. An election takes 0.3 s, and up to 1.2 s with managers of earlier releases.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two rounds of requests.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// A manager that does not answer within this time counts as absent.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Log {
     /// Returns when another manager leads, when the others are too few to elect one, or after two seconds. The log may be
@@ -31,25 +33,19 @@ impl Log {
 
     /// Whether the other voters may be a quorum, and none of them leads.
     async fn is_election_pending(&self) -> bool {
-        let voters: Vec<_> = self.members().into_iter().filter(|it| it.votes).collect();
         let transport = (&*self.transport, self.write_format.format());
-        let mut answers = JoinSet::new();
-        for other in voters.iter().filter(|it| it.member.id != self.id) {
-            // Every release answers this, and only a leader with an index.
-            let mut request = network::ask(transport, &other.member, Request::ReadIndex);
-            answers.spawn(timeout(10 * INTERVAL, async move {
-                request.answer::<Option<u64>>().await
-            }));
-        }
-        let mut present = 0;
-        while let Some(answer) = answers.join_next().await {
+        // Every release answers this, and only a leader with an index.
+        let mut poll = Poll::<Option<u64>>::start(&self.raft, transport, || Request::ReadIndex);
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        let mut present = BTreeSet::new();
+        while let Some((id, answer)) = poll.next(deadline).await {
             match answer {
-                Ok(Ok(Ok(Some(Some(_))))) => return false,
-                Ok(Ok(Ok(Some(None)))) => present += 1,
-                _ => {}
+                Ok(Some(Some(_))) => return false,
+                Ok(Some(None)) => drop(present.insert(id)),
+                Ok(None) | Err(_) => {}
             }
         }
-        2 * present > voters.len()
+        poll.is_quorum(&present)
     }
 }
 

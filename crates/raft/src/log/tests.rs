@@ -113,8 +113,12 @@ async fn leader_knows_which_followers_are_silent() {
     add(&leader, 7).await.unwrap();
     assert!(leader.contacts.silence(follower).unwrap() <= begin.elapsed());
     cluster.kill(follower);
-    time::sleep(LEASE).await;
-    assert!(leader.contacts.silence(follower).unwrap() > LEASE / 2);
+    let silent = async {
+        while leader.contacts.silence(follower).unwrap() < LEASE {
+            time::sleep(LEASE / 10).await;
+        }
+    };
+    timeout(100 * LEASE, silent).await.unwrap();
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Desired state from the managers: how a node joins and leaves a cluster.
 
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,8 +39,10 @@ impl NodeAgent {
                 self.take_desired_state().await;
             }
         };
-        if let Ok(Ok(opened)) = opened {
-            self.keep(opened);
+        match opened {
+            Ok(Ok(opened)) => self.keep(opened),
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            Ok(Err(_)) | Err(_) => {}
         }
     }
 
