@@ -12,7 +12,7 @@ use tokio::net::UnixListener;
 use super::{direct, router};
 use crate::agent::Handle;
 use crate::config::Config;
-use clients::Clients;
+use clients::{Clients, Landmark};
 
 mod clients;
 
@@ -99,7 +99,7 @@ impl Server {
             .hidden()
             .iter()
             .any(|it| self.socket().starts_with(it));
-        self.clients.hidden = (!is_hidden).then(|| config.state_dir.clone());
+        self.clients.hidden = (!is_hidden).then(|| Landmark::new(&config.state_dir));
         self
     }
 
