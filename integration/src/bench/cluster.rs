@@ -41,6 +41,14 @@ impl Site {
         }
     }
 
+    /// A running manager that learns of changes at once, other than `gone`. The one with the slow disk applies them later.
+    fn observer(self, lab: &Lab, gone: Option<&str>) -> Result<String> {
+        let is_slow = |node: &str| matches!(self, Self::SlowDisk) && node == SLOW;
+        let mut managers = lab.managers().into_iter();
+        let found = managers.find(|it| !is_slow(it) && Some(it.as_str()) != gone);
+        found.context("another manager")
+    }
+
     /// The name of a variant.
     fn variant(self, name: &str) -> String {
         match self {
@@ -95,12 +103,7 @@ fn leader_kill_at(site: Site, effort: &Effort) -> Result<Vec<Row>> {
     };
     for round in 0..rounds {
         let leader = lab.leader()?;
-        let managers = lab.managers();
-        // The one with the slow disk has its own copy of the state later than the others.
-        let is_slow = |node: &str| matches!(site, Site::SlowDisk) && node == SLOW;
-        let mut others = managers.iter().filter(|it| !is_slow(it));
-        let other = others.find(|it| **it != leader);
-        let other = other.context("another manager")?.clone();
+        let other = site.observer(&lab, Some(&leader))?;
         lab.kill(&leader)?;
         let begin = Instant::now();
         let label = format!("round={round}");
@@ -165,7 +168,7 @@ fn worker_kill_at(site: Site, effort: &Effort) -> Result<Vec<Row>> {
     lab.serve_web(1, &[])?;
     let (mut others, mut leaders) = (Vec::new(), Vec::new());
     while others.len() < effort.rounds && leaders.len() < 4 * effort.rounds {
-        let place = place(&lab, None)?;
+        let place = place(&lab, site, None)?;
         let took = if place == lab.leader()? {
             &mut leaders
         } else {
@@ -175,7 +178,7 @@ fn worker_kill_at(site: Site, effort: &Effort) -> Result<Vec<Row>> {
         lab.unplug(&place)?;
         let begin = Instant::now();
         wait::until(PATIENCE, "the task runs elsewhere", || {
-            self::place(&lab, Some(&place)).is_ok()
+            self::place(&lab, site, Some(&place)).is_ok()
         })?;
         took.push(begin.elapsed().as_secs_f64());
         lab.plug(&place)?;
@@ -194,9 +197,11 @@ fn worker_kill_at(site: Site, effort: &Effort) -> Result<Vec<Row>> {
 }
 
 /// Where the service's only task runs, if not on a node that is gone.
-fn place(lab: &Lab, gone: Option<&str>) -> Result<String> {
-    let tasks = lab.running_tasks("web")?;
-    let mut nodes = tasks.iter().filter_map(|it| it["Node"].as_str());
+fn place(lab: &Lab, site: Site, gone: Option<&str>) -> Result<String> {
+    let tasks = lab.ask(&site.observer(lab, gone)?, "tasks")?;
+    let tasks = tasks.as_array().into_iter().flatten();
+    let running = tasks.filter(|it| it["State"] == "running" && it["DesiredState"] == "running");
+    let mut nodes = running.filter_map(|it| it["Node"].as_str());
     let node = nodes.find(|node| Some(*node) != gone);
     node.map(ToOwned::to_owned).context("no task runs")
 }
