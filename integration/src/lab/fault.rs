@@ -164,6 +164,7 @@ impl Lab {
         if let Some(old) = state.keeper.take() {
             old.kill();
         }
+        keeper::delete_delay_links(self)?;
         let hold = self.namespace("hold");
         netns::delete(&hold)?;
         let counts = counts_file(self.name());

@@ -147,6 +147,24 @@ struct DelayLink {
     far: i32,
 }
 
+fn delay_link_name(number: usize) -> String {
+    format!("hold{number}")
+}
+
+/// Deletes the pairs of a keeper that has ended. The kernel would delete them with their namespace, but only some time
+/// later, when the next keeper may need their names.
+pub(super) fn delete_delay_links(lab: &Lab) -> Result<()> {
+    let wire = lab.namespace("wire");
+    let commands: String = netns::inside(&wire, || {
+        let names = (0..).map(delay_link_name);
+        let existing = names.take_while(|name| index(name).is_ok());
+        existing
+            .map(|name| ["link delete ", &name, "\n"].concat())
+            .collect()
+    })?;
+    command::ip_batch(Some(&wire), &commands).map(drop)
+}
+
 /// All such pairs.
 struct DelayLinks<'a> {
     lab: &'a Lab,
@@ -167,7 +185,7 @@ impl<'a> DelayLinks<'a> {
         }
         let number = self.all.len();
         let (wire, hold) = (self.lab.namespace("wire"), self.lab.namespace("hold"));
-        let name = format!("hold{number}");
+        let name = delay_link_name(number);
         command::ip_batch(
             Some(&wire),
             &format!("link add {name} mtu 9000 type veth peer name {name} mtu 9000 netns {hold}\n"),
