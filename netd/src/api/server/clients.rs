@@ -20,7 +20,7 @@ pub(super) struct Clients {
 #[derive(Debug)]
 pub(super) struct Landmark {
     path: PathBuf,
-    /// Known from the first use on: the directory may be created after the socket.
+    /// The path without links, as it was last resolved: an absolute link below `/proc/PID/root` leads out of that root.
     canonical: Option<PathBuf>,
 }
 
@@ -34,13 +34,15 @@ impl Landmark {
 
     /// Whether the process has the same directory at this path.
     fn is_seen_by(&mut self, pid: i32) -> io::Result<bool> {
-        // An absolute link below /proc/PID/root would lead back to this process's root.
-        let path = match &mut self.canonical {
-            Some(known) => known,
-            unknown @ None => unknown.insert(self.path.canonicalize()?),
+        let own = super::identity(&self.path.join("."))?;
+        let is_same = |path: &PathBuf| {
+            let inside = format!("/proc/{pid}/root{}/.", path.display());
+            super::identity(Path::new(&inside)).map(|it| it == own)
         };
-        let inside = format!("/proc/{pid}/root{}/.", path.display());
-        Ok(super::identity(Path::new(&inside))? == super::identity(path)?)
+        if matches!(self.canonical.as_ref().map(is_same), Some(Ok(true))) {
+            return Ok(true);
+        }
+        is_same(self.canonical.insert(self.path.canonicalize()?))
     }
 }
 
@@ -79,4 +81,28 @@ fn is_confined(stream: &UnixStream, hidden: &mut Landmark) -> io::Result<bool> {
         return Ok(false);
     }
     Ok(Landmark::new(Path::new("/")).is_seen_by(pid)? && !hidden.is_seen_by(pid)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn landmark_follows_a_link_that_changes() {
+        let root = tempfile::tempdir().unwrap();
+        let link = root.path().join("state");
+        let mut landmark = Landmark::new(&link);
+        let pid = std::process::id().try_into().unwrap();
+        assert!(landmark.is_seen_by(pid).is_err());
+        for name in ["old", "new"] {
+            let target = root.path().canonicalize().unwrap().join(name);
+            fs::create_dir(&target).unwrap();
+            symlink(&target, &link).unwrap();
+            assert!(landmark.is_seen_by(pid).unwrap());
+            assert_eq!(landmark.canonical, Some(target));
+            fs::remove_file(&link).unwrap();
+        }
+    }
 }
