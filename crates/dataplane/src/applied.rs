@@ -82,9 +82,11 @@ impl Applied {
         let mut drift = drift.unwrap_or_default();
         // A pair disappears together with its task's namespace, without another program's doing.
         // Until the kernel has cleaned up, the node's end still exists and must be replaced.
+        // The far end of a pair that is not wanted any more is not observed, and only looks missing.
         let renewed = drift.iter().filter_map(|change| {
             if let Change::CreatePair { name, pair } = change
-                && self.facts.cookies.get(&pair.namespace) != facts.cookies.get(&pair.namespace)
+                && (self.facts.cookies.get(&pair.namespace) != facts.cookies.get(&pair.namespace)
+                    || !wanted.pairs.contains_key(name))
             {
                 Some(name.clone())
             } else {
