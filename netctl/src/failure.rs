@@ -66,6 +66,14 @@ pub(crate) enum Failure {
         /// Why.
         source: io::Error,
     },
+    /// A file cannot be written.
+    #[error("write {}", file.display())]
+    Write {
+        /// The file.
+        file: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
     /// A process in a container exited with this code, or did not start; the reason is already
     /// printed.
     #[error("exit code {0}")]
@@ -103,6 +111,7 @@ impl Failure {
             | Self::UnknownReasons(_)
             | Self::UnknownService(_)
             | Self::File { .. }
+            | Self::Write { .. }
             | Self::Start(_) => (ExitCode::from(1), Some(self.explanation())),
         }
     }

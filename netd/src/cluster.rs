@@ -63,6 +63,7 @@ use state_dir::StateDir;
 pub(crate) struct Membership {
     requests: mpsc::Sender<MembershipRequest>,
     status: watch::Receiver<Option<MembershipStatus>>,
+    failure: watch::Receiver<Option<String>>,
     tls: watch::Receiver<Option<Tls>>,
     rotation: Arc<KeyRotation>,
     tunnel: watch::Receiver<TunnelStatus>,
@@ -119,6 +120,8 @@ struct NodeContext {
     desired_state: watch::Sender<DesiredState>,
     manager: watch::Sender<Option<Manager>>,
     status: watch::Sender<Option<MembershipStatus>>,
+    /// The reason of [`MembershipState::Failed`], in which there may be no status.
+    failure: watch::Sender<Option<String>>,
     /// Credentials of outgoing connections.
     tls: watch::Sender<Option<Tls>>,
     rotation: Arc<KeyRotation>,
@@ -164,6 +167,7 @@ pub(crate) fn start(
         desired_state: watch::Sender::default(),
         manager: watch::Sender::default(),
         status: watch::Sender::default(),
+        failure: watch::Sender::default(),
         tls: watch::Sender::default(),
         rotation: Arc::default(),
         tunnel_key,
@@ -178,6 +182,7 @@ pub(crate) fn start(
         membership: Membership {
             requests,
             status: context.status.subscribe(),
+            failure: context.failure.subscribe(),
             tls: context.tls.subscribe(),
             rotation: context.rotation.clone(),
             tunnel: context.tunnel_status.subscribe(),
@@ -204,6 +209,21 @@ impl Membership {
     /// The present status; `None` outside a cluster.
     pub(crate) fn status(&self) -> Option<MembershipStatus> {
         self.status.borrow().clone()
+    }
+
+    /// The error if the membership on disk cannot be used.
+    pub(crate) fn failure(&self) -> Option<MembershipError> {
+        self.failure.borrow().clone().map(MembershipError::Failed)
+    }
+
+    /// What keeps this node from its work in the cluster, with the remedy.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let failure = self.failure().map(|it| it.to_string());
+        failure.or_else(|| {
+            self.status()
+                .map(|it| it.problem)
+                .filter(|it| !it.is_empty())
+        })
     }
 
     /// Creates a cluster with this node as its manager; returns the node's identifier.

@@ -156,9 +156,17 @@ fn newer_and_foreign_files_are_named_and_left_alone() -> Result<()> {
             .err()
             .context("a refusal")?;
         ensure!(refusal.to_string().contains(expected), "{refusal}");
+        let shown = [
+            lab.netctl("n1", &["cluster", "inspect"])?,
+            lab.ask("n1", "status")?.to_string(),
+            lab.ask("n1", "doctor")?.to_string(),
+            format!("{:?}", lab.netctl("n1", &["service", "ls"])),
+        ];
+        ensure!(shown.iter().all(|it| it.contains(expected)), "{shown:#?}");
         ensure!(fs::read_to_string(&file)? == text);
     }
     lab.netctl("n1", &["cluster", "leave", "--force"])?;
+    ensure!(lab.ask("n1", "cluster")?["State"] == "inactive");
     let backup = lab.file("backup").display().to_string();
     let newer =
         json!({"format": 1, "index": 1, "state": {"objects": [{"Future": 1}], "format": 900}});

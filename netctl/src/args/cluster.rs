@@ -34,7 +34,7 @@ pub(crate) enum ClusterVerb {
     Update(Common),
     /// Back up the cluster state, including secrets and the CA key
     Backup {
-        /// Backup file to write, readable only by its owner
+        /// Backup file to create, readable only by its owner; it must not exist
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },

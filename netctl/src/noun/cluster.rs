@@ -67,6 +67,9 @@ fn format(cluster: &Cluster) -> String {
 /// The lines of `cluster inspect`.
 pub(crate) fn describe(membership: &Membership) -> Vec<String> {
     let mut lines = vec![format!("State:\t{}", membership.state)];
+    if !membership.error.is_empty() {
+        lines.push(format!("Error:\t{}", membership.error));
+    }
     if membership.node_id.is_empty() {
         return align(&lines);
     }
@@ -79,9 +82,6 @@ pub(crate) fn describe(membership: &Membership) -> Vec<String> {
     if membership.refused_messages > 0 {
         let count = membership.refused_messages;
         lines.push(format!("Refused:\t{count} oversized or malformed messages"));
-    }
-    if !membership.error.is_empty() {
-        lines.push(format!("Error:\t{}", membership.error));
     }
     if let Some(cluster) = &membership.cluster {
         let spec = &cluster.spec;

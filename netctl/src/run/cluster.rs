@@ -161,7 +161,7 @@ fn write_secret(file: &Path, data: &[u8]) -> Result<(), Failure> {
         file.write_all(data)?;
         file.sync_all()
     });
-    written.map_err(|source| Failure::File {
+    written.map_err(|source| Failure::Write {
         file: file.to_owned(),
         source,
     })

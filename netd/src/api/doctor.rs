@@ -3,9 +3,9 @@ use axum::Json;
 use axum::extract::State;
 use model::{Carrier, Node, NodeName};
 
-use super::encryption;
 use super::names::Names;
 use super::refusal::Refusal;
+use super::{encryption, status};
 use crate::agent::{self, Handle, Unanswered};
 
 /// Checks take as long as other nodes are waited for: they run beside everything else.
@@ -18,8 +18,10 @@ pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Finding
     });
     let (found, containers) = checks.await.map_err(|_| Unanswered::Stopping)?;
     let names = Names::new(state.topology.as_deref());
+    let membership = status::membership(&agent);
     let findings = own(&state)
         .into_iter()
+        .chain(membership.map(|it| failed(&it.code, "", it.message, it.needed)))
         .chain([containers])
         .chain(carriers(&state))
         .chain(encryption::check(&agent))

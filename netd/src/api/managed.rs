@@ -3,6 +3,7 @@
 //! Queries read the latest state committed by a quorum. Changes are only translated here into
 //! commands of `control`, which validates them.
 
+mod backup;
 mod cluster;
 mod data;
 mod logs;
@@ -127,6 +128,9 @@ pub(super) fn manager(agent: &Handle) -> Result<Manager, Refusal> {
     let manager = agent.manager.borrow().clone();
     let refusal = || {
         let membership = agent.membership.as_ref();
+        if let Some(failure) = membership.and_then(Membership::failure) {
+            return failure.into();
+        }
         match membership.map(Membership::status) {
             Some(None) => Refusal::NoCluster,
             Some(Some(facts)) if facts.is_locked => MembershipError::Locked.into(),

@@ -43,7 +43,10 @@ pub(super) async fn show(State(agent): State<Handle>) -> Json<Status> {
         encryption: encryption::encryption(&agent),
         programs: programs(&kernel.attached),
         topology: topology(&state.load),
-        problems: problems(&state, silence),
+        problems: problems(&state, silence)
+            .into_iter()
+            .chain(membership(&agent))
+            .collect(),
         audit: audit(&state.audit),
         counts: counts(&state, &kernel),
     })
@@ -154,6 +157,15 @@ fn problems(state: &agent::State, silence: Option<Unanswered>) -> Vec<Problem> {
         });
     }
     problems
+}
+
+/// What keeps this node from its work in a cluster. The data plane may be ready nevertheless.
+pub(super) fn membership(agent: &Handle) -> Option<Problem> {
+    Some(Problem {
+        code: "membership".to_owned(),
+        message: agent.membership.as_ref()?.problem()?,
+        needed: "see `netctl cluster inspect`".to_owned(),
+    })
 }
 
 fn counts(state: &agent::State, kernel: &Kernel) -> Counts {

@@ -47,6 +47,7 @@ impl MembershipState {
                 let reason = chain(&*error);
                 error!(reason, "the membership of this node cannot be resumed");
                 stand_by(context, dir, &MembershipError::Failed(reason.clone()));
+                context.failure.send_replace(Some(reason.clone()));
                 Self::Failed(reason)
             },
             Self::Member,
@@ -110,6 +111,8 @@ impl MembershipState {
                 };
                 if left.is_err() {
                     *self = before;
+                } else {
+                    context.failure.send_replace(None);
                 }
                 left
             }

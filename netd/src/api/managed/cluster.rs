@@ -18,7 +18,7 @@ use model::{Id, Port, ProblemKind};
 use raft::Manager;
 
 use super::spec::Same as _;
-use super::{Answer, OnManager, read, reference, timestamp};
+use super::{Answer, OnManager, backup, read, reference, timestamp};
 use crate::agent::{Handle, chain};
 use crate::api::refusal::Refusal;
 use crate::cluster::{self, Membership, MembershipError, RequestedAddresses};
@@ -57,9 +57,17 @@ pub(super) fn router() -> Router<Handle> {
 }
 
 async fn show(State(agent): State<Handle>) -> Answer<api::cluster::Membership> {
-    let Some(facts) = membership(&agent)?.status() else {
+    let membership = membership(&agent)?;
+    let Some(facts) = membership.status() else {
+        let problem = membership.problem();
+        let state = if problem.is_some() {
+            "error"
+        } else {
+            "inactive"
+        };
         return Ok(Json(api::cluster::Membership {
-            state: "inactive".to_owned(),
+            state: state.to_owned(),
+            error: problem.unwrap_or_default(),
             ..api::cluster::Membership::default()
         }));
     };
@@ -112,7 +120,7 @@ async fn join(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
 
 async fn back_up(OnManager(manager): OnManager) -> Answer<Backup> {
     let backup = manager.back_up().await?;
-    let written = tokio::task::spawn_blocking(move || serde_json::to_vec(&backup)).await;
+    let written = tokio::task::spawn_blocking(move || backup::write(&backup)).await;
     let written = written.map_err(|error| Refusal::Failed(error.to_string()))?;
     let data = written.map_err(|error| Refusal::Failed(error.to_string()))?;
     let data = Contents(data);
@@ -121,14 +129,7 @@ async fn back_up(OnManager(manager): OnManager) -> Answer<Backup> {
 
 async fn restore(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
     let wanted: Restoring = read(&body)?;
-    if let Ok(format) = serde_json::from_slice::<raft::BackupFormat>(&wanted.data.0) {
-        format
-            .check()
-            .map_err(|error| Refusal::Unusable(error.to_string()))?;
-    }
-    let backup = serde_json::from_slice::<raft::Backup>(&wanted.data.0);
-    let backup = backup.map_err(|error| Refusal::Unusable(format!("not a backup: {error}")))?;
-    let before = backup.open();
+    let before = backup::read(&wanted.data.0);
     let restoring = cluster::RestoreRequest {
         address: place(&wanted.place)?,
         before: before.map_err(|error| Refusal::Unusable(error.to_string()))?,
