@@ -58,13 +58,13 @@ async fn forward(
         let (events, is_last) = match events.next().await {
             Ok(rpc::LogEvent::Lines(lines)) => (lines_of(&manager, lines), false),
             Ok(rpc::LogEvent::Missing { node, reason }) => {
-                (vec![missing(&manager, node, &reason)], false)
+                (vec![missing(&manager, Some(node), &reason)], false)
             }
             Ok(rpc::LogEvent::CaughtUp) => continue,
             Ok(rpc::LogEvent::End) => return,
             Err(error) => {
                 let reason = format!("the leader: {error}");
-                (vec![missing(&manager, Id::new(0), &reason)], true)
+                (vec![missing(&manager, None, &reason)], true)
             }
         };
         if !send(&mut chunks, &events).await || is_last {
@@ -104,14 +104,14 @@ fn lines_of(manager: &Manager, lines: Vec<rpc::LogLine>) -> Vec<LogEvent> {
     lines.into_iter().map(line).collect()
 }
 
-fn missing(manager: &Manager, node: Id, reason: &str) -> LogEvent {
+fn missing(manager: &Manager, node: Option<Id>, reason: &str) -> LogEvent {
     let state = manager.state();
-    let node = state.get::<control::Node>(node);
-    let message = match node {
-        Some(node) => format!(
+    let message = match node.map(|id| state.get::<control::Node>(id).ok_or(id)) {
+        Some(Ok(node)) => format!(
             "logs of {} are missing: {reason}",
             node.description.hostname
         ),
+        Some(Err(id)) => format!("logs of node {id} are missing: it was removed"),
         None => format!("logs may be missing: {reason}"),
     };
     LogEvent::Missing(ErrorBody { message })

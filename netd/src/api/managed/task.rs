@@ -33,7 +33,7 @@ pub(super) async fn list(
 
 pub(super) async fn show(OnManager(manager): OnManager, Path(name): Path<String>) -> Answer<Task> {
     let state = manager.latest().await?;
-    let found = match named(&state, &name) {
+    let found = match named(&state, &name).or_else(|| newest(&state, &name)) {
         Some(found) => found.clone(),
         None => state.find::<control::Task>(&name)?,
     };
@@ -45,6 +45,17 @@ fn named<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
     let (slot, id) = text.rsplit_once('.')?;
     let found = state.get::<control::Task>(id.parse().ok()?)?;
     (name(state, found) == slot).then_some(found)
+}
+
+/// The newest task of the slot with this name: `web.1`.
+fn newest<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
+    let service = state
+        .find::<control::Service>(text.rsplit_once('.')?.0)
+        .ok()?;
+    let tasks = state.tasks_of(service.id);
+    tasks
+        .filter(|it| name(state, it) == text)
+        .max_by_key(|it| it.meta.created)
 }
 
 /// Its service and slot: `web.1`.
