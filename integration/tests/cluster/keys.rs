@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use integration::lab::{Lab, Mode, Spec};
 use integration::process::Process;
 use integration::{can_make_labs, command, wait};
+use serde_json::json;
 
 use super::{REPLACED, all_answer, alone, busy};
 
@@ -40,6 +41,9 @@ fn removed_node_leaves_gossip_and_learns_no_new_key() -> Result<()> {
         let text = fs::read_to_string(file)?;
         Ok(text.lines().filter(|line| !line.starts_with('#')).collect())
     };
+    wait::until(REPLACED, "n3 has the published port", || {
+        lab.ask("n3", "ports").is_ok_and(|it| it != json!([]))
+    })?;
     lab.netctl("n1", &["node", "rm", "--force", "n3"])?;
     let members = || lab.netctl("n1", &["member", "ls", "--format", "{{.Name}} {{.State}}"]);
     wait::until(Duration::from_secs(20), "the others do without it", || {
@@ -54,6 +58,16 @@ fn removed_node_leaves_gossip_and_learns_no_new_key() -> Result<()> {
     let (after, outside) = (keys("n1")?, keys("n3")?);
     ensure!(!after.starts_with(&before), "the key in use is another");
     ensure!(!outside.contains(&after[..44]), "who was removed has it");
+    wait::until(3 * REPLACED, "it knows that it was removed", || {
+        let shown = lab.netctl("n3", &["cluster", "inspect"]);
+        shown.is_ok_and(|it| it.contains("was removed"))
+    })?;
+    wait::until(REPLACED, "its ports are closed", || {
+        lab.ask("n3", "ports").is_ok_and(|it| it == json!([]))
+    })?;
+    lab.netctl("n3", &["cluster", "leave"])?;
+    let audit = &lab.ask("n3", "status")?["Audit"];
+    ensure!(audit["Repaired"] == 0, "{audit}");
     clients.stop_without_errors()?;
     lab.down()
 }
@@ -120,8 +134,8 @@ fn cluster_can_be_restored_from_a_backup() -> Result<()> {
     let file = data_dir(&lab, "n1")?.join("backup");
     let file = file.to_str().context("its name is text")?.to_owned();
     lab.netctl("n1", &["cluster", "backup", &file])?;
-    lab.netctl("n1", &["cluster", "backup", &file])
-        .expect_err("there is one");
+    let again = lab.netctl("n1", &["cluster", "backup", &file]);
+    ensure!(again.is_err_and(|it| it.to_string().contains(&format!("write {file}"))));
     for node in ["n2", "n3"] {
         lab.kill(node)?;
     }
@@ -141,6 +155,9 @@ fn cluster_can_be_restored_from_a_backup() -> Result<()> {
     lab.netctl("n2", &joining)?;
     lab.wait_tasks("web", 3)?;
     all_answer(&lab)?;
+    // The slot has a task of the old cluster, too.
+    let state = lab.netctl("n1", &["task", "inspect", "web.1", "--format={{.State}}"])?;
+    ensure!(state.trim() == "running", "{state}");
     lab.down()
 }
 

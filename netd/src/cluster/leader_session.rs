@@ -56,6 +56,8 @@ pub(super) struct LeaderUpdates {
     encryption: watch::Sender<Option<Encryption>>,
     /// Reason why managers refuse this node; empty unless they do.
     problem: watch::Sender<String>,
+    /// Whether managers have removed this node.
+    is_removed: watch::Sender<bool>,
     pub(super) assignment: watch::Sender<Arc<Assignment>>,
 }
 
@@ -67,6 +69,7 @@ pub(super) struct UpdateReceivers {
     pub(super) ca: watch::Receiver<Option<(Vec<u8>, KeyId)>>,
     pub(super) encryption: watch::Receiver<Option<Encryption>>,
     pub(super) problem: watch::Receiver<String>,
+    pub(super) is_removed: watch::Receiver<bool>,
     pub(super) assignment: watch::Receiver<Arc<Assignment>>,
 }
 
@@ -78,6 +81,7 @@ impl LeaderUpdates {
             ca: watch::Sender::default(),
             encryption: watch::Sender::default(),
             problem: watch::Sender::default(),
+            is_removed: watch::Sender::default(),
             assignment: watch::Sender::default(),
         }
     }
@@ -89,6 +93,7 @@ impl LeaderUpdates {
             ca: self.ca.subscribe(),
             encryption: self.encryption.subscribe(),
             problem: self.problem.subscribe(),
+            is_removed: self.is_removed.subscribe(),
             assignment: self.assignment.subscribe(),
         }
     }
@@ -182,14 +187,18 @@ impl LeaderSession {
         }
     }
 
-    /// Ends the node's tasks once managers have denied for [`REMOVED`] that they know the node.
+    /// Ends the node's tasks and its gossip once managers have denied for [`REMOVED`] that they know the node.
     fn check_removal(&self, error: &Error, progress: &mut Progress) {
         if !matches!(error, Error::Denied(Denied::Removed)) {
             return;
         }
         let since = *progress.removed_since.get_or_insert_with(Instant::now);
-        if since.elapsed() > REMOVED && *self.updates.assignment.borrow() != Arc::default() {
-            warn!("this node was removed from the cluster: its tasks end");
+        if since.elapsed() > REMOVED && !*self.updates.is_removed.borrow() {
+            let problem =
+                "this node was removed from the cluster: run `netctl cluster leave --force`";
+            warn!("{problem}");
+            self.updates.problem.send_replace(problem.to_owned());
+            self.updates.is_removed.send_replace(true);
             self.updates.assignment.send_replace(Arc::default());
         }
     }
@@ -306,6 +315,7 @@ impl LeaderSession {
                 let tasks = assignment.tasks().count();
                 info!(tasks, "the leader has sent the node's assignment");
                 progress.removed_since = None;
+                self.updates.is_removed.send_if_modified(std::mem::take);
                 self.updates.problem.send_replace(String::new());
                 self.updates.assignment.send_replace(Arc::new(assignment));
             }

@@ -175,6 +175,7 @@ impl MemberTask {
                 Ok(()) = self.received.encryption.changed() => self.handle_encryption(),
                 Ok(()) = self.received.ca.changed(), if !is_renewing => self.handle_ca(),
                 Ok(()) = self.received.problem.changed() => {}
+                Ok(()) = self.received.is_removed.changed() => self.handle_removal(),
                 Ok(()) = self.received.gossip.changed() => self.handle_gossip(),
                 Ok(()) = self.received.managers.changed() => {
                     let managers = self.received.managers.borrow_and_update().clone();

@@ -183,6 +183,11 @@ impl AgentInput {
         self.desired_state.gossip = Some(Arc::new(gossip));
     }
 
+    /// Has the agent leave gossip with the next [`publish`](Self::publish).
+    pub(super) fn end_gossip(&mut self) {
+        self.desired_state.gossip = None;
+    }
+
     pub(super) fn publish(&mut self, context: &NodeContext) {
         let topology = context.agent.borrow().topology.clone();
         let encryption = self.encryption.update(topology.as_deref(), Instant::now());

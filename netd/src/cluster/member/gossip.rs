@@ -63,6 +63,18 @@ impl MemberTask {
         }
     }
 
+    /// A removed node forgets the other nodes, and closes published ports: it would forward to outdated backends.
+    pub(super) fn handle_removal(&mut self) {
+        if *self.received.is_removed.borrow_and_update() {
+            self.is_active = false;
+            self.agent.end_gossip();
+            self.agent.publish(&self.context);
+        } else if !self.agent.has_gossip() {
+            // The managers that refused this node were behind.
+            self.handle_gossip();
+        }
+    }
+
     /// Has the agent start gossip, or start it anew.
     pub(super) fn start_gossip(&mut self, settings: &GossipSettings) {
         let place = (self.node.tls.identity().cluster, &self.node.record);
