@@ -39,7 +39,7 @@ pub(crate) struct Create {
     /// Variable of the tasks' environment; without =VALUE it has the value of the shell
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<Variables>,
-    /// File with variables, one a line; those of --env take precedence
+    /// File with variables, one a line; quotes around a value are removed, and --env takes precedence
     #[arg(long, value_name = "FILE", value_parser = env_file)]
     env_file: Vec<Variables>,
     /// Placement constraint: node.role==worker, node.labels.disk!=slow
