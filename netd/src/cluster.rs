@@ -92,6 +92,8 @@ pub(crate) struct MembershipStatus {
     pub(crate) is_active: bool,
     /// Whether the manager waits for its unlock key.
     pub(crate) is_locked: bool,
+    /// Whether managers have removed the node.
+    pub(crate) is_removed: bool,
     /// Reason why the node cannot work; empty if it can.
     pub(crate) problem: String,
 }

@@ -44,6 +44,11 @@ pub trait Services: Send + Sync + 'static {
     /// Whether a node belongs to the cluster: its certificate is valid for longer than its membership.
     fn knows(&self, node: &Identity) -> bool;
 
+    /// Whether this manager may have missed a join. It then refuses an unknown node without saying that it was removed.
+    fn may_be_behind(&self) -> bool {
+        false
+    }
+
     /// Whether a node is a manager. A manager without a leader accepts all: its state may be behind.
     fn is_manager(&self, node: &Identity) -> bool;
 
@@ -219,10 +224,12 @@ fn admit(
         node.cluster == current.identity.cluster && is_known
     };
     service.admits(node.map(|node| node.role))?;
-    if node.is_some_and(|node| !belongs(node)) {
-        return Err(Denied::Removed);
+    match node {
+        Some(node) if belongs(node) => Ok(()),
+        Some(_) if services.may_be_behind() => Err(Denied::Unavailable),
+        Some(_) => Err(Denied::Removed),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 async fn issue_certificate(

@@ -1,6 +1,7 @@
 //! Managers that listen on real sockets.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -32,6 +33,8 @@ pub(crate) struct Cluster {
     secrets: JoinSecrets,
     /// Nodes with their desired roles.
     pub(crate) nodes: Mutex<Vec<(Id, Role)>>,
+    /// Whether managers have no leader.
+    pub(crate) is_leaderless: AtomicBool,
     /// Messages for every node, in order.
     pub(crate) told: watch::Sender<Vec<FromManager>>,
     /// Messages of nodes.
@@ -64,6 +67,7 @@ impl Cluster {
                 worker: WORKER,
                 manager: MANAGER,
             },
+            is_leaderless: AtomicBool::new(false),
             nodes: Mutex::default(),
             told: watch::Sender::default(),
             said: watch::Sender::default(),
@@ -126,6 +130,10 @@ impl Services for Manager {
     fn knows(&self, node: &Identity) -> bool {
         let nodes = self.cluster.nodes.lock().unwrap();
         nodes.iter().any(|(known, _)| *known == node.node)
+    }
+
+    fn may_be_behind(&self) -> bool {
+        self.cluster.is_leaderless.load(Ordering::Relaxed)
     }
 
     fn is_manager(&self, node: &Identity) -> bool {

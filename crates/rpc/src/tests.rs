@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use control::ca::{Digest, JoinSecret};
@@ -238,6 +239,13 @@ async fn a_node_that_was_removed_is_told_so() {
     cluster.nodes.lock().unwrap().pop();
     let error = session(&address, &tls).await.unwrap_err();
     assert!(matches!(error, Error::Denied(Denied::Removed)), "{error:?}");
+    // Without a leader the manager may just have missed its join.
+    cluster.is_leaderless.store(true, Ordering::Relaxed);
+    let error = session(&address, &tls).await.unwrap_err();
+    assert!(
+        matches!(error, Error::Denied(Denied::Unavailable)),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]

@@ -60,7 +60,7 @@ fn removed_node_leaves_gossip_and_learns_no_new_key() -> Result<()> {
     ensure!(!outside.contains(&after[..44]), "who was removed has it");
     wait::until(3 * REPLACED, "it knows that it was removed", || {
         let shown = lab.netctl("n3", &["cluster", "inspect"]);
-        shown.is_ok_and(|it| it.contains("was removed"))
+        shown.is_ok_and(|it| it.contains("error") && it.contains("was removed"))
     })?;
     wait::until(REPLACED, "its ports are closed", || {
         lab.ask("n3", "ports").is_ok_and(|it| it == json!([]))

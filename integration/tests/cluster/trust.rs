@@ -162,6 +162,10 @@ fn newer_and_foreign_files_are_named_and_left_alone() -> Result<()> {
             lab.ask("n1", "doctor")?.to_string(),
             format!("{:?}", lab.netctl("n1", &["service", "ls"])),
         ];
+        ensure!(lab.ask("n1", "cluster")?["State"] == "error");
+        if text == "{" {
+            lab.netctl("n1", &["network", "ls"])?;
+        }
         ensure!(shown.iter().all(|it| it.contains(expected)), "{shown:#?}");
         ensure!(fs::read_to_string(&file)? == text);
     }

@@ -199,10 +199,9 @@ async fn depart(agent: &Handle) -> Result<Departure, Refusal> {
 
 fn cluster(agent: &Handle) -> Result<Cluster, Refusal> {
     let cluster = agent.cluster.borrow().clone();
-    cluster.ok_or(if agent.membership.is_some() {
-        Refusal::NoCluster
-    } else {
-        Refusal::NoMembers
+    cluster.ok_or_else(|| match &agent.membership {
+        Some(it) => it.problem().map_or(Refusal::NoCluster, Refusal::Unusable),
+        None => Refusal::NoMembers,
     })
 }
 

@@ -88,7 +88,8 @@ fn traffic(applied: &Applied, network: &Network) -> Option<EncryptedTraffic> {
 
 /// The networks that other nodes know, too; none on a node that waits for a cluster.
 fn shared(agent: &Handle) -> Result<Vec<NetworkDetail>, Refusal> {
-    if matches!(managed::manager(agent), Err(Refusal::NoCluster)) {
+    let membership = agent.membership.as_ref();
+    if membership.is_some_and(|it| it.status().is_none()) {
         return Ok(Vec::new());
     }
     let mut all = networks(&Snapshot::of(agent)?);

@@ -179,7 +179,8 @@ impl LeaderSession {
 
     /// Reports an error that lasts until the operator acts, once.
     fn report_refusal(&self, error: &Error) {
-        if matches!(error, Error::Expired | Error::OtherCluster | Error::Version) {
+        let is_lasting = matches!(error, Error::Expired | Error::OtherCluster | Error::Version);
+        if is_lasting && !*self.updates.is_removed.borrow() {
             let problem = format!("no session with a manager: {error}");
             if self.updates.problem.send_replace(problem.clone()) != problem {
                 warn!("{problem}");

@@ -211,6 +211,7 @@ impl MemberTask {
             managers: self.node.record.managers.clone(),
             is_active: self.is_active,
             is_locked: false,
+            is_removed: *self.received.is_removed.borrow(),
             problem: match self.manager.problem() {
                 "" => self.received.problem.borrow().clone(),
                 problem => problem.to_owned(),

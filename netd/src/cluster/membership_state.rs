@@ -173,6 +173,7 @@ fn stand_by(context: &NodeContext, dir: &StateDir, problem: &MembershipError) {
         managers: record.managers,
         is_active: false,
         is_locked: matches!(problem, MembershipError::Locked),
+        is_removed: false,
         problem: problem.to_string(),
     }));
 }

@@ -50,6 +50,10 @@ impl Services for ManagerServices {
         state.cluster().is_none() || state.get::<Node>(node.node).is_some()
     }
 
+    fn may_be_behind(&self) -> bool {
+        !self.log.has_leader()
+    }
+
     fn is_manager(&self, node: &Identity) -> bool {
         let state = self.manager.state();
         if has_manager(&state, node.node) {

@@ -17,7 +17,7 @@ pub struct Membership {
     #[serde(rename = "ClusterID")]
     pub cluster_id: String,
     /// `inactive` outside a cluster, `locked` while its manager waits for a key, `pending` until managers have said
-    /// what the node runs, then `active`; `error` if the files of its membership cannot be read.
+    /// what the node runs, then `active`; `error` if it was removed, or the files of its membership cannot be used.
     pub state: String,
     /// What the node is.
     pub role: Role,

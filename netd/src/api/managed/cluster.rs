@@ -73,6 +73,7 @@ async fn show(State(agent): State<Handle>) -> Answer<api::cluster::Membership> {
     };
     let manager = agent.manager.borrow().clone();
     let state = match (facts.is_locked, facts.is_active) {
+        _ if facts.is_removed || membership.failure().is_some() => "error",
         (true, _) => "locked",
         (false, true) => "active",
         (false, false) => "pending",
