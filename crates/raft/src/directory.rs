@@ -1,5 +1,6 @@
 //! Files of a log in a directory of the host.
 
+use std::collections::HashMap;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
@@ -8,14 +9,23 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use rustix::fs::{AtFlags, StatxFlags, statx};
+
 use crate::disk::{Disk, Lock, Work};
 
 /// A directory that is created with its first file. Only its owner can read the files.
 #[derive(Clone, Debug)]
 pub struct Directory {
     path: PathBuf,
-    /// Name and end of the file of the last append, if that has succeeded: only zeros follow there.
-    tail: Arc<Mutex<Option<(String, u64)>>>,
+    /// The files in use, by name. They stay open: if another program replaces one, offsets do not fit its successor.
+    files: Arc<Mutex<HashMap<String, OpenFile>>>,
+}
+
+#[derive(Clone, Debug)]
+struct OpenFile {
+    file: Arc<File>,
+    /// End of the last append, if that has succeeded: only zeros follow there.
+    end: Option<u64>,
 }
 
 /// Zeros that are written ahead when a file has to grow. Appends then overwrite allocated blocks, and their fsync writes no
@@ -27,12 +37,36 @@ impl Directory {
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self {
             path: path.into(),
-            tail: Arc::default(),
+            files: Arc::default(),
         }
     }
 
-    fn tail(&self) -> MutexGuard<'_, Option<(String, u64)>> {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
+    fn files(&self) -> MutexGuard<'_, HashMap<String, OpenFile>> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn keep(&self, name: &str, file: Arc<File>, end: Option<u64>) {
+        self.files().insert(name.to_owned(), OpenFile { file, end });
+    }
+
+    /// The file that has been used under this name, if it still exists.
+    fn open(&self, name: &str) -> io::Result<OpenFile> {
+        let known = self.files().get(name).cloned();
+        let Some(known) = known else {
+            let file = File::options()
+                .read(true)
+                .write(true)
+                .open(self.path(name))?;
+            let file = Arc::new(file);
+            return Ok(OpenFile { file, end: None });
+        };
+        // Not fstat: once timestamps have been read, the next fsync writes the inode, too.
+        if statx(&known.file, "", AtFlags::EMPTY_PATH, StatxFlags::NLINK)?.stx_nlink == 0 {
+            return Err(io::Error::other(
+                "another program has removed or replaced it",
+            ));
+        }
+        Ok(known)
     }
 }
 
@@ -60,12 +94,16 @@ impl Disk for Directory {
     }
 
     fn replace(&self, name: &str, content: &[u8]) -> io::Result<()> {
-        self.tail().take_if(|(file, _)| file == name);
         fs::create_dir_all(&self.path)?;
         let directory = File::open(&self.path)?;
         let unfinished = self.path(&format!("{name}.new"));
         let mut options = File::options();
-        options.write(true).create(true).truncate(true).mode(0o600);
+        options
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600);
         let mut file = options.open(&unfinished)?;
         let written = file.write_all(content).and_then(|()| file.sync_all());
         if let Err(error) = written {
@@ -74,6 +112,7 @@ impl Disk for Directory {
             return Err(error);
         }
         fs::rename(&unfinished, self.path(name))?;
+        self.keep(name, Arc::new(file), None);
         // The new name is durable only with the directory.
         directory.sync_all()
     }
@@ -81,15 +120,17 @@ impl Disk for Directory {
     fn read_part(&self, name: &str, part: Range<u64>) -> io::Result<Vec<u8>> {
         let length = usize::try_from(part.end - part.start);
         let mut content = vec![0; length.map_err(io::Error::other)?];
-        File::open(self.path(name))?.read_exact_at(&mut content, part.start)?;
+        self.open(name)?
+            .file
+            .read_exact_at(&mut content, part.start)?;
         Ok(content)
     }
 
     fn append(&self, name: &str, end: u64, content: &[u8]) -> io::Result<()> {
-        let tail = self.tail().take();
-        let is_clean = tail.is_some_and(|(file, known)| file == name && known == end);
-        let file = File::options().write(true).open(self.path(name))?;
-        let mut length = (&file).seek(SeekFrom::End(0))?;
+        let OpenFile { file, end: known } = self.open(name)?;
+        let is_clean = known == Some(end);
+        self.keep(name, file.clone(), None);
+        let mut length = (&*file).seek(SeekFrom::End(0))?;
         if length < end {
             return Err(ErrorKind::UnexpectedEof.into());
         }
@@ -104,7 +145,7 @@ impl Disk for Directory {
             file.set_len(end)?;
         }
         file.sync_data()?;
-        *self.tail() = Some((name.to_owned(), end));
+        self.keep(name, file, Some(end));
         Ok(())
     }
 
@@ -136,6 +177,18 @@ mod tests {
         disk.append("log", 1, b"bb").unwrap();
         disk.append("log", 3, b"ccc").unwrap();
         assert_eq!(read(&disk), ("abbccc".to_owned(), AHEAD.len() - 3));
+    }
+
+    #[test]
+    fn file_that_another_program_has_replaced_is_left_alone() {
+        let place = tempfile::tempdir().unwrap();
+        let disk = Directory::new(place.path());
+        disk.replace("log", b"own").unwrap();
+        fs::remove_file(disk.path("log")).unwrap();
+        fs::write(disk.path("log"), "restored").unwrap();
+        disk.append("log", 3, b"more").unwrap_err();
+        disk.read_part("log", 0..3).unwrap_err();
+        assert_eq!(read(&disk), ("restored".to_owned(), 0));
     }
 
     #[test]
