@@ -88,7 +88,7 @@ pub enum ProposeError {
     Unavailable(#[from] Unavailable),
 }
 
-/// The log has stopped because its files are unreliable. The process should end.
+/// The log has stopped because its files are unreliable, or after a panic. It has to be closed and opened again.
 #[derive(Debug, thiserror::Error)]
 #[error("the log has stopped")]
 pub struct Fault(#[source] Box<dyn std::error::Error + Send + Sync>);
@@ -328,24 +328,18 @@ impl Log {
     /// Returns when the log has stopped because of a fault; never, if it is closed before.
     pub async fn fault(&self) -> Fault {
         let mut metrics = self.raft.metrics();
-        let stopped = metrics.wait_for(|now| {
-            matches!(
-                now.running_state,
-                Err(Fatal::StorageError(_) | Fatal::Panicked)
-            )
-        });
+        let stopped = metrics.wait_for(|now| now.running_state.is_err());
         tokio::select! {
             biased;
             fault = self.durable.fault() => return Fault(Box::new(fault)),
-            stopped = stopped => {
-                if let Ok(now) = stopped
-                    && let Err(fault) = &now.running_state
-                {
-                    return Fault(fault.clone().into());
-                }
-            }
+            _ = stopped => {}
         }
-        std::future::pending().await
+        let last = metrics.borrow().running_state.clone();
+        // After a panic, openraft has ended without a report.
+        match last.err().unwrap_or(Fatal::Panicked) {
+            Fatal::Stopped => std::future::pending().await,
+            fault @ (Fatal::StorageError(_) | Fatal::Panicked) => Fault(fault.into()),
+        }
     }
 
     /// Stops the log; returns when the files are closed. The other managers elect a new leader if this one led.

@@ -304,6 +304,39 @@ async fn a_member_that_lacks_purged_entries_gets_a_snapshot() {
 }
 
 #[tokio::test]
+async fn follower_that_is_restored_from_an_older_copy_catches_up() {
+    let cluster = Cluster::of(3).await;
+    let leader = cluster.leader().await;
+    let id = cluster.followers().await[0].id;
+    let file = cluster.directory(id).join("log");
+    cluster.close(id).await;
+    let older = std::fs::read(&file).unwrap();
+    let follower = cluster.open(id).await.unwrap();
+    add(&leader, 7).await.unwrap();
+    follower.barrier().await.unwrap();
+    cluster.close(id).await;
+    std::fs::write(&file, older).unwrap();
+    let follower = cluster.open(id).await.unwrap();
+    follower.barrier().await.unwrap();
+    assert_eq!(secrets(&follower), [Id::new(7)]);
+    add(&leader, 8).await.unwrap();
+}
+
+#[tokio::test]
+async fn panic_of_openraft_is_a_fault_after_which_the_log_opens() {
+    let cluster = Cluster::of(1).await;
+    let leader = cluster.leader().await;
+    add(&leader, 7).await.unwrap();
+    leader
+        .raft
+        .external_request(|_| panic!("an injected fault"));
+    timeout(QUORUM_TIMEOUT, leader.fault()).await.unwrap();
+    timeout(QUORUM_TIMEOUT, cluster.close(1)).await.unwrap();
+    cluster.open(1).await.unwrap();
+    assert_eq!(secrets(&cluster.leader().await), [Id::new(7)]);
+}
+
+#[tokio::test]
 async fn a_learner_that_is_behind_does_not_become_a_voter() {
     let cluster = Cluster::of(1).await;
     let leader = cluster.leader().await;
