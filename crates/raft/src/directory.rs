@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rustix::fs::{AtFlags, StatxFlags, statx};
+use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, statx};
 
 use crate::disk::{Disk, Lock, Work};
 
@@ -49,7 +49,7 @@ impl Directory {
         self.files().insert(name.to_owned(), OpenFile { file, end });
     }
 
-    /// The file that has been used under this name, if it still exists.
+    /// The file that has been used under this name, if it still has the name.
     fn open(&self, name: &str) -> io::Result<OpenFile> {
         let known = self.files().get(name).cloned();
         let Some(known) = known else {
@@ -61,10 +61,11 @@ impl Directory {
             return Ok(OpenFile { file, end: None });
         };
         // Not fstat: once timestamps have been read, the next fsync writes the inode, too.
-        if statx(&known.file, "", AtFlags::EMPTY_PATH, StatxFlags::NLINK)?.stx_nlink == 0 {
-            return Err(io::Error::other(
-                "another program has removed or replaced it",
-            ));
+        let own = statx(&known.file, "", AtFlags::EMPTY_PATH, StatxFlags::INO)?;
+        let named = statx(CWD, self.path(name), AtFlags::empty(), StatxFlags::INO)?;
+        let identity = |it: Statx| (it.stx_dev_major, it.stx_dev_minor, it.stx_ino);
+        if identity(own) != identity(named) {
+            return Err(io::Error::other("another program has replaced it"));
         }
         Ok(known)
     }
@@ -184,7 +185,8 @@ mod tests {
         let place = tempfile::tempdir().unwrap();
         let disk = Directory::new(place.path());
         disk.replace("log", b"own").unwrap();
-        fs::remove_file(disk.path("log")).unwrap();
+        fs::rename(disk.path("log"), disk.path("log.old")).unwrap();
+        disk.append("log", 3, b"more").unwrap_err();
         fs::write(disk.path("log"), "restored").unwrap();
         disk.append("log", 3, b"more").unwrap_err();
         disk.read_part("log", 0..3).unwrap_err();
