@@ -20,7 +20,7 @@ use crate::events::{Committed, StateEvent, StateEvents};
 use crate::host::Host;
 use crate::leadership::Leadership;
 use crate::network::{self, PendingRequest};
-use crate::proposals::Proposal;
+use crate::proposals::{self, Proposal};
 use crate::rekey::Rekey;
 use crate::transport::{Member, Transport};
 use crate::wire::{Membership, Raft, Request};
@@ -40,7 +40,7 @@ pub struct Log {
     pub(crate) raft: Raft,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) proposals: mpsc::Sender<Proposal>,
+    pub(crate) proposals: proposals::Sender,
     pub(crate) state: watch::Receiver<Committed>,
     /// The last committed membership. openraft uses a later one as soon as it is appended.
     pub(crate) membership: watch::Receiver<Membership>,
@@ -99,26 +99,25 @@ impl Log {
     /// # Errors
     /// When the transaction conflicts with the state, another manager is the leader, or there is no quorum for 3 s.
     pub async fn propose(&self, transaction: Transaction) -> Result<Arc<[Event]>, ProposeError> {
-        let transaction = self.fit(transaction, Unknown::Drop)?;
-        let proposed = async {
-            if let Some(leader) = self.other_leader().await? {
-                return Err(Unavailable::NotLeader { leader });
-            }
-            let (answer, outcome) = oneshot::channel();
-            // The leader's clock is authoritative.
-            let time = self.clock.now();
-            let proposal = Proposal {
-                transaction: Transaction {
-                    time,
-                    ..transaction
-                },
+        within_timeout(self.queue(transaction)).await
+    }
+
+    /// [`propose`](Self::propose) without a timeout.
+    async fn queue(&self, transaction: Transaction) -> Result<Arc<[Event]>, ProposeError> {
+        let mut transaction = self.fit(transaction, Unknown::Drop)?;
+        if let Some(leader) = self.other_leader().await? {
+            return Err(Unavailable::NotLeader { leader }.into());
+        }
+        // The leader's clock is authoritative.
+        transaction.time = self.clock.now();
+        let (answer, outcome) = oneshot::channel();
+        self.proposals
+            .send(Proposal {
+                transaction,
                 answer,
-            };
-            let queued = self.proposals.send(proposal).await;
-            queued.map_err(|_| Unavailable::Closed)?;
-            outcome.await.map_err(|_| Unavailable::Closed)?
-        };
-        Ok(within_timeout(proposed).await??)
+            })
+            .await?;
+        Ok(outcome.await.map_err(|_| Unavailable::Closed)???)
     }
 
     /// The transaction as all members read it in the cluster's format. Fields that the format does not have are
@@ -157,7 +156,7 @@ impl Log {
                 let leader = self.other_leader().await?;
                 let is_leader = leader.is_none();
                 let outcome = match leader {
-                    None => self.propose(transaction.clone()).await.map(drop),
+                    None => self.queue(transaction.clone()).await.map(drop),
                     Some(leader) => match self.pass_on(&leader, &transaction).await {
                         Some(outcome) => outcome,
                         // The leader may have committed it: a second proposal has no effect.

@@ -5,6 +5,7 @@
 //! and its manager drafts it again.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use control::command::CommandError;
@@ -29,7 +30,7 @@ const MAX_ATTEMPTS: usize = 20;
 /// Handle of the manager on this node. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Manager {
-    log: Log,
+    log: Arc<Log>,
     reports: mpsc::Sender<NodeReport>,
     /// Whether [`latest`](Self::latest) returns this manager's state without a quorum.
     allows_stale: bool,
@@ -66,7 +67,7 @@ impl Manager {
         let (reports, received) = mpsc::channel(QUEUE);
         tokio::spawn(leader::run(log.clone(), received));
         Self {
-            log,
+            log: Arc::new(log),
             reports,
             allows_stale: false,
         }

@@ -1,10 +1,12 @@
 //! Group commit: proposals that arrive during a write form the next entry.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use control::Transaction;
 use openraft::error::{ClientWriteError, RaftError};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time;
 
 use crate::log::{QUORUM_TIMEOUT, Unavailable};
@@ -14,53 +16,100 @@ use crate::wire::{Outcome, Raft};
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub(crate) transaction: Transaction,
-    pub(crate) answer: oneshot::Sender<Result<Outcome, Unavailable>>,
+    pub(crate) answer: Answer,
 }
+
+type Answer = oneshot::Sender<Result<Outcome, Unavailable>>;
 
 /// Maximum number of transactions in an entry.
 const MAX_TRANSACTIONS: usize = 64;
 
-pub(crate) fn queue() -> (mpsc::Sender<Proposal>, mpsc::Receiver<Proposal>) {
-    mpsc::channel(4 * MAX_TRANSACTIONS)
-}
-
-/// How long an entry waits for as many proposals as the one before had: clients that were answered together often
-/// propose together again. That saves messages to followers; a single manager is faster without it.
+/// How long an entry waits for as many proposals as were under way with the one before: clients that were answered together
+/// often propose together again. Every entry costs an fsync on each manager.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(1);
 
-/// Writes queued proposals until all senders are dropped.
-pub(crate) async fn run(raft: Raft, mut queue: mpsc::Receiver<Proposal>) {
-    let mut waiting = Vec::with_capacity(MAX_TRANSACTIONS);
-    let mut usual = 1;
-    while queue.recv_many(&mut waiting, MAX_TRANSACTIONS).await > 0 {
-        if waiting.len() < usual && has_followers(&raft) {
-            let rest = async {
-                while waiting.len() < usual
-                    && let Some(next) = queue.recv().await
-                {
-                    waiting.push(next);
-                }
-            };
-            let _ = time::timeout(GATHER_TIMEOUT, rest).await;
+/// Queues proposals. Clones share the queue.
+#[derive(Clone, Debug)]
+pub(crate) struct Sender {
+    queue: mpsc::Sender<Proposal>,
+    gather: Arc<Gather>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Receiver {
+    queue: mpsc::Receiver<Proposal>,
+    gather: Arc<Gather>,
+}
+
+/// Wakes the receiver once for an entry, instead of for each of its proposals.
+#[derive(Debug, Default)]
+struct Gather {
+    /// The length of the queue that the receiver waits for.
+    wanted: AtomicUsize,
+    reached: Notify,
+}
+
+pub(crate) fn queue() -> (Sender, Receiver) {
+    let (sender, queue) = mpsc::channel(4 * MAX_TRANSACTIONS);
+    let gather = Arc::<Gather>::default();
+    let sender = Sender {
+        queue: sender,
+        gather: gather.clone(),
+    };
+    (sender, Receiver { queue, gather })
+}
+
+impl Sender {
+    pub(crate) async fn send(&self, proposal: Proposal) -> Result<(), Unavailable> {
+        let queued = self.queue.send(proposal).await;
+        queued.map_err(|_| Unavailable::Closed)?;
+        let length = self.queue.max_capacity() - self.queue.capacity();
+        if length >= self.gather.wanted.load(Ordering::SeqCst) {
+            self.gather.reached.notify_waiters();
         }
-        // The callers of these have given up.
-        waiting.retain(|proposal: &Proposal| !proposal.answer.is_closed());
-        usual = waiting.len();
-        if usual > 0 {
-            commit(&raft, std::mem::take(&mut waiting)).await;
+        Ok(())
+    }
+}
+
+impl Receiver {
+    /// Waits until the queue has this length, for [`GATHER_TIMEOUT`] at most.
+    async fn gather(&self, length: usize) {
+        let reached = self.gather.reached.notified();
+        self.gather.wanted.store(length, Ordering::SeqCst);
+        if self.queue.len() < length {
+            let _ = time::timeout(GATHER_TIMEOUT, reached).await;
         }
     }
 }
 
-fn has_followers(raft: &Raft) -> bool {
-    let metrics = raft.metrics();
-    metrics.borrow().membership_config.nodes().count() > 1
+/// Writes queued proposals until all senders are dropped.
+pub(crate) async fn run(raft: Raft, mut receiver: Receiver) {
+    let mut expected = 0;
+    loop {
+        if expected > 1 {
+            receiver.gather(expected).await;
+        }
+        let mut batch = Vec::with_capacity(expected);
+        if receiver.queue.recv_many(&mut batch, MAX_TRANSACTIONS).await == 0 {
+            return;
+        }
+        // The callers of closed channels have given up.
+        let batch = batch.into_iter().filter(|it| !it.answer.is_closed());
+        let (transactions, answers): (Vec<_>, Vec<_>) =
+            batch.map(|it| (it.transaction, it.answer)).unzip();
+        if answers.is_empty() {
+            expected = 0;
+            continue;
+        }
+        let outcomes = write(&raft, transactions).await;
+        // Before the answers, after which a client could count twice.
+        expected = MAX_TRANSACTIONS.min(answers.len() + receiver.queue.len());
+        answer(answers, outcomes);
+    }
 }
 
-async fn commit(raft: &Raft, batch: Vec<Proposal>) {
-    let parts = batch.into_iter().map(|it| (it.transaction, it.answer));
-    let (transactions, answers): (Vec<_>, Vec<_>) = parts.unzip();
-    match write(raft, transactions).await {
+fn answer(answers: Vec<Answer>, outcomes: Result<Vec<Outcome>, Unavailable>) {
+    match outcomes {
         Ok(outcomes) => {
             for (answer, outcome) in answers.into_iter().zip(outcomes) {
                 let _ = answer.send(Ok(outcome));
@@ -84,5 +133,47 @@ async fn write(raft: &Raft, transactions: Vec<Transaction>) -> Result<Vec<Outcom
         Err(_) | Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_)))) => {
             Err(Unavailable::NoQuorum)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use control::Time;
+    use model::Id;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    /// Time that the receiver waits for three proposals, of which so many come.
+    async fn wait(coming: usize) -> Duration {
+        let (sender, receiver) = queue();
+        let propose = async {
+            for _ in 0..coming {
+                tokio::task::yield_now().await;
+                let transaction = Transaction {
+                    id: Id::new(1),
+                    time: Time(0),
+                    changes: Vec::new(),
+                    format: None,
+                };
+                let answer = oneshot::channel().0;
+                sender
+                    .send(Proposal {
+                        transaction,
+                        answer,
+                    })
+                    .await
+                    .unwrap();
+            }
+        };
+        let begin = Instant::now();
+        tokio::join!(receiver.gather(3), propose);
+        begin.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_entry_waits_for_the_expected_proposals_and_no_longer() {
+        assert_eq!(wait(3).await, Duration::ZERO);
+        assert_eq!(wait(2).await, GATHER_TIMEOUT);
     }
 }
