@@ -166,24 +166,31 @@ impl Images {
         if name.digest().is_some() {
             return Ok(name.short());
         }
-        let (store, wanted) = (self.store()?, name.clone());
-        let loaded = match store.loaded(&name) {
+        let digest = match self.store()?.loaded(&name) {
             Some(digest) => Some(digest),
-            None => self.others.resolve(&name, false).await,
-        };
-        let digest = match loaded {
-            Some(digest) => Some(digest),
-            None => self.newest(&name, credentials).await,
-        };
-        let digest = match digest {
-            Some(digest) => Some(digest),
-            None => blocking(move || store.resolve(&wanted)).await?,
-        };
-        let digest = match digest {
-            Some(digest) => Some(digest),
-            None => self.others.resolve(&name, true).await,
+            // Boxed: the state of a request to a registry would make the future of every caller large.
+            None => Box::pin(self.look_up(&name, credentials)).await?,
         };
         Ok(digest.map_or_else(|| name.short(), |digest| name.at(&digest).short()))
+    }
+
+    /// The digest of an image that was not loaded on this node.
+    async fn look_up(
+        &self,
+        name: &Name,
+        credentials: Option<&Credentials>,
+    ) -> Result<Option<Digest>, Error> {
+        if let Some(loaded) = self.others.resolve(name, false).await {
+            return Ok(Some(loaded));
+        }
+        if let Some(newest) = self.newest(name, credentials).await {
+            return Ok(Some(newest));
+        }
+        let (store, wanted) = (self.store()?, name.clone());
+        match blocking(move || store.resolve(&wanted)).await? {
+            Some(pulled) => Ok(Some(pulled)),
+            None => Ok(self.others.resolve(name, true).await),
+        }
     }
 
     /// Media type and platforms of the image with this digest, as far as this node or the registry knows them.

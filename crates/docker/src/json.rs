@@ -1,7 +1,5 @@
 //! JSON as Go reads it: field names in any case, `null` for the default of a field, and unknown fields ignored.
 
-use std::collections::BTreeMap;
-
 use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -128,15 +126,15 @@ impl<'de> Deserializer<'de> for Lenient {
                 return value.deserialize_any(visitor);
             }
         };
-        let known = all.into_iter().filter(|(_, value)| !value.is_null());
-        let known = known.filter_map(|(key, value)| {
-            let is_it = |name: &&&str| name.eq_ignore_ascii_case(&key);
-            Some((*fields.iter().find(is_it)?, value))
-        });
-        // Of names that differ in their case only, the last one counts.
-        let known: BTreeMap<&str, Value> = known.collect();
-        let known = known.into_iter().map(|(key, value)| (key, Self(value)));
-        visitor.visit_map(MapDeserializer::new(known))
+        let mut known: Vec<(&str, Self)> = Vec::with_capacity(all.len().min(fields.len()));
+        for (key, value) in all.into_iter().filter(|(_, value)| !value.is_null()) {
+            if let Some(name) = fields.iter().find(|it| it.eq_ignore_ascii_case(&key)) {
+                // Of names that differ in their case only, the last one counts.
+                known.retain(|(earlier, _)| earlier != name);
+                known.push((name, Self(value)));
+            }
+        }
+        visitor.visit_map(MapDeserializer::new(known.into_iter()))
     }
 
     forward_to_deserialize_any! {
@@ -147,6 +145,8 @@ impl<'de> Deserializer<'de> for Lenient {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use serde::Deserialize;
 
     use super::*;

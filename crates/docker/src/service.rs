@@ -105,10 +105,12 @@ pub(crate) async fn show(
 ) -> Result<Response> {
     let found = engine.client.service(&name).await?;
     let names = Names::read(&engine.client).await?;
-    let mut shown = json!(Shown::new(&found, &names));
-    if parameters.is_set("insertDefaults") {
-        add_defaults(&mut shown["Spec"], defaults());
+    let shown = Shown::new(&found, &names);
+    if !parameters.is_set("insertDefaults") {
+        return Ok(Json(shown).into_response());
     }
+    let mut shown = json!(shown);
+    add_defaults(&mut shown["Spec"], defaults());
     Ok(Json(shown).into_response())
 }
 
@@ -145,7 +147,7 @@ pub(crate) async fn create(
     State(engine): State<Engine>,
     headers: HeaderMap,
     Body(mut spec): Body<ServiceSpec>,
-) -> Result<(StatusCode, Json<Value>)> {
+) -> Result<Response> {
     if spec.name.is_empty() {
         spec.name = format!("service-{:08x}", fastrand::u32(..));
     }
@@ -155,8 +157,11 @@ pub(crate) async fn create(
         .create_service(&spec)
         .await
         .map_err(Error::of_managers)?;
-    let answer = json!({"ID": created.id, "Warnings": []});
-    Ok((StatusCode::CREATED, Json(answer)))
+    let answer = Created {
+        id: created.id,
+        warnings: [],
+    };
+    Ok((StatusCode::CREATED, Json(answer)).into_response())
 }
 
 pub(crate) async fn update(
@@ -236,6 +241,14 @@ pub(crate) async fn remove(
         .await
         .map_err(Error::of_managers)?;
     Ok(StatusCode::OK)
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Created {
+    #[serde(rename = "ID")]
+    id: String,
+    warnings: [String; 0],
 }
 
 /// A service as clients see it.
