@@ -1,14 +1,18 @@
 //! HTTP connections of clients, from accept to shutdown.
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
-use axum::Router;
+use axum::http::Request;
+use axum::response::Response;
 use axum::serve::Listener;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::sync::watch;
+use tower::Service;
 
 /// Timeout for the head of the next request, and for a JSON body.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
@@ -16,11 +20,11 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Answers clients until `shutdown` is ready. Idle and slow ones are disconnected.
-pub async fn serve(
-    mut listener: impl Listener,
-    routes: Router,
-    shutdown: impl Future<Output = ()>,
-) {
+pub async fn serve<S>(mut listener: impl Listener, routes: S, shutdown: impl Future<Output = ()>)
+where
+    S: Service<Request<Incoming>, Response = Response, Error = Infallible, Future: Send>,
+    S: Clone + Send + 'static,
+{
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(TIMEOUT);
     let stop = watch::Sender::new(());

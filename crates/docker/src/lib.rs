@@ -41,5 +41,5 @@ mod volume;
 
 pub use cluster::{Strategy, cluster_router};
 pub use connections::serve;
-pub use server::{Routes, router};
+pub use server::{Routes, is_short, router};
 pub use tls::{TlsError, TlsServer};

@@ -7,9 +7,10 @@ use std::task::{Context, Poll};
 
 use api::Client;
 use axum::Router;
+use axum::body::HttpBody as _;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::uri::PathAndQuery;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, delete, get, post};
 use tower::Service;
@@ -231,6 +232,24 @@ fn cluster_routes() -> Router<Engine> {
         .route("/configs/{name}/update", post(data::update_config))
 }
 
+/// Whether the work for a request is bounded by one small service: no list, no stream, no disk and no large body.
+#[must_use]
+pub fn is_short(request: &Request) -> bool {
+    /// Several times the specification of a service with many settings.
+    const MAX_BODY: u64 = 16 << 10;
+    let path = request.uri().path();
+    let stated = path.strip_prefix("/v1.").and_then(|it| it.split_once('/'));
+    let path = stated.map_or(path.trim_start_matches('/'), |(_, rest)| rest);
+    let mut parts = path.split('/');
+    let parts = std::array::from_fn(|_| parts.next());
+    let is_known = matches!(
+        parts,
+        [Some("_ping"), None, None] | [Some("services"), Some(_), None | Some("update")]
+    );
+    let size = request.body().size_hint().upper();
+    is_known && request.method() != Method::DELETE && size.is_some_and(|it| it <= MAX_BODY)
+}
+
 /// Takes `/v1.41` from the beginning of a path.
 pub(crate) fn strip_version(uri: &Uri) -> Result<(Version, Uri)> {
     let text = uri.path_and_query().map_or("/", PathAndQuery::as_str);
@@ -282,6 +301,8 @@ pub(crate) fn with_headers(mut response: Response) -> Response {
         all.into_iter().map(header).collect()
     });
     let headers = response.headers_mut();
+    // hyper adds two more.
+    headers.reserve(HEADERS.len() + 2);
     for (name, value) in &*HEADERS {
         headers.insert(name, value.clone());
     }

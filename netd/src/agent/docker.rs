@@ -5,7 +5,7 @@ use std::path::Path;
 use ::api::Client;
 use anyhow::{Context as _, Result};
 use axum::Router;
-use docker::{TlsServer, cluster_router, router};
+use docker::{Routes, TlsServer, cluster_router, router};
 
 use super::driver::succeed;
 use crate::api::Server;
@@ -53,8 +53,9 @@ impl Listeners {
 
     /// Answers, by the local API that `here` asks, until this process ends.
     pub(super) fn serve(self, here: &Client, others: &OtherNodes) {
-        self.node.serve(|| router(here.clone()));
-        self.cluster.serve(|| {
+        let short = self.node.socket.as_ref().map(|_| Routes::new(here.clone()));
+        self.node.serve(short, || router(here.clone()));
+        self.cluster.serve(None, || {
             let others = others.clone();
             let reach = move |node: &str| {
                 let (others, node) = (others.clone(), node.to_owned());
@@ -90,9 +91,9 @@ impl Endpoints {
         Ok(Self { socket, remote })
     }
 
-    fn serve(self, routes: impl Fn() -> Router) {
+    fn serve(self, short: Option<Routes>, routes: impl Fn() -> Router) {
         if let Some(socket) = self.socket {
-            tokio::spawn(socket.serve_docker(routes()));
+            tokio::spawn(socket.serve_docker(routes(), short));
         }
         if let Some(remote) = self.remote {
             tokio::spawn(remote.serve(routes()));

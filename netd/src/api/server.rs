@@ -13,8 +13,12 @@ use super::{direct, router};
 use crate::agent::Handle;
 use crate::config::Config;
 use clients::{Clients, Landmark};
+use dispatch::Dispatch;
+use thread::{Thread, run_on};
 
 mod clients;
+mod dispatch;
+mod thread;
 
 /// Root and the socket's group may ask.
 const MODE: u32 = 0o660;
@@ -25,6 +29,7 @@ const MODE: u32 = 0o660;
 pub(crate) struct Server {
     clients: Clients,
     file: SocketFile,
+    thread: Thread,
 }
 
 /// Why there is no socket. What was there before is still there.
@@ -64,7 +69,7 @@ pub(crate) enum BindError {
 
 impl Server {
     /// Creates the socket and, where needed, its directory. A socket that nobody listens on is
-    /// replaced. Needs a tokio runtime.
+    /// replaced.
     ///
     /// # Errors
     /// See [`BindError`].
@@ -80,7 +85,11 @@ impl Server {
             socket: socket.to_owned(),
             source,
         };
-        let listener = UnixListener::bind(socket).map_err(listen)?;
+        let thread = Thread::start().map_err(listen)?;
+        let listener = {
+            let _runtime = thread.runtime.enter();
+            UnixListener::bind(socket).map_err(listen)?
+        };
         let file = SocketFile {
             path: socket.to_owned(),
             identity: identity(socket).map_err(listen)?,
@@ -90,7 +99,11 @@ impl Server {
             listener,
             hidden: None,
         };
-        Ok(Self { clients, file })
+        Ok(Self {
+            clients,
+            file,
+            thread,
+        })
     }
 
     /// Refuses host commands, if they can see the socket.
@@ -108,10 +121,9 @@ impl Server {
         &self.file.path
     }
 
-    /// Answers other requests than those of the local API, until this process ends.
-    pub(crate) async fn serve_docker(self, routes: Router) {
-        let _file = self.file;
-        docker::serve(self.clients, routes, std::future::pending()).await;
+    /// Answers Docker's clients only, until this process ends. With `short`, short requests bypass `routes`.
+    pub(crate) async fn serve_docker(self, routes: Router, short: Option<docker::Routes>) {
+        self.run(routes, short, std::future::pending()).await;
     }
 
     /// Answers until `shutdown` is ready, then finishes what is under way and removes the socket.
@@ -123,8 +135,24 @@ impl Server {
         // Docker's requests become requests to netd's own API.
         let docker = docker::Routes::new(direct::client(&self.file.path, agent.clone()));
         // With a state, axum prepares all routes now instead of for each request.
-        let routes = router(agent).fallback_service(docker).with_state(());
-        docker::serve(self.clients, routes, shutdown).await;
+        let routes = router(agent).fallback_service(docker.clone());
+        self.run(routes.with_state(()), Some(docker), shutdown)
+            .await;
+    }
+
+    async fn run(
+        self,
+        routes: Router,
+        short: Option<docker::Routes>,
+        shutdown: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let dispatch = Dispatch {
+            short,
+            routes,
+            runtime: tokio::runtime::Handle::current(),
+        };
+        let serving = docker::serve(self.clients, dispatch, shutdown);
+        run_on(&self.thread.runtime, serving).await;
         drop(self.file);
     }
 }
@@ -220,6 +248,31 @@ mod tests {
         let error = Server::bind(&file).unwrap_err();
         assert!(matches!(error, BindError::NoSocket { .. }), "{error}");
         assert_eq!(fs::read(&file).unwrap(), b"precious");
+    }
+
+    #[tokio::test]
+    async fn a_busy_runtime_does_not_delay_short_requests() {
+        use std::io::{Read as _, Write as _};
+
+        let dir = TempDir::new().unwrap();
+        let socket = dir.path().join("netd.sock");
+        let ask = |socket: &Path, path: &str| {
+            let mut stream = UnixStream::connect(socket).unwrap();
+            let limit = std::time::Duration::from_secs(30);
+            stream.set_read_timeout(Some(limit)).unwrap();
+            write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).unwrap();
+            answer
+        };
+        // The handler blocks the only thread of this runtime until the ping is answered.
+        let path = socket.clone();
+        let routes = Router::new().fallback(async move || ask(&path, "/_ping"));
+        let short = docker::Routes::new(api::Client::new(dir.path().join("none")));
+        let server = Server::bind(&socket).unwrap();
+        tokio::spawn(server.serve_docker(routes, Some(short)));
+        let answer = tokio::task::spawn_blocking(move || ask(&socket, "/services"));
+        assert!(answer.await.unwrap().ends_with("\r\n\r\nOK"));
     }
 
     #[tokio::test]

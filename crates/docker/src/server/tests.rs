@@ -68,3 +68,27 @@ async fn the_page_names_the_calls_that_are_not_answered() {
         .collect();
     assert_eq!(named, refused);
 }
+
+#[test]
+fn short_requests_are_small_and_concern_one_service() {
+    let is = |method: &str, path: &str, body: Body| {
+        let request = Request::builder().method(method).uri(path);
+        is_short(&request.body(body).unwrap())
+    };
+    for (method, path, expected) in [
+        ("HEAD", "/_ping", true),
+        ("POST", "/v1.41/services/create", true),
+        ("GET", "/services/web?insertDefaults=1", true),
+        ("POST", "/v1.51/services/web/update?version=3", true),
+        ("GET", "/v1.41/services", false),
+        ("GET", "/services/web/logs", false),
+        ("DELETE", "/services/web", false),
+        ("GET", "/netd/v1/services/web", false),
+        ("POST", "/containers/create", false),
+    ] {
+        assert_eq!(is(method, path, Body::empty()), expected, "{method} {path}");
+    }
+    assert!(!is("POST", "/services/create", vec![b' '; 1 << 20].into()));
+    let chunked = Body::from_stream(Body::from("{}").into_data_stream());
+    assert!(!is("POST", "/services/create", chunked));
+}
