@@ -25,8 +25,10 @@ type Answer = oneshot::Sender<Result<Outcome, Unavailable>>;
 const MAX_TRANSACTIONS: usize = 64;
 
 /// How long an entry waits for as many proposals as were under way with the one before: clients that were answered together
-/// often propose together again. Every entry costs an fsync on each manager.
+/// often propose together again. Every entry costs an fsync on each manager. tokio rounds this up, to 2 ms at most.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(1);
+/// Fewer proposals are not waited for: two are usually a command and the leader's decision on it.
+const MIN_GATHERED: usize = 3;
 
 /// Queues proposals. Clones share the queue.
 #[derive(Clone, Debug)]
@@ -72,8 +74,21 @@ impl Sender {
 }
 
 impl Receiver {
-    /// Waits until the queue has this length, for [`GATHER_TIMEOUT`] at most.
-    async fn gather(&self, length: usize) {
+    /// The proposals for the next entry; none when all senders are dropped. `under_way` is their number during the last write.
+    async fn next(&mut self, under_way: usize) -> Vec<Proposal> {
+        let expected = under_way.min(MAX_TRANSACTIONS);
+        let mut batch = Vec::with_capacity(expected);
+        self.queue.recv_many(&mut batch, MAX_TRANSACTIONS).await;
+        if expected >= MIN_GATHERED && (1..expected).contains(&batch.len()) {
+            self.wait_for(expected - batch.len()).await;
+            let queued = std::iter::from_fn(|| self.queue.try_recv().ok());
+            batch.extend(queued.take(MAX_TRANSACTIONS - batch.len()));
+        }
+        batch
+    }
+
+    /// Waits until the queue has this length, or for [`GATHER_TIMEOUT`].
+    async fn wait_for(&self, length: usize) {
         let reached = self.gather.reached.notified();
         self.gather.wanted.store(length, Ordering::SeqCst);
         if self.queue.len() < length {
@@ -84,13 +99,10 @@ impl Receiver {
 
 /// Writes queued proposals until all senders are dropped.
 pub(crate) async fn run(raft: Raft, mut receiver: Receiver) {
-    let mut expected = 0;
+    let mut under_way = 0;
     loop {
-        if expected > 1 {
-            receiver.gather(expected).await;
-        }
-        let mut batch = Vec::with_capacity(expected);
-        if receiver.queue.recv_many(&mut batch, MAX_TRANSACTIONS).await == 0 {
+        let batch = receiver.next(std::mem::take(&mut under_way)).await;
+        if batch.is_empty() {
             return;
         }
         // The callers of closed channels have given up.
@@ -98,12 +110,11 @@ pub(crate) async fn run(raft: Raft, mut receiver: Receiver) {
         let (transactions, answers): (Vec<_>, Vec<_>) =
             batch.map(|it| (it.transaction, it.answer)).unzip();
         if answers.is_empty() {
-            expected = 0;
             continue;
         }
         let outcomes = write(&raft, transactions).await;
         // Before the answers, after which a client could count twice.
-        expected = MAX_TRANSACTIONS.min(answers.len() + receiver.queue.len());
+        under_way = answers.len() + receiver.queue.len();
         answer(answers, outcomes);
     }
 }
@@ -144,9 +155,9 @@ mod tests {
 
     use super::*;
 
-    /// Time that the receiver waits for three proposals, of which so many come.
-    async fn wait(coming: usize) -> Duration {
-        let (sender, receiver) = queue();
+    /// Size of the next entry and the time until it is complete, when proposals come one by one.
+    async fn gather(under_way: usize, coming: usize) -> (usize, Duration) {
+        let (sender, mut receiver) = queue();
         let propose = async {
             for _ in 0..coming {
                 tokio::task::yield_now().await;
@@ -167,13 +178,15 @@ mod tests {
             }
         };
         let begin = Instant::now();
-        tokio::join!(receiver.gather(3), propose);
-        begin.elapsed()
+        let (batch, ()) = tokio::join!(biased; receiver.next(under_way), propose);
+        (batch.len(), begin.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_entry_waits_for_the_expected_proposals_and_no_longer() {
-        assert_eq!(wait(3).await, Duration::ZERO);
-        assert_eq!(wait(2).await, GATHER_TIMEOUT);
+        assert_eq!(gather(5, 5).await, (5, Duration::ZERO));
+        assert_eq!(gather(5, 4).await, (4, GATHER_TIMEOUT));
+        assert_eq!(gather(2, 1).await, (1, Duration::ZERO));
+        assert_eq!(gather(200, 200).await, (MAX_TRANSACTIONS, Duration::ZERO));
     }
 }
