@@ -81,6 +81,8 @@ pub(crate) struct Parts {
     pub(crate) images: Images,
     /// The containers of this node that belong to no service.
     pub(crate) containers: Containers,
+    /// The daemon's runtime, for work that must not block the thread of a socket.
+    pub(crate) runtime: tokio::runtime::Handle,
 }
 
 /// Desired state of this node, set by the managers.

@@ -168,10 +168,19 @@ impl Images {
         }
         let digest = match self.store()?.loaded(&name) {
             Some(digest) => Some(digest),
-            // Boxed: the state of a request to a registry would make the future of every caller large.
-            None => Box::pin(self.look_up(&name, credentials)).await?,
+            None => self.look_up(&name, credentials).await?,
         };
         Ok(digest.map_or_else(|| name.short(), |digest| name.at(&digest).short()))
+    }
+
+    /// The result of [`pin`](Self::pin), if that needs neither the disk nor the network. This never blocks.
+    pub(crate) fn try_pin(&self, name: &str) -> Option<String> {
+        let name: Name = name.parse().ok()?;
+        if name.digest().is_some() {
+            return Some(name.short());
+        }
+        let digest = self.store.try_lock().ok()?.as_ref()?.loaded(&name)?;
+        Some(name.at(&digest).short())
     }
 
     /// The digest of an image that was not loaded on this node.

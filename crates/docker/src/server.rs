@@ -232,7 +232,7 @@ fn cluster_routes() -> Router<Engine> {
         .route("/configs/{name}/update", post(data::update_config))
 }
 
-/// Whether the work for a request is bounded by one small service: no list, no stream, no disk and no large body.
+/// Whether a request is a ping, or reads or writes one service with a small body. Its answer is neither a list nor a stream.
 #[must_use]
 pub fn is_short(request: &Request) -> bool {
     /// Several times the specification of a service with many settings.

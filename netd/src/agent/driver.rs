@@ -105,6 +105,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         membership: membership.clone(),
         images,
         containers,
+        runtime: tokio::runtime::Handle::current(),
     });
     docker.serve(
         &crate::api::client(server.socket(), handle.clone()),

@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 
 use axum::Router;
 use tokio::net::UnixListener;
+use tokio::runtime;
 
 use super::{direct, router};
 use crate::agent::Handle;
 use crate::config::Config;
 use clients::{Clients, Landmark};
 use dispatch::Dispatch;
-use thread::{Thread, run_on};
+pub(super) use thread::run_on;
 
 mod clients;
 mod dispatch;
@@ -29,7 +30,8 @@ const MODE: u32 = 0o660;
 pub(crate) struct Server {
     clients: Clients,
     file: SocketFile,
-    thread: Thread,
+    /// Serves the connections.
+    thread: runtime::Handle,
 }
 
 /// Why there is no socket. What was there before is still there.
@@ -69,7 +71,7 @@ pub(crate) enum BindError {
 
 impl Server {
     /// Creates the socket and, where needed, its directory. A socket that nobody listens on is
-    /// replaced.
+    /// replaced. Needs a tokio runtime.
     ///
     /// # Errors
     /// See [`BindError`].
@@ -85,9 +87,9 @@ impl Server {
             socket: socket.to_owned(),
             source,
         };
-        let thread = Thread::start().map_err(listen)?;
+        let thread = thread::start().map_err(listen)?;
         let listener = {
-            let _runtime = thread.runtime.enter();
+            let _runtime = thread.enter();
             UnixListener::bind(socket).map_err(listen)?
         };
         let file = SocketFile {
@@ -149,10 +151,10 @@ impl Server {
         let dispatch = Dispatch {
             short,
             routes,
-            runtime: tokio::runtime::Handle::current(),
+            runtime: runtime::Handle::current(),
         };
         let serving = docker::serve(self.clients, dispatch, shutdown);
-        run_on(&self.thread.runtime, serving).await;
+        run_on(&self.thread, serving).await;
         drop(self.file);
     }
 }

@@ -14,6 +14,7 @@ use super::spec::{self, Same as _};
 use super::{Answer, BadSpec, OnManager, network, own_ports, read, reference, timestamp};
 use crate::agent::Handle;
 use crate::api::refusal::Refusal;
+use crate::api::server::run_on;
 
 /// First format in which mounts have labels for their volumes.
 const VOLUME_LABELS_SINCE: Format = Format::new(7);
@@ -49,7 +50,6 @@ fn accept(
     state: &State,
     wanted: &ServiceSpec,
 ) -> Result<model::spec::ServiceSpec, Refusal> {
-    check_networks(agent, wanted)?;
     let mut spec = spec::service(state, wanted)?;
     own_ports::check(agent, state, &spec)?;
     // Every stack labels its volumes, and has to deploy during an upgrade, too.
@@ -62,8 +62,13 @@ fn accept(
 }
 
 /// Makes sure that services use networks of the cluster.
-fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result<(), Refusal> {
-    let own = agent.containers.networks();
+async fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result<(), Refusal> {
+    if spec.task.networks.is_empty() {
+        return Ok(());
+    }
+    // The node's networks are locked while they are written to disk.
+    let containers = agent.containers.clone();
+    let own = run_on(&agent.runtime, async move { containers.networks() }).await;
     let mut uses = spec.task.networks.iter();
     match uses.find(|it| own.contains_key(&it.network)) {
         Some(used) => Err(Refusal::Unusable(format!(
@@ -77,10 +82,18 @@ fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result<(), Refusal> {
 
 /// Adds the digest to the name of the service's image.
 async fn pin(agent: &Handle, spec: &mut model::spec::ServiceSpec) -> Result<(), Refusal> {
-    if let Some(container) = &mut spec.task.process.container {
-        let login = container.login.as_ref().map(crate::images::credentials);
-        container.image = agent.images.pin(&container.image, login.as_ref()).await?;
+    let Some(container) = &mut spec.task.process.container else {
+        return Ok(());
+    };
+    if let Some(pinned) = agent.images.try_pin(&container.image) {
+        container.image = pinned;
+        return Ok(());
     }
+    let (images, name) = (agent.images.clone(), container.image.clone());
+    let login = container.login.as_ref().map(crate::images::credentials);
+    // Boxed: the state of a request to a registry would make the future of every caller large.
+    let pinning = Box::pin(async move { images.pin(&name, login.as_ref()).await });
+    container.image = run_on(&agent.runtime, pinning).await?;
     Ok(())
 }
 
@@ -121,6 +134,7 @@ pub(in crate::api) async fn add(
     } else {
         manager.state()
     };
+    check_networks(agent, wanted).await?;
     let mut wanted = accept(agent, &state, wanted)?;
     drop(state);
     pin(agent, &mut wanted).await?;
@@ -146,6 +160,7 @@ pub(in crate::api) async fn change(
     let state = manager.latest().await?;
     let found = state.find::<control::Service>(name)?;
     let id = found.id;
+    check_networks(agent, &change.spec).await?;
     let mut wanted = accept(agent, &state, &change.spec)?;
     let task = &change.spec.task;
     let now = found.spec.task.process.capabilities;

@@ -1,7 +1,7 @@
 //! Chooses the thread that answers a request.
 //!
 //! A short request costs less than waking another thread for it, so the socket's thread answers it. All others go to the
-//! daemon's runtime, where they do not delay that thread.
+//! daemon's runtime, where they do not delay that thread. So does every part of a short request that may block.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -19,7 +19,7 @@ use super::thread::run_on;
 
 #[derive(Clone, Debug)]
 pub(super) struct Dispatch {
-    /// Answers what [`docker::is_short`].
+    /// Answers the requests for which [`docker::is_short`] holds.
     pub(super) short: Option<docker::Routes>,
     /// Answers everything else, on `runtime`.
     pub(super) routes: Router,

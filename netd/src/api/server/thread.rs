@@ -9,35 +9,31 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 
-/// Below the timeouts of requests. tokio signals its own thread, with a system call, for each timer that is the earliest one.
+/// A timer of this length is always armed, before the timeouts of requests: tokio makes a system call for each new timer that
+/// is the earliest one.
 const TICK: Duration = Duration::from_secs(2);
 
-/// A thread with a runtime of its own. It ends with this value.
-#[derive(Debug)]
-pub(super) struct Thread {
-    pub(super) runtime: Handle,
-    _end: oneshot::Sender<Infallible>,
-}
-
-impl Thread {
-    pub(super) fn start() -> io::Result<Self> {
-        let (end, mut ended) = oneshot::channel();
-        let (started, runtime) = std::sync::mpsc::channel();
-        let run = move || match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => {
-                let _ = started.send(Ok(runtime.handle().clone()));
-                runtime.block_on(async { while timeout(TICK, &mut ended).await.is_err() {} });
-            }
-            Err(error) => drop(started.send(Err(error))),
-        };
-        thread::Builder::new().name("api".to_owned()).spawn(run)?;
-        let runtime = runtime.recv().map_err(io::Error::other)??;
-        Ok(Self { runtime, _end: end })
-    }
+/// Starts a thread with a runtime of its own. It ends with the caller's runtime, whose tasks may use its sockets until then.
+pub(super) fn start() -> io::Result<Handle> {
+    let (end, mut ended) = oneshot::channel::<Infallible>();
+    let (started, runtime) = std::sync::mpsc::channel();
+    let run = move || match Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => {
+            let _ = started.send(Ok(runtime.handle().clone()));
+            runtime.block_on(async { while timeout(TICK, &mut ended).await.is_err() {} });
+        }
+        Err(error) => drop(started.send(Err(error))),
+    };
+    thread::Builder::new().name("api".to_owned()).spawn(run)?;
+    tokio::spawn(async move {
+        let _end = end;
+        std::future::pending::<()>().await;
+    });
+    runtime.recv().map_err(io::Error::other)?
 }
 
 /// Runs a future on another runtime as if it ran here: it is cancelled with the caller, which also gets its panic.
-pub(super) async fn run_on<F>(runtime: &Handle, future: F) -> F::Output
+pub(in crate::api) async fn run_on<F>(runtime: &Handle, future: F) -> F::Output
 where
     F: Future<Output: Send> + Send + 'static,
 {
@@ -58,7 +54,7 @@ mod tests {
 
     #[tokio::test]
     async fn work_is_cancelled_with_its_caller() {
-        let thread = Thread::start().unwrap();
+        let runtime = start().unwrap();
         let (started, is_started) = oneshot::channel();
         let (alive, ended) = oneshot::channel::<()>();
         let work = async move {
@@ -68,7 +64,7 @@ mod tests {
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            () = run_on(&thread.runtime, work) => unreachable!(),
+            () = run_on(&runtime, work) => unreachable!(),
             name = is_started => assert_eq!(name.unwrap().as_deref(), Some("api")),
         }
         let ended = timeout(Duration::from_secs(30), ended).await;
@@ -76,9 +72,10 @@ mod tests {
     }
 
     #[tokio::test]
-    #[should_panic(expected = "in the work")]
     async fn a_panic_reaches_the_caller() {
-        let thread = Thread::start().unwrap();
-        run_on(&thread.runtime, async { panic!("in the work") }).await;
+        let runtime = start().unwrap();
+        let caller = async move { run_on(&runtime, async { panic!("in the work") }).await };
+        let panic = tokio::spawn(caller).await.unwrap_err().into_panic();
+        assert_eq!(panic.downcast_ref(), Some(&"in the work"));
     }
 }

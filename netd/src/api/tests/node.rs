@@ -110,6 +110,7 @@ impl Node {
             containers: Containers::open(dir.path(), "test", Images::new(dir.path()), None)
                 .unwrap(),
             images: Images::new(dir.path()),
+            runtime: tokio::runtime::Handle::current(),
         });
         let (stop, stopped) = oneshot::channel();
         let serving = tokio::spawn(async move {
