@@ -9,15 +9,18 @@ use axum::response::Response;
 use axum::serve::Listener;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use tokio::sync::watch;
-use tower::Service;
+use tokio::time::timeout;
+use tower::{Service, ServiceExt as _};
 
 /// Timeout for the head of the next request, and for a JSON body.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 /// Time for requests that are under way at shutdown.
 const GRACE: Duration = Duration::from_secs(2);
+/// Time for the bodies of their answers. Streams such as events never end, and a node whose restart is slow counts as down.
+const BODY_GRACE: Duration = Duration::from_millis(200);
 
 /// Answers clients until `shutdown` is ready. Idle and slow ones are disconnected.
 pub async fn serve<S>(mut listener: impl Listener, routes: S, shutdown: impl Future<Output = ()>)
@@ -28,13 +31,25 @@ where
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(TIMEOUT);
     let stop = watch::Sender::new(());
+    // Each request holds a receiver until the head of its answer is ready.
+    let unanswered = watch::Sender::new(());
     let mut shutdown = pin!(shutdown);
     loop {
         let (stream, _) = tokio::select! {
             accepted = listener.accept() => accepted,
             () = &mut shutdown => break,
         };
-        let service = TowerToHyperService::new(routes.clone());
+        let (routes, requests) = (routes.clone(), unanswered.clone());
+        let service = service_fn(move |request: Request<Incoming>| {
+            // A wait for the end of a container is as endless as a stream.
+            let is_finite = !request.uri().path().ends_with(api::path::WAIT);
+            let held = is_finite.then(|| requests.subscribe());
+            let answer = routes.clone().oneshot(request);
+            async move {
+                let _held = held;
+                answer.await
+            }
+        });
         let connection = http.serve_connection(TokioIo::new(stream), service);
         let mut stopped = stop.subscribe();
         tokio::spawn(async move {
@@ -49,16 +64,64 @@ where
     }
     drop(listener);
     stop.send_replace(());
-    // Streams such as events never end.
-    let _ = tokio::time::timeout(GRACE, stop.closed()).await;
+    let _ = timeout(GRACE, unanswered.closed()).await;
+    let _ = timeout(BODY_GRACE, stop.closed()).await;
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
     use tokio::net::{UnixListener, UnixStream};
+    use tokio::time::{Instant, sleep, sleep_until};
 
     use super::*;
+
+    /// How long the shutdown takes during a request whose answer starts after `delay` and never ends.
+    async fn shutdown_time(path: &str, delay: Duration) -> Duration {
+        let (mut client, server) = tokio::io::duplex(1 << 10);
+        let request = format!("POST {path} HTTP/1.1\r\n\r\n");
+        client.write_all(request.as_bytes()).await.unwrap();
+        let routes = axum::Router::new().fallback(async move || {
+            sleep(delay).await;
+            let (parts, body) = api::body::Channel::<bytes::Bytes>::new(1);
+            tokio::spawn(async move { parts.closed().await });
+            axum::body::Body::new(body)
+        });
+        let end = Instant::now() + Duration::from_secs(1);
+        serve(Once(Some(server)), routes, sleep_until(end)).await;
+        end.elapsed()
+    }
+
+    /// A listener with one connection.
+    struct Once(Option<DuplexStream>);
+
+    impl Listener for Once {
+        type Io = DuplexStream;
+        type Addr = ();
+
+        async fn accept(&mut self) -> (DuplexStream, ()) {
+            match self.0.take() {
+                Some(stream) => (stream, ()),
+                None => std::future::pending().await,
+            }
+        }
+
+        fn local_addr(&self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn shutdown_waits_for_answers_but_hardly_for_streams() {
+        let seconds = Duration::from_secs;
+        assert_eq!(shutdown_time("/", seconds(0)).await, BODY_GRACE);
+        assert_eq!(
+            shutdown_time("/", seconds(2)).await,
+            seconds(1) + BODY_GRACE
+        );
+        assert_eq!(shutdown_time("/", seconds(60)).await, GRACE + BODY_GRACE);
+        assert_eq!(shutdown_time("/web/wait", seconds(60)).await, BODY_GRACE);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn idle_and_slow_clients_are_disconnected() {
@@ -82,10 +145,7 @@ mod tests {
             let mut ended = pin!(client.read_to_end(&mut answer));
             let mut seconds = 0;
             // In steps: a paused clock does not wait for sockets.
-            while tokio::time::timeout(Duration::from_secs(1), &mut ended)
-                .await
-                .is_err()
-            {
+            while timeout(Duration::from_secs(1), &mut ended).await.is_err() {
                 seconds += 1;
                 assert!(seconds < 2 * TIMEOUT.as_secs(), "{request}");
             }
