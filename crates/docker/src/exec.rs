@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use api::{Exec, Output};
+use api::{Exec, InputStream, Output, OutputStream};
 use axum::Json;
 use axum::body::Body as RequestBody;
 use axum::extract::{FromRequest as _, Path, Request, State};
@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::json::Body;
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::stream::{End, Streams, View, detach_keys, hijack};
+use crate::stream::{End, Streams, View, detach_keys, failure, hijack};
 
 /// Processes that are remembered after their end.
 const MOST: usize = 1000;
@@ -163,25 +163,6 @@ pub(crate) async fn start(
         user: stated(&config.user),
         tty: config.tty,
     };
-    let (mut input, mut output) = engine.client.exec(&process.container, &order).await?;
-    engine.execs.set(&id, true, None);
-    let execs = engine.execs.clone();
-    if detach {
-        tokio::spawn(async move {
-            // It has none.
-            let _ = input.end().await;
-            let end = loop {
-                match output.next().await {
-                    Ok(Some(Output::End(code))) => break End::Exit(code),
-                    Ok(Some(Output::Failed(reason))) => break End::Failed(reason),
-                    Ok(Some(Output::Output(_) | Output::Error(_))) => {}
-                    Ok(None) | Err(_) => break End::Lost,
-                }
-            };
-            execs.set(&id, false, code(&end));
-        });
-        return Ok(StatusCode::OK.into_response());
-    }
     let view = View {
         id: id.clone(),
         has_terminal: config.tty,
@@ -192,13 +173,47 @@ pub(crate) async fn start(
         has_errors: config.attach_stderr,
         detach_keys: detach_keys(&config.detach_keys)?,
     };
-    let ended = move |end: &End| execs.set(&id, false, code(end));
-    let terminals = engine.terminals.clone();
-    let streams = Streams {
-        log: axum::body::Body::empty(),
-        live: Some((input, output)),
+    let started = engine.client.exec(&process.container, &order).await;
+    let execs = engine.execs.clone();
+    let streams = match started.map_err(Error::from) {
+        Ok(live) if detach => {
+            execs.set(&id, true, None);
+            tokio::spawn(async move { execs.set(&id, false, code(&discard(live).await)) });
+            return Ok(StatusCode::OK.into_response());
+        }
+        Ok(live) => {
+            execs.set(&id, true, None);
+            Streams {
+                log: RequestBody::empty(),
+                live: Some(live),
+            }
+        }
+        // Clients do not read the answer to an upgrade that is refused.
+        Err(error) if !detach && error.status().is_server_error() => {
+            execs.set(&id, false, Some(NO_COMMAND));
+            Streams {
+                log: failure(&error.to_string(), config.tty).into(),
+                live: None,
+            }
+        }
+        Err(error) => return Err(error),
     };
-    Ok(hijack(request, terminals, (streams, view), ended))
+    let ended = move |end: &End| execs.set(&id, false, code(end));
+    Ok(hijack(request, engine.terminals, (streams, view), ended))
+}
+
+/// Waits for the end of a process that has no client.
+async fn discard((mut input, mut output): (InputStream, OutputStream)) -> End {
+    // The process may have ended.
+    let _ = input.end().await;
+    loop {
+        match output.next().await {
+            Ok(Some(Output::End(code))) => return End::Exit(code),
+            Ok(Some(Output::Failed(reason))) => return End::Failed(reason),
+            Ok(Some(Output::Output(_) | Output::Error(_))) => {}
+            Ok(None) | Err(_) => return End::Lost,
+        }
+    }
 }
 
 pub(crate) async fn resize(

@@ -43,6 +43,16 @@ pub(crate) fn frame(is_error: bool, data: &[u8]) -> Vec<u8> {
     frame
 }
 
+/// Output that tells why a process has not started.
+pub(crate) fn failure(reason: &str, has_terminal: bool) -> Vec<u8> {
+    let text = format!("{reason}\r\n").into_bytes();
+    if has_terminal {
+        text
+    } else {
+        frame(true, &text)
+    }
+}
+
 /// The type of a body with output.
 pub(crate) const fn content_type(has_terminal: bool) -> &'static str {
     if has_terminal {
@@ -238,13 +248,7 @@ async fn converse(
                 Ok(Some(Output::Output(_) | Output::Error(_))) => continue,
                 Ok(Some(Output::End(code))) => return End::Exit(code),
                 Ok(Some(Output::Failed(reason))) => {
-                    let text = format!("{reason}\r\n").into_bytes();
-                    let text = if view.has_terminal {
-                        text
-                    } else {
-                        frame(true, &text)
-                    };
-                    target.send(text).await;
+                    target.send(failure(&reason, view.has_terminal)).await;
                     return End::Failed(reason);
                 }
                 Ok(None) | Err(_) => return End::Lost,
