@@ -92,6 +92,40 @@ fn containers_work_as_with_docker() -> Result<()> {
 }
 
 #[test]
+fn events_tell_how_containers_end() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = nodes("ends", 1)?;
+    let script = r#"
+        docker load -q -i web.tar >/dev/null; docker swarm init >/dev/null
+        events() {
+            docker events --since 1h --until $(($(date +%s) + 1)) --filter "$1" \
+                --format '{{.Action}}{{index .Actor.Attributes "signal"}}{{index .Actor.Attributes "exitCode"}}' | xargs
+        }
+        docker run -d --name box --stop-signal USR1 web:1 sleep 1000 >/dev/null
+        docker exec -u missing box true 2>&1 | grep -o 'unable to find user missing'; docker exec -u missing box true 2>/dev/null; echo $?
+        { docker kill -s HUP box; docker restart -t 0 box; docker stop -t 0 box; docker start box; docker kill box; docker start box; docker rm -f box; } >/dev/null
+        events container=box
+        docker run -d --name slow web:1 sleep 1000 >/dev/null; docker stop -t 900 slow >/dev/null &
+        for i in $(seq 60); do events container=slow | grep -q kill && break; done
+        docker kill slow >/dev/null; wait; events container=slow
+        docker run --name greedy -m 20m web:1 tail /dev/zero; events container=greedy
+        docker service create -d --name job --restart-condition none --limit-memory 20m web:1 \
+            sh -c 'until test -e /go; do sleep 0.1; done; exec tail /dev/zero' >/dev/null
+        reach() { for i in $(seq 300); do docker service ps --format '{{.CurrentState}}' job | grep -q $1 && break; sleep 0.2; done; }
+        reach Running; docker exec -d $(docker ps -q -f name=job) touch /go; reach Failed
+        events label=com.docker.swarm.service.name=job
+        "#;
+    let output = run(&lab, script)?;
+    let expected = "unable to find user missing\n126\n\
+        create start kill1 kill10 kill9 die137 stop start restart kill10 kill9 die137 stop start kill9 die137 start kill9 die137 destroy\n\
+        create start kill15 kill9 die137 stop\ncreate start oom die137\nstart oom die137\n";
+    ensure!(output == expected, "{output}");
+    lab.down()
+}
+
+#[test]
 fn a_project_works_as_with_compose() -> Result<()> {
     if !can_make_labs() {
         return Ok(());

@@ -16,6 +16,7 @@ mod change;
 mod container;
 mod description;
 mod error;
+mod events;
 mod files;
 mod life;
 mod names;
@@ -166,26 +167,6 @@ impl Containers {
     /// Events of this node's containers.
     pub(crate) fn events(&self) -> Events {
         self.0.events.clone()
-    }
-
-    /// Notes what has happened to a container.
-    pub(crate) fn emit(&self, action: &str, container: &Container) {
-        let record = container.record();
-        let image = record
-            .spec
-            .task
-            .container
-            .as_ref()
-            .map(|it| it.image.clone());
-        let image = image.unwrap_or_default();
-        let mut more = record.spec.task.labels;
-        if action == "die" {
-            let code = record.exit.unwrap_or_default();
-            more.insert("exitCode".to_owned(), code.to_string());
-        }
-        self.0
-            .events
-            .container(action, container.id, (&record.name, &image), more);
     }
 
     /// Places of containers on networks of the cluster.

@@ -110,6 +110,8 @@ impl Events {
         );
         more.insert("com.docker.swarm.service.name".to_owned(), service);
         more.insert("com.docker.swarm.task.id".to_owned(), id.to_string());
+        // Tasks have negative numbers for signals, containers those of a shell.
+        let exit = exit.map(|code| if code < 0 { 128 - code } else { code });
         more.extend(exit.map(|code| ("exitCode".to_owned(), code.to_string())));
         let name = worker::full_name(assignment, task);
         self.container(action, id, (&name, &container.image), more);

@@ -230,6 +230,9 @@ impl Worker {
         if status.state == TaskState::Running && before.is_some_and(|it| it < TaskState::Running) {
             events.task("start", &self.assignment, task, None);
         } else if has_ended && before.is_some_and(|it| it == TaskState::Running) {
+            if status.error == life::OUT_OF_MEMORY {
+                events.task("oom", &self.assignment, task, None);
+            }
             events.task("die", &self.assignment, task, status.exit);
         }
         // A namespace that has outlived netd is prepared again while processes use it.

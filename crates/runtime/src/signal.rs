@@ -19,7 +19,9 @@ impl Signal {
     /// Ends the task and whatever it has started, at once.
     pub const KILL: Self = Self(9);
 
-    pub(crate) const fn number(self) -> u8 {
+    /// Its number on Linux.
+    #[must_use]
+    pub const fn number(self) -> u8 {
         self.0
     }
 }

@@ -192,9 +192,6 @@ async fn stop(
         found => found?,
     };
     let was_active = container.phase.borrow().state.is_active();
-    if was_active {
-        agent.containers.emit("kill", &container);
-    }
     container.stop(signal, grace_ms).await;
     if was_active {
         agent.containers.emit("stop", &container);
@@ -253,7 +250,10 @@ async fn signal(
         found => found?,
     };
     container.process()?;
-    agent.containers.emit("kill", &container);
+    // SIGKILL stops the container, which has an event of its own.
+    if signal != Signal::KILL {
+        agent.containers.emit_kill(&container, signal);
+    }
     container.signal(signal).await?;
     Ok(Json(describe(&agent, &container)))
 }

@@ -49,6 +49,7 @@ impl Containers {
             // It is still wanted if netd ends meanwhile.
             if container.phase.borrow().state.is_active() {
                 container.end(signal, grace_ms).await;
+                containers.emit("stop", &container);
             }
             container.is_kept.store(false, Ordering::Relaxed);
             containers.run(&container).await

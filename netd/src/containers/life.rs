@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use api::{ContainerState, RestartPolicy};
 use dataplane::{Namespace, ShortGrace};
-use runtime::{Exit, HealthCheck, Running};
+use runtime::{Exit, HealthCheck, Running, Signal};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
@@ -90,7 +90,7 @@ pub(super) async fn live(
         }
         container.set_state(ContainerState::Restarting);
         if has_run {
-            containers.emit("die", &container);
+            containers.emit_die(&container);
         }
         container.change(|record| record.restarts += 1);
         if begun.elapsed() >= STEADY {
@@ -113,12 +113,16 @@ pub(super) async fn live(
 async fn finish(containers: &Containers, container: &Arc<Container>, has_ended: bool) {
     let is_kept = container.is_kept.load(Ordering::Relaxed);
     let is_removed = container.record().spec.auto_remove && !is_kept;
-    if !is_removed {
-        container.set_state(ContainerState::Exited);
-    }
-    if has_ended {
-        containers.emit("die", container);
-    }
+    // In one step: `die` comes before the events of those who wait for the end.
+    container.phase.send_modify(|phase| {
+        if !is_removed {
+            phase.state = ContainerState::Exited;
+            phase.health = "";
+        }
+        if has_ended {
+            containers.emit_die(container);
+        }
+    });
     if is_removed {
         containers.forget(container).await;
     }
@@ -224,6 +228,8 @@ async fn watch(
             }
         };
         tokio::select! {
+            // A process that has ended gets no signal.
+            biased;
             exit = &mut ended => return exit,
             () = stopped(container) => {
                 let Wish::End(signal, grace) = *container.wish.borrow() else {
@@ -231,11 +237,11 @@ async fn watch(
                 };
                 let signal = signal.unwrap_or_else(|| stop_signal(&process, defaults.as_ref()));
                 let grace = grace.map_or(process.stop_grace, Duration::from_millis);
-                return running.stop(signal, grace).await;
+                return stop(containers, container, running, (signal, grace)).await;
             }
             () = &mut revoked => {
                 let signal = stop_signal(&process, defaults.as_ref());
-                return running.stop(signal, process.stop_grace).await;
+                return stop(containers, container, running, (signal, process.stop_grace)).await;
             }
             condition = changed => {
                 let health = condition.as_str();
@@ -244,6 +250,29 @@ async fn watch(
             }
         }
     }
+}
+
+/// Sends a signal, and SIGKILL after the grace period or when a user asks for it.
+async fn stop(
+    containers: &Containers,
+    container: &Container,
+    running: &Running,
+    (signal, grace): (Signal, Duration),
+) -> Result<Exit, runtime::Error> {
+    if signal != Signal::KILL {
+        containers.emit_kill(container, signal);
+        running.signal(signal).await?;
+        let mut wish = container.wish.subscribe();
+        let is_kill = |wish: &Wish| matches!(wish, Wish::End(Some(Signal::KILL), _));
+        tokio::select! {
+            biased;
+            exit = running.wait() => return exit,
+            () = sleep(grace) => {}
+            _ = wish.wait_for(is_kill) => {}
+        }
+    }
+    containers.emit_kill(container, Signal::KILL);
+    running.kill().await
 }
 
 /// Removes the process and the network of a container, however long that takes.

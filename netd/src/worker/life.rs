@@ -339,13 +339,16 @@ fn shut_down(exit: Option<i32>) -> TaskStatus {
     }
 }
 
+/// The error of a task that has exceeded its memory limit.
+pub(super) const OUT_OF_MEMORY: &str = "task: out of memory";
+
 fn by_itself(running: &Running, exit: Exit) -> Result<TaskStatus, runtime::Error> {
     let exit_code = code(&exit);
     let end = running.status()?.end;
     let is_out_of_memory = end.is_some_and(|it| it.out_of_memory);
     Ok(match exit {
         Exit::Code(1..) | Exit::Signal(_) if is_out_of_memory => {
-            failed("task: out of memory".to_owned(), exit_code)
+            failed(OUT_OF_MEMORY.to_owned(), exit_code)
         }
         Exit::Code(0) => TaskStatus {
             exit: exit_code,
