@@ -37,14 +37,15 @@ impl TunnelSocket {
     pub(crate) fn bind(port: u16) -> io::Result<Self> {
         let socket = Socket::new(Domain::IPV6, Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_only_v6(false)?;
-        // The kernel gives all packets of a peer to the same socket.
-        socket.set_reuse_port(true)?;
+        // The kernel gives all packets of a peer to the same socket. With this option it may also pick a port that is in use.
+        socket.set_reuse_port(port != 0)?;
         socket.set_nonblocking(true)?;
         // Without the privilege the system's limits hold, and without GRO packets come one by one.
         let _ = setsockopt(&socket, RcvBufForce, &QUEUE);
         let _ = setsockopt(&socket, SndBufForce, &QUEUE);
         let _ = setsockopt(&socket, UdpGroSegment, &true);
         socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
+        socket.set_reuse_port(true)?;
         Ok(Self {
             socket: socket.into(),
         })
@@ -168,7 +169,7 @@ fn canonical(address: SocketAddrV6) -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use std::thread::sleep;
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
     use super::*;
 
@@ -185,7 +186,8 @@ mod tests {
         batch.flush(|batch| assert_eq!(from.send_batch(batch), 1));
         let mut buffers = vec![vec![0; 65_536]; 2];
         let mut all = Vec::new();
-        while all.len() < lengths.len() {
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while all.len() < lengths.len() && Instant::now() < deadline {
             for (received, buffer) in other.receive(&mut buffers).unwrap().iter().zip(&buffers) {
                 assert_eq!(received.from.port(), from.port().unwrap());
                 let packets = buffer[..received.length].chunks(received.segment);
