@@ -1,5 +1,6 @@
 //! A state with proposed changes.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -15,11 +16,14 @@ use crate::time::Time;
 /// The state after a decision: later decisions see the earlier ones. All changes are proposed as one transaction.
 #[derive(Debug)]
 pub struct Draft {
-    state: State,
+    base: State,
+    /// The new version of each changed object; `None` if it is removed.
+    changes: BTreeMap<(Kind, Id), Option<Object>>,
+    /// `base` with `changes`. Built by the first query after a change: most commands end with their only change, and
+    /// need not copy parts of the tables for it.
+    state: OnceCell<State>,
     time: Time,
     random: u128,
-    /// The previous version of each changed object.
-    before: BTreeMap<(Kind, Id), Option<Object>>,
     /// Objects that have changed since the last decision, including changes of this one.
     changed: BTreeSet<(Kind, Id)>,
     /// The new format, if it is raised.
@@ -40,10 +44,11 @@ impl Draft {
         changed: BTreeSet<(Kind, Id)>,
     ) -> Self {
         Self {
-            state: state.clone(),
+            base: state.clone(),
+            changes: BTreeMap::new(),
+            state: OnceCell::new(),
             time,
             random,
-            before: BTreeMap::new(),
             changed,
             format: None,
         }
@@ -88,7 +93,7 @@ impl Draft {
 
     /// Changes an object if it exists.
     pub fn change<T: Stored>(&mut self, id: Id, change: impl FnOnce(&mut T)) {
-        if let Some(object) = self.state.get::<T>(id) {
+        if let Some(object) = self.get::<T>(id) {
             let mut object = T::clone(object);
             change(&mut object);
             self.put(object);
@@ -102,13 +107,14 @@ impl Draft {
 
     /// Raises the format of stored and sent data.
     pub(crate) fn raise(&mut self, format: Format) {
-        self.format = Some(format).filter(|format| *format > self.state.format());
+        self.format = Some(format).filter(|format| *format > self.base.format());
     }
 
     fn replace(&mut self, (kind, id): (Kind, Id), after: Option<Object>) {
-        let before = self.state.object(kind, id);
-        self.state.replace(before.as_ref(), after.as_ref());
-        self.before.entry((kind, id)).or_insert(before);
+        if let Some(state) = self.state.get_mut() {
+            state.replace(state.object(kind, id).as_ref(), after.as_ref());
+        }
+        self.changes.insert((kind, id), after);
         self.changed.insert((kind, id));
     }
 
@@ -116,8 +122,8 @@ impl Draft {
     #[must_use]
     pub fn finish(mut self) -> Option<Transaction> {
         let id = self.new_id();
-        let change = |((kind, id), before): ((Kind, Id), Option<Object>)| {
-            let after = self.state.object(kind, id);
+        let change = |((kind, id), after): ((Kind, Id), Option<Object>)| {
+            let before = self.base.object(kind, id);
             match (before, after) {
                 (before, after) if before == after => None,
                 (_, Some(object)) => Some(Change::Put(object)),
@@ -125,7 +131,7 @@ impl Draft {
                 (None, None) => None,
             }
         };
-        let changes: Vec<_> = self.before.into_iter().filter_map(change).collect();
+        let changes: Vec<_> = self.changes.into_iter().filter_map(change).collect();
         (!changes.is_empty() || self.format.is_some()).then_some(Transaction {
             id,
             time: self.time,
@@ -140,6 +146,42 @@ impl Deref for Draft {
     type Target = State;
 
     fn deref(&self) -> &State {
-        &self.state
+        if self.changes.is_empty() {
+            return &self.base;
+        }
+        self.state.get_or_init(|| {
+            let mut state = self.base.clone();
+            // Old versions go first: another object may have taken the name of one.
+            for &(kind, id) in self.changes.keys() {
+                state.replace(self.base.object(kind, id).as_ref(), None);
+            }
+            for after in self.changes.values() {
+                state.replace(None, after.as_ref());
+            }
+            state
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::object::Service;
+    use crate::testing::{World, service};
+
+    #[test]
+    fn queries_see_all_earlier_changes() {
+        let mut world = World::with_nodes(0);
+        world.put(service(20, "web", 1));
+        let mut draft = Draft::new(&world.state, Time(0), 1);
+        let web = |draft: &Draft| draft.named::<Service>("web").map(|it| it.id.get());
+        assert_eq!(web(&draft), Some(20));
+        draft.remove::<Service>(Id::new(20));
+        draft.put(service(10, "web", 1));
+        assert_eq!(web(&draft), Some(10));
+        draft.remove::<Service>(Id::new(10));
+        assert_eq!(web(&draft), None);
+        let changes = draft.finish().unwrap().changes;
+        assert!(matches!(changes[..], [Change::Remove(_, id, _)] if id.get() == 20));
     }
 }
