@@ -43,15 +43,17 @@ impl Events {
     fn publish(&self, event: Event) {
         // No event is both in what a new client gets of the past and in its future.
         let mut recent = self.0.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.0.live.receiver_count() > 0 {
+            // The last client may have left just now.
+            let _ = self.0.live.send(event.clone());
+        }
         // Those of tasks are too many, and are for clients that follow them.
         if event.kind != "task" {
             if recent.len() == RECENT {
                 recent.pop_front();
             }
-            recent.push_back(event.clone());
+            recent.push_back(event);
         }
-        // There may be no client.
-        let _ = self.0.live.send(event);
     }
 
     /// The remembered events since a moment, and those to come.
