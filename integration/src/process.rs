@@ -2,6 +2,7 @@
 //! id and a part of the command line, so that a reused id is never signalled.
 
 use std::fs::{self, File, OpenOptions};
+use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -70,23 +71,27 @@ impl Process {
     /// Whether it is running.
     #[must_use]
     pub fn is_alive(&self) -> bool {
-        let read = |name: &str| fs::read(format!("/proc/{}/{name}", self.pid));
-        let line = read("cmdline").unwrap_or_default();
+        // One read(2): a second one finds nothing if the process ends in between.
+        let read = |name: &str| {
+            let mut text = vec![0; 64 << 10];
+            let file = File::open(format!("/proc/{}/{name}", self.pid));
+            let length = file.and_then(|mut it| it.read(&mut text)).unwrap_or(0);
+            String::from_utf8_lossy(&text[..length]).into_owned()
+        };
+        let line = read("cmdline");
         if line.is_empty() {
             // Either a zombie, or in the middle of execve(2).
-            let stat = String::from_utf8_lossy(&read("stat").unwrap_or_default()).into_owned();
-            let state = stat
-                .rsplit(") ")
-                .next()
-                .and_then(|rest| rest.chars().next());
-            // The first thread may have ended before the others, which keep all files open.
-            let threads = fs::read_dir(format!("/proc/{}/task", self.pid));
+            let stat = read("stat");
+            let fields = stat.rsplit(") ").next().unwrap_or_default();
+            let mut fields = fields.split_whitespace();
+            let (state, threads) = (fields.next(), fields.nth(16));
             return match state {
-                Some('Z' | 'X') => threads.is_ok_and(|it| it.count() > 1),
+                // The first thread may have ended before the others, which keep all files open.
+                Some("Z" | "X") => !matches!(threads, Some("0" | "1")),
                 state => state.is_some(),
             };
         }
-        String::from_utf8_lossy(&line).contains(&self.marker)
+        line.contains(&self.marker)
     }
 
     /// Kills the process and waits for its end.
