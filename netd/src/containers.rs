@@ -61,7 +61,7 @@ use networks::Networks;
 pub(crate) use networks::{NetworkError, StoredNetwork};
 pub(crate) use record::Record;
 pub(crate) use start::StartError;
-pub(crate) use tasks::keep_description;
+pub(crate) use tasks::{keep_description, store_description};
 pub(crate) use volumes::Assigned;
 
 /// Where containers are, in the state directory.
@@ -142,8 +142,11 @@ impl Containers {
             agent: OnceLock::new(),
         }));
         for container in containers.list() {
+            let record = container.record();
             if lock(&container.running).is_some() {
-                containers.restore(container.id, &container.record());
+                containers.restore(container.id, &record);
+            } else if record.place.is_some() || record.task.is_some() {
+                container.change(Record::detach);
             }
         }
         Ok(containers)
@@ -200,11 +203,12 @@ impl Containers {
             return;
         }
         let all: Vec<_> = lock(&self.0.all).values().cloned().collect();
-        let mut known: BTreeSet<Id> = all.iter().map(|it| it.id).collect();
+        let has_process = |it: &&Arc<Container>| lock(&it.running).is_some();
+        let mut used: BTreeSet<Id> = all.iter().filter(has_process).map(|it| it.id).collect();
         // Some may run whose record cannot be read.
         let running = self.0.executor.adopt().unwrap_or_default();
-        known.extend(running.into_iter().map(|(id, _)| id));
-        self.0.network.remove_unknown(&known);
+        used.extend(running.into_iter().map(|(id, _)| id));
+        self.0.network.remove_unused(&used);
         for container in all {
             let running = lock(&container.running).clone();
             let record = container.record();
@@ -492,8 +496,10 @@ pub(crate) async fn clean(instance: &str, state: &Path, dry_run: bool) -> Result
         .map(|(_, it)| format!("container {} of {instance}", it.name));
     let told = told.collect();
     if !dry_run {
-        for (id, running) in executor.adopt()? {
+        for (_, running) in executor.adopt()? {
             running.remove().await?;
+        }
+        for id in network::namespace_owners(instance) {
             network::namespace(instance, id).remove()?;
         }
         executor.remove_ended_logs(&BTreeSet::new())?;

@@ -30,6 +30,8 @@ use crate::{Error, Signal, to};
 
 /// What tests of its health have shown, in its directory.
 const HEALTH: &str = "health";
+/// The caller's description of the task, for the next netd.
+const DESCRIPTION: &str = "description";
 /// The caller's summary of the task, which is kept with its log.
 pub(crate) const SUMMARY: &str = "summary";
 /// Bytes that are kept of what a test writes, as in Docker.
@@ -116,6 +118,21 @@ impl Running {
     pub async fn kill(&self) -> Result<Exit, Error> {
         self.signal(Signal::KILL).await?;
         self.wait().await
+    }
+
+    /// Writes a description that lasts until the task is removed.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub fn set_description(&self, description: &impl Serialize) -> Result<(), Error> {
+        let written = shim::write(&self.directory.join(DESCRIPTION), description);
+        written.map_err(to("write the task's description"))
+    }
+
+    /// The description, if one has been written.
+    #[must_use]
+    pub fn description<T: DeserializeOwned>(&self) -> Option<T> {
+        shim::read(&self.directory.join(DESCRIPTION)).ok()
     }
 
     /// Writes a summary that outlives the task, as its log does: see [`crate::Executor::summaries`].
@@ -279,7 +296,8 @@ impl Running {
     /// When it does not run.
     pub fn files(&self) -> Result<Files, Error> {
         let status = self.status()?;
-        let pid = status.pid.filter(|_| status.end.is_none());
+        let is_running = status.end.is_none() && self.has_shim();
+        let pid = status.pid.filter(|_| is_running);
         let ended = || to("look at the files")(io::Error::other("the container does not run"));
         let root = format!("/proc/{}/root", pid.ok_or_else(ended)?);
         Ok(Files::at(self.shim.clone(), root.into()))
@@ -295,6 +313,13 @@ impl Running {
     #[must_use]
     pub fn changed_files(&self) -> Files {
         Files::at(self.shim.clone(), container::changed(&self.directory))
+    }
+
+    /// [`Self::is_listening`] for synchronous callers. The status of a task whose shim was killed,
+    /// or whose host has rebooted, shows no end, and its pid may be another process's.
+    #[must_use]
+    pub fn has_shim(&self) -> bool {
+        std::os::unix::net::UnixStream::connect(self.directory.join(shim::CONTROL)).is_ok()
     }
 
     /// Whether its shim listens.

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use integration::lab::{Lab, Mode, Spec};
+use integration::process::Process;
 use integration::{can_make_labs, image, wait};
 
 use super::{REPLACED, all_answer, alone, busy};
@@ -112,5 +113,44 @@ fn an_image_that_one_node_has_runs_on_all() -> Result<()> {
         let mut overlays = mounts.lines().filter(|line| line.contains(" - overlay "));
         !overlays.any(|line| line.contains(&place))
     })?;
+    lab.down()
+}
+
+#[test]
+fn a_worker_that_restarts_without_a_manager_lists_its_containers() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let mut lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("outage"), 2)
+    })?;
+    let archive = lab.file("web.tar");
+    image::write("web:1", &archive)?;
+    lab.netctl("n2", &["image", "load", &archive.to_string_lossy()])?;
+    let create = "service create --name web --constraint node.hostname==n2 --image web:1";
+    lab.netctl("n1", &create.split(' ').collect::<Vec<_>>())?;
+    let list = |lab: &Lab| lab.netctl("n2", &["container", "ls", "--tasks", "--format=json"]);
+    let before = list(&lab)?;
+    ensure!(before.contains("web.1."), "{before}");
+    lab.kill("n1")?;
+    lab.kill("n2")?;
+    lab.start("n2")?;
+    let after = list(&lab)?;
+    ensure!(after == before, "{before}\n{after}");
+    ensure!(lab.netctl("n2", &["exec", "web.1", "echo", "here"])? == "here\n");
+
+    // As after a power failure: the shim has recorded no end.
+    let container: serde_json::Value = serde_json::from_str(&after)?;
+    let status = fs::read_to_string(format!("/proc/{}/status", container["Pid"]))?;
+    let shim = status.lines().find_map(|it| it.strip_prefix("PPid:"));
+    let shim = Process {
+        pid: shim.context("a parent")?.trim().parse()?,
+        marker: "netd-shim".to_owned(),
+    };
+    shim.kill();
+    let after = list(&lab)?;
+    ensure!(after.is_empty(), "{after}");
     lab.down()
 }

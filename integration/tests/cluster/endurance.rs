@@ -126,3 +126,23 @@ fn netd_can_be_killed_at_any_time_in_the_life_of_a_container() -> Result<()> {
     }
     lab.down()
 }
+
+/// The state after netd is killed between the removal of a container's process and that of its namespace.
+#[test]
+fn namespace_of_a_container_without_a_process_is_removed_at_the_start() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let mut lab = node()?;
+    lab.netctl("n1", &["run", "--name", "box", "web:1", "echo"])?;
+    let is_id = |name: &String| name.parse::<model::Id>().is_ok();
+    let id = names(&lab.file("n1").join("containers")).find(is_id);
+    let namespace = format!("{}-n1.{}", lab.name(), id.context("box has a directory")?);
+    lab.netctl("n1", &["container", "wait", "box"])?;
+    lab.kill("n1")?;
+    command::run("ip", &["netns", "add", &namespace])?;
+    lab.start("n1")?;
+    ensure!(!left(&lab)?.contains(&namespace));
+    lab.down()
+}

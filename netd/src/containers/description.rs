@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use api::{ContainerPort, ContainerState, HealthTest, HealthTests};
-use control::{Assignment, Network, Service, Task, Time};
+use control::{Assignment, Network, Service, Task};
 use model::{Id, Protocol, PublishMode};
 use runtime::{Exit, HealthLog, Running};
 
@@ -34,22 +34,35 @@ pub(crate) fn exit_code(exit: &Exit) -> Option<i32> {
     }
 }
 
-/// `None` for a command of the host.
+/// A task's container as it is now; `None` for a command of the host. After a restart of netd there
+/// is no assignment until managers answer: the stored description takes its place.
 pub(super) fn describe(
     assignment: &Assignment,
     id: Id,
     running: &Running,
 ) -> Option<api::Container> {
-    let task = assignment.get::<Task>(id)?;
-    let process = &task.spec.process;
-    let container = process.container.as_deref()?;
+    if let Some(container) = planned(assignment, id) {
+        return Some(with_status(container, running));
+    }
+    let container = with_status(running.description()?, running);
+    // Without an assignment the worker does not watch the process.
+    let is_lost = container.state.is_active() && !running.has_shim();
+    Some(if is_lost {
+        ended(container, String::new())
+    } else {
+        container
+    })
+}
+
+/// Adds the state of the process.
+pub(super) fn with_status(container: api::Container, running: &Running) -> api::Container {
     let status = running.status().unwrap_or_default();
     // After the status, which is removed when there is a summary.
     if let Some(summary) = running
         .summary()
         .filter(|_| status.pid.is_none() || status.end.is_some())
     {
-        return Some(summary);
+        return summary;
     }
     let end = status.end.as_ref();
     let state = match (end, status.started) {
@@ -59,17 +72,8 @@ pub(super) fn describe(
         (None, None) => ContainerState::Created,
     };
     let health = running.health();
-    let mut labels = process.labels.clone();
-    labels.extend(origin(assignment, task));
-    let image = container.image.clone();
-    let digest = image.split_once('@').map(|(_, digest)| digest.to_owned());
-    Some(api::Container {
-        id: id.container_id(),
-        name: worker::full_name(assignment, task),
-        image,
-        image_digest: digest.unwrap_or_default(),
-        command: process.command.clone(),
-        created: created(task.meta.created, status.started),
+    api::Container {
+        created: status.started.map_or(container.created, Into::into),
         state,
         health: health
             .as_ref()
@@ -80,8 +84,36 @@ pub(super) fn describe(
         finished: end.map(|it| it.time.into()),
         exit: end.and_then(|it| exit_code(&it.exit)),
         out_of_memory: end.is_some_and(|it| it.out_of_memory),
-        error: String::new(),
         pid: status.pid,
+        ..container
+    }
+}
+
+/// A task's container before its start; `None` for a command of the host.
+pub(super) fn planned(assignment: &Assignment, id: Id) -> Option<api::Container> {
+    let task = assignment.get::<Task>(id)?;
+    let process = &task.spec.process;
+    let container = process.container.as_deref()?;
+    let mut labels = process.labels.clone();
+    labels.extend(origin(assignment, task));
+    let image = container.image.clone();
+    let digest = image.split_once('@').map(|(_, digest)| digest.to_owned());
+    Some(api::Container {
+        id: id.container_id(),
+        name: worker::full_name(assignment, task),
+        image,
+        image_digest: digest.unwrap_or_default(),
+        command: process.command.clone(),
+        created: timestamp(task.meta.created),
+        state: ContainerState::Created,
+        health: String::new(),
+        health_tests: HealthTests::default(),
+        started: None,
+        finished: None,
+        exit: None,
+        out_of_memory: false,
+        error: String::new(),
+        pid: None,
         restarts: 0,
         addresses: addresses(assignment, task),
         ports: ports(task),
@@ -112,10 +144,6 @@ pub(super) fn ended(container: api::Container, error: String) -> api::Container 
         ports: Vec::new(),
         ..container
     }
-}
-
-fn created(task: Time, started: Option<std::time::SystemTime>) -> api::Timestamp {
-    started.map_or_else(|| timestamp(task), Into::into)
 }
 
 /// The labels by which Docker's tools find the containers of a service.

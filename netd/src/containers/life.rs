@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::start::{StartError, begin};
-use super::{Container, Containers, Wish, lock};
+use super::{Container, Containers, Record, Wish, lock};
 use crate::agent::{State, chain};
 use crate::worker::{health, stop_signal};
 
@@ -323,8 +323,5 @@ async fn clear(containers: &Containers, container: &Arc<Container>) {
         sleep(AGAIN).await;
     }
     *lock(&container.running) = None;
-    container.change(|record| {
-        record.place = None;
-        record.task = None;
-    });
+    container.change(Record::detach);
 }

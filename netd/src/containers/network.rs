@@ -146,6 +146,14 @@ pub(super) fn namespace(instance: &str, id: Id) -> Namespace {
     Namespace::at(Path::new(NAMESPACES).join(format!("{instance}.{id}")))
 }
 
+/// The containers that have a [`namespace`].
+pub(super) fn namespace_owners(instance: &str) -> impl Iterator<Item = Id> {
+    let prefix = format!("{instance}.");
+    let entries = std::fs::read_dir(NAMESPACES).into_iter().flatten();
+    let names = entries.filter_map(|it| it.ok()?.file_name().into_string().ok());
+    names.filter_map(move |it| it.strip_prefix(&prefix)?.parse().ok())
+}
+
 impl Network {
     pub(super) fn new(instance: String, networks: Networks) -> Self {
         Self {
@@ -178,16 +186,10 @@ impl Network {
         uses.iter().filter(is_shared).collect()
     }
 
-    /// Removes namespaces that a netd before has left.
-    pub(super) fn remove_unknown(&self, known: &BTreeSet<Id>) {
-        let prefix = format!("{}.", self.instance);
-        let entries = std::fs::read_dir(NAMESPACES)
-            .into_iter()
-            .flatten()
-            .flatten();
-        let names = entries.filter_map(|it| it.file_name().into_string().ok());
-        let ids = names.filter_map(|it| it.strip_prefix(&prefix)?.parse().ok());
-        for id in ids.filter(|id| !known.contains(id)) {
+    /// Removes the namespaces of containers without a process: netd may have been killed while one
+    /// started or ended.
+    pub(super) fn remove_unused(&self, used: &BTreeSet<Id>) {
+        for id in namespace_owners(&self.instance).filter(|id| !used.contains(id)) {
             if let Err(error) = namespace(&self.instance, id).remove() {
                 warn!(%id, %error, "the namespace of a container is left");
             }

@@ -103,6 +103,12 @@ impl Record {
         }
     }
 
+    /// Forgets the addresses and the attachment of a process that has ended.
+    pub(super) fn detach(&mut self) {
+        self.place = None;
+        self.task = None;
+    }
+
     /// Whether its last end was a failure after which `on-failure` starts it again.
     pub(super) fn may_restart(&self) -> bool {
         let is_allowed = self.spec.max_restarts == 0 || self.restarts < self.spec.max_restarts;

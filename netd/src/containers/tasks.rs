@@ -12,13 +12,20 @@ use runtime::{LogReader, Running};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::description::{describe, ended};
+use super::description::{describe, ended, planned, with_status};
 use super::{Container, ContainerError, Containers, OpenFiles};
 use crate::worker;
 
+/// Stores the description of a task's container: the next netd may have no manager.
+pub(crate) fn store_description(assignment: &Assignment, id: Id, running: &Running) {
+    if let Some(Err(error)) = planned(assignment, id).map(|it| running.set_description(&it)) {
+        warn!(task = %id, %error, "the next netd needs a manager to list the container of a task");
+    }
+}
+
 /// Keeps the description of a task's container beyond its end. `error` says why the task has failed.
 pub(crate) fn keep_description(assignment: &Assignment, id: Id, running: &Running, error: &str) {
-    let description = describe(assignment, id, running);
+    let description = planned(assignment, id).map(|it| with_status(it, running));
     let description = description.map(|it| ended(it, error.to_owned()));
     if let Some(Err(error)) = description.map(|it| running.set_summary(&it)) {
         warn!(task = %id, %error, "the container of an ended task is not listed");
@@ -78,16 +85,20 @@ impl Containers {
     fn present_task(&self, name: &str) -> Result<(Id, Running), ContainerError> {
         let wanted = name.trim_start_matches('/');
         let assignment = self.0.assigned.get();
-        let is_slot = |id: Id| {
-            let task = assignment.get::<Task>(id);
-            let task = task.filter(|it| it.desired <= TaskState::Running);
-            let name = task.map(|it| worker::full_name(&assignment, it));
+        let is_slot = |id: Id, running: &Running| {
+            let name = match assignment.get::<Task>(id) {
+                Some(task) if task.desired > TaskState::Running => None,
+                Some(task) => Some(worker::full_name(&assignment, task)),
+                None => describe(&assignment, id, running)
+                    .filter(|it| it.state.is_active())
+                    .map(|it| it.name),
+            };
             name.is_some_and(|it| it.rsplit_once('.').is_some_and(|(slot, _)| slot == wanted))
         };
         let all = self.0.tasks.adopt()?.into_iter();
         only(
             name,
-            all.filter(|(id, _)| is_named(*id, name) || is_slot(*id)),
+            all.filter(|(id, running)| is_named(*id, name) || is_slot(*id, running)),
         )
     }
 

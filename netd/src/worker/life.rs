@@ -15,7 +15,7 @@ use tracing::warn;
 
 use super::files::Unfit;
 use super::{Host, image};
-use crate::containers::keep_description;
+use crate::containers::{keep_description, store_description};
 
 /// For how long a task waits for its addresses before it is given up.
 const ATTACHING: Duration = Duration::from_secs(30);
@@ -60,7 +60,10 @@ impl Life {
     /// Reports the exit only after cleanup: the task's addresses are free then.
     async fn go_on(&self, started: Result<Running, TaskStatus>) {
         let end = match &started {
-            Ok(running) => self.accompany(running).await,
+            Ok(running) => {
+                store_description(&self.host.assigned.get(), self.task.id, running);
+                self.accompany(running).await
+            }
             Err(end) => end.clone(),
         };
         if self.task.slot == Slot::Container {

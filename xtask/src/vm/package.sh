@@ -50,8 +50,7 @@ containers_have_groups_of_version_2() {
     same "$(cat "$group/cpu.max")" '50000 100000'
     systemctl restart netd
     same "$(pgrep --full --exact '/busybox sleep 7777')" "$task"
-    # Containers of tasks are listed once the node has its assignment again.
-    soon task_has_stats
+    netctl container stats "$(netctl container ls --tasks --quiet)"
     netctl run --rm --name talker --log-driver journald box:1 echo hello
     soon journal_has talker hello
 }
@@ -107,10 +106,6 @@ limits_hold_for() {
         same "$(cat "$group/memory.max")" $((32 << 20))
         same "$(cat "$group/cpu.max")" '50000 100000'
     done
-}
-
-task_has_stats() {
-    netctl container stats "$(netctl container ls --tasks --quiet)"
 }
 
 journal_has() {
