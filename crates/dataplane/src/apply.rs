@@ -10,7 +10,7 @@ use crate::kernel::netlink::{Netlink, NetlinkError, NewPair};
 use crate::kernel::netns::{Netns, NetnsError};
 use crate::kernel::nft::{self, NftError};
 use crate::kernel::sysctl::{self, SysctlError};
-use crate::kernel_state::{Hook, LinkName, Pair};
+use crate::kernel_state::{Hook, LinkName, Pair, Route};
 use crate::observe::end_sysctl;
 use crate::plan::{Change, EndChange, EndRef, Side, TableChange, new_pair};
 use crate::problem::{Problem, ProblemCode};
@@ -100,7 +100,7 @@ impl Executor<'_> {
     pub(crate) async fn run(&mut self, changes: &[Change]) -> Outcome {
         let mut outcome = Outcome::default();
         let mut created = BTreeSet::new();
-        for change in changes {
+        for (position, change) in changes.iter().enumerate() {
             let pair = pair_of(change);
             if pair.is_some_and(|pair| outcome.failed.contains(pair)) {
                 continue;
@@ -117,7 +117,16 @@ impl Executor<'_> {
                     self.maps.have_connected_sockets(&purge.socket_backends);
             }
             tracing::trace!(done = outcome.done, "a change begins");
-            match self.change(change).await {
+            let mut result = self.change(change).await;
+            if matches!(&result, Err(ChangeError::Netlink(error)) if error.is_duplicate())
+                && let Some(route) = added_node_route(change)
+            {
+                result = match self.release_route(route, &changes[position..]).await {
+                    Ok(()) => self.change(change).await,
+                    failed => failed,
+                };
+            }
+            match result {
                 Ok(()) => {
                     outcome.done += 1;
                     if let Change::CreatePair { name, .. } = change {
@@ -144,6 +153,21 @@ impl Executor<'_> {
             drop(self.delete_link(name).await);
         }
         outcome
+    }
+
+    /// Removes the route to a destination early from a pair that loses it `later`: a new task may
+    /// have the address of one that ends. The planner cannot order this, since the routes of a pair
+    /// are unknown once its namespace is not observed.
+    async fn release_route(&self, route: &Route, later: &[Change]) -> Result<(), ChangeError> {
+        let losers = later.iter().filter_map(route_loser);
+        let losers: BTreeSet<_> = losers.filter_map(|name| self.index.get(name)).collect();
+        for (index, old) in self.netlink.routes().await? {
+            let is_same = (old.table, old.destination) == (route.table, route.destination);
+            if is_same && losers.contains(&index) {
+                ignore_missing(self.netlink.remove_route(index, &old).await)?;
+            }
+        }
+        Ok(())
     }
 
     async fn change(&mut self, change: &Change) -> Result<(), ChangeError> {
@@ -312,6 +336,27 @@ fn lost_functionality(error: &ChangeError) -> Option<Problem> {
     let problem = Problem::from_error(code, error);
     let message = format!("{}; {meaning}", problem.message);
     Some(Problem::new(code, message, needed))
+}
+
+/// The route that a change adds in the node's namespace.
+fn added_node_route(change: &Change) -> Option<&Route> {
+    if let Change::Configure { end, change } = change
+        && let (Side::Node, EndChange::AddRoute(route)) = (&end.side, change)
+    {
+        return Some(route);
+    }
+    None
+}
+
+/// The interface from which a change removes routes of the node.
+fn route_loser(change: &Change) -> Option<&LinkName> {
+    if let Change::DeleteLink { name } = change {
+        Some(name)
+    } else if let Change::Configure { end, change } = change {
+        matches!((&end.side, change), (Side::Node, EndChange::RemoveRoute(_))).then_some(&end.pair)
+    } else {
+        None
+    }
 }
 
 /// The pair that a change belongs to.

@@ -64,6 +64,11 @@ impl NetlinkError {
         self.source.raw_os_error() == Some(libc::EOPNOTSUPP)
     }
 
+    /// Whether the object to be added exists already.
+    pub(crate) fn is_duplicate(&self) -> bool {
+        self.source.raw_os_error() == Some(libc::EEXIST)
+    }
+
     /// Whether the object to be removed does not exist.
     pub(crate) fn is_missing(&self) -> bool {
         matches!(

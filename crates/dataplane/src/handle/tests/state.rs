@@ -46,6 +46,19 @@ fn state_is_reached_kept_and_removed() {
 }
 
 #[test]
+fn addresses_move_to_another_task_in_one_pass() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let [one, two, three] = std::array::from_fn(|_| Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        // A task replaces another; then two exchange their addresses.
+        for tasks in [[&one, &two], [&three, &two], [&two, &three]] {
+            dataplane.apply(&desired(&tasks)).await.unwrap();
+            assert_eq!(dataplane.apply(&desired(&tasks)).await.unwrap().changes, 0);
+        }
+    });
+}
+
+#[test]
 fn events_report_new_addresses_but_not_tasks() {
     in_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
