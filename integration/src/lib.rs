@@ -44,8 +44,13 @@ pub fn can_make_labs() -> bool {
             is_left_out,
             "network namespaces need root; {WITHOUT_ROOT_VARIABLE}=1 leaves such tests out"
         );
-        let text = "SKIPPED: network namespaces need root\n";
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), text.as_bytes());
+        report_skip("network namespaces need root");
     }
     is_root
+}
+
+/// Says why a test is skipped. The test harness would hide the output of `eprintln!`.
+pub fn report_skip(reason: &str) {
+    let text = format!("SKIPPED: {reason}\n");
+    let _ = std::io::Write::write_all(&mut std::io::stderr(), text.as_bytes());
 }

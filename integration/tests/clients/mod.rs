@@ -1,5 +1,5 @@
 //! Libraries and tools for Docker at their daily work, on a cluster of three nodes. Each has a script here, which installs it
-//! in `$TOOLS`, or prints `skipped:` with the reason why it cannot.
+//! in `$TOOLS`, or prints `SKIPPED:` with the reason why it cannot.
 
 use std::io::Write as _;
 

@@ -18,7 +18,7 @@ fail() {
 }
 
 skip() {
-    echo "skipped: $*"
+    echo "SKIPPED: $*"
     exit 0
 }
 

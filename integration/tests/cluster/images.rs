@@ -63,7 +63,7 @@ fn only_a_healthy_container_is_a_backend() -> Result<()> {
 #[test]
 fn gvisor_has_published_ports_names_and_vips() -> Result<()> {
     if !can_make_labs() || !Path::new("/usr/bin/runsc").exists() {
-        println!("skipped: needs the package runsc");
+        integration::report_skip("needs the package runsc");
         return Ok(());
     }
     let _alone = alone();

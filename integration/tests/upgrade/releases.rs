@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 #[test]
 fn cluster_of_an_earlier_release_is_upgraded_without_interruption() -> Result<()> {
     let Some(earlier) = env::var_os(VARIABLE).map(PathBuf::from) else {
-        println!("skipped: there is no earlier release in {VARIABLE}");
+        integration::report_skip(&format!("there is no earlier release in {VARIABLE}"));
         return Ok(());
     };
     if !can_make_labs() {

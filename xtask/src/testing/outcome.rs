@@ -31,6 +31,14 @@ pub(crate) struct Outcome {
     pub(crate) computed: Duration,
 }
 
+impl Outcome {
+    /// What tests have said about parts that this machine cannot run. libtest counts them as passed.
+    pub(crate) fn skips(&self) -> impl Iterator<Item = &str> {
+        let lines = self.output.iter();
+        lines.filter_map(|line| line.find("SKIPPED: ").map(|start| &line[start..]))
+    }
+}
+
 /// Parses a test program's output line by line.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {

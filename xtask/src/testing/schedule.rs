@@ -79,6 +79,9 @@ fn report(label: &str, outcome: &Outcome) {
     }
     let [took, computed] = [outcome.took, outcome.computed].map(|it| it.as_secs_f64());
     text.push_str(&format!("{took:.1} s, CPU {computed:.1} s"));
+    for skip in outcome.skips() {
+        text.push_str(&format!("\n       {skip}"));
+    }
     print(&text);
 }
 
