@@ -31,6 +31,15 @@ pub fn traefik() -> Result<Option<PathBuf>> {
     find("traefik", "3.7.1", is_new)
 }
 
+/// Finds buildx, or installs it as [`compose`] does.
+///
+/// # Errors
+/// When the installation fails.
+pub fn buildx() -> Result<Option<PathBuf>> {
+    let is_there = |name: &str| command::run(name, &["version"]).is_ok();
+    find("docker-buildx", "0.34.1", is_there)
+}
+
 fn find(program: &str, release: &str, is_usable: impl Fn(&str) -> bool) -> Result<Option<PathBuf>> {
     let place = binaries::find("netd")?
         .with_file_name("conda")

@@ -134,7 +134,7 @@ fn traefik_forwards_to_the_tasks_of_services() -> Result<()> {
         return Ok(());
     }
     let Some(traefik) = conda::traefik()? else {
-        eprintln!("SKIPPED: neither Traefik nor micromamba is there");
+        integration::report_skip("neither Traefik nor micromamba is there");
         return Ok(());
     };
     let lab = nodes("traefik", 2)?;
@@ -158,5 +158,45 @@ fn traefik_forwards_to_the_tasks_of_services() -> Result<()> {
     let client = lab.namespace("client");
     let page = integration::command::run_inside(&client, "sh", &["-c", &request])?;
     ensure!(page == "from an image\n", "{page}");
+    lab.down()
+}
+
+/// Neither Debian nor conda-forge has BuildKit: its static `buildkitd` and `buildctl` have to be in `PATH`.
+#[test]
+fn buildx_builds_an_image_with_its_container_driver() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let find = "{ command -v buildkitd && command -v buildctl; } >/dev/null && command -v runc";
+    let Ok(runc) = integration::command::run("sh", &["-c", find]) else {
+        integration::report_skip("needs buildkitd, buildctl and runc");
+        return Ok(());
+    };
+    let Some(buildx) = conda::buildx()? else {
+        integration::report_skip("neither buildx nor micromamba is there");
+        return Ok(());
+    };
+    let lab = nodes("buildx", 1)?;
+    image::write_program("runc:1", &lab.file("runc.tar"), runc.trim().as_ref())?;
+    let script = r#"
+        set -e
+        docker load -q -i runc.tar >&2; docker create --name parts runc:1 >&2
+        for program in buildkitd buildctl; do docker cp -L $(command -v $program) parts:/bin; done
+        # buildx tries to pull it first.
+        builder=localhost:1/buildkit:1
+        docker commit -c 'ENTRYPOINT ["buildkitd"]' -c 'CMD []' -c 'ENV TMPDIR=/' parts $builder >&2; docker rm parts >&2
+        mkdir context; cp $(command -v busybox) context
+        printf '%s\n' 'FROM scratch' 'COPY busybox /' 'RUN ["/busybox", "sh", "-c", "echo built >/note"]' >context/Dockerfile
+        docker buildx create --use --driver docker-container --driver-opt image=$builder >&2
+        docker buildx build --load --tag app:1 context
+        docker run --rm app:1 /busybox cat /note
+        docker buildx rm; docker ps -aq; docker volume ls -q
+        "#;
+    let plugin = format!(
+        "mkdir -p docker/cli-plugins; ln -s $(command -v {}) docker/cli-plugins",
+        buildx.display()
+    );
+    let output = run(&lab, &(plugin + script))?;
+    ensure!(output == "built\n", "{output}");
     lab.down()
 }
