@@ -1,8 +1,10 @@
 //! Docker's own command line as a client of netd.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use integration::lab::{Lab, Mode, Spec};
-use integration::{can_make_labs, command, conda, image};
+use integration::{can_make_labs, command, conda, image, wait};
 
 /// Socket of the first node for the whole cluster.
 const CLUSTER: &str = "cluster.sock";
@@ -131,7 +133,7 @@ fn a_project_works_as_with_compose() -> Result<()> {
         return Ok(());
     }
     let Some(compose) = conda::compose()? else {
-        eprintln!("SKIPPED: neither Docker Compose nor micromamba is there");
+        integration::report_skip("neither Docker Compose nor micromamba is there");
         return Ok(());
     };
     let lab = nodes("compose", 1)?;
@@ -277,6 +279,36 @@ fn containers_of_services_are_containers() -> Result<()> {
         from an image\nsame\nhost\npublishes no ports\npaused\ntext\nbelongs to a service\ncontainer is running\nremoved\n137\n0\n\
         unhealthy 3 no\n\nsick\nv\nv\ncreate destroy\n";
     ensure!(output == expected, "{output}");
+    lab.down()
+}
+
+#[test]
+fn an_added_host_port_that_is_taken_on_one_node_holds_up_nothing_else() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = nodes("clash", 2)?;
+    // The task of `late` on n1 outlasts the test, since it ignores SIGTERM.
+    let script = r#"
+        set -e
+        docker swarm init >&2; address=$(docker info --format '{{(index .Swarm.RemoteManagers 0).Addr}}')
+        docker2 swarm join --token $(docker swarm join-token -q worker) $address >&2; docker load -q -i web.tar >&2
+        port=mode=host,published=8080,target=8080; n1=--constraint=node.hostname==n1
+        docker service create -q --name holder $n1 --publish $port web:1 sh -c 'echo holder >/www/index.html; httpd -f -p 8080 -h /www' >&2
+        docker service create -q --name late --mode global --stop-grace-period 1h web:1 >&2
+        docker service update -d --publish-add $port late >&2
+        docker service create -d --name next $n1 --publish mode=host,published=8081,target=8080 web:1 >&2
+        docker node inspect --format '{{.Status.Addr}}' n1
+        "#;
+    let output = run(&lab, script)?;
+    let n1 = output.trim();
+    let client = lab.namespace("client");
+    for (port, page) in [(8081, "from an image\n"), (8080, "holder\n")] {
+        let url = format!("http://{n1}:{port}/");
+        let get = || command::run_inside(&client, "curl", &["-sSfm2", &url]);
+        let is_answered = || get().is_ok_and(|it| it == page);
+        wait::until(Duration::from_secs(20), &url, is_answered)?;
+    }
     lab.down()
 }
 

@@ -2,10 +2,12 @@
 
 use std::net::IpAddr;
 
-use control::{Assignment, Attachment, Network, Node, Published, Service, Task, TaskState};
+use control::{
+    Assignment, Attachment, Endpoint, Network, Node, Published, Service, Task, TaskState,
+};
 use model::raw::{self, Field, Located};
 use model::spec::NetworkUse;
-use model::{Alias, BackendState, EndpointMode, Id};
+use model::{Alias, BackendState, EndpointMode, Id, PublishMode};
 
 use super::namespace_name;
 
@@ -152,7 +154,8 @@ impl View<'_> {
     ) -> Vec<raw::Service> {
         let working = tasks
             .iter()
-            .filter(|it| it.service == service.id && state(it.id) == TaskState::Running);
+            .filter(|it| it.service == service.id && state(it.id) == TaskState::Running)
+            .filter(|it| !self.clashes(service, it));
         let working: Vec<&Task> = working.copied().collect();
         let homes = homes(self.assignment, &service.spec.task.networks).into_iter();
         let services = homes.filter_map(|home| self.service(service, &working, home));
@@ -197,6 +200,25 @@ impl View<'_> {
             ports: Field::Absent,
             publish,
             backends: backends.map(|it| self.backend(it, home).into()).collect(),
+        })
+    }
+
+    /// Whether a task would make its service publish a port on this node that another one has here.
+    /// The scheduler reserves only those ports in host mode that a task was created with.
+    ///
+    /// Such a task is no backend until it is replaced. The port itself cannot be left out: all
+    /// nodes must describe a service alike.
+    fn clashes(self, service: &Service, task: &Task) -> bool {
+        let in_host_mode = |it: &&Published| it.spec.mode == PublishMode::Host;
+        let key = |it: &Published| (it.port, it.spec.protocol);
+        let has = |endpoint: &Endpoint, port: &Published| {
+            let mut ports = endpoint.ports.iter().filter(in_host_mode);
+            ports.any(|it| key(it) == key(port))
+        };
+        let ports = service.endpoint.ports.iter().filter(in_host_mode);
+        ports.filter(|port| !has(&task.endpoint, port)).any(|port| {
+            let mut services = self.assignment.all::<Service>();
+            services.any(|it| it.id != service.id && has(&it.endpoint, port))
         })
     }
 
@@ -299,7 +321,7 @@ fn publish(Published { spec, port }: &Published) -> raw::Publish {
 mod tests {
     use std::sync::Arc;
 
-    use control::{Endpoint, Meta, Vip};
+    use control::{Meta, Vip};
     use model::spec::{Labels, NetworkSpec, NetworkUse, PublishSpec};
     use model::{Place, Protocol, PublishMode, Returns, Topology, Vni};
 
@@ -465,6 +487,37 @@ mod tests {
         assert_eq!((service.endpoints.len(), service.published.len()), (1, 0));
         let name = format!("web.1.{}.back", Id::new(20)).parse().unwrap();
         assert_eq!(topology.endpoints[&name].interface, "eth1");
+    }
+
+    #[test]
+    fn a_host_port_stays_with_the_service_whose_task_has_it() {
+        let mut port = published();
+        port.spec.mode = PublishMode::Host;
+        let mut world = world();
+        world.change(|draft| {
+            let mut holder = service();
+            holder.id = Id::new(99);
+            holder.spec.name = "holder".parse().unwrap();
+            holder.endpoint.ports = vec![port.clone()];
+            let mut task = task(22, "");
+            task.service = holder.id;
+            task.endpoint = Arc::new(holder.endpoint.clone());
+            task.attachments = vec![Attachment {
+                network: INGRESS,
+                addresses: vec![[10, 0, 0, 22].into()],
+            }];
+            draft.put(holder);
+            draft.put(task);
+            draft.change(service().id, |web: &mut Service| {
+                web.endpoint.ports = vec![port.clone()];
+            });
+        });
+        let topology = topology(&world, TaskState::Running);
+        let counts = |name: &str| {
+            let service = &topology.services[&name.parse().unwrap()];
+            (service.published.len(), service.endpoints.len())
+        };
+        assert_eq!([counts("holder"), counts("web")], [(1, 1), (1, 0)]);
     }
 
     #[test]
