@@ -203,6 +203,8 @@ fn a_cluster_works_as_with_docker() -> Result<()> {
         docker service ls --format '{{.Name}} {{.Mode}} {{.Replicas}} {{.Ports}}'
         docker service inspect --format '{{len .Endpoint.VirtualIPs}} {{(index .Endpoint.Ports 0).PublishedPort}}' web
         docker exec $(docker ps -q -f name=web) cat /run/secrets/key
+        id=$(docker network inspect -f '{{.Id}}' app); docker2 network inspect -f '{{.Name}}' $id
+        docker2 inspect -f '{{.NetworkSettings.Networks.app.NetworkID}}' $(docker2 ps -q -f network=$id) | grep -cx $id
         docker run --rm --network app web:1 wget -q -O- http://web:8080/
         docker service update -q --env-add A=1 --update-parallelism 2 web; docker service rollback -q web
         docker service inspect --format '{{.UpdateStatus.State}} {{len .Spec.TaskTemplate.ContainerSpec.Env}}' web
@@ -238,7 +240,7 @@ configs: {settings: {file: ./stack.yml}}
     let expected = "This node is not a swarm manager. Use \"docker swarm init\"\nLoaded image: web:1\n\
         This node joined a swarm as a worker.\nThis node joined a swarm as a worker.\n\
         Worker nodes can't be used to view or modify cluster state\nn1 Ready Active Leader\nn2 Ready Active \nn3 Ready Active \n\
-        web replicated 3/3 *:8080->8080/tcp\n2 8080\nsecret\nfrom an image\nweb\nweb\nrollback_completed 0\nweb scaled to 4\nn2\n4\n\
+        web replicated 3/3 *:8080->8080/tcp\n2 8080\nsecret\napp\n1\nfrom an image\nweb\nweb\nrollback_completed 0\nweb scaled to 4\nn2\n4\n\
         Manager n3 demoted in the swarm.\nservice web already exists\nis in use by\nweb\n1\ns_talk\n1\n3\ns_talk\nweb\nkey\n\
         Node left the swarm.\nuse `--force`\n";
     ensure!(output == expected, "{output}");

@@ -14,9 +14,12 @@ use crate::{Encryption, Timestamp};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Network {
-    /// The VXLAN network identifier in decimal.
+    /// The identifier; the VNI in decimal on a node that is no manager.
     #[serde(rename = "ID")]
     pub id: String,
+    /// The identifier that managers show, on a worker that has tasks or containers on the network.
+    #[serde(rename = "ClusterID", default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
     /// The name, unique in the cluster.
     pub name: String,
     /// The VXLAN network identifier, 1 to 2²⁴ − 1.
@@ -41,6 +44,14 @@ pub struct Network {
     /// What its creator has said of it. Only managers know that, and the node of a local network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings: Option<NetworkSettings>,
+}
+
+impl Network {
+    /// The identifier that managers show, if this node knows it; else the node's own.
+    #[must_use]
+    pub fn global_id(&self) -> &str {
+        self.cluster_id.as_ref().unwrap_or(&self.id)
+    }
 }
 
 /// What the creator of a network has said of it.

@@ -194,7 +194,7 @@ fn describe(network: &Network) -> Value {
     }
     json!({
         "Name": network.name,
-        "Id": network.id,
+        "Id": network.global_id(),
         "Created": settings.created,
         "Scope": scope(network),
         "Driver": driver(network),

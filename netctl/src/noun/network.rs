@@ -12,6 +12,7 @@ impl Shown for Network {
     fn example() -> Self {
         Self {
             id: "4097".to_owned(),
+            cluster_id: Some(String::new()),
             name: "app".to_owned(),
             vni: 4097,
             subnets: "10.0.1.0/24".parse().into_iter().collect(),

@@ -23,7 +23,7 @@ fn an_empty_list_is_a_header_for_people_and_nothing_for_programs() {
 fn json_is_one_object_a_line_in_the_order_of_the_api() {
     let two = [Network::example(), Network::example()];
     let line = concat!(
-        r#"{"ID":"4097","Name":"app","Vni":4097,"Subnets":["10.0.1.0/24"],"#,
+        r#"{"ID":"4097","ClusterID":"","Name":"app","Vni":4097,"Subnets":["10.0.1.0/24"],"#,
         r#""Gateways":["10.0.1.1"],"Internal":false,"Mtu":1450,"Encrypted":false,"#,
         r#""SocketLb":true,"Endpoints":3,"Services":1,"Settings":{"Created":null,"Labels":{},"#,
         r#""Ranges":[],"DriverOptions":{},"Attachable":false,"Ingress":false,"Local":false}}"#,

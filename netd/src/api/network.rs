@@ -42,7 +42,11 @@ pub(super) async fn show(
         add_encryption(&mut shown, &agent);
         return Ok(shown);
     }
-    let mut shown = find(shared(&agent)?, &name)?;
+    let all = shared(&agent)?;
+    let mut shown = find(all.clone(), &name).or_else(|refusal| {
+        let by_cluster = find(all.into_iter().map(ByCluster).collect(), &name);
+        by_cluster.map(|it| it.0).map_err(|_| refusal)
+    })?;
     add_encryption(&mut shown, &agent);
     Ok(Json(shown))
 }
@@ -97,6 +101,12 @@ fn shared(agent: &Handle) -> Result<Vec<NetworkDetail>, Refusal> {
         let name = it.network.name.parse::<NetworkName>();
         !name.is_ok_and(|name| is_local(&name))
     });
+    let assignment = agent.containers.assigned().get();
+    for NetworkDetail { network, .. } in &mut all {
+        let mut known = assignment.all::<control::Network>();
+        let known = known.find(|it| it.vni.is_some_and(|vni| vni.get() == network.vni));
+        network.cluster_id = known.map(|it| it.id.to_string());
+    }
     Ok(all)
 }
 
@@ -111,6 +121,7 @@ fn local(agent: &Handle) -> Vec<NetworkDetail> {
         NetworkDetail {
             network: Network {
                 id: name.clone(),
+                cluster_id: None,
                 name: name.clone(),
                 vni: network.vni(),
                 gateways: subnets.iter().filter_map(|it| it.iter().nth(1)).collect(),
@@ -152,6 +163,21 @@ impl Named for NetworkDetail {
     }
 }
 
+/// A network of a worker, found by the identifier that managers show.
+struct ByCluster(NetworkDetail);
+
+impl Named for ByCluster {
+    const NOUN: &'static str = NetworkDetail::NOUN;
+
+    fn id(&self) -> &str {
+        self.0.network.global_id()
+    }
+
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+}
+
 /// Members of a network.
 #[derive(Default)]
 struct Members {
@@ -165,6 +191,7 @@ fn networks(snapshot: &Snapshot) -> Vec<NetworkDetail> {
     let applied = snapshot.state.applied.as_ref();
     let named = topology.networks.iter().map(|(name, network)| Network {
         id: network.vni.to_string(),
+        cluster_id: None,
         name: name.to_string(),
         vni: network.vni.get(),
         subnets: values(&network.subnets),
@@ -181,6 +208,7 @@ fn networks(snapshot: &Snapshot) -> Vec<NetworkDetail> {
         let subnets = values(&ingress.subnets);
         Network {
             id: ingress.vni.to_string(),
+            cluster_id: None,
             name: INGRESS.to_owned(),
             vni: ingress.vni.get(),
             // As in every network, the first usable address is the network's own.

@@ -164,7 +164,7 @@ pub(super) fn networks<'a>(it: &'a Container, objects: &Objects) -> BTreeMap<&'a
                 json!({family: it})
             }),
             "Links": null, "Aliases": uses.map(|it| &it.aliases), "MacAddress": "", "DriverOpts": null, "GwPriority": 0,
-            "NetworkID": network.map_or(name, |it| &it.id), "EndpointID": if v4.is_empty() { "" } else { &it.id }, "Gateway": gateway,
+            "NetworkID": network.map_or(name, api::Network::global_id), "EndpointID": if v4.is_empty() { "" } else { &it.id }, "Gateway": gateway,
             "IPAddress": v4, "IPPrefixLen": length, "IPv6Gateway": gateway_v6, "GlobalIPv6Address": v6,
             "GlobalIPv6PrefixLen": length_v6, "DNSNames": [it.name],
         });

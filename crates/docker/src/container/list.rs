@@ -84,6 +84,7 @@ pub(crate) async fn list(
                 rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '@']))
             })
             && filters.any("network", |network| {
+                let network = objects.network_name(network);
                 it.addresses.contains_key(network)
                     || task.networks.iter().any(|it| it.network == network)
             })

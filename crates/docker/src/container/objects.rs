@@ -34,6 +34,14 @@ impl Objects {
         self.networks.iter().find(|it| it.name == name)
     }
 
+    /// The name of a network that is given by its name, or by the beginning of its ID.
+    pub(super) fn network_name<'a>(&'a self, stated: &'a str) -> &'a str {
+        let has_id = |it: &&Network| !stated.is_empty() && it.global_id().starts_with(stated);
+        let found = self.network(stated);
+        let found = found.or_else(|| self.networks.iter().find(has_id));
+        found.map_or(stated, |it| &it.name)
+    }
+
     /// The directory with a volume's files.
     pub(super) fn mountpoint(&self, volume: &str) -> Option<&str> {
         let found = self.volumes.iter().find(|it| it.name == volume);

@@ -144,6 +144,7 @@ fn network(state: &control::State, network: &control::Network) -> NetworkDetail 
     NetworkDetail {
         network: Network {
             id: network.id.to_string(),
+            cluster_id: None,
             name: network.spec.name.to_string(),
             vni: network.vni.map_or(0, model::Vni::get),
             // As in every network, the first usable address is the network's own.
