@@ -281,7 +281,9 @@ async fn a_minority_refuses_within_three_seconds_and_says_why() {
         assert!(begin.elapsed() < QUORUM_TIMEOUT + Duration::from_millis(500));
     }
     cluster.heal();
-    add(&cluster.leader().await, 8).await.unwrap();
+    // Not `propose`: the old leader may regain a follower just before the other one is elected.
+    let leader = cluster.leader().await;
+    leader.submit(secret(&State::default(), 8)).await.unwrap();
 }
 
 #[tokio::test]
