@@ -268,7 +268,7 @@ fn containers_of_services_are_containers() -> Result<()> {
         docker pause "$box" >/dev/null; docker ps -f name=web --format '{{.State}}'; docker unpause "$box" >/dev/null
         echo text >file; docker cp -q file "$box":/file; docker cp "$box":/file - | tar -xO
         docker rename "$box" other 2>&1 | grep -o 'belongs to a service'; docker rm "$box" 2>&1 | grep -o 'container is running'
-        (docker wait "$box" >code) & docker rm -f "$box" | cmp -s - /dev/null || echo removed; wait; cat code
+        (docker wait "$box" >code) & sleep 2; docker rm -f "$box" | cmp -s - /dev/null || echo removed; wait; cat code
         for _ in $(seq 100); do test "$(docker ps -q | wc -l)" = 1 && break; sleep 0.1; done; docker ps -q | grep -c "$box" || true
         docker run -d --name sick --health-cmd 'echo no; exit 3' --health-interval 100ms --health-retries 1 web:1 >/dev/null
         for _ in $(seq 100); do docker ps | grep -q unhealthy && break; sleep 0.1; done

@@ -364,6 +364,8 @@ pub(crate) async fn wait(
             match condition.as_str() {
                 "removed" => engine.client.wait_for_container(&container.id, true).await,
                 "next-exit" => next_exit(&engine, &container).await,
+                // It may be removed before a second look.
+                _ if container.state == ContainerState::Exited => Ok(container.clone()),
                 _ => engine.client.wait_for_container(&container.id, false).await,
             }
         };

@@ -45,7 +45,11 @@ pub(super) async fn wait(agent: &Handle, name: &str) -> Result<api::Container, R
     let Some(running) = running.filter(|_| container.state != ContainerState::Exited) else {
         return Ok(container);
     };
-    let exit = running.wait().await.map_err(ContainerError::from)?;
+    let exit = match running.wait().await {
+        Ok(exit) => exit,
+        // The worker may have replaced the status by a summary already.
+        Err(error) => return Ok(running.summary().ok_or(ContainerError::from(error))?),
+    };
     Ok(api::Container {
         exit: exit_code(&exit),
         state: ContainerState::Exited,
