@@ -61,7 +61,7 @@ use networks::Networks;
 pub(crate) use networks::{NetworkError, StoredNetwork};
 pub(crate) use record::Record;
 pub(crate) use start::StartError;
-pub(crate) use tasks::{keep_description, store_description};
+pub(crate) use tasks::{keep_summary, store_description};
 pub(crate) use volumes::Assigned;
 
 /// Where containers are, in the state directory.

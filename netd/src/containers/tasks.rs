@@ -24,7 +24,7 @@ pub(crate) fn store_description(assignment: &Assignment, id: Id, running: &Runni
 }
 
 /// Keeps the description of a task's container beyond its end. `error` says why the task has failed.
-pub(crate) fn keep_description(assignment: &Assignment, id: Id, running: &Running, error: &str) {
+pub(crate) fn keep_summary(assignment: &Assignment, id: Id, running: &Running, error: &str) {
     let description = planned(assignment, id).map(|it| with_status(it, running));
     let description = description.map(|it| ended(it, error.to_owned()));
     if let Some(Err(error)) = description.map(|it| running.set_summary(&it)) {

@@ -15,7 +15,7 @@ use tracing::warn;
 
 use super::files::Unfit;
 use super::{Host, image};
-use crate::containers::{keep_description, store_description};
+use crate::containers::{keep_summary, store_description};
 
 /// For how long a task waits for its addresses before it is given up.
 const ATTACHING: Duration = Duration::from_secs(30);
@@ -75,7 +75,7 @@ impl Life {
         }
         if let Ok(running) = &started {
             let assignment = self.host.assigned.get();
-            keep_description(&assignment, self.task.id, running, &end.error);
+            keep_summary(&assignment, self.task.id, running, &end.error);
         }
         clear(&self.host, self.task.id, started.ok()).await;
         self.say(end).await;
