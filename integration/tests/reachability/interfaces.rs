@@ -280,11 +280,8 @@ fn published_ports_answer_on_all_types_of_interface() -> Result<()> {
                 writeln!(failures, "{}: {error:#}", kind.name)?;
             }
         } else {
-            let note = format!(
-                "SKIPPED: this kernel has no interfaces of the kind {}\n",
-                kind.name
-            );
-            std::io::Write::write_all(&mut std::io::stderr(), note.as_bytes())?;
+            let reason = format!("this kernel has no interfaces of the kind {}", kind.name);
+            integration::report_skip(&reason);
         }
     }
     drop(host);
