@@ -65,7 +65,7 @@ fn containers_work_as_with_docker() -> Result<()> {
         docker run --name talker web:1 sh -c 'echo one; echo two >&2' >/dev/null 2>&1; docker logs talker 2>/dev/null; docker logs -n 1 talker 2>&1
         docker network create net >/dev/null; docker run -d --name server --network net --network-alias www web:1 >/dev/null
         docker run --rm --network net web:1 wget -q -O- http://www:8080/
-        docker network rm net 2>&1 | grep -o 'has active endpoints'
+        docker ps -q -f network=ne; docker network rm net 2>&1 | grep -o 'has active endpoints'
         docker volume ls -q; docker tag web:1 copy:2; docker images --format '{{.Repository}}:{{.Tag}}' copy
         docker rmi copy:2 >/dev/null; docker save web:1 | tar -t | grep -c manifest.json
         docker events --since 1h --until $(($(date +%s) + 1)) --filter container=server --format '{{.Action}}'

@@ -36,7 +36,10 @@ impl Objects {
 
     /// The name of a network that is given by its name, or by the beginning of its ID.
     pub(super) fn network_name<'a>(&'a self, stated: &'a str) -> &'a str {
-        let has_id = |it: &&Network| !stated.is_empty() && it.global_id().starts_with(stated);
+        // The ID of a local network is its name: `bridge` must not find `bridge2`.
+        let has_id = |it: &&Network| {
+            it.id != it.name && !stated.is_empty() && it.global_id().starts_with(stated)
+        };
         let found = self.network(stated);
         let found = found.or_else(|| self.networks.iter().find(has_id));
         found.map_or(stated, |it| &it.name)
