@@ -21,7 +21,7 @@ use control::{Assignment, Task, TaskState, TaskStatus};
 use dataplane::{Cleanup, Namespace};
 use model::{Id, NAMESPACES, raw};
 use raft::NodeReport;
-use runtime::{Executor, Running};
+use runtime::{Executor, Running, Volumes};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
@@ -307,6 +307,12 @@ pub(crate) async fn clean(wanted: &Cleanup) -> Result<Vec<String>> {
             host.executor.remove_ended_logs(&BTreeSet::new())?;
         }
         told.extend(containers::clean(&instance, &state, wanted.dry_run).await?);
+        for volume in Volumes::new(&state).mounted()? {
+            told.push(format!("the mount of volume {} of {instance}", volume.name));
+            if !wanted.dry_run {
+                mounts::detach(&volume.directory)?;
+            }
+        }
     }
     Ok(told)
 }

@@ -196,7 +196,7 @@ impl Cleaner<'_> {
             }
             if self.record_removal(format!("pins in {}", directory.display())) {
                 self.record_result(bpf::detach_filters(&directory));
-                self.record_result(fs::remove_dir_all(&directory));
+                self.record_result(mounts::remove_tree(&directory));
             } else {
                 leaving.push(directory);
             }
@@ -292,7 +292,7 @@ impl Cleaner<'_> {
         self.restore(directory).await;
         let notes = directory.join(DAEMON_STATE_DIR);
         if notes.is_dir() && self.record_removal(format!("notes in {}", notes.display())) {
-            self.record_result(fs::remove_dir_all(&notes));
+            self.record_result(mounts::remove_tree(&notes));
         }
         if !self.cleanup.dry_run {
             match fs::remove_dir(directory) {

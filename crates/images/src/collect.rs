@@ -126,7 +126,7 @@ impl Store {
                 freed += size(&path);
                 // A layer has its own name only while it is complete.
                 let place = self.staging().join(entry.file_name());
-                fs::rename(&path, &place).and_then(|()| fs::remove_dir_all(&place))
+                fs::rename(&path, &place).and_then(|()| mounts::remove_tree(&place))
             } else {
                 freed += metadata.len();
                 fs::remove_file(&path)

@@ -122,12 +122,8 @@ impl Store {
             next: AtomicU64::new(0),
         }));
         let staging = store.staging();
-        match fs::remove_dir_all(&staging) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(Error::file(&staging)(error));
-            }
-            _ => {}
-        }
+        mounts::remove_tree(&staging).map_err(Error::file(&staging))?;
+
         for directory in [staging, store.blobs(), store.partial()] {
             let mut builder = DirBuilder::new();
             let created = builder.recursive(true).mode(0o700).create(&directory);
@@ -485,7 +481,7 @@ impl Store {
         if let Err(error) = staged.and_then(|()| self.sync()) {
             for layer in layers {
                 // The first error says more than one about its remains, which the next start removes.
-                let _ = fs::remove_dir_all(staging.join(directory_name(&layer.content)));
+                let _ = mounts::remove_tree(&staging.join(directory_name(&layer.content)));
             }
             return Err(error);
         }

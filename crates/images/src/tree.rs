@@ -158,7 +158,7 @@ fn real_path(file: BorrowedFd<'_>) -> io::Result<PathBuf> {
 pub(crate) fn remove(directory: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
     match unlinkat(directory, name, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
-        Err(Errno::ISDIR | Errno::PERM) => std::fs::remove_dir_all(path_in(directory, name)),
+        Err(Errno::ISDIR | Errno::PERM) => mounts::remove_tree(&path_in(directory, name)),
         Err(error) => Err(error.into()),
     }
 }

@@ -28,7 +28,7 @@ pub use runtimes::{NoRuntime, OciRuntime, RuntimeVersion};
 
 use crate::executor::TaskFiles;
 pub(crate) use exec::exec;
-pub(crate) use rootfs::{ROOT, changed, mount, unmount};
+pub(crate) use rootfs::{ROOT, changed, mount};
 
 /// What the image says, as a file in the task's directory.
 pub(crate) const IMAGE: &str = "image.json";

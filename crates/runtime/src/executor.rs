@@ -9,7 +9,7 @@ use std::process::Stdio;
 
 use images::Digest;
 use model::Id;
-use model::spec::{Process, Resources};
+use model::spec::{Process, Resources, Source, is_volume_name};
 use nix::mount::{MsFlags, mount};
 use serde::de::DeserializeOwned;
 use shim::{Limits, Mount, Task};
@@ -22,7 +22,7 @@ use crate::files::{self, Files};
 use crate::log_reader::LogReader;
 use crate::logging;
 use crate::running::{FILES, Running, SUMMARY};
-use crate::volumes::{self, VOLUMES};
+use crate::volumes::{self, Use, VOLUMES};
 use crate::{Error, to};
 
 /// Directory with the logs and summaries of ended tasks, in the directory of tasks. Task IDs contain no hyphen.
@@ -195,6 +195,7 @@ impl Executor {
         // netd may have been killed while they were mounted.
         files::remove(place).map_err(to("unmount the container's files"))?;
         private(place).map_err(to("make a directory for the container's files"))?;
+        let uses = self.uses(task);
         let volumes = container::view(place, &self.volumes, task);
         if volumes.is_err() {
             // The error says more than one about its remains.
@@ -204,6 +205,7 @@ impl Executor {
             self.shim.clone(),
             place.to_owned(),
             volumes?,
+            uses,
         ))
     }
 
@@ -248,12 +250,8 @@ impl Executor {
     /// When it cannot be removed.
     pub fn remove_ended_log(&self, id: Id) -> Result<(), Error> {
         let ended = self.tasks.join(ENDED);
-        match fs::remove_dir_all(ended.join(id.to_string())) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(to("remove the log of a task")(error));
-            }
-            Ok(()) | Err(_) => {}
-        }
+        let removed = mounts::remove_tree(&ended.join(id.to_string()));
+        removed.map_err(to("remove the log of a task"))?;
         // Fails unless it is empty.
         let _ = fs::remove_dir(&ended);
         Ok(())
@@ -307,7 +305,7 @@ impl Executor {
             let name = entry.map_err(to("list ended tasks"))?.file_name();
             let id = name.to_str().and_then(|name| name.parse::<Id>().ok());
             if id.is_none_or(|id| !kept.contains(&id)) {
-                let removed = fs::remove_dir_all(ended.join(name));
+                let removed = mounts::remove_tree(&ended.join(name));
                 removed.map_err(to("remove the log of a task"))?;
             }
         }
@@ -320,6 +318,16 @@ impl Executor {
         let name = id.to_string();
         let ended = self.tasks.join(ENDED).join(&name);
         Running::new(self.shim.clone(), self.tasks.join(name), ended)
+    }
+
+    /// Keeps the devices of a task's named volumes mounted, once they are.
+    fn uses(&self, task: &TaskFiles) -> Vec<Use> {
+        let mounts = task.process.container.iter().flat_map(|it| &it.mounts);
+        let names = mounts.filter_map(|mount| match &mount.source {
+            Source::Volume { name, .. } => name.as_deref().filter(|it| is_volume_name(it)),
+            Source::Bind { .. } | Source::Memory { .. } => None,
+        });
+        names.map(|name| Use::new(&self.tasks, name)).collect()
     }
 
     /// Returns when the shim has started the task, which it says by closing stderr.
@@ -358,6 +366,8 @@ fn write(executor: &Executor, directory: &Path, files: &TaskFiles) -> Result<(),
     let mounts = write_files(directory, files).map_err(to("write the task's files"))?;
     let mut task = task(files);
     if files.process.container.is_some() {
+        // Until the specification names the volumes.
+        let _uses = executor.uses(files);
         let runtime = executor.runtime().map_err(container::BadContainer::from)?;
         task.container = Some(container::prepare(
             directory,

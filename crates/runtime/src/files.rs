@@ -1,6 +1,5 @@
 //! Files of containers, as tar archives. A process whose root directory is the container's reads and writes them.
 
-use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdout, ExitStatus, Stdio};
@@ -10,6 +9,7 @@ use tokio::io::AsyncRead;
 use tokio::process::{Child, Command};
 
 use crate::container;
+use crate::volumes::Use;
 
 /// Why files cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +37,8 @@ pub struct Files {
     mounted: Option<PathBuf>,
     /// Volumes, as the shim takes them.
     volumes: Vec<String>,
+    /// Keeps their devices mounted.
+    _uses: Vec<Use>,
 }
 
 impl Files {
@@ -46,15 +48,22 @@ impl Files {
             root,
             mounted: None,
             volumes: Vec::new(),
+            _uses: Vec::new(),
         }
     }
 
-    pub(crate) fn mounted(shim: PathBuf, place: PathBuf, volumes: Vec<String>) -> Self {
+    pub(crate) fn mounted(
+        shim: PathBuf,
+        place: PathBuf,
+        volumes: Vec<String>,
+        uses: Vec<Use>,
+    ) -> Self {
         Self {
             shim,
             root: place.join(container::ROOT),
             mounted: Some(place),
             volumes,
+            _uses: uses,
         }
     }
 
@@ -180,11 +189,8 @@ impl Drop for Files {
 
 /// Unmounts files, and removes the directory of the mount.
 pub(crate) fn remove(place: &Path) -> io::Result<()> {
-    container::unmount(place)?;
-    match fs::remove_dir_all(place) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    mounts::detach(place)?;
+    mounts::remove_tree(place)
 }
 
 fn check(status: ExitStatus, error: &[u8]) -> Result<(), FilesError> {

@@ -10,8 +10,6 @@ use std::time::Duration;
 
 use images::ProcessDefaults;
 use model::spec::Resources;
-use nix::errno::Errno;
-use nix::mount::{MntFlags, umount2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shim::{Exec, Exit, Status, cgroup};
@@ -26,6 +24,7 @@ use crate::container::{self, ImageFile};
 use crate::executor::limits;
 use crate::files::Files;
 use crate::health::HealthLog;
+use crate::volumes::Use;
 use crate::{Error, Signal, to};
 
 /// What tests of its health have shown, in its directory.
@@ -182,22 +181,16 @@ impl Running {
     }
 
     fn remove_files(&self) -> io::Result<()> {
-        container::unmount(&self.directory)?;
         if let Ok(status) = self.status() {
             cgroup::remove(&status.groups)?;
         }
-        match umount2(&self.directory.join(FILES), MntFlags::MNT_DETACH) {
-            // There is none.
-            Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
-            Err(error) => return Err(error.into()),
-        }
+        mounts::detach(&self.directory)?;
+        // Dropped when the specification is gone: the last user of a volume unmounts it.
+        let _uses = Use::of_container(&self.directory);
         if self.has_written() || self.directory.join(SUMMARY).exists() {
             return self.keep_log();
         }
-        match fs::remove_dir_all(&self.directory) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        mounts::remove_tree(&self.directory)
     }
 
     fn has_written(&self) -> bool {
@@ -214,7 +207,7 @@ impl Running {
             let name = entry.file_name();
             let is_log = name.to_str().is_some_and(|it| shim::log_age(it).is_some());
             if entry.file_type()?.is_dir() {
-                fs::remove_dir_all(entry.path())?;
+                mounts::remove_tree(&entry.path())?;
             } else if !is_log && name != SUMMARY {
                 fs::remove_file(entry.path())?;
             }
@@ -223,10 +216,7 @@ impl Running {
             fs::create_dir_all(parent)?;
         }
         // It has run before if no manager had heard of its end.
-        match fs::remove_dir_all(&self.ended) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
+        mounts::remove_tree(&self.ended)?;
         fs::rename(&self.directory, &self.ended)
     }
 

@@ -14,6 +14,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use model::spec::is_volume_name;
+use mounts::is_mounted;
 use nix::mount::umount;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,6 +48,67 @@ impl Drop for VolumeLock {
             .remove(&self.0);
         CHANGED.notify_all();
     }
+}
+
+/// Number of [`Use`]s, by the directories of their volumes.
+static USES: Mutex<BTreeMap<PathBuf, usize>> = Mutex::new(BTreeMap::new());
+
+/// A user of a volume that has no container specification: a container that starts or is removed,
+/// or a copy. Dropping the last user unmounts the volume's device, unless a container has it.
+#[derive(Debug)]
+pub(crate) struct Use {
+    tasks: PathBuf,
+    name: String,
+    data: PathBuf,
+}
+
+impl Use {
+    /// `tasks` is the directory of tasks.
+    pub(crate) fn new(tasks: &Path, name: &str) -> Self {
+        let data = tasks.with_file_name(VOLUMES).join(name).join(DATA);
+        let mut uses = USES.lock().unwrap_or_else(PoisonError::into_inner);
+        *uses.entry(data.clone()).or_default() += 1;
+        let (tasks, name) = (tasks.to_owned(), name.to_owned());
+        Self { tasks, name, data }
+    }
+
+    /// One for each volume of the container that was started from this directory.
+    pub(crate) fn of_container(directory: &Path) -> Vec<Self> {
+        let tasks = directory.parent().unwrap_or(directory);
+        let names = of_container(directory, &tasks.with_file_name(VOLUMES));
+        names.iter().map(|name| Self::new(tasks, name)).collect()
+    }
+
+    /// Counts this use out; returns whether it was the last.
+    fn end(&self) -> bool {
+        let mut uses = USES.lock().unwrap_or_else(PoisonError::into_inner);
+        let left = uses.remove(&self.data).unwrap_or(1) - 1;
+        uses.extend((left > 0).then(|| (self.data.clone(), left)));
+        left == 0
+    }
+}
+
+impl Drop for Use {
+    fn drop(&mut self) {
+        // A use that begins after the count mounts the device again, under this lock.
+        let _guard = lock(&self.data);
+        if !self.end() || !has_mounted_device(&self.data) {
+            return;
+        }
+        let volumes = self.tasks.with_file_name(VOLUMES);
+        let has_it = |it: fs::DirEntry| of_container(&it.path(), &volumes).contains(&self.name);
+        let containers = fs::read_dir(&self.tasks);
+        if containers.is_ok_and(|all| !all.flatten().any(has_it))
+            && let Err(error) = mounts::detach(&self.data)
+        {
+            tracing::warn!(volume = self.name, %error, "cannot unmount an unused volume");
+        }
+    }
+}
+
+/// Whether netd has mounted a device on `data`. A mount on a volume without options is the operator's.
+fn has_mounted_device(data: &Path) -> bool {
+    read(data).is_ok_and(|it| !it.options.is_empty()) && is_mounted(data).unwrap_or(false)
 }
 
 /// What a volume is besides its files.
@@ -234,15 +296,22 @@ impl Volumes {
             let unmounted = umount(&volume.directory);
             unmounted.map_err(|errno| to("unmount the volume")(errno.into()))?;
         }
-        // The kernel names mount points without symbolic links.
-        let own = self.0.join(name).canonicalize();
-        let own = own.map_err(to("look for mounts"))?;
-        let mut mounts = mount_points().map_err(to("look for mounts"))?.into_iter();
-        if let Some(place) = mounts.find(|it| it.starts_with(&own)) {
+        let own = self.0.join(name);
+        if let Some(place) = mounts::below(&own).map_err(to("look for mounts"))?.pop() {
             let name = name.to_owned();
             return Err(VolumeError::Mounted { name, place });
         }
-        fs::remove_dir_all(own).map_err(to("remove the volume"))
+        mounts::remove_tree(&own).map_err(to("remove the volume"))
+    }
+
+    /// The volumes whose devices netd has mounted.
+    ///
+    /// # Errors
+    /// When volumes or mounts cannot be read.
+    pub fn mounted(&self) -> Result<Vec<Volume>, VolumeError> {
+        let mut all = self.list()?;
+        all.retain(|it| has_mounted_device(&it.directory));
+        Ok(all)
     }
 }
 
@@ -299,25 +368,6 @@ pub(crate) fn of_container(directory: &Path, volumes: &Path) -> BTreeSet<String>
         Some(name.as_os_str().to_str()?.to_owned())
     });
     names.collect()
-}
-
-/// Whether something is mounted on a directory.
-pub(crate) fn is_mounted(place: &Path) -> io::Result<bool> {
-    let (Some(parent), Some(name)) = (place.parent(), place.file_name()) else {
-        return Ok(false);
-    };
-    // The kernel names mount points without symbolic links.
-    let place = parent.canonicalize()?.join(name);
-    Ok(mount_points()?.contains(&place))
-}
-
-fn mount_points() -> io::Result<Vec<PathBuf>> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo")?;
-    let places = mounts.lines().filter_map(|line| line.split(' ').nth(4));
-    // The kernel escapes what separates fields.
-    Ok(places
-        .map(|it| it.replace("\\040", " ").replace("\\134", "\\").into())
-        .collect())
 }
 
 #[cfg(test)]
@@ -401,6 +451,31 @@ mod tests {
         assert!(is_mounted(&made.directory).unwrap());
         volumes.remove("data", || Ok(Vec::new())).unwrap();
         assert!(source.path().join("file").exists());
+    }
+
+    #[test]
+    fn the_last_user_unmounts_the_device_of_a_volume() {
+        let [state, source] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let volumes = Volumes::new(state.path());
+        let mut settings = VolumeSettings::default();
+        settings.options.insert("o".to_owned(), "bind".to_owned());
+        let data = volumes.create("data", &settings).unwrap().directory;
+        let (tasks, container) = (state.path().join("tasks"), state.path().join("tasks/one"));
+        fs::create_dir_all(&container).unwrap();
+        let (starting, copy) = (Use::new(&tasks, "data"), Use::new(&tasks, "data"));
+        rustix::mount::mount_bind(source.path(), &data).unwrap();
+        let mut mounted = Vec::new();
+        drop(copy);
+        mounted.push(volumes.mounted().unwrap().len());
+        let spec = serde_json::json!({"mounts": [{"source": data}]});
+        shim::write(&container.join(shim::SPEC), &spec).unwrap();
+        drop(starting);
+        mounted.push(volumes.mounted().unwrap().len());
+        let removal = Use::of_container(&container);
+        fs::remove_file(container.join(shim::SPEC)).unwrap();
+        drop(removal);
+        mounted.push(volumes.mounted().unwrap().len());
+        assert_eq!(mounted, [1, 1, 0]);
     }
 
     #[test]

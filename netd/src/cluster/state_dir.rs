@@ -258,14 +258,14 @@ impl StateDir {
 
     /// Removes the manager's log.
     pub(super) fn remove_log(&self) -> io::Result<()> {
-        ignore_missing(fs::remove_dir_all(self.log()))
+        mounts::remove_tree(&self.log())
     }
 
     /// Removes the membership: the node is in no cluster from here on.
     pub(super) fn remove(&self) -> io::Result<()> {
-        ignore_missing(fs::remove_dir_all(self.certificates()))?;
+        mounts::remove_tree(&self.certificates())?;
         ignore_missing(fs::remove_file(self.record()))?;
-        ignore_missing(fs::remove_dir_all(&self.0))
+        mounts::remove_tree(&self.0)
     }
 
     /// Replaces a file atomically; only root can read it.

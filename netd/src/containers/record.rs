@@ -305,11 +305,9 @@ pub(super) fn remove(directory: &Path) -> anyhow::Result<()> {
 }
 
 fn remove_rest(removed: &Path) -> anyhow::Result<()> {
-    Executor::remove_stopped_files(&removed.join(VIEW))?;
-    match fs::remove_dir_all(removed) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    // Its files may be open for a copy, and a volume without a name may have a device.
+    mounts::detach(removed)?;
+    Ok(mounts::remove_tree(removed)?)
 }
 
 #[cfg(test)]

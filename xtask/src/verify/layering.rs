@@ -82,6 +82,11 @@ const LAYERS: &[Layer] = &[
         foreign: Foreign::AllBut(SYSTEM),
     },
     Layer {
+        package: "netd-mounts",
+        ours: &[],
+        foreign: Foreign::Only(&["rustix"]),
+    },
+    Layer {
         package: "netd-formats",
         ours: &[],
         foreign: Foreign::Only(&["lz4_flex", "postcard", "serde", "thiserror"]),
@@ -113,7 +118,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netd-dataplane",
-        ours: &["netd-abi", "netd-model"],
+        ours: &["netd-abi", "netd-model", "netd-mounts"],
         foreign: Foreign::AllBut(&["axum", "clap", "hyper", "hyper-", "openraft", "toml"]),
     },
     Layer {
@@ -148,12 +153,12 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netd-images",
-        ours: &[],
+        ours: &["netd-mounts"],
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {
         package: "netd-runtime",
-        ours: &["netd-images", "netd-model", "netd-shim"],
+        ours: &["netd-images", "netd-model", "netd-mounts", "netd-shim"],
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {
@@ -168,6 +173,7 @@ const LAYERS: &[Layer] = &[
             "netd-images",
             "netd-members",
             "netd-model",
+            "netd-mounts",
             "netd-raft",
             "netd-rpc",
             "netd-runtime",

@@ -1,6 +1,6 @@
 //! Restricts unsafe code: to the eBPF programs, the kernel modules of `dataplane`, `unsafe impl` in
 //! `abi`, and a test that replaces a function of the C library. Everywhere else the compiler must
-//! forbid it, which this module checks.
+//! forbid it, which this module checks. Also restricts the removal of directories to `mounts`.
 
 use std::path::Path;
 
@@ -38,11 +38,21 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
             continue;
         };
         findings.wrong.extend(statement(&source, &text));
+        findings.wrong.extend(removal(&source, &text));
         if !OPEN.iter().any(|open| source.starts_with(open)) {
             findings.wrong.extend(unsafe_uses(&source, &text));
         }
     }
     Ok(findings)
+}
+
+/// A removal in the product that would descend into mounts.
+fn removal(source: &Path, text: &str) -> Option<String> {
+    let is_product = ["crates", "netd"].iter().any(|it| source.starts_with(it));
+    let code = text.split("\nmod tests {").next().unwrap_or_default();
+    let is_test = source.to_string_lossy().contains("test");
+    (is_product && !is_test && code.contains("remove_dir_all("))
+        .then(|| format!("{}: use `mounts::remove_tree`", source.display()))
 }
 
 /// The missing attribute of a crate root.
@@ -115,6 +125,13 @@ mod tests {
         assert!(statement(Path::new("crates/dataplane/src/lib.rs"), FORBID).is_some());
         assert_eq!(statement(Path::new("ebpf/src/main.rs"), ""), None);
         assert_eq!(statement(Path::new("netd/src/config.rs"), ""), None);
+    }
+
+    #[test]
+    fn the_product_does_not_call_remove_dir_all() {
+        let code = "fs::remove_dir_all(path)";
+        assert!(removal(Path::new("netd/src/state.rs"), code).is_some());
+        assert!(removal(Path::new("netd/src/state/tests.rs"), code).is_none());
     }
 
     #[test]

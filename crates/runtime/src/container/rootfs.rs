@@ -7,8 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use nix::errno::Errno;
-use nix::mount::{MntFlags, MsFlags, umount2};
+use nix::mount::MsFlags;
 use nix::sched::{CloneFlags, unshare};
 
 use super::Root;
@@ -61,12 +60,4 @@ pub(crate) fn mount(directory: &Path, image: &Root, changes: Option<&Path>) -> i
 /// Where overlayfs has the files that a container has changed.
 pub(crate) fn changed(changes: &Path) -> PathBuf {
     changes.join(UPPER)
-}
-
-/// Unmounts the root file system in a task's directory, if there is one.
-pub(crate) fn unmount(directory: &Path) -> io::Result<()> {
-    match umount2(&directory.join(ROOT), MntFlags::MNT_DETACH) {
-        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
 }

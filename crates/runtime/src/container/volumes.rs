@@ -11,11 +11,12 @@ use std::time::{Duration, Instant};
 
 use images::Tree;
 use model::spec::{Container, Mount, Source, is_volume_name};
+use mounts::{is_mounted, remove_tree};
 use serde_json::{Value, json};
 
 use super::{BadContainer, run};
 use crate::executor::TaskFiles;
-use crate::volumes::{self as stored, DATA, VolumeSettings, is_mounted};
+use crate::volumes::{self as stored, DATA, VolumeSettings};
 
 /// All of them, as the runtime specification has it. Missing volumes are created. `is_new` is false for a container that is
 /// started again.
@@ -171,7 +172,7 @@ fn create(
         let mut options = options.clone();
         if !stored::exists(place)? {
             if new.exists() {
-                fs::remove_dir_all(&new)?;
+                remove_tree(&new)?;
             }
             DirBuilder::new().recursive(true).mode(0o755).create(&new)?;
             if !is_empty && options.is_empty() && in_image.is_dir() {
@@ -209,7 +210,7 @@ fn has_files(directory: &Path) -> io::Result<bool> {
 /// Gives an empty volume the files of the image. They are complete before the first one is there.
 fn fill_existing(in_image: &Path, new: &Path, place: &Path) -> io::Result<()> {
     if new.exists() {
-        fs::remove_dir_all(new)?;
+        remove_tree(new)?;
     }
     fs::create_dir(new)?;
     copy(in_image, new)?;
@@ -234,7 +235,7 @@ fn fill_mounted(in_image: &Path, place: &Path) -> io::Result<()> {
                 if fs::read_dir(place).is_ok_and(|all| all.count() == 1) {
                     let _ = fill_existing(in_image, &lock.join(DATA), place);
                 }
-                return fs::remove_dir_all(lock);
+                return remove_tree(&lock);
             }
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => break,
             Err(_) if begin.elapsed() < TIMEOUT => sleep(Duration::from_millis(100)),

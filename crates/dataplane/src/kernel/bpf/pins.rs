@@ -78,7 +78,7 @@ impl Pins {
         for entry in fs::read_dir(parent).map_err(error)? {
             let path = entry.map_err(error)?.path();
             if path != self.root {
-                fs::remove_dir_all(&path)
+                mounts::remove_tree(&path)
                     .map_err(|source| PinError::new("remove", &path, source))?;
             }
         }

@@ -50,7 +50,7 @@ impl ProgramCache {
         for entry in fs::read_dir(&all).map_err(error)? {
             let path = entry.map_err(error)?.path();
             if path != self.directory {
-                fs::remove_dir_all(&path)
+                mounts::remove_tree(&path)
                     .map_err(|source| PinError::new("remove", &path, source))?;
             }
         }
