@@ -13,9 +13,10 @@ use model::Place;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::config::{Args, Check, Command, Config, Given};
-use crate::dns::holder;
 use crate::topology::{self, LoadError, Own};
-use crate::{agent, logging, worker};
+use crate::{agent, logging};
+use dns::server::holder;
+use node::worker;
 
 /// Does what was asked for.
 ///

@@ -18,7 +18,8 @@ use model::{NodeName, Sources};
 use tracing_subscriber::filter::Targets;
 
 pub(crate) use args::{Args, Command};
-pub(crate) use gossip::{Gossip, Managed};
+use membership::Managed;
+use node::agent::Gossip;
 
 /// How the daemon runs. The key in the file, the flag and the environment variable of each value
 /// are one name: `state_dir`, `--state-dir`, `NETD_STATE_DIR`.
@@ -91,6 +92,19 @@ impl Config {
         let mut hidden = vec![self.state_dir.clone(), "/run/netd".into()];
         hidden.extend(directory.map(Path::to_owned));
         hidden
+    }
+
+    /// The part that a membership needs.
+    pub(crate) fn membership(&self) -> membership::Config {
+        membership::Config {
+            node: self.node.clone(),
+            instance: self.instance.clone(),
+            socket: self.socket.clone(),
+            state_dir: self.state_dir.clone(),
+            hidden: self.hidden(),
+            dns: self.dns.clone(),
+            oci_runtime: self.oci_runtime.clone(),
+        }
     }
 }
 

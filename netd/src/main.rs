@@ -2,21 +2,11 @@
 #![forbid(unsafe_code)]
 
 mod agent;
-mod api;
-mod cluster;
 mod command;
 mod config;
-mod containers;
-mod dns;
 mod document;
-mod events;
-mod host;
-mod images;
 mod logging;
-#[cfg(test)]
-mod testing;
 mod topology;
-mod worker;
 
 use std::process::ExitCode;
 

@@ -13,8 +13,9 @@ mod spare;
 mod watch;
 
 pub(crate) use desired::desired;
-pub(crate) use load::{LoadError, Loaded, load, unfit};
+pub(crate) use load::{Loaded, load, unfit};
 pub(crate) use new_backends::NewBackends;
+pub(crate) use node::agent::LoadError;
 pub(crate) use own::Own;
 pub(crate) use spare::spare;
 pub(crate) use watch::Watch;

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use dns::{Asker, Channel, Index, Verdict};
 use gossip::cluster::{self, Cluster, Owner};
-use gossip::names::{Asker, Channel, Index, Verdict};
 use gossip::{Body, Gossip, Settings, record};
 use model::raw::{self, Backend, Endpoint, Network, Service};
 use model::{NodeName, Place, Port};

@@ -13,7 +13,6 @@ pub mod limits;
 pub mod loads;
 mod members;
 mod message;
-pub mod names;
 mod pending_writes;
 mod pulls;
 pub mod record;

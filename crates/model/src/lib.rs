@@ -9,6 +9,7 @@
 
 mod balancing;
 mod carrier;
+mod chain;
 mod family;
 mod host;
 mod id;
@@ -28,6 +29,7 @@ pub use balancing::{
     ServiceId, UnknownAlgorithm, UnknownState,
 };
 pub use carrier::{Carrier, UnknownCarrier};
+pub use chain::chain;
 pub use family::{Family, PerFamily};
 pub use host::{HostNetworks, is_private_range};
 pub use id::{BadId, Id};

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::fmt::Write as _;
 
 use dataplane::{Dataplane, NetId, Status, mac_of};
-use model::Topology;
+use model::{Topology, chain};
 
-use super::live::{
-    Answer, Attached, Direction, Drop, Flow, FlowState, Interface, Load, Question, Sample,
-    Transfer, Unanswered,
+use node::agent::Applied;
+use node::agent::{
+    Answer, Attached, BackendLoad as Load, Direction, Drop, Flow, FlowState, Interface, Question,
+    Sample, Transfer, Unanswered,
 };
-use super::state::Applied;
 
 /// Answers a question, or replies with an error.
 pub(super) fn answer(
@@ -78,22 +77,6 @@ fn refuse(question: Question) {
 fn send<T>(to: Answer<T>, result: Result<T, impl Error>) {
     // The caller may have stopped waiting.
     drop(to.send(result.map_err(|error| Unanswered::Dataplane(chain(&error)))));
-}
-
-/// An error with its causes.
-pub(crate) fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let next = error.to_string();
-        // Some errors show the one that they are made of.
-        if !text.ends_with(&next) {
-            // Writing to a string does not fail.
-            let _ = write!(text, ": {next}");
-        }
-        cause = error.source();
-    }
-    text
 }
 
 /// Host resources that the data plane uses.

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use ::api::Client;
 use anyhow::{Context as _, Result};
+use api::Client;
 use axum::Router;
 use docker::{Routes, TlsServer, cluster_router, router};
 
 use super::driver::succeed;
-use crate::api::Server;
-use crate::cluster::OtherNodes;
 use crate::config::{Config, DockerCluster};
+use node::other_nodes::OtherNodes;
+use server::Server;
 
 /// Sockets and ports, from before anything else starts.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl Endpoints {
                 succeed(path)
                     .await
                     .context("listen for Docker's clients")?
-                    .guarded(config),
+                    .guarded(&config.hidden(), &config.state_dir),
             ),
             None => None,
         };

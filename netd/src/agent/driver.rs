@@ -13,19 +13,19 @@ use tokio::time::{self, Instant, MissedTickBehavior};
 use tracing::{error, info};
 
 use super::docker::Listeners;
-use super::live::{Live, Question};
 use super::node::NodeAgent;
 use super::peers::{LOADS_INTERVAL, Peers};
 use super::supervisor;
-use super::{DesiredState, Handle, Parts};
+use node::agent::DesiredState;
+use node::agent::{Live, Question};
+use server::{Handle, Parts};
 
-use crate::api::{BindError, Server};
-use crate::cluster;
 use crate::config::{Config, Source};
-use crate::containers::Containers;
-use crate::events;
-use crate::images::Images;
 use crate::topology::Watch;
+use node::containers::Containers;
+use node::events;
+use node::images::Images;
+use server::{BindError, Server};
 
 /// For how long the socket of a netd that was killed may seem to be in use: it closes when the last of
 /// its threads, and of the programs that it was about to start, has ended.
@@ -43,7 +43,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let server = succeed(&config.socket)
         .await
         .with_context(privileges)?
-        .guarded(&config);
+        .guarded(&config.hidden(), &config.state_dir);
     let docker = Listeners::bind(&config).await?;
     info!(
         version = env!("CARGO_PKG_VERSION"),
@@ -59,7 +59,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let (live, questions) = Live::new(BACKLOG);
     inputs.questions = questions;
     let managed = match &config.source {
-        Source::Managers(managed) => Some((config.clone(), managed.clone())),
+        Source::Managers(managed) => Some((config.membership(), managed.clone())),
         Source::File | Source::Others(_) => None,
     };
     ShortGrace::recover();
@@ -77,7 +77,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let place = managed.map(|(config, managed)| {
         let (live, others) = (live.clone(), agent.cluster());
         let stored = (images.clone(), containers.clone());
-        cluster::start((config, managed), stored, (live, others), agent.states())
+        membership::start((config, managed), stored, (live, others), agent.states())
     });
     if let Some(place) = &place {
         agent.rejoin(place.desired_state.clone()).await;
@@ -107,10 +107,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         containers,
         runtime: tokio::runtime::Handle::current(),
     });
-    docker.serve(
-        &crate::api::client(server.socket(), handle.clone()),
-        &others,
-    );
+    docker.serve(&server::client(server.socket(), handle.clone()), &others);
     // Whichever way the sender goes, serving is over.
     let mut serving = tokio::spawn(server.serve(handle, async { drop(stopped.await) }));
     supervisor::ready(&agent.states().borrow());

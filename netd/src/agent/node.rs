@@ -19,14 +19,16 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::DesiredState;
 use super::answer;
-use super::live::Question;
-use super::peers::{DrainError, MergeOutcome, Peers};
-use super::state::{Applied, Audit, Load, State};
-use crate::config::{Config, Gossip};
-use crate::dns::{Lookup, Names};
+use super::peers::{MergeOutcome, Peers};
+use crate::config::Config;
 use crate::topology::{self, Loaded, NewBackends};
+use dns::server::{Lookup, Names};
+use node::agent::DesiredState;
+use node::agent::DrainError;
+use node::agent::Gossip;
+use node::agent::Question;
+use node::agent::{Applied, Audit, Load, State};
 
 /// How soon a topology that cannot be on this host yet is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -101,6 +103,7 @@ impl NodeAgent {
             conflicts: Arc::default(),
             applied: None,
             problems: Vec::new(),
+            rejections: Arc::default(),
             audit: Audit::default(),
         };
         Self {
@@ -275,7 +278,7 @@ impl NodeAgent {
             return;
         };
         if let Err(error) = dataplane.collect_garbage() {
-            warn!(error = answer::chain(&error), "flows are not cleaned up");
+            warn!(error = model::chain(&error), "flows are not cleaned up");
         }
     }
 
@@ -299,7 +302,7 @@ impl NodeAgent {
             Err(error) => Err(error),
         };
         if let Err(error) = shared {
-            warn!(error = answer::chain(&error), "loads are not shared");
+            warn!(error = model::chain(&error), "loads are not shared");
         }
     }
 

@@ -4,7 +4,6 @@
 //! after it is applied here, so that peers never send to a node that is not ready. A backend is first published as
 //! draining, and removed once all nodes have taken it out of their backend tables.
 
-pub(crate) mod gateway;
 mod hearing;
 mod memory;
 mod pending_drain;
@@ -21,7 +20,7 @@ use gossip::record;
 use gossip::{Body, Mark};
 use ipnetwork::IpNetwork;
 use members::{Acknowledgement, Change, Cluster, Ended, Snapshot, WriteError};
-use model::{BackendState, HostNetworks, NodeName, Place, Port, Topology, raw};
+use model::{BackendState, HostNetworks, Place, Port, Topology, raw};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
@@ -31,9 +30,10 @@ use self::hearing::{Heard, published};
 use self::memory::Memory;
 use self::pending_drain::PendingDrain;
 use self::start::GossipThread;
-pub(crate) use self::start::own_address;
 use super::drains::Drains;
 use crate::topology::{LoadError, Loaded, Own};
+use node::agent::DrainError;
+use node::gateway;
 
 /// Interval at which nodes exchange backend loads.
 pub(super) const LOADS_INTERVAL: Duration = Duration::from_secs(1);
@@ -425,25 +425,6 @@ impl Peers {
             self.cluster.stop().await;
         }
     }
-}
-
-/// Why an endpoint does not drain, or goes on draining.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DrainError {
-    /// It is not this node's.
-    #[error("node {node} has no endpoint {endpoint}: ask the node that has it")]
-    Foreign {
-        /// Its name.
-        endpoint: String,
-        /// This node.
-        node: NodeName,
-    },
-    /// One file describes all nodes.
-    #[error("this node's topology file says what drains: `state = \"draining\"` in `backends`")]
-    Static,
-    /// The change would be lost on restart.
-    #[error("write down which endpoints drain")]
-    Unwritten(#[from] std::io::Error),
 }
 
 /// Publishes changes, and passes the acknowledgement to the waiting callers.

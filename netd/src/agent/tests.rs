@@ -9,8 +9,9 @@ use clap::Parser as _;
 use tempfile::TempDir;
 
 use super::node::NodeAgent;
-use super::*;
+use super::run;
 use crate::config::{Args, Command, Config};
+use node::agent::{Obstacle, State};
 
 const CLUSTER: &str = include_str!("../topology/tests/cluster.toml");
 

@@ -1,46 +1,14 @@
 //! How this node finds the others, where no file names them all.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use members::{BadSeed, Discovery};
+use membership::Managed;
+use model::Port;
 use model::spec::Labels;
-use model::{NodeName, Port};
+use node::agent::Gossip;
 
 use super::{Given, Source};
-
-/// Everything about the way to the other nodes.
-#[derive(Clone, Debug)]
-pub(crate) struct Gossip {
-    /// This node's name in gossip, if managers assign one other than
-    /// [`Config::node`](super::Config::node).
-    pub(crate) node: Option<NodeName>,
-    /// `join`, `discovery`: where other nodes are. Default: nowhere, this is the first one.
-    pub(crate) seeds: Discovery,
-    /// `advertise_addr`: this node's underlay address. Default: the one by which the others are reached.
-    pub(crate) address: Option<IpAddr>,
-    /// `gossip_port`: TCP and UDP, the same on every node. Default: 7946.
-    pub(crate) port: Port,
-    /// `data_path_port`: UDP port of VXLAN, 1,024 to 49,151, the same on every node. Default: 4789.
-    pub(crate) data_path_port: Port,
-    /// `gossip_key_file`: the keys, one a line, the first for sending. Default: `/etc/netd/gossip.key`.
-    pub(crate) key_file: PathBuf,
-    /// `cluster`: nodes of others are refused. Default: `netd`.
-    pub(crate) cluster: NodeName,
-}
-
-/// Local settings of a node that managers otherwise configure.
-#[derive(Clone, Debug)]
-pub(crate) struct Managed {
-    /// `advertise_addr`: this node's underlay address, unless given when the node joins a cluster.
-    pub(crate) address: Option<IpAddr>,
-    /// `gossip_port`: TCP and UDP, the same on every node. Default: 7946.
-    pub(crate) port: Port,
-    /// `tunnel_port`: UDP port of the encrypted underlay. Default: 51820.
-    pub(crate) tunnel_port: Port,
-    /// `label`: notes about the node, which constraints can refer to as `engine.labels.NAME`.
-    pub(crate) labels: Labels,
-}
 
 /// Docker's gossip port.
 const PORT: u16 = 7946;

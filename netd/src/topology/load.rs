@@ -1,12 +1,12 @@
 //! Reads the topology file.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use model::{EndpointName, NAMESPACES, NodeName, Topology, raw};
+use node::agent::LoadError;
 use rustix::fs::statfs;
 use rustix::io::Errno;
 
@@ -33,27 +33,6 @@ impl Loaded {
             topology: Arc::new(topology),
             file: PathBuf::from("the node's containers"),
             namespaces: BTreeMap::new(),
-        }
-    }
-}
-
-/// One thing that is wrong with the topology file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LoadError {
-    /// The file.
-    pub(crate) file: PathBuf,
-    /// The line, from 1; 0 when the file as a whole is meant.
-    pub(crate) line: usize,
-    /// Description of the problem.
-    pub(crate) message: String,
-}
-
-impl fmt::Display for LoadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let file = self.file.display();
-        match self.line {
-            0 => write!(f, "{file}: {}", self.message),
-            line => write!(f, "{file}:{line}: {}", self.message),
         }
     }
 }

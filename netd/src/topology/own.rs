@@ -10,7 +10,8 @@ use ipnetwork::IpNetwork;
 use model::raw::{self, Field, Located};
 use model::{EndpointName, NAMESPACES, Place, Problem, Topology};
 
-use super::load::{LoadError, Loaded, fault_message, namespace_fault};
+use super::LoadError;
+use super::load::{Loaded, fault_message, namespace_fault};
 use super::parse::parse;
 use crate::document::Mistake;
 
@@ -66,12 +67,9 @@ impl Own {
     /// # Errors
     ///
     /// Everything that is wrong with it.
-    pub(crate) fn assigned(mut part: raw::Topology, place: &Place) -> Result<Self, Vec<LoadError>> {
+    pub(crate) fn assigned(part: raw::Topology, place: &Place) -> Result<Self, Vec<LoadError>> {
         let file = PathBuf::from(ASSIGNMENT);
-        // Managers assign the ingress addresses: they need no defaults.
-        let ingress = part.ingress.take();
-        let completed = model::complete(part, place).map(|part| raw::Topology { ingress, ..part });
-        match completed.and_then(|part| model::validate(&part).map(|_| part)) {
+        match node::worker::validated(part, place) {
             Ok(part) => Ok(Self { file, part }),
             Err(problems) => {
                 let error = |it: &Problem| LoadError {
@@ -96,12 +94,6 @@ impl Own {
             file: file.to_owned(),
             part,
         }
-    }
-
-    /// The part to validate.
-    #[cfg(test)]
-    pub(crate) const fn part(&self) -> &raw::Topology {
-        &self.part
     }
 
     /// The blocks of addresses by which the node's tasks leave it.

@@ -6,9 +6,10 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{NodeAgent, RETRY};
-use crate::agent::chain;
-use crate::agent::peers::{Peers, own_address};
+use crate::agent::peers::Peers;
 use crate::config::Source;
+use members::own_address;
+use model::chain;
 
 impl NodeAgent {
     /// Moves gossip to the node's current address, if the former one is gone and was not

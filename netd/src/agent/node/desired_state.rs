@@ -13,8 +13,9 @@ use tracing::info;
 
 use super::NodeAgent;
 use crate::agent::peers::Peers;
-use crate::agent::{DesiredState, chain};
 use crate::topology::LoadError;
+use model::chain;
+use node::agent::DesiredState;
 
 /// How long a node waits for its assignment before it falls back to the records it published before
 /// the restart. The kernel is unchanged meanwhile.

@@ -193,7 +193,7 @@ impl NodeAgent {
 /// Clears the loads of other nodes, which are stale without gossip.
 fn forget_others(dataplane: &Dataplane) {
     if let Err(error) = dataplane.set_remote_loads(&BTreeMap::new()) {
-        let error = answer::chain(&error);
+        let error = model::chain(&error);
         warn!(error, "cannot clear the loads of other nodes");
     }
 }

@@ -4,12 +4,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use dataplane::{Problem, ProblemCode};
-use members::Discovery;
+use members::{Discovery, own_address};
 use model::{LocalPart, Port, Topology};
 use tracing::warn;
 
 use super::NodeAgent;
-use crate::agent::peers::own_address;
 use crate::topology::Loaded;
 
 /// The port of VXLAN, to which a node without a cluster sends nothing.

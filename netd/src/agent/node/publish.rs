@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use super::NodeAgent;
-use crate::agent::state::{Obstacle, State};
 use crate::topology::LoadError;
+use node::agent::{Obstacle, State};
 
 impl NodeAgent {
     /// Logs the changes, and records the audit.
@@ -120,6 +120,7 @@ impl NodeAgent {
             conflicts: self.conflicts.clone(),
             applied: self.applied.clone(),
             problems: self.problems.iter().map(obstacle).collect(),
+            rejections: Arc::default(),
             audit: self.audit.clone(),
         }));
     }

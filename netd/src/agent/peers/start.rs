@@ -1,24 +1,25 @@
 //! How a node becomes a member.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use gossip::loads::Loads;
 use gossip::record;
-use members::{Cluster, Discovery, KeyRing, Settings};
+use members::{Cluster, Discovery, KeyRing, Settings, own_address};
 use model::{HostNetworks, Place, raw};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tracing::info;
 
-use super::{Drains, Memory, Peers, gateway};
-use crate::config::{Config, Gossip};
+use super::{Drains, Memory, Peers};
+use crate::config::Config;
 use crate::topology::Own;
+use node::agent::Gossip;
+use node::gateway;
 
 impl Peers {
     /// The address by which the others reach this node.
@@ -175,40 +176,4 @@ fn keys(file: &Path, seeds: &Discovery) -> Result<KeyRing> {
     let keys = KeyRing::create(file)?;
     info!(file = %file.display(), "new keys: nodes that join need a copy of the file");
     Ok(keys)
-}
-
-/// The address by which this node would reach the first of the others, or anybody if there are none.
-pub(crate) async fn own_address(seeds: &Discovery) -> Result<IpAddr> {
-    let seeds = match seeds {
-        Discovery::Static(seeds) => seeds.as_slice(),
-        Discovery::Dns(name) => std::slice::from_ref(name),
-        Discovery::File(_) => &[],
-    };
-    // One that cannot be resolved is tried again when it is to be joined.
-    let found = members::resolve(seeds, 0).await;
-    let mut sources = found.iter().map(|target| source_towards(target.ip()));
-    if let Some(address) = sources.find_map(Result::ok) {
-        return Ok(address);
-    }
-    // Of RFC 5737 and RFC 3849: nothing is sent there, only the route is asked for.
-    let anybody = [
-        IpAddr::from(Ipv4Addr::new(192, 0, 2, 1)),
-        IpAddr::from(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
-    ];
-    let found = anybody.into_iter().find_map(|it| source_towards(it).ok());
-    found.context("this node's address cannot be told by its routes: say --advertise-addr")
-}
-
-fn source_towards(target: IpAddr) -> io::Result<IpAddr> {
-    let any: IpAddr = match target {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0))?;
-    socket.connect((target, 9))?;
-    let address = socket.local_addr()?.ip();
-    if address.is_loopback() || address.is_unspecified() {
-        return Err(io::ErrorKind::AddrNotAvailable.into());
-    }
-    Ok(address)
 }

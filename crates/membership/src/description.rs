@@ -1,0 +1,188 @@
+//! Description of this node for managers.
+
+use std::fs;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::thread::available_parallelism;
+use std::time::{Duration, SystemTime};
+
+use control::Description;
+use ipnetwork::IpNetwork;
+use model::HostNetworks;
+use model::spec::Platform;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+use tracing::warn;
+
+use super::NodeContext;
+use super::encryption::tunnel_end;
+use node::agent::State;
+
+const BILLION: u64 = 1_000_000_000;
+/// Minimum time between two observations of the host's addresses and routes.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Minimum pause after an observation, as a multiple of its duration: some hosts have a million routes.
+const PAUSE_FACTOR: u32 = 100;
+/// How long networking must fail before managers hear of it: it may be starting.
+const FAILURE_DELAY: Duration = Duration::from_secs(3);
+/// Files with the host's resolvers; the second one has the upstream servers of systemd-resolved.
+const RESOLVERS: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
+
+/// State of the host and its networking.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Observed {
+    /// Addresses, routes and resolvers of the host besides networks of the cluster.
+    pub(super) host: Arc<HostNetworks>,
+    /// Reason why networking fails; empty if it works.
+    problem: String,
+    /// How often the node's key of the tunnel has changed.
+    tunnel_keys: u32,
+    /// Implementation of the tunnel, or the reason why it keeps failing; `None` without encrypted networks.
+    tunnel: Option<Result<String, String>>,
+    /// Name and version of the OCI runtime, and the time of its file.
+    runtime: (String, Option<SystemTime>),
+}
+
+impl NodeContext {
+    /// The node as it was observed last.
+    pub(super) fn describe(&self) -> Description {
+        let host = rustix::system::sysinfo();
+        let cpus = available_parallelism().map_or(1, |count| count.get() as u64);
+        let description = Description {
+            hostname: self.config.node.to_string(),
+            platform: Platform {
+                os: "linux".to_owned(),
+                architecture: architecture().to_owned(),
+            },
+            nano_cpus: cpus * BILLION,
+            memory_bytes: u64::from(host.mem_unit) * host.totalram,
+            generic: [].into(),
+            labels: self.managed.labels.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        let observed = self.observed.borrow().clone().unwrap_or_default();
+        let mut description = description.reporting(&observed.host, &observed.problem);
+        description.set_runtime(&observed.runtime.0);
+        let implementation = observed.tunnel.clone().and_then(Result::ok);
+        description.set_tunnel(&tunnel_end(self, implementation.unwrap_or_default()));
+        if let Some(Err(problem)) = observed.tunnel {
+            description.set_tunnel(&Err(problem));
+        }
+        description
+    }
+
+    /// Replaces the node's key of the tunnel, and has managers hear of it.
+    pub(super) fn rotate_tunnel_key(&self) {
+        match self.tunnel_key.rotate() {
+            Ok(()) => self.update(|it| it.tunnel_keys += 1),
+            Err(error) => warn!(%error, "the key of the tunnel stays"),
+        }
+    }
+
+    /// Has managers hear how the tunnel works.
+    pub(super) fn report_tunnel(&self, tunnel: Option<Result<String, String>>) {
+        // The session waits for the first observation of the host.
+        if self.observed.borrow().is_some() {
+            self.update(|it| it.tunnel = tunnel);
+        }
+    }
+
+    /// Observes the host's addresses, routes and resolvers.
+    pub(super) async fn observe_host(&self) {
+        let prefixes = match dataplane::host_prefixes().await {
+            Ok(prefixes) => prefixes,
+            Err(problem) => {
+                let error = problem.message;
+                warn!(error, "networks may get addresses that this host uses");
+                Vec::new()
+            }
+        };
+        let chosen = self.config.dns.iter().map(|it| it.ip());
+        let resolvers = chosen.chain(RESOLVERS.into_iter().flat_map(resolvers));
+        let prefixes = prefixes.into_iter().chain(resolvers.map(IpNetwork::from));
+        let host = HostNetworks::new(prefixes);
+        self.update(|it| it.host = Arc::new(host));
+    }
+
+    /// Asks the OCI runtime for its version, if its file has changed.
+    async fn observe_runtime(&self) {
+        let runtime = self.containers.runtime().ok();
+        let time = runtime
+            .as_ref()
+            .and_then(|it| it.program.metadata().ok()?.modified().ok());
+        if self
+            .observed
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| it.runtime.1 == time)
+        {
+            return;
+        }
+        let asked = tokio::task::spawn_blocking(move || runtime.map(|it| it.version().to_string()));
+        let version = asked.await.ok().flatten().unwrap_or_default();
+        self.update(|it| it.runtime = (version, time));
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Observed)) {
+        self.observed.send_if_modified(|known| {
+            let mut next = known.clone().unwrap_or_default();
+            change(&mut next);
+            let is_new = known.as_ref() != Some(&next);
+            *known = Some(next);
+            is_new
+        });
+    }
+}
+
+/// Observes the host and the agent until the agent is dropped.
+pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receiver<Arc<State>>) {
+    let mut due = Instant::now();
+    let mut failing: Option<Instant> = None;
+    loop {
+        let now = Instant::now();
+        if due <= now {
+            context.observe_host().await;
+            due = now + INTERVAL.max(now.elapsed() * PAUSE_FACTOR);
+            context.observe_runtime().await;
+        }
+        let failure = agent.borrow_and_update().failure.clone();
+        let mut next = due;
+        if failure.is_empty() {
+            failing = None;
+            context.update(|it| it.problem.clear());
+        } else {
+            let limit = *failing.get_or_insert(now) + FAILURE_DELAY;
+            if limit <= now {
+                context.update(|it| it.problem = failure);
+            } else {
+                next = next.min(limit);
+            }
+        }
+        tokio::select! {
+            () = sleep_until(next) => {}
+            changed = agent.changed() => if changed.is_err() {
+                return;
+            },
+        }
+    }
+}
+
+/// The name servers that a resolv.conf(5) names.
+fn resolvers(file: &str) -> Vec<IpAddr> {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let servers = text.lines().filter_map(|line| {
+        let mut words = line.split_ascii_whitespace();
+        let is_server = words.next() == Some("nameserver");
+        words.next().filter(|_| is_server)?.parse().ok()
+    });
+    servers.collect()
+}
+
+/// The name of the architecture in Go, which clients expect.
+fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}

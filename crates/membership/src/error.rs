@@ -1,0 +1,83 @@
+//! Errors of requests about this node's membership.
+
+use control::ca::BadToken;
+use control::command::CommandError;
+
+use model::chain;
+
+/// The reason why a node cannot create, join or leave a cluster. Texts are Docker's where clients compare them.
+#[derive(Debug, thiserror::Error)]
+pub enum MembershipError {
+    /// The node is in a cluster.
+    #[error(
+        "This node is already part of a swarm. Use `netctl cluster leave` to leave this swarm and join another one."
+    )]
+    InCluster,
+    /// The node is in no cluster.
+    #[error("This node is not part of a swarm")]
+    NoCluster,
+    /// The manager waits for its unlock key.
+    #[error(
+        "Swarm is encrypted and needs to be unlocked before it can be used. Please use `netctl cluster unlock` to \
+         unlock it."
+    )]
+    Locked,
+    /// The membership on disk is unusable.
+    #[error(
+        "The membership of this node in its swarm cannot be resumed: {0}. Mend that and restart netd, or remove the \
+         membership with `netctl cluster leave --force`."
+    )]
+    Failed(String),
+    /// The manager is not locked.
+    #[error("swarm is not locked")]
+    NotLocked,
+    /// The manager is locked with another key.
+    #[error("swarm could not be unlocked: invalid key provided")]
+    WrongKey,
+    /// Only managers have the state of the cluster.
+    #[error("this node is not a manager and does not have the cluster's state")]
+    NoManager,
+    /// The cluster's settings are invalid.
+    #[error(transparent)]
+    Refused(#[from] CommandError),
+    /// The advertise address is unspecified.
+    #[error("advertise address must be a non-zero IP address")]
+    ZeroAddress,
+    /// The host has no address that other nodes can reach.
+    #[error("could not choose an IP address to advertise: specify one with --advertise-addr")]
+    NoAddress,
+    /// The join token is invalid.
+    #[error(transparent)]
+    Token(#[from] BadToken),
+    /// The request names no manager.
+    #[error("at least one address of a manager is needed")]
+    Nowhere,
+    /// No manager has issued a certificate.
+    #[error("{address}: {}", chain(source))]
+    Unreached {
+        /// Address of the last manager in the request.
+        address: String,
+        source: rpc::Error,
+    },
+    /// The node has its certificate, and no assignment in time.
+    #[error(
+        "Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use \
+         `netctl cluster inspect` to see the current state of your node."
+    )]
+    Pending,
+    /// The cluster would lose a manager.
+    #[error(
+        "You are attempting to leave the swarm on a node that is participating as a manager. {consequence} Demote it \
+         first, or use `--force` to leave anyway."
+    )]
+    Manager {
+        /// Consequence for the cluster.
+        consequence: String,
+    },
+    /// The host has failed to do something.
+    #[error("{}", chain(&**.0))]
+    Host(#[from] anyhow::Error),
+    /// netd is stopping.
+    #[error("netd is stopping")]
+    Ending,
+}

@@ -1,0 +1,373 @@
+//! Membership of this node in a cluster with managers: how it joins, what it runs there, and how it leaves.
+//!
+//! ```text
+//! API ─► Membership ─► Member ─┬─► LeaderSession ◄── session ──► dispatcher, on the leader
+//!                              ├─► worker ─► DesiredState ─► agent
+//!                              └─► ManagerRuntime, on managers: log, services for other nodes, roles
+//! ```
+//!
+//! Managers run tasks as workers do, by a session with the leader, which may be on the same node. The states of a
+//! membership are in `docs/architecture.md`.
+#![forbid(unsafe_code)]
+
+mod address;
+mod blobs;
+mod description;
+mod dispatcher;
+mod encryption;
+mod error;
+mod init;
+mod issuing;
+mod join;
+mod keys;
+mod leader_search;
+mod leader_session;
+mod leaving;
+mod liveness;
+mod manager_runtime;
+mod member;
+mod membership_state;
+mod roles;
+mod services;
+mod settings;
+mod state_dir;
+mod task_logs;
+mod tunnels;
+
+pub use address::{RequestedAddresses, parse_address};
+pub use encryption::TunnelStatus;
+pub use error::MembershipError;
+pub use init::{InitRequest, RestoreRequest, external_signer, signer};
+pub use join::JoinRequest;
+pub use settings::{Config, Managed};
+
+use std::sync::Arc;
+
+use control::ca::UnlockKey;
+use model::Id;
+use model::spec::Role;
+use raft::Manager;
+use rpc::{Denied, LogEvent, LogQuery, MessageReceiver, Tls};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+
+use description::Observed;
+use encryption::{Tunnel, TunnelKey};
+use member::Ending;
+use membership_state::MembershipState;
+use node::agent::{DesiredState, Live, State};
+use node::containers::Containers;
+use node::images::Images;
+use state_dir::StateDir;
+
+/// Handle of this node's membership. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    requests: mpsc::Sender<MembershipRequest>,
+    status: watch::Receiver<Option<MembershipStatus>>,
+    failure: watch::Receiver<Option<String>>,
+    tls: watch::Receiver<Option<Tls>>,
+    rotation: Arc<KeyRotation>,
+    tunnel: watch::Receiver<TunnelStatus>,
+    settings: Arc<Managed>,
+}
+
+/// Rotation of the gossip key by managers.
+#[derive(Debug, Default)]
+struct KeyRotation {
+    /// Requests a new key from the leader.
+    request: Notify,
+    /// The key in use, as the leader has sent it.
+    key: watch::Sender<String>,
+}
+
+/// Membership as this node knows it without a request to a manager.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MembershipStatus {
+    pub node: Id,
+    pub cluster: Id,
+    /// Role in the node's certificate.
+    pub role: Role,
+    /// Addresses of managers: `host:port`.
+    pub managers: Vec<String>,
+    /// Whether the node has received an assignment since netd started.
+    pub is_active: bool,
+    /// Whether the manager waits for its unlock key.
+    pub is_locked: bool,
+    /// Whether managers have removed the node.
+    pub is_removed: bool,
+    /// Reason why the node cannot work; empty if it can.
+    pub problem: String,
+}
+
+/// Handles that [`start`] returns.
+#[derive(Debug)]
+pub struct Handles {
+    pub membership: Membership,
+    /// Desired state of the agent.
+    pub desired_state: watch::Receiver<DesiredState>,
+    /// The manager on this node, while there is one.
+    pub manager: watch::Receiver<Option<Manager>>,
+}
+
+/// Configuration and channels that the parts of a membership share.
+#[derive(Debug)]
+struct NodeContext {
+    config: Config,
+    managed: Managed,
+    images: Images,
+    containers: Containers,
+    /// Drains endpoints.
+    live: Live,
+    /// Gossip, while it runs.
+    gossip: watch::Receiver<Option<members::Cluster>>,
+    desired_state: watch::Sender<DesiredState>,
+    manager: watch::Sender<Option<Manager>>,
+    status: watch::Sender<Option<MembershipStatus>>,
+    /// The reason of [`MembershipState::Failed`], in which there may be no status.
+    failure: watch::Sender<Option<String>>,
+    /// Credentials of outgoing connections.
+    tls: watch::Sender<Option<Tls>>,
+    rotation: Arc<KeyRotation>,
+    /// This node's key of the encrypted underlay.
+    tunnel_key: TunnelKey,
+    /// The nodes of the encrypted underlay; `None` while no network is encrypted.
+    tunnel: watch::Sender<Option<Tunnel>>,
+    tunnel_status: watch::Sender<TunnelStatus>,
+    /// `None` before the first observation of the host.
+    observed: watch::Sender<Option<Observed>>,
+    agent: watch::Receiver<Arc<State>>,
+}
+
+type Answer = oneshot::Sender<Result<Id, MembershipError>>;
+
+#[derive(Debug)]
+enum MembershipRequest {
+    Init(Box<InitRequest>, Answer),
+    Restore(Box<RestoreRequest>, Answer),
+    Join(JoinRequest, Answer),
+    /// `true` forces a manager to leave.
+    Leave(bool, Answer),
+    Unlock(UnlockKey, Answer),
+    Close(oneshot::Sender<()>),
+}
+
+/// Resumes the membership on disk, if there is one, and accepts requests.
+pub fn start(
+    (config, managed): (Config, Managed),
+    (images, containers): (Images, Containers),
+    (live, gossip): (Live, watch::Receiver<Option<members::Cluster>>),
+    agent: watch::Receiver<Arc<State>>,
+) -> Handles {
+    let (requests, received) = mpsc::channel(1);
+    let tunnel_key = TunnelKey::open(&config.state_dir);
+    let context = Arc::new(NodeContext {
+        config,
+        managed,
+        images,
+        containers,
+        live,
+        gossip,
+        desired_state: watch::Sender::default(),
+        manager: watch::Sender::default(),
+        status: watch::Sender::default(),
+        failure: watch::Sender::default(),
+        tls: watch::Sender::default(),
+        rotation: Arc::default(),
+        tunnel_key,
+        tunnel: watch::Sender::default(),
+        tunnel_status: watch::Sender::default(),
+        observed: watch::Sender::default(),
+        agent: agent.clone(),
+    });
+    tokio::spawn(description::observe(context.clone(), agent));
+    tokio::spawn(encryption::keep(context.clone()));
+    let handles = Handles {
+        membership: Membership {
+            requests,
+            status: context.status.subscribe(),
+            failure: context.failure.subscribe(),
+            tls: context.tls.subscribe(),
+            rotation: context.rotation.clone(),
+            tunnel: context.tunnel_status.subscribe(),
+            settings: Arc::new(context.managed.clone()),
+        },
+        desired_state: context.desired_state.subscribe(),
+        manager: context.manager.subscribe(),
+    };
+    tokio::spawn(run(context, received));
+    handles
+}
+
+impl Membership {
+    /// This node's own settings.
+    pub fn settings(&self) -> &Managed {
+        &self.settings
+    }
+
+    /// Status of the encrypted underlay.
+    pub fn tunnel(&self) -> TunnelStatus {
+        self.tunnel.borrow().clone()
+    }
+
+    /// The present status; `None` outside a cluster.
+    pub fn status(&self) -> Option<MembershipStatus> {
+        self.status.borrow().clone()
+    }
+
+    /// The error if the membership on disk cannot be used.
+    pub fn failure(&self) -> Option<MembershipError> {
+        self.failure.borrow().clone().map(MembershipError::Failed)
+    }
+
+    /// What keeps this node from its work in the cluster, with the remedy.
+    pub fn problem(&self) -> Option<String> {
+        let failure = self.failure().map(|it| it.to_string());
+        failure.or_else(|| {
+            self.status()
+                .map(|it| it.problem)
+                .filter(|it| !it.is_empty())
+        })
+    }
+
+    /// Creates a cluster with this node as its manager; returns the node's identifier.
+    ///
+    /// # Errors
+    /// When the node is in a cluster, or the cluster cannot be created. Nothing has changed then.
+    pub async fn init(&self, init: InitRequest) -> Result<Id, MembershipError> {
+        self.request(|answer| MembershipRequest::Init(Box::new(init), answer))
+            .await
+    }
+
+    /// Creates a cluster from a backup, with this node as its manager; returns the node's identifier.
+    ///
+    /// # Errors
+    /// As for [`Self::init`].
+    pub async fn restore(&self, restore: RestoreRequest) -> Result<Id, MembershipError> {
+        self.request(|answer| MembershipRequest::Restore(Box::new(restore), answer))
+            .await
+    }
+
+    /// Unlocks the manager on this node; returns the node's identifier.
+    ///
+    /// # Errors
+    /// When it is not locked, or locked with another key.
+    pub async fn unlock(&self, key: UnlockKey) -> Result<Id, MembershipError> {
+        self.request(|answer| MembershipRequest::Unlock(key, answer))
+            .await
+    }
+
+    /// Joins a cluster; returns the node's identifier there once the node has its first assignment.
+    ///
+    /// # Errors
+    /// When the node is in a cluster, or is refused: nothing has changed then. [`MembershipError::Pending`] when there is
+    /// no assignment within 20 s: the node continues to join.
+    pub async fn join(&self, join: JoinRequest) -> Result<Id, MembershipError> {
+        let request = |answer| MembershipRequest::Join(join, answer);
+        let node = self.request(request).await?;
+        let mut status = self.status.clone();
+        let is_done = |now: &Option<MembershipStatus>| now.as_ref().is_none_or(|it| it.is_active);
+        let active = status.wait_for(is_done);
+        match tokio::time::timeout(join::TIMEOUT, active).await {
+            Ok(_) => Ok(node),
+            Err(_) => Err(MembershipError::Pending),
+        }
+    }
+
+    /// Ends this node's tasks and its membership; returns the identifier that it had.
+    ///
+    /// # Errors
+    /// When the node is in no cluster, or is a manager and `forced` is not set.
+    pub async fn leave(&self, forced: bool) -> Result<Id, MembershipError> {
+        self.request(|answer| MembershipRequest::Leave(forced, answer))
+            .await
+    }
+
+    /// Closes the session and the manager before netd ends. Tasks continue to run.
+    pub async fn close(&self) {
+        let (closing, closed) = oneshot::channel();
+        // Without a receiver the membership is closed already.
+        let _ = self.requests.send(MembershipRequest::Close(closing)).await;
+        let _ = closed.await;
+    }
+
+    /// Has the leader rotate the gossip key; returns when this node uses the new one.
+    ///
+    /// # Errors
+    /// When that takes more than 20 s.
+    pub async fn rotate_keys(&self) -> Result<(), MembershipError> {
+        let mut key = self.rotation.key.subscribe();
+        let before = key.borrow_and_update().clone();
+        self.rotation.request.notify_one();
+        let rotated = key.wait_for(|now| *now != before);
+        match tokio::time::timeout(join::TIMEOUT, rotated).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) => Err(MembershipError::Ending),
+            Err(_) => Err(MembershipError::Pending),
+        }
+    }
+
+    /// Queries logs of tasks from the leader.
+    ///
+    /// # Errors
+    /// When the leader is unreachable, or runs an earlier release.
+    pub async fn query_logs(
+        &self,
+        manager: &Manager,
+        query: LogQuery,
+    ) -> Result<MessageReceiver<LogEvent>, rpc::Error> {
+        let tls = self.tls.borrow().clone();
+        let leader = manager.leader_address().zip(tls);
+        let (leader, tls) = leader.ok_or(Denied::Unavailable)?;
+        rpc::query_logs(&leader, &tls, query).await
+    }
+
+    async fn request(
+        &self,
+        request: impl FnOnce(Answer) -> MembershipRequest,
+    ) -> Result<Id, MembershipError> {
+        let (answer, answered) = oneshot::channel();
+        let sent = self.requests.send(request(answer)).await;
+        sent.map_err(|_| MembershipError::Ending)?;
+        answered.await.map_err(|_| MembershipError::Ending)?
+    }
+}
+
+/// Executes one request after the other.
+async fn run(context: Arc<NodeContext>, mut requests: mpsc::Receiver<MembershipRequest>) {
+    let dir = StateDir::of(&context.config.state_dir);
+    let mut state = MembershipState::resume(&context, &dir);
+    while let Some(request) = requests.recv().await {
+        match request {
+            MembershipRequest::Init(init, answer) => {
+                let _ = answer.send(state.init(&context, &dir, *init).await);
+            }
+            MembershipRequest::Restore(restore, answer) => {
+                let restored = match state.check_no_cluster() {
+                    Ok(()) => init::restore(&context, &dir, *restore).await,
+                    Err(refusal) => Err(refusal),
+                };
+                let _ = answer.send(state.enter(restored));
+            }
+            MembershipRequest::Join(join, answer) => {
+                let joined = match state.check_no_cluster() {
+                    Ok(()) => join::join(&context, &dir, &join).await,
+                    Err(refusal) => Err(refusal),
+                };
+                let _ = answer.send(state.enter(joined));
+            }
+            MembershipRequest::Leave(forced, answer) => {
+                let _ = answer.send(state.leave(&context, &dir, forced).await);
+            }
+            MembershipRequest::Unlock(key, answer) => {
+                let _ = answer.send(state.unlock(&context, &dir, key));
+            }
+            MembershipRequest::Close(closing) => {
+                if let MembershipState::Member(member) = state {
+                    member.end(Ending::Close).await;
+                }
+                let _ = closing.send(());
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Services of a manager for other nodes.
+
+use control::ca::BadToken;
+use control::command::add_node;
+use control::{Node, Origin, State};
+use formats::Format;
+use model::Id;
+use model::spec::Role;
+use raft::{Log, Manager};
+use rpc::{
+    Applicant, BlobPart, BlobQuery, Chain, Denied, FromManager, FromNode, Identity, LogEvent,
+    LogQuery, MessageReceiver, MessageSender, Services, Session, Tls, Tunnel,
+};
+
+use super::blobs::BlobBroker;
+use super::dispatcher;
+use super::issuing::issue;
+use super::state_dir::StateDir;
+use super::task_logs::LogBroker;
+use super::tunnels::TunnelBroker;
+use node::host::random;
+use node::images::Images;
+
+/// Implementation of [`Services`] on this node's manager.
+#[derive(Debug)]
+pub(super) struct ManagerServices {
+    pub(super) log: Log,
+    pub(super) manager: Manager,
+    pub(super) dir: StateDir,
+    /// Credentials for signing servers.
+    pub(super) tls: Tls,
+    /// Forwards logs of tasks.
+    pub(super) logs: LogBroker,
+    /// Forwards images between nodes.
+    pub(super) blobs: BlobBroker,
+    /// Connects managers with the API of nodes.
+    pub(super) tunnels: TunnelBroker,
+    /// The images of this node.
+    pub(super) images: Images,
+}
+
+impl Services for ManagerServices {
+    fn format(&self) -> Format {
+        self.manager.state().format()
+    }
+
+    fn knows(&self, node: &Identity) -> bool {
+        let state = self.manager.state();
+        // A manager that has just been added to the log has no state yet.
+        state.cluster().is_none() || state.get::<Node>(node.node).is_some()
+    }
+
+    fn may_be_behind(&self) -> bool {
+        !self.log.has_leader()
+    }
+
+    fn is_manager(&self, node: &Identity) -> bool {
+        let state = self.manager.state();
+        if has_manager(&state, node.node) {
+            return true;
+        }
+        // Without a leader that it knows, this manager may be behind: the entries it lacks may come from a new one.
+        let leader = self.log.leader().filter(|_| self.log.has_leader());
+        let mut managers = state.all::<Node>().filter_map(|it| it.manager.as_ref());
+        !managers.any(|it| Some(it.raft) == leader)
+    }
+
+    async fn log(&self, node: Identity, format: Format, request: Vec<u8>) -> Vec<u8> {
+        if has_manager(&self.manager.state(), node.node) {
+            self.log.handle(format, &request).await
+        } else {
+            self.log.handle_unconfirmed(format, &request).await
+        }
+    }
+
+    async fn certificate(&self, applicant: Applicant, request: Vec<u8>) -> Result<Chain, Denied> {
+        let state = self.manager.latest().await;
+        let state = state.map_err(|_| Denied::Unavailable)?;
+        match applicant {
+            Applicant::Node(identity) => {
+                let node = state.get::<Node>(identity.node).ok_or(Denied::Removed)?;
+                issue(&state, &self.tls, &request, (node.id, node.role)).await
+            }
+            Applicant::Joining(secret, availability) => {
+                let cluster = state.cluster().ok_or(Denied::Unavailable)?;
+                let role = cluster.trust.secrets.role(&secret).ok_or(BadToken)?;
+                let node = Id::new(random());
+                let certificate = issue(&state, &self.tls, &request, (node, role)).await?;
+                let adding = self.manager.command(|draft| {
+                    add_node(draft, node, role)?;
+                    draft.change::<Node>(node, |it| it.spec.availability = availability);
+                    Ok(())
+                });
+                adding.await.map_err(|_| Denied::Unavailable)?;
+                Ok(certificate)
+            }
+        }
+    }
+
+    async fn session(
+        &self,
+        node: Identity,
+        origin: Origin,
+        session: Session<FromManager, FromNode>,
+    ) {
+        let format = session.sender.format();
+        let logs = self.logs.register(node.node, format);
+        let blobs = self.blobs.register((node.node, node.role), format);
+        let tunnels = self.tunnels.register(node.node, format);
+        let place = (&self.manager, &self.dir);
+        let requests = (logs, blobs, tunnels);
+        dispatcher::attend(place, (node.node, origin), session, requests).await;
+        self.logs.unregister(node.node);
+        self.blobs.unregister();
+        self.tunnels.unregister();
+    }
+
+    async fn send_logs(&self, node: Identity, query: LogQuery, sender: MessageSender<LogEvent>) {
+        let logs = &self.logs;
+        logs.answer(&self.manager, node.node, query, sender).await;
+    }
+
+    async fn receive_logs(
+        &self,
+        node: Identity,
+        request: u64,
+        receiver: MessageReceiver<LogEvent>,
+    ) {
+        self.logs.receive(node.node, request, receiver).await;
+    }
+
+    async fn send_blob(&self, node: Identity, query: BlobQuery, sender: MessageSender<BlobPart>) {
+        let blobs = &self.blobs;
+        blobs.answer(&self.images, node.node, query, sender).await;
+    }
+
+    async fn receive_blob(
+        &self,
+        node: Identity,
+        request: u64,
+        receiver: MessageReceiver<BlobPart>,
+    ) {
+        self.blobs.receive(node.node, request, receiver).await;
+    }
+
+    async fn open_tunnel(&self, from: Identity, to: Id, tunnel: Tunnel) {
+        let is_allowed =
+            |state: &State| has_manager(state, from.node) && state.get::<Node>(to).is_some();
+        let forbidden = async {
+            let mut index = 0;
+            while is_allowed(&self.manager.state()) {
+                index = self.manager.changed(index).await;
+            }
+        };
+        tokio::select! {
+            () = self.tunnels.open(to, tunnel) => {}
+            () = forbidden => {}
+        }
+    }
+
+    async fn accept_tunnel(&self, node: Identity, request: u64, tunnel: Tunnel) {
+        self.tunnels.accept(node.node, request, tunnel);
+    }
+}
+
+fn has_manager(state: &State, node: Id) -> bool {
+    let node = state.get::<Node>(node);
+    node.is_some_and(|it| it.role == Role::Manager)
+}

@@ -1,0 +1,315 @@
+//! Questions about what changes with every packet, answered by the agent from the kernel.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, SystemTime};
+
+use dataplane::probe::{ProbeFilter, TraceEvent};
+pub use dataplane::trace::TraceOrigin;
+use dataplane::trace::{Packet, PacketPath};
+use members::Acknowledgement;
+use model::{BackendState, NodeName};
+use tokio::sync::{mpsc, oneshot};
+
+/// Asks the agent. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Live {
+    questions: mpsc::Sender<Question>,
+}
+
+/// Why there is no answer.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Unanswered {
+    /// The agent is shutting down.
+    #[error("netd is shutting down")]
+    Stopping,
+    /// The data plane is not there, or its tables could not be read.
+    #[error("the data plane does not answer: {0}")]
+    Dataplane(String),
+}
+
+/// Why an endpoint does not drain, or goes on draining.
+#[derive(Debug, thiserror::Error)]
+pub enum DrainError {
+    /// It is not this node's.
+    #[error("node {node} has no endpoint {endpoint}: ask the node that has it")]
+    Foreign {
+        /// Its name.
+        endpoint: String,
+        /// This node.
+        node: NodeName,
+    },
+    /// One file describes all nodes.
+    #[error("this node's topology file says what drains: `state = \"draining\"` in `backends`")]
+    Static,
+    /// The change would be lost on restart.
+    #[error("write down which endpoints drain")]
+    Unwritten(#[from] std::io::Error),
+}
+
+/// A request to the agent, with its reply channel.
+#[derive(Debug)]
+pub enum Question {
+    /// Every flow that has not expired.
+    Flows(Answer<Vec<Flow>>),
+    /// How many flows have not expired.
+    FlowCount(Answer<usize>),
+    /// Every reason for which a packet has been dropped.
+    Drops(Answer<Vec<Drop>>),
+    /// Connections of each backend, by its number.
+    Loads(Answer<BTreeMap<u32, Load>>),
+    /// Objects that the data plane has created for tasks and attached to interfaces.
+    Attached(Answer<Attached>),
+    /// Input for `doctor`.
+    Subject(Answer<dataplane::CheckInput>),
+    /// Predict the path of a packet.
+    Trace(TraceOrigin, Packet, Answer<PacketPath>),
+    /// Trace a client's packets for a duration; `false` while another client is traced.
+    Watch(ProbeFilter, Duration, Answer<bool>),
+    /// Trace events recorded since then.
+    Sightings(Answer<Vec<TraceEvent>>),
+    /// Drain an endpoint of this node, or return it to service; acknowledged when all nodes have
+    /// applied it.
+    Drain(
+        String,
+        BackendState,
+        oneshot::Sender<Acknowledgement>,
+        Answer<Result<(), DrainError>>,
+    ),
+    /// Have all endpoints of this node drain, for it is about to leave; how many those are.
+    Depart(
+        oneshot::Sender<Acknowledgement>,
+        Answer<Result<usize, DrainError>>,
+    ),
+}
+
+/// Where one answer goes.
+pub type Answer<T> = oneshot::Sender<Result<T, Unanswered>>;
+
+impl Live {
+    /// Creates a handle and the agent's receiver. `backlog` is the queue length.
+    pub fn new(backlog: usize) -> (Self, mpsc::Receiver<Question>) {
+        let (questions, heard) = mpsc::channel(backlog);
+        (Self { questions }, heard)
+    }
+
+    /// Every flow that has not expired, in no particular order.
+    pub async fn flows(&self) -> Result<Vec<Flow>, Unanswered> {
+        self.ask(Question::Flows).await
+    }
+
+    /// How many flows have not expired.
+    pub async fn flow_count(&self) -> Result<usize, Unanswered> {
+        self.ask(Question::FlowCount).await
+    }
+
+    /// Every reason for which a packet has been dropped, with its count.
+    pub async fn drops(&self) -> Result<Vec<Drop>, Unanswered> {
+        self.ask(Question::Drops).await
+    }
+
+    /// Connections of each backend that this node has picked, by the backend's number.
+    pub async fn loads(&self) -> Result<BTreeMap<u32, Load>, Unanswered> {
+        self.ask(Question::Loads).await
+    }
+
+    /// Lists the objects that the data plane has created for tasks and attached to interfaces.
+    pub async fn attached(&self) -> Result<Attached, Unanswered> {
+        self.ask(Question::Attached).await
+    }
+
+    /// Collects the input for `doctor`.
+    pub async fn subject(&self) -> Result<dataplane::CheckInput, Unanswered> {
+        self.ask(Question::Subject).await
+    }
+
+    /// Predicts the path of a packet on this node.
+    pub async fn trace(
+        &self,
+        place: TraceOrigin,
+        packet: Packet,
+    ) -> Result<PacketPath, Unanswered> {
+        self.ask(|to| Question::Trace(place, packet, to)).await
+    }
+
+    /// Has the programs note the packets that `filter` selects for a while; `false` when they note another's.
+    pub async fn watch(&self, filter: ProbeFilter, time: Duration) -> Result<bool, Unanswered> {
+        self.ask(|to| Question::Watch(filter, time, to)).await
+    }
+
+    /// Stops tracing a client and returns its events.
+    pub async fn sightings(&self) -> Result<Vec<TraceEvent>, Unanswered> {
+        self.ask(Question::Sightings).await
+    }
+
+    /// Has an endpoint of this node drain, or take part again, and waits until all nodes have applied it.
+    pub async fn drain(
+        &self,
+        endpoint: String,
+        state: BackendState,
+    ) -> Result<Result<Acknowledgement, DrainError>, Unanswered> {
+        let (told, known) = oneshot::channel();
+        let taken = self
+            .ask(|to| Question::Drain(endpoint, state, told, to))
+            .await?;
+        if let Err(error) = taken {
+            return Ok(Err(error));
+        }
+        Ok(Ok(known.await.map_err(|_| unapplied())?))
+    }
+
+    /// Has all endpoints of this node drain for good, and waits until all nodes have applied it. Returns how
+    /// many they are, too.
+    pub async fn depart(&self) -> Result<Result<(usize, Acknowledgement), DrainError>, Unanswered> {
+        let (told, known) = oneshot::channel();
+        let endpoints = match self.ask(|to| Question::Depart(told, to)).await? {
+            Ok(endpoints) => endpoints,
+            Err(error) => return Ok(Err(error)),
+        };
+        Ok(Ok((endpoints, known.await.map_err(|_| unapplied())?)))
+    }
+
+    async fn ask<T>(&self, question: impl FnOnce(Answer<T>) -> Question) -> Result<T, Unanswered> {
+        let (answer, answered) = oneshot::channel();
+        let sent = self.questions.send(question(answer)).await;
+        sent.map_err(|_| Unanswered::Stopping)?;
+        answered.await.map_err(|_| Unanswered::Stopping)?
+    }
+}
+
+fn unapplied() -> Unanswered {
+    Unanswered::Dataplane("it was noted, but not applied".to_owned())
+}
+
+/// A flow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flow {
+    /// Number of the network in which client and backend meet: a VNI.
+    pub net: u32,
+    /// IP protocol number.
+    pub protocol: u8,
+    /// The client, as the server sees it.
+    pub client: SocketAddr,
+    /// Address that the client dialled; `None` for a flow that is not translated.
+    pub frontend: Option<SocketAddr>,
+    /// The number of the backend, 0 for a flow that is not translated.
+    pub backend: u32,
+    /// Where packets go; `None` where another node translates.
+    pub server: Option<SocketAddr>,
+    /// The number of the service, 0 for a flow that is not translated.
+    pub service: u32,
+    /// Where it is in its life.
+    pub state: FlowState,
+    /// Where it came from or goes to.
+    pub direction: Direction,
+    /// Since its last packet.
+    pub idle: Duration,
+    /// Until it is forgotten, if no packet comes.
+    pub expires: Duration,
+    /// From the client.
+    pub forward: Transfer,
+    /// To the client.
+    pub reply: Transfer,
+}
+
+/// Where a flow is in its life. The first four are TCP's, the last two everything else's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FlowState {
+    /// TCP that has not been answered.
+    Syn,
+    /// TCP that has.
+    Established,
+    /// One side has closed the connection.
+    Closing,
+    /// Both have, or one has reset the connection.
+    Closed,
+    /// Nothing has come back.
+    OneWay,
+    /// Both sides have spoken.
+    Answered,
+}
+
+/// Where a flow came from or goes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// Both ends meet here.
+    Local,
+    /// Its backend is on the node with this underlay address.
+    To(IpAddr),
+    /// It entered at the node with this underlay address.
+    From(IpAddr),
+}
+
+/// Packets and bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Transfer {
+    /// Packets.
+    pub packets: u64,
+    /// Bytes of whole frames.
+    pub bytes: u64,
+}
+
+/// A reason for which packets are dropped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Drop {
+    /// Its number.
+    pub number: u32,
+    /// Its name: `no-backend`.
+    pub reason: &'static str,
+    /// Human-readable explanation.
+    pub description: &'static str,
+    /// How often, since the data plane was made.
+    pub count: u64,
+    /// The last packet of which a sample was taken since netd started.
+    pub last: Option<Sample>,
+}
+
+/// A dropped packet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sample {
+    /// When.
+    pub time: SystemTime,
+    /// Name of the interface, or its number when that is gone.
+    pub interface: String,
+    /// Number of the network, 0 when the packet was in none.
+    pub net: u32,
+    /// IP protocol number, 0 when unknown.
+    pub protocol: u8,
+    /// Source, with port 0 when there is none; `None` when the packet was not understood that far.
+    pub source: Option<SocketAddr>,
+    /// Destination, likewise.
+    pub destination: Option<SocketAddr>,
+    /// Bytes of the whole frame.
+    pub length: u32,
+}
+
+/// Connections of a backend.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Load {
+    /// Answered, and not ended.
+    pub active: u64,
+    /// Not answered yet.
+    pub inactive: u64,
+    /// Ever given to it.
+    pub total: u64,
+}
+
+/// Objects created by the data plane.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Attached {
+    /// The programs, by name, with the interfaces that they are attached to.
+    pub programs: BTreeMap<String, Vec<String>>,
+    /// Attachments of tasks on this node, by the endpoint's name.
+    pub endpoints: BTreeMap<String, Interface>,
+    /// Entries that the flow table has room for.
+    pub flow_capacity: u64,
+}
+
+/// A task's attachment as it is in the kernel.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Interface {
+    /// Name of the node's end.
+    pub host: String,
+    /// Ethernet address of the task's end, as `02:00:00:00:00:01`.
+    pub mac: String,
+}

@@ -1,0 +1,167 @@
+//! State of the agent, published as immutable snapshots.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use dataplane::NodeRoute;
+use model::{EndpointName, Id, LocalConflict, NodeName, Topology};
+
+/// The agent as of its last pass. Published through a `tokio::sync::watch`, never changed in place.
+#[derive(Clone, Debug)]
+pub struct State {
+    /// This node.
+    pub node: NodeName,
+    /// When the daemon started.
+    pub since: SystemTime,
+    /// The topology file, and what became of its last reading.
+    pub load: Load,
+    /// Rejected records; empty where one file describes all nodes.
+    pub refusals: Vec<gossip::cluster::Refusal>,
+    /// Whether the node waits for a cluster: there is nothing to be in place.
+    pub is_idle: bool,
+    /// Why the node has not the networks that managers want it to have; empty if it has.
+    pub failure: String,
+    /// The last topology that was free of errors: what the kernel has, or is being brought to.
+    /// `None` until there was one.
+    pub topology: Option<Arc<Topology>>,
+    /// Which containers of this node have no place beside the topology, and why.
+    pub conflicts: Arc<BTreeMap<EndpointName, LocalConflict>>,
+    /// The data plane's report from its last apply; `None` until one succeeded.
+    pub applied: Option<Applied>,
+    /// Problems on this host.
+    pub problems: Vec<Obstacle>,
+    /// Objects that this node has left out. All others are in place.
+    pub rejections: Arc<Vec<Rejection>>,
+    /// How often the kernel was found to be other than it was left.
+    pub audit: Audit,
+}
+
+impl State {
+    /// Whether everything that the file asks for is in place.
+    pub const fn is_ready(&self) -> bool {
+        let is_in_place = self.applied.is_some() || self.is_idle;
+        is_in_place && self.problems.is_empty() && self.load.errors.is_empty()
+    }
+}
+
+/// An object that this node cannot apply or publish. It fails alone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// Its kind and name: `service web`.
+    pub object: String,
+    /// The tasks of this node that depend on it.
+    pub tasks: Vec<Id>,
+    /// The cause, with the limit if there is one.
+    pub reason: String,
+}
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.object, self.reason)
+    }
+}
+
+/// Audit results.
+#[derive(Clone, Debug, Default)]
+pub struct Audit {
+    /// When the last one was; `None` until there was one.
+    pub last: Option<SystemTime>,
+    /// How many objects and tables were repaired since the start.
+    pub repaired: u64,
+    /// The last ones, at most [`Audit::RECENT`], newest first.
+    pub recent: VecDeque<Repair>,
+}
+
+/// Something that another program had changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Repair {
+    /// When it was put right.
+    pub time: SystemTime,
+    /// Human-readable description.
+    pub what: String,
+}
+
+impl Audit {
+    /// How many repairs are remembered.
+    const RECENT: usize = 20;
+
+    /// Records an audit and its repairs.
+    pub fn note(&mut self, time: SystemTime, repaired: Vec<String>) {
+        self.last = Some(time);
+        self.repaired += repaired.len() as u64;
+        for what in repaired {
+            self.recent.push_front(Repair { time, what });
+        }
+        self.recent.truncate(Self::RECENT);
+    }
+}
+
+/// The topology file.
+#[derive(Clone, Debug)]
+pub struct Load {
+    /// Where it is.
+    pub file: PathBuf,
+    /// When [`State::topology`] was read; `None` until there was one.
+    pub loaded_at: Option<SystemTime>,
+    /// How many topologies have been taken, this one included.
+    pub generation: u64,
+    /// Errors of the last load; empty if it was accepted.
+    pub errors: Vec<LoadError>,
+}
+
+/// One thing that is wrong with the topology file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoadError {
+    /// The file.
+    pub file: PathBuf,
+    /// The line, from 1; 0 when the file as a whole is meant.
+    pub line: usize,
+    /// Description of the problem.
+    pub message: String,
+}
+
+impl fmt::Display for LoadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let file = self.file.display();
+        match self.line {
+            0 => write!(f, "{file}: {}", self.message),
+            line => write!(f, "{file}:{line}: {}", self.message),
+        }
+    }
+}
+
+/// Something about this host that keeps netd from its work, or parts of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    /// A short name that never changes, for scripts: `forward-policy`.
+    pub code: String,
+    /// Description of the problem.
+    pub message: String,
+    /// The unmet requirement.
+    pub needed: String,
+}
+
+/// Host resources that the data plane uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Applied {
+    /// The interface that has this node's underlay address.
+    pub underlay: String,
+    /// This node's underlay address.
+    pub address: IpAddr,
+    /// The MTU of the underlay interface, in bytes.
+    pub underlay_mtu: u32,
+    /// The largest IP packet of an overlay network, in bytes.
+    pub overlay_mtu: u32,
+    /// The same in encrypted networks.
+    pub encrypted_mtu: u32,
+    /// Which networks are encrypted.
+    pub encryption: dataplane::Encryption,
+    /// Why the device takes packets to and from this node; `None` where the programs do themselves.
+    pub device: Option<String>,
+    /// How packets get to each other node.
+    pub ways: BTreeMap<IpAddr, NodeRoute>,
+}

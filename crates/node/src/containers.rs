@@ -1,0 +1,506 @@
+//! Containers that belong to this node, not to a service. They survive netd, and start again by their restart policy.
+//!
+//! | in the state directory | content |
+//! |---|---|
+//! | `containers/ID/container.json` | what the container is to be (`record`) |
+//! | `containers/ID/state.json` | the same, and what has become of it; lost in a crash of the host |
+//! | `containers/ID/changes/` | changes of its files |
+//! | `containers/networks.json` | networks that only this node has (`networks`) |
+//! | `standalone/` | its process while it runs, and its log, as those of tasks are in `tasks/` |
+//!
+//! A container that runs has a task of its own (`life`). The data plane gets its addresses and ports as a
+//! [`LocalPart`](model::LocalPart) (`network`).
+
+mod attachments;
+mod change;
+mod container;
+mod description;
+mod error;
+mod events;
+mod files;
+mod life;
+mod names;
+mod network;
+mod networks;
+mod record;
+mod start;
+mod tasks;
+mod volumes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use anyhow::Result;
+use api::cluster::NetworkSpec;
+use api::{ContainerSpec, ContainerState, RestartPolicy};
+use control::command::ContainerAttachment;
+use images::{Digest, Image, Name};
+use model::{Id, LocalPart};
+use runtime::{Executor, LogReader, Running, Signal, Volumes};
+use tokio::sync::{oneshot, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tracing::{error, warn};
+
+use crate::agent::State;
+use crate::events::Events;
+use crate::host::random;
+use crate::images::Images;
+use crate::worker::{TASKS, shim};
+pub use attachments::Attachments;
+use container::Wish;
+pub use container::{Container, OpenFiles};
+pub use description::{exit_code, health_tests};
+pub use error::ContainerError;
+use network::Network;
+pub use network::is_local;
+use networks::Networks;
+pub use networks::{NetworkError, StoredNetwork};
+pub use record::Record;
+pub use start::StartError;
+pub use tasks::{keep_summary, store_description};
+pub use volumes::Assigned;
+
+/// Where containers are, in the state directory.
+const CONTAINERS: &str = "containers";
+/// Networks of this node, in the same directory.
+const NETWORKS: &str = "networks.json";
+/// Where the files of a container are mounted that does not run, in its directory.
+const VIEW: &str = "view";
+/// How long the removal of a container waits for copies of its files.
+const COPYING: Duration = Duration::from_secs(3);
+/// Where their processes are.
+const RUNNING: &str = "standalone";
+
+/// All containers of this node that belong to no service.
+#[derive(Clone, Debug)]
+pub struct Containers(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    directory: PathBuf,
+    executor: Executor,
+    /// Processes of tasks, in which further ones can be started, too.
+    tasks: Executor,
+    images: Images,
+    volumes: Volumes,
+    assigned: Assigned,
+    network: Network,
+    attachments: Attachments,
+    events: Events,
+    all: Mutex<BTreeMap<Id, Arc<Container>>>,
+    agent: OnceLock<watch::Receiver<Arc<State>>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Containers {
+    /// Finds the containers of the node. They go on, or start again, with [`Self::start`].
+    ///
+    /// # Errors
+    /// When the state directory cannot be read.
+    pub fn open(
+        state: &Path,
+        instance: &str,
+        images: Images,
+        runtime: Option<String>,
+    ) -> Result<Self> {
+        let directory = state.join(CONTAINERS);
+        let executor = Executor::new(shim(), state.join(RUNNING)).with_runtime(runtime);
+        let mut running: BTreeMap<Id, Running> = executor.adopt()?.into_iter().collect();
+        let mut all = BTreeMap::new();
+        for (id, record) in record::load(&directory)? {
+            let directory = directory.join(id.to_string());
+            if let Err(error) = Executor::remove_stopped_files(&directory.join(VIEW)) {
+                warn!(%id, error = model::chain(&error), "files of a container are still mounted");
+            }
+            let container = Container::new(id, directory, record);
+            *lock(&container.running) = running.remove(&id);
+            all.insert(id, Arc::new(container));
+        }
+        let networks = Networks::load(directory.join(NETWORKS));
+        for id in running.keys() {
+            warn!(%id, "a container runs on, but what it is to be cannot be read");
+        }
+        let network = Network::new(instance.to_owned(), networks);
+        let containers = Self(Arc::new(Shared {
+            directory,
+            executor,
+            tasks: Executor::new(shim(), state.join(TASKS)),
+            images,
+            volumes: Volumes::new(state),
+            assigned: Assigned::default(),
+            network,
+            attachments: Attachments::default(),
+            events: Events::default(),
+            all: Mutex::new(all),
+            agent: OnceLock::new(),
+        }));
+        for container in containers.list() {
+            let record = container.record();
+            if lock(&container.running).is_some() {
+                containers.restore(container.id, &record);
+            } else if record.place.is_some() || record.task.is_some() {
+                container.change(Record::detach);
+            }
+        }
+        Ok(containers)
+    }
+
+    /// The program that starts containers.
+    pub fn runtime(&self) -> Result<runtime::OciRuntime, runtime::NoRuntime> {
+        self.0.executor.runtime()
+    }
+
+    /// Gives a container that runs the networks that it had before.
+    fn restore(&self, id: Id, record: &Record) {
+        if let Some(place) = &record.place {
+            self.0.network.restore(record.identity(id), record, place);
+        }
+        if let Some(wanted) = self.attachment(id, record) {
+            self.0.attachments.restore(wanted);
+        }
+    }
+
+    /// Events of this node's containers.
+    pub fn events(&self) -> Events {
+        self.0.events.clone()
+    }
+
+    /// Places of containers on networks of the cluster.
+    pub fn attachments(&self) -> Attachments {
+        self.0.attachments.clone()
+    }
+
+    /// The attachment to request from the leader; `None` for a container on no cluster network.
+    fn attachment(&self, id: Id, record: &Record) -> Option<ContainerAttachment> {
+        let who = record.identity(id);
+        let networks = self.0.network.shared(&record.spec.task.networks);
+        let networks = networks.into_iter();
+        Some(ContainerAttachment {
+            task: who.task?,
+            name: who.host_name(),
+            networks: networks
+                .map(|it| (it.network.clone(), who.aliases(it).collect()))
+                .collect(),
+        })
+    }
+
+    /// The containers' part of the topology.
+    pub fn part(&self) -> watch::Receiver<Arc<LocalPart>> {
+        self.0.network.part()
+    }
+
+    /// Resumes all containers that should run. `agent` reports when their networks are ready.
+    pub fn start(&self, agent: watch::Receiver<Arc<State>>) {
+        if self.0.agent.set(agent).is_err() {
+            error!("containers are started twice");
+            return;
+        }
+        let all: Vec<_> = lock(&self.0.all).values().cloned().collect();
+        let has_process = |it: &&Arc<Container>| lock(&it.running).is_some();
+        let mut used: BTreeSet<Id> = all.iter().filter(has_process).map(|it| it.id).collect();
+        // Some may run whose record cannot be read.
+        let running = self.0.executor.adopt().unwrap_or_default();
+        used.extend(running.into_iter().map(|(id, _)| id));
+        self.0.network.remove_unused(&used);
+        for container in all {
+            let running = lock(&container.running).clone();
+            let record = container.record();
+            let restarts = match record.spec.restart {
+                // One that was never started is not.
+                RestartPolicy::Always => record.finished.is_some(),
+                RestartPolicy::UnlessStopped => record.is_wanted,
+                RestartPolicy::OnFailure => record.is_wanted && record.may_restart(),
+                RestartPolicy::No => false,
+            };
+            // Whatever was started by the netd before is under way already.
+            if running.is_some() || restarts {
+                let is_ending = running.is_some() && !record.is_wanted;
+                if running.is_none() {
+                    container.change(|record| record.is_wanted = true);
+                }
+                self.spawn(&container, running, None);
+                if is_ending {
+                    // A user has stopped it just before netd ended.
+                    container.wish.send_replace(Wish::End(None, None));
+                }
+            } else if record.spec.auto_remove {
+                let containers = self.clone();
+                tokio::spawn(async move { containers.forget(&container).await });
+            }
+        }
+    }
+
+    fn spawn(
+        &self,
+        container: &Arc<Container>,
+        running: Option<Running>,
+        told: Option<oneshot::Sender<Result<(), StartError>>>,
+    ) {
+        container.wish.send_replace(Wish::Run);
+        let is_paused = running.as_ref().is_some_and(Running::is_frozen);
+        container.set_state(if is_paused {
+            ContainerState::Paused
+        } else {
+            ContainerState::Running
+        });
+        let life = life::live(self.clone(), container.clone(), running, told);
+        tokio::spawn(life);
+    }
+
+    /// All containers, the newest first.
+    pub fn list(&self) -> Vec<Arc<Container>> {
+        let mut all: Vec<_> = lock(&self.0.all).values().cloned().collect();
+        all.sort_by_key(|it| std::cmp::Reverse(it.record().created));
+        all
+    }
+
+    /// Finds one by its name, its ID or the beginning of that.
+    pub fn find(&self, name: &str) -> Result<Arc<Container>, ContainerError> {
+        let all = lock(&self.0.all);
+        let wanted = name.trim_start_matches('/');
+        if let Some(named) = all.values().find(|it| lock(&it.record).name == wanted) {
+            return Ok(named.clone());
+        }
+        let mut found = all
+            .values()
+            .filter(|it| it.id.container_id().starts_with(wanted));
+        match (found.next(), found.next()) {
+            (Some(container), None) if !wanted.is_empty() => Ok(container.clone()),
+            (Some(_), Some(_)) if !wanted.is_empty() => {
+                Err(ContainerError::Ambiguous(name.to_owned()))
+            }
+            _ => Err(ContainerError::NotFound(name.to_owned())),
+        }
+    }
+
+    /// Makes a container, which does not run yet.
+    pub async fn create(&self, mut spec: ContainerSpec) -> Result<Arc<Container>, ContainerError> {
+        record::check(&spec).map_err(ContainerError::Spec)?;
+        crate::spec::local_task(&spec.task)
+            .map_err(|error| ContainerError::Spec(error.to_string()))?;
+        record::prepare_sources(&mut spec).map_err(ContainerError::Spec)?;
+        let image = spec.task.container.as_ref().map(|it| it.image.clone());
+        let image = image.unwrap_or_default();
+        let found = self.image(&image).await?;
+        let digest = found
+            .ok_or_else(|| ContainerError::NoImage(image.clone()))?
+            .digest;
+        let id = Id::new(random());
+        let container = {
+            let mut all = lock(&self.0.all);
+            let name = match &spec.name {
+                Some(name) => {
+                    change::check_name(&all, name)?;
+                    name.clone()
+                }
+                None => names::free(|name| change::check_name(&all, name).is_ok()),
+            };
+            let record = Record::new(name, &digest, SystemTime::now().into(), spec);
+            let directory = self.0.directory.join(id.to_string());
+            let container = Arc::new(Container::new(id, directory, record));
+            // The name is its own from here on.
+            all.insert(id, container.clone());
+            container
+        };
+        if let Err(error) = container.save().await {
+            lock(&self.0.all).remove(&id);
+            return Err(ContainerError::Write(error));
+        }
+        self.emit("create", &container);
+        Ok(container)
+    }
+
+    /// An image that this node has or copies from another one.
+    async fn image(&self, name: &str) -> Result<Option<Image>, ContainerError> {
+        let store = self.0.images.store()?;
+        let wanted = name.to_owned();
+        let by_id = crate::images::blocking(move || match store.find(&wanted) {
+            Ok(image) => Ok(Some(image)),
+            Err(images::Error::NotFound(_)) => Ok(None),
+            Err(error) => Err(error),
+        });
+        if let Some(image) = by_id.await? {
+            return Ok(Some(image));
+        }
+        let name: Name = name.parse().map_err(images::Error::from)?;
+        Ok(self.0.images.find(&name, None).await?)
+    }
+
+    /// Starts a container; nothing happens if it runs.
+    pub async fn run(&self, container: &Arc<Container>) -> Result<(), ContainerError> {
+        let _turn = container.turn.lock().await;
+        let phase = container.phase.borrow().clone();
+        if phase.is_gone {
+            return Err(ContainerError::NotFound(container.name()));
+        }
+        if phase.state == ContainerState::Running {
+            return Ok(());
+        }
+        if phase.state == ContainerState::Paused {
+            return Err(ContainerError::Start(StartError::Paused));
+        }
+        if phase.state == ContainerState::Restarting {
+            container.end(None, None).await;
+        }
+        container.want(true).await;
+        container.change(|record| record.restarts = 0);
+        let (told, heard) = oneshot::channel();
+        self.spawn(container, None, Some(told));
+        // The lifecycle task always replies.
+        heard.await.unwrap_or(Ok(()))?;
+        Ok(())
+    }
+
+    /// Removes a container that does not run, or ends it before.
+    pub async fn remove(
+        &self,
+        container: &Arc<Container>,
+        force: bool,
+    ) -> Result<(), ContainerError> {
+        let _turn = container.turn.lock().await;
+        if container.phase.borrow().state.is_active() {
+            if !force {
+                return Err(ContainerError::Running(container.name()));
+            }
+            container.end(Some(Signal::KILL), Some(0)).await;
+        }
+        self.forget(container).await;
+        Ok(())
+    }
+
+    /// Removes all that there is of a container that does not run.
+    async fn forget(&self, container: &Arc<Container>) {
+        let ended = self.0.executor.clone();
+        let (id, directory) = (container.id, container.directory.clone());
+        // Give running file copies time to finish.
+        let _files = timeout(COPYING, container.files.lock()).await;
+        let removing = container.clone();
+        let removed = spawn_blocking(move || {
+            *lock(&removing.writing) = true;
+            ended.remove_ended_log(id)?;
+            record::remove(&directory)
+        });
+        let removed = removed.await.unwrap_or_else(|error| Err(error.into()));
+        if let Err(error) = removed {
+            let error = format!("{error:#}");
+            warn!(
+                container = container.name(),
+                error, "something is left of a container"
+            );
+        }
+        lock(&self.0.all).remove(&container.id);
+        self.emit("destroy", container);
+        container.phase.send_modify(|phase| {
+            phase.state = ContainerState::Exited;
+            phase.is_gone = true;
+        });
+    }
+
+    /// The log of a container.
+    pub fn log(
+        &self,
+        container: &Container,
+        tail: Option<u64>,
+    ) -> Result<LogReader, ContainerError> {
+        Ok(self.0.executor.read_log(container.id, tail)?)
+    }
+
+    /// The process of a container, or of a task of this node.
+    pub fn process(&self, name: &str) -> Result<Running, ContainerError> {
+        match self.find(name) {
+            Ok(container) => container.process(),
+            Err(ContainerError::NotFound(_)) => Ok(self.task(name)?.1),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The network namespace of the other container, or task, whose network a container has.
+    fn other_namespace(&self, record: &Record) -> Result<PathBuf, StartError> {
+        let mut networks = record.spec.task.networks.iter();
+        let name = networks.find_map(|it| start::other(&it.network));
+        let name = name.unwrap_or_default();
+        let running = self.process(name).ok();
+        let status = running.and_then(|it| it.status().ok());
+        let pid = status.filter(|it| it.end.is_none()).and_then(|it| it.pid);
+        let pid = pid.ok_or_else(|| StartError::NoOther(name.to_owned()))?;
+        Ok(format!("/proc/{pid}/ns/net").into())
+    }
+
+    /// Networks that only this node has.
+    pub fn networks(&self) -> BTreeMap<String, StoredNetwork> {
+        self.0.network.networks()
+    }
+
+    /// Makes such a network.
+    pub async fn create_network(&self, spec: NetworkSpec) -> Result<(), NetworkError> {
+        let agent = self.0.agent.get();
+        let topology = agent.and_then(|agent| agent.borrow().topology.clone());
+        self.0.network.create(spec, topology.as_deref()).await
+    }
+
+    /// Removes such a network; false if there is none of this name.
+    pub fn remove_network(&self, name: &str) -> Result<bool, NetworkError> {
+        self.0.network.remove(name)
+    }
+
+    /// Addresses of a container that runs.
+    pub fn addresses(&self, container: &Container) -> BTreeMap<String, Vec<std::net::IpAddr>> {
+        let mut all = self.0.network.addresses(container.id);
+        let record = container.record();
+        let who = record.identity(container.id);
+        let agent = self.0.agent.get().filter(|_| who.task.is_some());
+        let topology = agent.and_then(|agent| agent.borrow().topology.clone());
+        let endpoints = topology.iter().flat_map(|it| it.endpoints.values());
+        let namespace = self.0.network.namespace(who);
+        for endpoint in endpoints.filter(|it| it.task.namespace == namespace.path()) {
+            if let Some(network) = endpoint.network.as_ref().filter(|it| !is_local(it)) {
+                let addresses = endpoint.addresses.iter().copied().collect();
+                all.insert(network.to_string(), addresses);
+            }
+        }
+        all
+    }
+}
+
+/// Digests of the images that containers in a state directory have.
+pub fn used_images(state: &Path) -> io::Result<BTreeSet<Digest>> {
+    let records = record::load(&state.join(CONTAINERS))?;
+    let digests = records
+        .into_iter()
+        .filter_map(|(_, it)| it.image.parse().ok());
+    Ok(digests.collect())
+}
+
+/// Stops and removes all containers in a state directory whose netd is not running. Returns a list
+/// of them.
+///
+/// # Errors
+/// When something is left.
+pub async fn clean(instance: &str, state: &Path, dry_run: bool) -> Result<Vec<String>> {
+    let executor = Executor::new(shim(), state.join(RUNNING));
+    let records = record::load(&state.join(CONTAINERS))?;
+    let told = records
+        .iter()
+        .map(|(_, it)| format!("container {} of {instance}", it.name));
+    let told = told.collect();
+    if !dry_run {
+        for (_, running) in executor.adopt()? {
+            running.remove().await?;
+        }
+        for id in network::namespace_owners(instance) {
+            network::namespace(instance, id).remove()?;
+        }
+        executor.remove_ended_logs(&BTreeSet::new())?;
+        for (id, _) in records {
+            record::remove(&state.join(CONTAINERS).join(id.to_string()))?;
+        }
+    }
+    Ok(told)
+}

@@ -1,0 +1,266 @@
+//! A container's files: for copies, for archives, and for images made of them.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use api::ContainerSpec;
+use images::{Change, Commit, Image, Name, ProcessDefaults};
+use runtime::{Files, FilesError, Keeping, LayerReader, TaskFiles};
+use serde_json::json;
+use tokio::task::spawn_blocking;
+
+use super::start::StartError;
+use super::{Container, ContainerError, Containers, OpenFiles, VIEW, lock, record};
+use crate::images::blocking;
+
+/// Files and directories that runtimes make in every container, for mounts.
+const PLACES: [&str; 6] = [
+    "/dev",
+    "/proc",
+    "/sys",
+    "/etc/hosts",
+    "/etc/hostname",
+    "/etc/resolv.conf",
+];
+
+impl Containers {
+    /// The files of a container, whether or not it runs. Without `has_mounts`, what is mounted in it is missing.
+    pub async fn files(
+        &self,
+        container: &Arc<Container>,
+        has_mounts: bool,
+    ) -> Result<OpenFiles, ContainerError> {
+        let of_running = || {
+            let running = container.process()?;
+            let files = if has_mounts {
+                running.files()?
+            } else {
+                self.0.executor.files_at(running.root())
+            };
+            Ok::<_, ContainerError>(OpenFiles { files, _turn: None })
+        };
+        if let Ok(files) = of_running() {
+            return Ok(files);
+        }
+        let turn = container.files.clone().lock_owned().await;
+        if let Ok(files) = of_running() {
+            return Ok(files);
+        }
+        if container.phase.borrow().is_gone {
+            return Err(ContainerError::NotFound(container.name()));
+        }
+        let record = container.record();
+        let root = self.0.images.root(&record.image).await?;
+        let place = container.directory.join(VIEW);
+        let (mut process, resources) =
+            crate::spec::local_task(&record.spec.task).map_err(StartError::from)?;
+        if let Some(settings) = process.container.as_mut().filter(|_| !has_mounts) {
+            settings.mounts.clear();
+        }
+        let task = TaskFiles {
+            id: container.id,
+            name: record.name,
+            process,
+            resources,
+            network: None,
+            files: Vec::new(),
+            root: Some(root),
+            keeping: Keeping {
+                changes: Some(record::changes(&container.directory)),
+                has_input: false,
+                awaits_client: false,
+            },
+        };
+        let executor = self.0.executor.clone();
+        // New volumes get the files of the image.
+        let mounting = spawn_blocking(move || executor.stopped_files(&place, &task));
+        let files = mounting
+            .await
+            .map_err(|error| ContainerError::Write(io::Error::other(error)))??;
+        let turn = Some(turn);
+        Ok(OpenFiles { files, _turn: turn })
+    }
+
+    /// Which of its image's files a container has changed, and the new ones.
+    pub async fn changes(&self, container: &Arc<Container>) -> Result<Vec<Change>, ContainerError> {
+        let record = container.record();
+        let root = self.0.images.root(&record.image).await?;
+        let lower: Vec<_> = root.names.iter().map(|it| root.layers.join(it)).collect();
+        let Some(files) = self.changed_files(container) else {
+            return Ok(Vec::new());
+        };
+        let hidden = hidden(&record.spec, &root.defaults);
+        let changes = blocking(move || {
+            let layer = files.layer(false, hidden).map_err(read_error)?;
+            images::changes(layer, &lower)
+        });
+        Ok(changes.await?)
+    }
+
+    /// Size of the files that a container, or that of a task, has changed.
+    pub async fn changed_bytes(&self, name: &str) -> Result<u64, ContainerError> {
+        let files = match self.find(name) {
+            Err(ContainerError::NotFound(_)) => {
+                let (id, _) = self.task_container(name)?;
+                self.task_process(id).map(|it| it.changed_files())
+            }
+            found => self.changed_files(&*found?),
+        };
+        Ok(blocking(move || Ok(files.map_or(0, |it| it.size_bytes()))).await?)
+    }
+
+    /// Makes an image of a container: its own with one more layer. Of `commit`, the settings are added to the container's.
+    pub async fn commit(
+        &self,
+        container: &Arc<Container>,
+        (mut commit, instructions, pauses): (Commit, &[String], bool),
+    ) -> Result<(Name, Image), ContainerError> {
+        let record = container.record();
+        // Its layers are there as long as it is.
+        let root = self.0.images.root(&record.image).await?;
+        let hidden = hidden(&record.spec, &root.defaults);
+        commit.defaults = defaults(root.defaults, &record.spec);
+        for instruction in instructions {
+            commit.defaults.follow(instruction)?;
+        }
+        // They are not removed meanwhile, unless that takes long.
+        let _files = container.files.lock().await;
+        let files = self.changed_files(container);
+        let store = self.0.images.store()?;
+        // One that does not run, or is paused, has the files of one moment anyway.
+        let _paused = pauses.then(|| Paused::new(container.clone())).flatten();
+        let removed = container.clone();
+        let committed = blocking(move || {
+            let base = store
+                .image(&root.image)?
+                .ok_or_else(|| images::Error::NotFound(record.image.clone()))?;
+            match files {
+                Some(files) => {
+                    let layer = files.layer(true, hidden).map_err(read_error)?;
+                    let layer = Whole { layer, of: removed };
+                    store.commit(&base, layer, commit)
+                }
+                None => store.commit(&base, EMPTY.as_slice(), commit),
+            }
+        });
+        let committed = committed.await?;
+        self.emit("commit", container);
+        Ok(committed)
+    }
+
+    /// The files that a container has changed; `None` for one that has never been started.
+    fn changed_files(&self, container: &Container) -> Option<Files> {
+        let changes = record::changes(&container.directory);
+        let files = self.0.executor.changed_files(&changes);
+        changes.exists().then_some(files)
+    }
+}
+
+/// A container's layer. It ends with an error if the container was removed while it was read.
+struct Whole {
+    layer: LayerReader,
+    of: Arc<Container>,
+}
+
+impl Read for Whole {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.layer.read(buffer)?;
+        if count == 0 && *lock(&self.of.writing) {
+            return Err(io::Error::other("the container was removed meanwhile"));
+        }
+        Ok(count)
+    }
+}
+
+/// An archive without files.
+const EMPTY: [u8; 1024] = [0; 1024];
+
+fn read_error(error: FilesError) -> images::Error {
+    images::Error::ReadArchive(io::Error::other(error))
+}
+
+/// Paths excluded from a container's changes: its mount points.
+fn hidden(spec: &ContainerSpec, defaults: &ProcessDefaults) -> Vec<String> {
+    let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);
+    let mounts = mounts.map(|it| it.target.trim_end_matches('/'));
+    let volumes = defaults.volumes.iter().flatten();
+    let volumes = volumes.map(|(path, _)| path.trim_end_matches('/'));
+    let all = PLACES.into_iter().chain(mounts).chain(volumes);
+    all.map(str::to_owned).collect()
+}
+
+/// How containers of an image run that is made of a container.
+fn defaults(mut all: ProcessDefaults, spec: &ContainerSpec) -> ProcessDefaults {
+    let task = &spec.task;
+    if let Some(entrypoint) = task.container.as_ref().and_then(|it| it.entrypoint.clone()) {
+        all.entrypoint = Some(entrypoint);
+        all.cmd = None;
+    }
+    if !task.command.is_empty() {
+        all.cmd = Some(task.command.clone());
+    }
+    let variables = all.env.get_or_insert_default();
+    for variable in &task.environment {
+        let name = variable.split('=').next().unwrap_or_default();
+        variables.retain(|it| it.split('=').next() != Some(name));
+        variables.push(variable.clone());
+    }
+    if let Some(directory) = &task.directory {
+        all.working_dir.clone_from(directory);
+    }
+    if let Some(user) = &task.user {
+        all.user.clone_from(user);
+    }
+    all.labels
+        .get_or_insert_default()
+        .extend(task.labels.clone());
+    let ports = spec.ports.iter();
+    let ports = ports.map(|it| (format!("{}/{}", it.target, it.protocol), json!({})));
+    all.exposed_ports.get_or_insert_default().extend(ports);
+    all
+}
+
+/// A container that goes on when this is dropped.
+struct Paused(Arc<Container>);
+
+impl Paused {
+    /// `None` for one that does not run, or is paused already.
+    fn new(container: Arc<Container>) -> Option<Self> {
+        container.pause(true).ok().map(|()| Self(container))
+    }
+}
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        // It has ended meanwhile.
+        let _ = self.0.pause(false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_of_a_container_has_its_settings() {
+        let mut image = ProcessDefaults::default();
+        for instruction in [
+            r#"ENTRYPOINT ["/init"]"#,
+            r#"CMD ["serve"]"#,
+            "ENV A=1 B=2",
+            "EXPOSE 80",
+        ] {
+            image.follow(instruction).unwrap();
+        }
+        let text = r#"{"Task": {"Command": ["other"], "Environment": ["B=3", "C"], "User": "me", "Container": {"Image": "web",
+            "Mounts": [{"Target": "/data/"}]}}, "Ports": [{"Target": 53, "Protocol": "udp"}]}"#;
+        let spec: ContainerSpec = serde_json::from_str(text).unwrap();
+        let all = defaults(image.clone(), &spec);
+        assert_eq!(all.entrypoint, image.entrypoint);
+        assert_eq!(all.cmd, Some(vec!["other".to_owned()]));
+        assert_eq!(all.env.unwrap(), ["A=1", "B=3", "C"]);
+        let ports: Vec<_> = all.exposed_ports.unwrap().into_keys().collect();
+        assert_eq!(ports, ["53/udp", "80/tcp"]);
+        assert_eq!(hidden(&spec, &image).last().unwrap(), "/data");
+    }
+}

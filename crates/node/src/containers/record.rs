@@ -1,0 +1,364 @@
+//! The persistent record of a container: JSON, to which later releases may add fields.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::thread::available_parallelism;
+
+use api::cluster::MountKind;
+use api::{ContainerSpec, RestartPolicy, Timestamp};
+use images::Digest;
+use model::Id;
+use runtime::Signal;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_path_to_error::Segment;
+use tracing::{error, warn};
+
+use super::network::{Identity, Place, is_bridge};
+use super::start::other;
+
+const FILE: &str = "container.json";
+/// The same with later changes, which is not on disk for sure.
+const STATE: &str = "state.json";
+/// Fields of later releases that are passed over.
+const MAX_UNKNOWN: usize = 100;
+const CHANGES: &str = "changes";
+/// Runtimes need some memory themselves.
+const MIN_MEMORY: u64 = 6 << 20;
+/// Extension of the directory of a container that is being removed.
+const REMOVED: &str = "removed";
+
+/// A container, and what has become of it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Record {
+    pub name: String,
+    /// The digest of its image.
+    pub image: String,
+    pub created: Timestamp,
+    pub spec: ContainerSpec,
+    /// Whether it has not been stopped by a user.
+    #[serde(default)]
+    pub is_wanted: bool,
+    #[serde(default)]
+    pub restarts: u64,
+    #[serde(default)]
+    pub started: Option<Timestamp>,
+    #[serde(default)]
+    pub finished: Option<Timestamp>,
+    #[serde(default)]
+    pub exit: Option<i32>,
+    #[serde(default)]
+    pub out_of_memory: bool,
+    /// Why it could not be started.
+    #[serde(default)]
+    pub error: String,
+    /// Where its addresses are while it runs.
+    #[serde(default)]
+    pub(super) place: Option<Place>,
+    /// Its task while it is on a network of the cluster.
+    #[serde(default)]
+    pub(super) task: Option<String>,
+    /// Its published ports.
+    #[serde(default)]
+    pub ports: Vec<api::ContainerPort>,
+}
+
+impl Record {
+    pub(super) fn new(
+        name: String,
+        image: &Digest,
+        created: Timestamp,
+        spec: ContainerSpec,
+    ) -> Self {
+        Self {
+            name,
+            image: image.to_string(),
+            created,
+            spec,
+            is_wanted: false,
+            restarts: 0,
+            started: None,
+            finished: None,
+            exit: None,
+            out_of_memory: false,
+            error: String::new(),
+            place: None,
+            task: None,
+            ports: Vec::new(),
+        }
+    }
+}
+
+impl Record {
+    pub(super) fn identity(&self, id: Id) -> Identity<'_> {
+        Identity {
+            id,
+            name: &self.name,
+            task: self.task.as_ref().and_then(|it| it.parse().ok()),
+        }
+    }
+
+    /// Forgets the addresses and the attachment of a process that has ended.
+    pub(super) fn detach(&mut self) {
+        self.place = None;
+        self.task = None;
+    }
+
+    /// Whether its last end was a failure after which `on-failure` starts it again.
+    pub(super) fn may_restart(&self) -> bool {
+        let is_allowed = self.spec.max_restarts == 0 || self.restarts < self.spec.max_restarts;
+        self.exit.is_some_and(|code| code != 0) && is_allowed
+    }
+}
+
+/// Validates a spec as far as possible without its image.
+pub(super) fn check(spec: &ContainerSpec) -> Result<(), String> {
+    let task = &spec.task;
+    let Some(container) = &task.container else {
+        return Err("invalid reference format: a container needs an image".to_owned());
+    };
+    let stated = crate::spec::container(container.clone());
+    stated.check().map_err(|error| error.to_string())?;
+    if (1..MIN_MEMORY).contains(&task.resources.limit_memory_bytes) {
+        return Err("Minimum memory limit allowed is 6MB".to_owned());
+    }
+    let cpus = available_parallelism().map_or(1, |it| it.get() as u64);
+    if task.resources.limit_nano_cpus > cpus * 1_000_000_000 {
+        return Err(format!(
+            "range of CPUs is from 0.01 to {cpus}.00, as there are only {cpus} CPUs available"
+        ));
+    }
+    if let Some(signal) = &task.stop_signal {
+        let signal: Result<Signal, _> = signal.parse();
+        signal.map_err(|error| error.to_string())?;
+    }
+    if !task.secrets.is_empty() || !task.configs.is_empty() {
+        return Err("secrets and configs are for services".to_owned());
+    }
+    if spec.auto_remove && spec.restart != RestartPolicy::No {
+        return Err("can't create 'AutoRemove' container with restart policy".to_owned());
+    }
+    let is_special =
+        |name: &str| is_bridge(name) || ["host", "none"].contains(&name) || other(name).is_some();
+    let mut networks = task.networks.iter().map(|it| it.network.as_str());
+    if task.networks.len() > 1
+        && let Some(name) = networks.find(|name| is_special(name))
+    {
+        return Err(format!("a container on network {name} is on no other one"));
+    }
+    let mut seen = BTreeSet::new();
+    let mut networks = task.networks.iter().map(|it| &it.network);
+    if let Some(name) = networks.find(|name| !seen.insert(*name)) {
+        return Err(format!("network \"{name}\" is specified multiple times"));
+    }
+    let mut networks = task.networks.iter();
+    if networks.any(|it| other(&it.network).is_some()) && !spec.ports.is_empty() {
+        let text = "conflicting options: port publishing and the container type network mode";
+        return Err(text.to_owned());
+    }
+    Ok(())
+}
+
+/// Makes the host's directories that are to be made, and checks that everything else to mount is there.
+pub(super) fn prepare_sources(spec: &mut ContainerSpec) -> Result<(), String> {
+    for path in std::mem::take(&mut spec.make_directories) {
+        // It may be a file.
+        if !Path::new(&path).exists() {
+            fs::create_dir_all(&path).map_err(|error| {
+                format!("error while creating mount source path '{path}': {error}")
+            })?;
+        }
+    }
+    let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);
+    let mut sources = mounts
+        .filter(|it| it.kind == MountKind::Bind)
+        .filter_map(|it| it.source.as_ref());
+    match sources.find(|path| !Path::new(path).exists()) {
+        Some(path) => Err(format!(
+            "invalid mount config for type \"bind\": bind source path does not exist: {path}"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Where changes of a container's files are.
+pub(super) fn changes(directory: &Path) -> PathBuf {
+    directory.join(CHANGES)
+}
+
+/// Loads all containers in a directory. An unreadable one is logged and left in place.
+pub(super) fn load(directory: &Path) -> io::Result<Vec<(Id, Record)>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut all = Vec::new();
+    for entry in entries {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == REMOVED) {
+            if let Err(error) = remove_rest(&path) {
+                let error = format!("{error:#}");
+                warn!(file = %path.display(), error, "something is left of a container");
+            }
+            continue;
+        }
+        let id = path.file_name().and_then(|it| it.to_str()?.parse().ok());
+        let Some(id) = id else { continue };
+        let file = path.join(FILE);
+        match read(&file) {
+            // It may have been lost, or cut off, by a crash.
+            Ok(record) => all.push((id, read(&path.join(STATE)).unwrap_or(record))),
+            Err(error) => error!(file = %file.display(), %error, "a container is not known"),
+        }
+    }
+    Ok(all)
+}
+
+/// Reads a record, without fields that only a later release knows.
+fn read(file: &Path) -> io::Result<Record> {
+    let mut value: Value = serde_json::from_slice(&fs::read(file)?)?;
+    for _ in 0..MAX_UNKNOWN {
+        let error = match serde_path_to_error::deserialize(value.clone()) {
+            Ok(record) => return Ok(record),
+            Err(error) => error,
+        };
+        let text = error.inner().to_string();
+        let unknown = text.strip_prefix("unknown field `");
+        let unknown = unknown.and_then(|text| text.split('`').next());
+        let Some(unknown) = unknown else {
+            return Err(error.into_inner().into());
+        };
+        if !remove_field(&mut value, error.path(), unknown) {
+            return Err(error.into_inner().into());
+        }
+    }
+    Err(io::ErrorKind::InvalidData.into())
+}
+
+/// Removes a field of the object that a path leads to, or in which it ends.
+fn remove_field(value: &mut Value, path: &serde_path_to_error::Path, field: &str) -> bool {
+    let mut place = value;
+    for segment in path {
+        let next = match segment {
+            Segment::Map { key } if key != field => place.get_mut(key),
+            Segment::Seq { index } => place.get_mut(index),
+            Segment::Map { .. } | Segment::Enum { .. } | Segment::Unknown => break,
+        };
+        match next {
+            Some(next) => place = next,
+            None => return false,
+        }
+    }
+    let object = place.as_object_mut();
+    object.is_some_and(|object| object.remove(field).is_some())
+}
+
+/// Writes a container down, on disk when this returns.
+pub(super) fn save(directory: &Path, record: &Record) -> io::Result<()> {
+    let mut builder = fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(directory)?;
+    // One that is removed at its end need not outlive a crash of the host.
+    let is_durable = !record.spec.auto_remove;
+    write(directory, (FILE, is_durable), record)?;
+    write(directory, (STATE, is_durable), record)?;
+    if is_durable {
+        // New names are durable only with their directories.
+        fs::File::open(directory)?.sync_all()?;
+        if let Some(parent) = directory.parent() {
+            fs::File::open(parent)?.sync_all()?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes down what has become of a container.
+pub(super) fn save_state(directory: &Path, record: &Record) -> io::Result<()> {
+    write(directory, (STATE, false), record)
+}
+
+fn write(directory: &Path, (name, is_durable): (&str, bool), record: &Record) -> io::Result<()> {
+    let unfinished = directory.join(name).with_extension("new");
+    let mut options = fs::File::options();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let mut file = options.open(&unfinished)?;
+    file.write_all(&serde_json::to_vec(record)?)?;
+    if is_durable {
+        file.sync_all()?;
+    }
+    fs::rename(unfinished, directory.join(name))
+}
+
+/// Removes a container's directory. It gets another name first, so that no container is left with a part of its files.
+pub(super) fn remove(directory: &Path) -> anyhow::Result<()> {
+    let removed = directory.with_extension(REMOVED);
+    remove_rest(&removed)?;
+    match fs::rename(directory, &removed) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        renamed => renamed?,
+    }
+    remove_rest(&removed)
+}
+
+fn remove_rest(removed: &Path) -> anyhow::Result<()> {
+    // Its files may be open for a copy, and a volume without a name may have a device.
+    mounts::detach(removed)?;
+    Ok(mounts::remove_tree(removed)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spec() -> ContainerSpec {
+        let text = r#"{"Task": {"Container": {"Image": "web"}}}"#;
+        serde_json::from_str(text).unwrap()
+    }
+
+    #[test]
+    fn a_container_reads_back_as_it_was_written() {
+        let all = tempfile::tempdir().unwrap();
+        let id = Id::new(7);
+        let directory = all.path().join(id.to_string());
+        let now = std::time::SystemTime::UNIX_EPOCH.into();
+        let record = Record::new("web".to_owned(), &Digest::of(b""), now, spec());
+        save(&directory, &record).unwrap();
+        fs::create_dir(all.path().join("other")).unwrap();
+        let found = load(all.path()).unwrap();
+        assert_eq!((found.len(), found[0].0), (1, id));
+        assert_eq!(found[0].1.spec, spec());
+        // A later release has written more, and a crash has cut the state off.
+        let text = fs::read_to_string(directory.join(FILE)).unwrap();
+        let text = text.replacen("\"Image\":\"web\"", "\"Later\":[1],\"Image\":\"web\"", 1);
+        fs::write(directory.join(FILE), text.replacen('{', "{\"More\":{},", 1)).unwrap();
+        fs::write(directory.join(STATE), "{").unwrap();
+        assert_eq!(load(all.path()).unwrap()[0].1.spec, spec());
+        // netd was killed while it removed the container.
+        fs::rename(&directory, directory.with_extension(REMOVED)).unwrap();
+        assert!(load(all.path()).unwrap().is_empty());
+        assert!(!directory.with_extension(REMOVED).exists());
+        save(&directory, &record).unwrap();
+        remove(&directory).unwrap();
+        assert!(!directory.exists() && load(all.path()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn what_cannot_be_is_refused() {
+        let refused = |change: fn(&mut ContainerSpec)| {
+            let mut spec = spec();
+            change(&mut spec);
+            check(&spec).unwrap_err()
+        };
+        assert_eq!(check(&spec()), Ok(()));
+        assert!(refused(|it| it.task.container = None).contains("needs an image"));
+        let both = refused(|it| {
+            it.auto_remove = true;
+            it.restart = RestartPolicy::Always;
+        });
+        assert!(both.contains("AutoRemove"));
+        assert!(refused(|it| it.task.secrets = vec![Default::default()]).contains("services"));
+    }
+}

@@ -1,0 +1,146 @@
+//! Volumes of this node, and the containers that have them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use api::cluster::MountKind;
+use control::{Assignment, Difference, Object, Service};
+use runtime::{Volume, VolumeError, VolumeSettings};
+use tokio::task::spawn_blocking;
+
+use super::{Containers, lock};
+use crate::host::random;
+use crate::worker;
+
+/// IDs of containers and tasks, by the names of their volumes.
+type Users = BTreeMap<String, Vec<String>>;
+
+/// The managers' assignment for this node. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Assigned(Arc<Mutex<Arc<Assignment>>>);
+
+impl Assigned {
+    /// Replaces what is known. A removed service stays known while its tasks end: their containers keep name and labels.
+    pub fn set(&self, mut assignment: Arc<Assignment>) {
+        let mut known = lock(&self.0);
+        let services = assignment.tasks().map(|it| it.service);
+        let removed = services.filter(|id| assignment.get::<Service>(*id).is_none());
+        let removed = removed.filter_map(|id| known.get::<Service>(id).cloned());
+        let put: Vec<_> = removed.map(Object::Service).collect();
+        if !put.is_empty() {
+            let gone = Vec::new();
+            Arc::make_mut(&mut assignment).apply(Difference { put, gone });
+        }
+        *known = assignment;
+    }
+
+    /// The newest that is known.
+    pub fn get(&self) -> Arc<Assignment> {
+        lock(&self.0).clone()
+    }
+}
+
+impl Containers {
+    /// Where it is noted what managers want.
+    pub fn assigned(&self) -> Assigned {
+        self.0.assigned.clone()
+    }
+
+    /// All volumes, with their users.
+    pub async fn volumes(&self) -> Result<Vec<(Volume, Vec<String>)>, VolumeError> {
+        self.blocking(|it| {
+            let mut users = it.users()?;
+            let all = it.0.volumes.list()?.into_iter();
+            Ok(all
+                .map(|volume| {
+                    let users = users.remove(&volume.name).unwrap_or_default();
+                    (volume, users)
+                })
+                .collect())
+        })
+        .await
+    }
+
+    /// One of them.
+    pub async fn volume(&self, name: String) -> Result<(Volume, Vec<String>), VolumeError> {
+        self.blocking(move |it| {
+            let volume = it.0.volumes.find(&name)?;
+            Ok((volume, it.users()?.remove(&name).unwrap_or_default()))
+        })
+        .await
+    }
+
+    /// Creates a volume, with a random name unless it has one.
+    pub async fn create_volume(
+        &self,
+        name: Option<String>,
+        settings: VolumeSettings,
+    ) -> Result<(Volume, Vec<String>), VolumeError> {
+        let name = name.unwrap_or_else(|| format!("{:032x}{:032x}", random(), random()));
+        self.blocking(move |it| {
+            let volume = it.0.volumes.create(&name, &settings)?;
+            Ok((volume, it.users()?.remove(&name).unwrap_or_default()))
+        })
+        .await
+    }
+
+    /// Removes a volume that no container has.
+    pub async fn remove_volume(&self, name: String) -> Result<Volume, VolumeError> {
+        self.blocking(move |it| {
+            let volume = it.0.volumes.find(&name)?;
+            let users = || Ok(it.users()?.remove(&name).unwrap_or_default());
+            it.0.volumes.remove(&name, users)?;
+            Ok(volume)
+        })
+        .await
+    }
+
+    /// Containers have volumes as long as they exist, tasks as long as managers want them here, and while they run.
+    fn users(&self) -> Result<Users, VolumeError> {
+        let mut users = Users::new();
+        let all: Vec<_> = lock(&self.0.all).values().cloned().collect();
+        for container in all {
+            let settings = container.record().spec.task.container;
+            let mounts = settings.into_iter().flat_map(|it| it.mounts);
+            let volumes = mounts.filter(|it| it.kind == MountKind::Volume);
+            for name in volumes.filter_map(|it| it.source) {
+                users
+                    .entry(name)
+                    .or_default()
+                    .push(container.id.container_id());
+            }
+        }
+        let running = self.0.tasks.volume_users();
+        let running = running.map_err(|error| VolumeError::Host {
+            action: "look for tasks that have volumes",
+            source: std::io::Error::other(error),
+        })?;
+        let mut tasks = BTreeMap::<_, BTreeSet<_>>::new();
+        for (name, ids) in running
+            .into_iter()
+            // Also those of tasks that do not run just now.
+            .chain(worker::volumes(&self.0.assigned.get()))
+        {
+            tasks.entry(name).or_default().extend(ids);
+        }
+        for (name, ids) in tasks {
+            let ids = ids.iter().map(ToString::to_string);
+            users.entry(name).or_default().extend(ids);
+        }
+        Ok(users)
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T, VolumeError> + Send + 'static,
+    ) -> Result<T, VolumeError> {
+        let containers = self.clone();
+        let done = spawn_blocking(move || work(&containers)).await;
+        done.unwrap_or_else(|error| {
+            Err(VolumeError::Host {
+                action: "work on volumes",
+                source: error.into(),
+            })
+        })
+    }
+}

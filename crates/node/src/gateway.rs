@@ -1,0 +1,130 @@
+//! The blocks of addresses by which this node's tasks leave it, where managers assign all other addresses.
+//!
+//! They follow from the last octet of the node's address, as where files say what nodes have. Where addresses of two
+//! nodes end alike, or the host uses the block, the node takes another one.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use gossip::record::Record;
+use ipnetwork::IpNetwork;
+use members::Snapshot;
+use model::{Family, HostNetworks, NodeName, raw};
+
+/// The default pool, and the half of the addresses for benchmarks (RFC 2544) that hosts rarely use.
+const POOLS: [Ipv4Addr; 2] = [Ipv4Addr::new(172, 30, 0, 0), Ipv4Addr::new(198, 19, 0, 0)];
+const POOL_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x6e65, 0x7464, 0, 0, 0, 0, 0);
+
+/// States the blocks in a node's part. There is no pool for all nodes: it could have the address of one.
+pub fn put(part: &mut raw::Topology, blocks: &[IpNetwork]) {
+    if part.nodes.is_empty() {
+        part.nodes.push(raw::Node::default().into());
+    }
+    for node in &mut part.nodes {
+        let blocks = blocks.iter().map(|it| it.to_string().into());
+        node.value.gateway = blocks.collect();
+    }
+    part.gateway = Some(raw::Gateway::default().into());
+}
+
+/// Blocks that belong to other nodes. If two nodes published the same block concurrently, the one
+/// whose name sorts first wins.
+pub fn taken(node: &NodeName, snapshot: &Snapshot) -> Vec<IpNetwork> {
+    const KEY: &str = "node";
+    let own = snapshot.tables.get(node);
+    let is_told = own.is_some_and(|it| it.get(KEY).is_some());
+    let others = snapshot.tables.iter();
+    let others = others.filter(|(name, _)| *name != node && (!is_told || *name < node));
+    let blocks = others.filter_map(|(_, table)| {
+        let record = Record::decode(table.get(KEY)?).ok()?;
+        let Record::Node(node) = record else {
+            return None;
+        };
+        Some(node.value.gateway)
+    });
+    let blocks = blocks.flatten();
+    blocks.filter_map(|it| it.value.parse().ok()).collect()
+}
+
+/// A block of each family: the present one unless it is taken, else the first that is free.
+pub fn choose(
+    present: &[IpNetwork],
+    address: IpAddr,
+    taken: &[IpNetwork],
+    host: &HostNetworks,
+) -> Vec<IpNetwork> {
+    let overlaps = |a: IpNetwork, b: IpNetwork| a.contains(b.network()) || b.contains(a.network());
+    let is_taken = |block: IpNetwork| taken.iter().any(|it| overlaps(*it, block));
+    let blocks = Family::ALL.into_iter().filter_map(|family| {
+        let mut present = present.iter().copied();
+        let present = present.find(|it| Family::of_subnet(*it) == family);
+        let stays = |it: &IpNetwork| !is_taken(*it) && host.conflicting(*it).is_none();
+        let is_free = |it: &IpNetwork| !is_taken(*it) && host.overlapping(*it).is_none();
+        let mut all = candidates(family, last_octet(address));
+        let first = all.first().copied();
+        all.retain(is_free);
+        present.filter(stays).or(all.first().copied()).or(first)
+    });
+    blocks.collect()
+}
+
+/// All blocks of a family, the one that follows from a node's address first, then those that no node has for its own.
+fn candidates(family: Family, octet: u8) -> Vec<IpNetwork> {
+    let numbers = (0..=u8::MAX).map(|step| octet.wrapping_add(step));
+    let block = |(address, length): (IpAddr, u8)| IpNetwork::new(address, length).ok();
+    match family {
+        Family::V4 => {
+            let [first, second] = POOLS.map(|pool| {
+                let [a, b, ..] = pool.octets();
+                let blocks = numbers.clone().map(move |it| ([a, b, it, 0].into(), 24));
+                blocks.filter_map(block).collect::<Vec<_>>()
+            });
+            let (own, others) = first.split_at(1);
+            [own, &second, others].concat()
+        }
+        Family::V6 => {
+            let pool = u128::from(POOL_V6);
+            let number = |high: u8| u128::from(u16::from_be_bytes([high, octet]));
+            let addresses = (0..=u8::MAX).map(|it| Ipv6Addr::from(pool | (number(it) << 64)));
+            let blocks = addresses.filter_map(|it| block((it.into(), 64)));
+            blocks.collect()
+        }
+    }
+}
+
+const fn last_octet(address: IpAddr) -> u8 {
+    match address {
+        IpAddr::V4(address) => address.octets()[3],
+        IpAddr::V6(address) => address.octets()[15],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(present: &[&str], taken: &[&str], host: &str) -> String {
+        let read = |all: &[&str]| all.iter().map(|it| it.parse().unwrap()).collect::<Vec<_>>();
+        let host = HostNetworks::new(host.split_whitespace().map(|it| it.parse().unwrap()));
+        let blocks = choose(&read(present), [192, 0, 2, 7].into(), &read(taken), &host);
+        let blocks: Vec<_> = blocks.iter().map(ToString::to_string).collect();
+        blocks.join(" ")
+    }
+
+    #[test]
+    fn a_node_has_the_blocks_of_its_address_unless_they_are_taken() {
+        let own = ["172.30.7.0/24", "fd00:6e65:7464:7::/64"];
+        assert_eq!(chosen(&[], &[], ""), own.join(" "));
+        let other = chosen(&own, &own, "");
+        assert_eq!(other, "198.19.7.0/24 fd00:6e65:7464:107::/64");
+        let third = chosen(&own, &[own[0], own[1], "198.19.7.0/24"], "");
+        assert_eq!(third, "198.19.8.0/24 fd00:6e65:7464:107::/64");
+    }
+
+    #[test]
+    fn blocks_keep_clear_of_the_host_and_stay_while_they_can() {
+        assert!(chosen(&[], &[], "172.16.0.0/12").starts_with("198.19.7.0/24"));
+        assert!(chosen(&["172.30.7.0/24"], &[], "172.16.0.0/12").starts_with("172.30.7.0/24"));
+        assert!(chosen(&["172.30.7.0/24"], &[], "172.30.7.9/32").starts_with("198.19.7.0/24"));
+        assert!(chosen(&["198.19.7.0/24"], &[], "").starts_with("198.19.7.0/24"));
+    }
+}

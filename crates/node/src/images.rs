@@ -1,0 +1,458 @@
+//! The images of this node, for its API and its tasks.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use images::{
+    Credentials, Digest, Error, Image, Name, Outline, Progress, Registry, Settings, Store,
+};
+use model::spec::{Container, RegistryLogin};
+use raft::Manager;
+use rpc::Tls;
+use runtime::{Executor, Root};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tracing::info;
+
+use crate::containers;
+use crate::other_nodes::OtherNodes;
+use crate::worker::{TASKS, shim};
+use model::chain;
+
+/// Where images are, in the state directory.
+const DIRECTORY: &str = "images";
+/// Timeout for the digest of an image, while a client waits for its service.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The images of this node. The store is opened when it is first needed.
+#[derive(Clone, Debug)]
+pub struct Images {
+    state: PathBuf,
+    store: Arc<Mutex<Option<Store>>>,
+    /// Knows which images tasks use.
+    executor: Executor,
+    /// They may have what this node lacks.
+    others: OtherNodes,
+    /// Images of tasks that are about to start.
+    reserved: Arc<Mutex<Vec<Digest>>>,
+    /// How registries are reached.
+    registries: Settings,
+    /// The manager on this node, while there is one.
+    manager: Arc<OnceLock<watch::Receiver<Option<Manager>>>>,
+}
+
+/// Keeps an image until its task has started.
+#[derive(Debug)]
+pub struct Reservation {
+    image: Digest,
+    reserved: Arc<Mutex<Vec<Digest>>>,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        let mut reserved = self.reserved.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(position) = reserved.iter().position(|it| *it == self.image) {
+            reserved.swap_remove(position);
+        }
+    }
+}
+
+impl Images {
+    pub fn new(state: &Path) -> Self {
+        Self {
+            state: state.to_owned(),
+            store: Arc::default(),
+            executor: Executor::new(shim(), state.join(TASKS)),
+            others: OtherNodes::default(),
+            reserved: Arc::default(),
+            registries: Settings::default(),
+            manager: Arc::default(),
+        }
+    }
+
+    /// Reaches registries like this.
+    pub fn with_registries(self, registries: Settings) -> Self {
+        Self { registries, ..self }
+    }
+
+    /// Keeps the images of this manager's services when the disk is short of space. Only the first call counts.
+    pub fn keep_for(&self, manager: watch::Receiver<Option<Manager>>) {
+        self.manager.get_or_init(|| manager);
+    }
+
+    /// The other nodes of the cluster.
+    pub const fn others(&self) -> &OtherNodes {
+        &self.others
+    }
+
+    /// The files of all images.
+    ///
+    /// # Errors
+    /// When the directory cannot be used.
+    pub fn store(&self) -> Result<Store, Error> {
+        let mut store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(store) = &*store {
+            return Ok(store.clone());
+        }
+        let opened = Store::open(&self.state.join(DIRECTORY))?;
+        *store = Some(opened.clone());
+        Ok(opened)
+    }
+
+    /// Pulls an image from its registry.
+    ///
+    /// # Errors
+    /// When the registry refuses or does not answer.
+    pub async fn pull(
+        &self,
+        name: &Name,
+        credentials: Option<&Credentials>,
+        progress: &(dyn Fn(Progress) + Send + Sync),
+    ) -> Result<Image, Error> {
+        let registry = Registry::new(self.store()?, self.registries.clone());
+        registry.pull(name, credentials, progress).await
+    }
+
+    /// Asks a registry whether it accepts a login.
+    ///
+    /// # Errors
+    /// When it does not, or does not answer.
+    pub async fn check_login(&self, registry: &str, login: &Credentials) -> Result<(), Error> {
+        let asked = Registry::new(self.store()?, self.registries.clone());
+        asked.check_login(registry, login).await
+    }
+
+    /// Uploads an image.
+    ///
+    /// # Errors
+    /// When the node does not have it, or the registry refuses.
+    pub async fn push(
+        &self,
+        name: &Name,
+        credentials: Option<&Credentials>,
+        progress: &(dyn Fn(Progress) + Send + Sync),
+    ) -> Result<Image, Error> {
+        let store = self.store()?;
+        let registry = Registry::new(store.clone(), self.registries.clone());
+        let digest = registry.push(name, credentials, progress).await?;
+        let found = blocking(move || store.image(&digest)).await?;
+        found.ok_or_else(|| Error::NotFound(name.short()))
+    }
+
+    /// Asks this leader for the images of other nodes from now on.
+    pub fn set_leader(&self, leader: (String, Tls)) {
+        self.others.set_leader(leader);
+    }
+
+    /// The name of an image with the digest that all tasks of a service get. An image that was loaded on a manager comes before
+    /// the registry's, and that before those of other nodes: a worker must not replace the image of a service. The name stays as
+    /// it is if no node and no registry knows it.
+    ///
+    /// # Errors
+    /// When the name cannot be one, or the store cannot be read.
+    pub async fn pin(
+        &self,
+        name: &str,
+        credentials: Option<&Credentials>,
+    ) -> Result<String, Error> {
+        let name: Name = name.parse()?;
+        if name.digest().is_some() {
+            return Ok(name.short());
+        }
+        let digest = match self.store()?.loaded(&name) {
+            Some(digest) => Some(digest),
+            None => self.look_up(&name, credentials).await?,
+        };
+        Ok(digest.map_or_else(|| name.short(), |digest| name.at(&digest).short()))
+    }
+
+    /// The result of [`pin`](Self::pin), if that needs neither the disk nor the network. This never blocks.
+    pub fn try_pin(&self, name: &str) -> Option<String> {
+        let name: Name = name.parse().ok()?;
+        if name.digest().is_some() {
+            return Some(name.short());
+        }
+        let digest = self.store.try_lock().ok()?.as_ref()?.loaded(&name)?;
+        Some(name.at(&digest).short())
+    }
+
+    /// The digest of an image that was not loaded on this node.
+    async fn look_up(
+        &self,
+        name: &Name,
+        credentials: Option<&Credentials>,
+    ) -> Result<Option<Digest>, Error> {
+        if let Some(loaded) = self.others.resolve(name, false).await {
+            return Ok(Some(loaded));
+        }
+        if let Some(newest) = self.newest(name, credentials).await {
+            return Ok(Some(newest));
+        }
+        let (store, wanted) = (self.store()?, name.clone());
+        match blocking(move || store.resolve(&wanted)).await? {
+            Some(pulled) => Ok(Some(pulled)),
+            None => Ok(self.others.resolve(name, true).await),
+        }
+    }
+
+    /// Media type and platforms of the image with this digest, as far as this node or the registry knows them.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn outline(
+        &self,
+        (name, digest): (&Name, &Digest),
+        credentials: Option<&Credentials>,
+    ) -> Result<Option<Outline>, Error> {
+        let store = self.store()?;
+        let read = || {
+            let (store, digest) = (store.clone(), digest.clone());
+            blocking(move || store.outline(&digest))
+        };
+        // `pin` has not asked the registry for such a name.
+        if name.digest().is_some() && !store.blob(digest).exists() {
+            self.newest(name, credentials).await;
+        }
+        let Some(outline) = read().await? else {
+            return Ok(None);
+        };
+        let registry = Registry::new(store.clone(), self.registries.clone());
+        // Without an answer the image is for all platforms.
+        let completing = registry.complete((name, &outline), credentials);
+        let _ = timeout(REGISTRY_TIMEOUT, completing).await;
+        read().await
+    }
+
+    /// The digest that a name stands for in its registry, if that answers in time.
+    async fn newest(&self, name: &Name, credentials: Option<&Credentials>) -> Option<Digest> {
+        let registry = Registry::new(self.store().ok()?, self.registries.clone());
+        match timeout(REGISTRY_TIMEOUT, registry.resolve(name, credentials)).await {
+            Ok(Ok(digest)) => Some(digest),
+            Ok(Err(error)) => {
+                let error = chain(&error);
+                info!(
+                    image = name.short(),
+                    error, "the registry does not know the image"
+                );
+                None
+            }
+            Err(_) => {
+                info!(image = name.short(), "the registry does not answer");
+                None
+            }
+        }
+    }
+
+    /// Makes an image ready for a container: copies it from another node or its registry if this node does not have it, and
+    /// extracts its layers.
+    ///
+    /// # Errors
+    /// When no node and no registry has the image, or it cannot be extracted.
+    pub async fn prepare(&self, container: &Container) -> Result<(Root, Reservation), Error> {
+        let name: Name = container.image.parse()?;
+        let credentials = container.login.as_ref().map(credentials);
+        let (image, reservation) = loop {
+            let image = self.fetch(&name, credentials.as_ref()).await?;
+            let reservation = self.reserve(&image.digest);
+            // It may have been removed before it was reserved.
+            let (store, digest) = (self.store()?, image.digest.clone());
+            if blocking(move || store.image(&digest)).await?.is_some() {
+                break (image, reservation);
+            }
+        };
+        Ok((self.extract(image).await?, reservation))
+    }
+
+    /// Finds an image in the cluster, or pulls it unless another node is doing that.
+    async fn fetch(&self, name: &Name, credentials: Option<&Credentials>) -> Result<Image, Error> {
+        /// Pulls of other nodes to wait for: they may fail, or be for another platform.
+        const MAX_WAITS: u32 = 3;
+        let (mut lease, mut waits) = (None, 0);
+        loop {
+            // Also with the lease: that of another node may have ended just before.
+            if let Some(image) = self.find(name, credentials).await? {
+                return Ok(image);
+            }
+            if lease.is_some() || waits == MAX_WAITS {
+                info!(image = name.short(), "pulling an image");
+                return self.pull(name, credentials, &|_| {}).await;
+            }
+            lease = self.others.lease(name).await;
+            waits += 1;
+        }
+    }
+
+    /// Removes unused images of services if the disk is short of space.
+    async fn make_room(&self) {
+        let images = self.clone();
+        let making_room = blocking(move || {
+            let kept = || Ok(&images.used()? | &images.of_services());
+            images.store()?.make_room(kept)
+        });
+        match making_room.await {
+            Ok(removed) => {
+                for name in removed {
+                    info!(
+                        image = name.short(),
+                        "an unused image is removed: the disk is nearly full"
+                    );
+                }
+            }
+            Err(error) => info!(error = chain(&error), "unused images stay"),
+        }
+    }
+
+    /// Makes the image of a container ready, which is kept as long as the container.
+    ///
+    /// # Errors
+    /// When it has gone all the same, or cannot be extracted.
+    pub async fn root(&self, digest: &str) -> Result<Root, Error> {
+        let gone = || Error::NotFound(digest.to_owned());
+        let wanted: Digest = digest.parse().map_err(|_| gone())?;
+        let store = self.store()?;
+        let image = blocking(move || store.image(&wanted)).await?;
+        self.extract(image.ok_or_else(gone)?).await
+    }
+
+    /// Extracts the layers of an image that have not been before.
+    ///
+    /// # Errors
+    /// When they cannot be.
+    pub async fn extract(&self, image: Image) -> Result<Root, Error> {
+        let store = self.store()?;
+        let root = blocking(move || {
+            Ok(Root {
+                names: store.unpack(&image)?,
+                layers: store.layers(),
+                image: image.digest,
+                defaults: image.defaults,
+            })
+        });
+        root.await
+    }
+
+    fn reserve(&self, image: &Digest) -> Reservation {
+        let mut reserved = self.reserved.lock().unwrap_or_else(PoisonError::into_inner);
+        reserved.push(image.clone());
+        Reservation {
+            image: image.clone(),
+            reserved: self.reserved.clone(),
+        }
+    }
+
+    /// Finds an image on this node, or copies it from another one.
+    pub async fn find(
+        &self,
+        name: &Name,
+        credentials: Option<&Credentials>,
+    ) -> Result<Option<Image>, Error> {
+        let (store, wanted) = (self.store()?, name.clone());
+        let own = blocking(move || match store.resolve(&wanted)? {
+            Some(digest) => store.image(&digest),
+            None => Ok(None),
+        });
+        if let Some(image) = own.await? {
+            return Ok(Some(image));
+        }
+        self.make_room().await;
+        let digest = match name.digest() {
+            Some(digest) => Some(digest),
+            None => self.elsewhere(name, credentials).await,
+        };
+        match digest {
+            Some(digest) => self.store()?.copy(name, &digest, &self.others).await,
+            None => Ok(None),
+        }
+    }
+
+    /// The digest that a name stands for outside this node: for an image that was loaded on a manager, in the registry, and on any
+    /// other node only if neither knows it. A worker must not choose what others run.
+    async fn elsewhere(&self, name: &Name, credentials: Option<&Credentials>) -> Option<Digest> {
+        if let Some(digest) = self.others.resolve(name, false).await {
+            return Some(digest);
+        }
+        match self.newest(name, credentials).await {
+            Some(digest) => Some(digest),
+            None => self.others.resolve(name, true).await,
+        }
+    }
+
+    /// On a manager, the images of all services and of their previous versions: no registry may have them.
+    fn of_services(&self) -> BTreeSet<Digest> {
+        let manager = self.manager.get().and_then(|it| it.borrow().clone());
+        let state = manager.map(|it| it.state()).unwrap_or_default();
+        let services = state.all::<control::Service>();
+        let specs = services.flat_map(|it| [&it.spec].into_iter().chain(it.previous.as_deref()));
+        let containers = specs.filter_map(|it| it.task.process.container.as_ref());
+        containers
+            .filter_map(|it| it.image.parse::<Name>().ok()?.digest())
+            .collect()
+    }
+
+    /// All images, once for each name. One whose name was removed or has moved on is there without, while a task uses it, or
+    /// it is among those `of_containers`. This blocks.
+    ///
+    /// # Errors
+    /// When the store or the tasks cannot be read.
+    pub fn list(
+        &self,
+        of_containers: BTreeSet<Digest>,
+    ) -> Result<Vec<(Option<Name>, Image)>, Error> {
+        let store = self.store()?;
+        let mut unnamed = of_containers;
+        unnamed.extend(self.executor.used_images().map_err(|_| Error::Tasks)?);
+        let mut all = Vec::new();
+        for (name, image) in store.list()? {
+            unnamed.remove(&image.digest);
+            all.push((Some(name), image));
+        }
+        let unnamed = unnamed.iter().filter_map(|it| store.image(it).ok()?);
+        all.extend(unnamed.map(|image| (None, image)));
+        Ok(all)
+    }
+
+    /// The digests of images that tasks use.
+    ///
+    /// # Errors
+    /// When the tasks cannot be listed.
+    pub fn used(&self) -> Result<BTreeSet<Digest>, Error> {
+        // A task that starts meanwhile is in one of both.
+        let reserved = self
+            .reserved
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let mut used = self.executor.used_images().map_err(|_| Error::Tasks)?;
+        used.extend(containers::used_images(&self.state).map_err(|_| Error::Tasks)?);
+        used.extend(reserved);
+        Ok(used)
+    }
+
+    /// Removes files that no image needs, and returns their size.
+    ///
+    /// # Errors
+    /// When something cannot be removed.
+    pub async fn collect(&self) -> Result<u64, Error> {
+        let (store, images) = (self.store()?, self.clone());
+        blocking(move || store.collect(|| images.used())).await
+    }
+}
+
+/// A login as registries take it.
+pub fn credentials(login: &RegistryLogin) -> Credentials {
+    Credentials {
+        user: login.user.clone(),
+        password: login.password.clone(),
+    }
+}
+
+/// Does what waits for the disk.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    let done = spawn_blocking(work).await;
+    done.unwrap_or(Err(Error::Layers("the work on an image has panicked")))
+}

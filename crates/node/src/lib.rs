@@ -1,0 +1,15 @@
+//! This node's tasks and standalone containers, with their images, volumes and local networks.
+//!
+//! `membership` passes the managers' assignment in, and `server` the requests of clients. The result
+//! is this node's part of the topology, for the [`agent`]. This crate knows neither HTTP nor Docker's types.
+#![forbid(unsafe_code)]
+
+pub mod agent;
+pub mod containers;
+pub mod events;
+pub mod gateway;
+pub mod host;
+pub mod images;
+pub mod other_nodes;
+pub mod spec;
+pub mod worker;

@@ -1,0 +1,285 @@
+//! Nodes of random sites form clusters with random networks. What managers decide is joined as the nodes would tell it,
+//! and whatever has no conflict has to work.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use control::ca::{CaKey, KeyId, Signer, Signing, Trust};
+use control::command::{self, CommandError};
+use control::{Cluster, Leader, Network, Origin, Transaction};
+use gossip::cluster::{Cluster as Joined, Owner, join};
+use gossip::{Rng, record};
+use ipnetwork::IpNetwork;
+use model::spec::{ClusterSpec, Mode, NetworkSpec, NetworkUse, PublishSpec, SubnetSpec};
+use model::{HostNetworks, NodeName, Place, Protocol, PublishMode, Returns, Sources};
+
+use super::*;
+use crate::gateway;
+use crate::worker::validated;
+
+const NOW: Time = Time(1_000_000);
+
+struct Site {
+    address: IpAddr,
+    host: HostNetworks,
+    /// The blocks by which its tasks leave it.
+    gateway: Vec<IpNetwork>,
+}
+
+struct Sites {
+    chance: Rng,
+    state: State,
+    index: u64,
+    leader: Leader,
+    nodes: BTreeMap<Id, Site>,
+}
+
+impl Sites {
+    fn create(seed: u64) -> Self {
+        let state = State::default();
+        let mut sites = Self {
+            chance: Rng::new(seed),
+            leader: Leader::new(&state),
+            state,
+            index: 0,
+            nodes: BTreeMap::new(),
+        };
+        let signer = Signer {
+            certificate: vec![1],
+            signing: Signing::Key(CaKey(vec![1])),
+            id: KeyId(vec![1]),
+            cross_signed: None,
+        };
+        let trust = Trust::new(signer, [1, 2]);
+        let cluster = Cluster::new(Id::new(9), ClusterSpec::default(), trust);
+        let (id, site) = (Id::new(1), sites.site());
+        let mut first = Node::new(id, NodeSpec::default(), NOW);
+        first.description = describe(id, &site);
+        let create = |draft: &mut Draft| command::create_cluster(draft, cluster, first);
+        sites.ask(create).unwrap();
+        sites.enter(id, site);
+        sites
+    }
+
+    fn ask<T>(
+        &mut self,
+        command: impl FnOnce(&mut Draft) -> Result<T, CommandError>,
+    ) -> Result<T, CommandError> {
+        let mut draft = Draft::new(&self.state, NOW, self.chance.number().into());
+        let answer = command(&mut draft)?;
+        if let Some(transaction) = draft.finish() {
+            self.apply(transaction);
+        }
+        self.decide();
+        Ok(answer)
+    }
+
+    fn apply(&mut self, transaction: Transaction) {
+        self.index += 1;
+        let events = self.state.apply(transaction, self.index).unwrap();
+        self.leader.handle_events(&events);
+    }
+
+    fn decide(&mut self) {
+        loop {
+            let chance = self.chance.number().into();
+            let Some(transaction) = self.leader.decide(&self.state, NOW, chance) else {
+                return;
+            };
+            self.apply(transaction);
+        }
+    }
+
+    /// A prefix of private addresses, each range as likely as another.
+    fn prefix(&mut self) -> IpNetwork {
+        let [a, b, c, d, ..] = self.chance.number().to_le_bytes();
+        let (address, least) = match a % 3 {
+            0 => ([10, b, c, d], 9),
+            1 => ([172, 16 + b % 16, c, d], 13),
+            _ => ([192, 168, c, d], 17),
+        };
+        let length = least + u8::try_from(self.chance.below(25 - usize::from(least))).unwrap();
+        let prefix = IpNetwork::new(address.into(), length).unwrap();
+        IpNetwork::new(prefix.network(), length).unwrap()
+    }
+
+    /// A host on a network of its own, with some routes, now and then to a whole range.
+    fn site(&mut self) -> Site {
+        let link = self.prefix();
+        let hosts = (1_usize << (32 - link.prefix())) - 2;
+        let place = 1 + u32::try_from(self.chance.below(hosts)).unwrap();
+        let IpNetwork::V4(subnet) = link else {
+            panic!("all prefixes are IPv4");
+        };
+        let address = Ipv4Addr::from(u32::from(subnet.network()) + place);
+        let address = IpAddr::V4(address);
+        let mut prefixes = vec![link, IpNetwork::from(address)];
+        for _ in 0..self.chance.below(4) {
+            prefixes.push(self.prefix());
+        }
+        if self.chance.once_in(6) {
+            prefixes.push("10.0.0.0/8".parse().unwrap());
+        }
+        Site {
+            address,
+            host: HostNetworks::new(prefixes),
+            gateway: Vec::new(),
+        }
+    }
+
+    fn enter(&mut self, id: Id, site: Site) {
+        let origin = Origin {
+            address: site.address,
+            authority: KeyId(vec![1]),
+        };
+        let description = describe(id, &site);
+        self.leader.handle_session(id, description, origin, NOW);
+        self.nodes.insert(id, site);
+        self.decide();
+        for id in self.nodes.keys().copied().collect::<Vec<_>>() {
+            let others = self.nodes.iter().filter(|(it, _)| **it != id);
+            let used =
+                others.flat_map(|(_, it)| it.gateway.iter().copied().chain([it.address.into()]));
+            let used: Vec<_> = used.collect();
+            let site = self.nodes.get_mut(&id).unwrap();
+            site.gateway = gateway::choose(&site.gateway, site.address, &used, &site.host);
+        }
+    }
+
+    fn step(&mut self, number: u64) {
+        match self.chance.below(4) {
+            0 | 1 => {
+                let (id, site) = (Id::new(u128::from(number) + 100), self.site());
+                if self.nodes.values().all(|it| it.address != site.address) {
+                    let add = |draft: &mut Draft| command::add_node(draft, id, Role::Worker);
+                    self.ask(add).unwrap();
+                    self.enter(id, site);
+                }
+            }
+            2 => self.create_network(number),
+            _ => self.create_service(number),
+        }
+    }
+
+    fn create_network(&mut self, number: u64) {
+        let subnet = self.prefix();
+        let asked = self.chance.once_in(3).then_some(SubnetSpec {
+            subnet,
+            range: None,
+        });
+        let spec = NetworkSpec {
+            name: format!("net-{number}").parse().unwrap(),
+            labels: [].into(),
+            subnets: asked.into_iter().collect(),
+            ipv6: self.chance.once_in(2),
+            internal: false,
+            attachable: false,
+            ingress: false,
+            mtu: None,
+            vni: None,
+            driver_options: model::spec::Labels::new(),
+        };
+        // That a subnet is taken is said at once.
+        drop(self.ask(|draft| command::create_network(draft, spec)));
+    }
+
+    /// Makes a service with a task on each node, on any network or on none.
+    fn create_service(&mut self, number: u64) {
+        let name = format!("web-{number}").parse().unwrap();
+        let mut spec = ServiceSpec::new(name, &["serve"]);
+        spec.mode = Mode::Global;
+        let networks = self.state.all::<Network>().filter(|it| !it.spec.ingress);
+        let networks: Vec<Id> = networks.map(|it| it.id).collect();
+        let network = networks.get(self.chance.below(networks.len() + 1));
+        let uses = network.map(|network| NetworkUse {
+            network: *network,
+            aliases: Vec::new(),
+        });
+        spec.task.networks = uses.into_iter().collect();
+        spec.endpoint.ports = vec![PublishSpec {
+            published: None,
+            target: 80.try_into().unwrap(),
+            protocol: Protocol::Tcp,
+            mode: PublishMode::Ingress,
+            balancing: balancing(),
+            returns: Returns::Via,
+            from: Sources::default(),
+        }];
+        self.ask(|draft| command::create_service(draft, spec))
+            .unwrap();
+    }
+
+    /// The nodes that can take part: those that joined when no network in use had their address. Others say so.
+    fn working(&self) -> impl Iterator<Item = (Id, &Site)> {
+        let has = |site: &Site| {
+            let mut subnets = self.state.all::<Network>().flat_map(|it| &it.subnets);
+            subnets.any(|it| it.contains(site.address))
+        };
+        let nodes = self.nodes.iter().filter(move |(_, site)| !has(site));
+        nodes.map(|(id, site)| (*id, site))
+    }
+
+    /// The cluster as nodes describe it together.
+    fn joined(&self) -> Joined {
+        let records = self.working().map(|(id, site)| {
+            let assignment = Assignment::of(&self.state, id);
+            let mut part = part::part(&assignment, |_| TaskState::Running, &name(id));
+            gateway::put(&mut part, &site.gateway);
+            let node: NodeName = name(id).parse().unwrap();
+            let place = Place {
+                node: node.clone(),
+                address: site.address,
+            };
+            let own = validated(part, &place).unwrap();
+            (node, record::cut(own))
+        });
+        let records: BTreeMap<_, _> = records.collect();
+        let owners = records.iter().map(|(name, records)| Owner {
+            name,
+            dead_since: None,
+            told: None,
+            records: records
+                .iter()
+                .map(|(key, body)| (key.as_str(), body))
+                .collect(),
+        });
+        join(&owners.collect::<Vec<_>>(), 4789.try_into().unwrap())
+    }
+
+    fn check(&self) {
+        let joined = self.joined();
+        assert_eq!(joined.refusals, []);
+        let working: Vec<Id> = self.working().map(|(id, _)| id).collect();
+        assert_eq!(joined.topology.nodes.len(), working.len());
+        let tasks = self.state.all::<Task>();
+        let tasks = tasks.filter(|it| it.node.is_some_and(|node| working.contains(&node)));
+        assert_eq!(joined.topology.tasks.len(), tasks.count());
+        let networks = self.state.all::<Network>();
+        let lacking: Vec<_> = networks.filter(|it| it.subnets.is_empty()).collect();
+        assert!(lacking.is_empty(), "{lacking:?}");
+    }
+}
+
+fn name(id: Id) -> String {
+    format!("n{}", id.get())
+}
+
+fn describe(id: Id, site: &Site) -> Description {
+    let description = Description {
+        hostname: name(id),
+        ..Description::default()
+    };
+    description.reporting(&site.host, "")
+}
+
+#[test]
+fn nodes_of_any_site_work_together_unless_a_network_in_use_has_their_address() {
+    for seed in 0..150 {
+        println!("seed {seed}");
+        let mut sites = Sites::create(seed);
+        for number in 0..12 {
+            sites.step(number);
+            sites.check();
+        }
+    }
+}

@@ -1,0 +1,73 @@
+use api::{DnsAnswer, DnsCounts, DnsQuestion, DnsRecord, DnsStatus};
+use axum::Json;
+use axum::extract::{Query, State};
+use dns::question::TextAnswer;
+
+use super::endpoint;
+use super::refusal::Refusal;
+use crate::Handle;
+use dns::server::Unresolved;
+
+/// The type of record that is asked for unless another is named.
+const USUAL: &str = "A";
+
+pub(super) async fn counts(State(agent): State<Handle>) -> Json<DnsCounts> {
+    let counts = agent.names.counts();
+    let refused = counts.refused.into_iter();
+    Json(DnsCounts {
+        answered: counts.answered,
+        forwarded: counts.forwarded,
+        refused: refused.map(|(it, count)| (it.to_owned(), count)).collect(),
+    })
+}
+
+pub(super) async fn show(
+    State(agent): State<Handle>,
+    Query(question): Query<DnsQuestion>,
+) -> Result<Json<DnsAnswer>, Refusal> {
+    let from = match &question.from[..] {
+        "" => String::new(),
+        wanted => endpoint::named(&agent, wanted).await?.name,
+    };
+    let kind = match &question.r#type[..] {
+        "" => USUAL,
+        kind => kind,
+    };
+    let told = agent
+        .names
+        .resolve(&question.name, kind, from.parse().ok().as_ref());
+    let told = told.map_err(|error| match error {
+        Unresolved::NothingInForce => Refusal::NoTopology(error.to_string()),
+        Unresolved::BadQuestion => Refusal::Unusable(error.to_string()),
+        Unresolved::UnknownEndpoint => Refusal::NotFound {
+            noun: "endpoint",
+            name: from.clone(),
+        },
+    })?;
+    Ok(Json(DnsAnswer {
+        status: told.as_ref().map_or(DnsStatus::Forwarded, status),
+        records: told.map(records).unwrap_or_default(),
+        name: question.name,
+        r#type: kind.to_owned(),
+        from,
+    }))
+}
+
+const fn status(told: &TextAnswer) -> DnsStatus {
+    match told.code {
+        0 => DnsStatus::NoError,
+        2 => DnsStatus::ServFail,
+        3 => DnsStatus::NxDomain,
+        _ => DnsStatus::Refused,
+    }
+}
+
+fn records(told: TextAnswer) -> Vec<DnsRecord> {
+    let record = |line: dns::question::Line| DnsRecord {
+        name: line.name,
+        ttl: line.ttl,
+        r#type: line.kind,
+        data: line.data,
+    };
+    told.records.into_iter().map(record).collect()
+}

@@ -1,0 +1,542 @@
+//! Images of this node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read, Write};
+
+use api::body::Channel;
+use api::cluster::Reference;
+use api::{
+    BlobProgress, ErrorBody, Image, ImageOutline, ImagePull, ImageStep, ImageTag, Pruned,
+    PullEvent, RegistryCheck,
+};
+use axum::Json;
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use http_body_util::BodyExt as _;
+use images::{Credentials, Digest, Name, ProcessDefaults};
+use serde::Deserialize;
+use tokio::runtime::Handle as Runtime;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+
+use super::managed::read;
+use super::refusal::Refusal;
+use crate::Handle;
+use model::chain;
+use node::images::blocking;
+
+/// Parts of a stream that may wait.
+const QUEUE: usize = 16;
+/// Events that may wait for a client.
+const EVENTS: usize = 1024;
+
+type Answer<T> = Result<Json<T>, Refusal>;
+
+pub(super) async fn list(State(agent): State<Handle>) -> Answer<Vec<Image>> {
+    let all = blocking(move || all(&agent)).await?;
+    let shared = shared_blobs(&all);
+    let mut images: BTreeMap<String, Image> = BTreeMap::new();
+    for (name, found) in all {
+        let entry = images.entry(found.digest.to_string());
+        let entry = entry.or_insert_with(|| Image {
+            layers: Vec::new(),
+            history: Vec::new(),
+            shared_layers: found
+                .layers
+                .iter()
+                .filter(|it| shared.contains(&it.blob))
+                .map(|it| (it.blob.to_string(), it.size))
+                .collect(),
+            ..image(found, Vec::new())
+        });
+        entry.names.extend(name.map(|it| it.short()));
+    }
+    let mut images: Vec<_> = images.into_values().collect();
+    images.sort_by(|one, other| one.names.cmp(&other.names));
+    Ok(Json(images))
+}
+
+/// Blobs of layers that belong to more than one image.
+fn shared_blobs(all: &[(Option<Name>, images::Image)]) -> BTreeSet<Digest> {
+    let (mut owners, mut shared) = (BTreeMap::new(), BTreeSet::new());
+    for (_, image) in all {
+        for layer in &image.layers {
+            if *owners.entry(&layer.blob).or_insert(&image.digest) != &image.digest {
+                shared.insert(layer.blob.clone());
+            }
+        }
+    }
+    shared
+}
+
+pub(super) async fn show(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<Image> {
+    Ok(Json(find(&agent, name).await?))
+}
+
+/// All images, with those of containers that have lost their names. This blocks.
+fn all(agent: &Handle) -> Result<Vec<(Option<Name>, images::Image)>, images::Error> {
+    let containers = agent.containers.list().into_iter();
+    let used = containers.filter_map(|it| it.record().image.parse().ok());
+    agent.images.list(used.collect())
+}
+
+/// One of [`all`], by name or ID. This blocks.
+fn one(agent: &Handle, text: &str) -> Result<images::Image, images::Error> {
+    match agent.images.store()?.find(text) {
+        Err(error @ images::Error::NotFound(_)) => {
+            let mut images = all(agent)?.into_iter().map(|(_, image)| image);
+            images.find(|it| it.has_id(text)).ok_or(error)
+        }
+        found => found,
+    }
+}
+
+async fn find(agent: &Handle, name: String) -> Result<Image, Refusal> {
+    let (store, agent) = (agent.images.store()?, agent.clone());
+    let found = blocking(move || {
+        let found = one(&agent, &name)?;
+        let names = store.list()?.into_iter();
+        let names = names.filter(|(_, image)| image.digest == found.digest);
+        let names = names.map(|(name, _)| name.short()).collect();
+        Ok(image(found, names))
+    });
+    Ok(found.await?)
+}
+
+pub(super) async fn pull(State(agent): State<Handle>, body: Bytes) -> Result<Response, Refusal> {
+    transfer(agent, &body, Direction::Pull)
+}
+
+pub(super) async fn push(State(agent): State<Handle>, body: Bytes) -> Result<Response, Refusal> {
+    transfer(agent, &body, Direction::Push)
+}
+
+pub(super) async fn check_login(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
+    let RegistryCheck { registry, login } = read(&body)?;
+    let login = Credentials {
+        user: login.user,
+        password: login.password,
+    };
+    agent.images.check_login(&registry, &login).await?;
+    Ok(Json(Reference { id: registry }))
+}
+
+pub(super) async fn digest(State(agent): State<Handle>, body: Bytes) -> Answer<ImageOutline> {
+    let wanted: ImagePull = read(&body)?;
+    let login = credentials(&wanted);
+    let parse = |text: &str| text.parse::<Name>().map_err(images::Error::from);
+    let name = parse(&wanted.name)?;
+    let pinned = agent.images.pin(&wanted.name, login.as_ref()).await?;
+    let digest = parse(&pinned)?.digest();
+    let digest = digest.ok_or(images::Error::NotFound(wanted.name))?;
+    let outline = agent.images.outline((&name, &digest), login.as_ref());
+    let outline = outline.await?.map(|it| ImageOutline {
+        id: String::new(),
+        media_type: it.media_type,
+        size: it.size,
+        platforms: it.platforms.iter().map(ToString::to_string).collect(),
+    });
+    Ok(Json(ImageOutline {
+        id: digest.to_string(),
+        ..outline.unwrap_or_default()
+    }))
+}
+
+fn credentials(wanted: &ImagePull) -> Option<Credentials> {
+    (!wanted.user.is_empty()).then(|| Credentials {
+        user: wanted.user.clone(),
+        password: wanted.password.clone(),
+    })
+}
+
+/// Whether an image comes from its registry or goes there.
+enum Direction {
+    Pull,
+    Push,
+}
+
+/// Pulls or pushes an image; the response is its progress.
+fn transfer(agent: Handle, body: &Bytes, direction: Direction) -> Result<Response, Refusal> {
+    let wanted: ImagePull = read(body)?;
+    let name: Name = wanted.name.parse().map_err(images::Error::from)?;
+    let credentials = credentials(&wanted);
+    let (mut parts, body) = Channel::<Bytes>::new(QUEUE);
+    let (events, mut queue) = mpsc::channel(EVENTS);
+    tokio::spawn(async move {
+        let progress = |now: images::Progress| {
+            let event = PullEvent::Progress(BlobProgress {
+                blob: now.blob.to_string(),
+                done: now.done,
+                total: now.total,
+            });
+            // A slow client sees fewer steps.
+            let _ = events.try_send(event);
+        };
+        let done = async {
+            let (images, credentials) = (&agent.images, credentials.as_ref());
+            let short = name.short();
+            let emit_transfer = |action| {
+                let events = agent.containers.events();
+                events.object("image", action, (&short, &short));
+            };
+            let image = match direction {
+                Direction::Pull if wanted.is_copy => {
+                    let found = images.find(&name, credentials).await?;
+                    found.ok_or_else(|| images::Error::NotFound(name.short()))?
+                }
+                Direction::Pull => images.pull(&name, credentials, &progress).await?,
+                Direction::Push => {
+                    let image = images.push(&name, credentials, &progress).await?;
+                    emit_transfer("push");
+                    return Ok(image);
+                }
+            };
+            // Its first container starts at once.
+            images.extract(image.clone()).await?;
+            emit_transfer("pull");
+            Ok::<_, images::Error>(image)
+        };
+        let last = match done.await {
+            Ok(it) => PullEvent::Done(Box::new(image(it, vec![name.short()]))),
+            Err(error) => PullEvent::Failed(ErrorBody {
+                message: chain(&error),
+            }),
+        };
+        // The client may have gone; the image stays.
+        let _ = events.send(last).await;
+    });
+    tokio::spawn(async move {
+        while let Some(event) = queue.recv().await {
+            // An event always has a JSON form.
+            let mut line = serde_json::to_vec(&event).unwrap_or_default();
+            line.push(b'\n');
+            if parts.send_data(line.into()).await.is_err() {
+                return;
+            }
+        }
+    });
+    Ok(Response::new(Body::new(body)))
+}
+
+/// Reads the body of a request on another thread.
+struct BodyReader {
+    parts: mpsc::Receiver<io::Result<Bytes>>,
+    part: Bytes,
+}
+
+impl Read for BodyReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.part.is_empty() {
+            match self.parts.blocking_recv() {
+                Some(part) => self.part = part?,
+                None => return Ok(0),
+            }
+        }
+        let count = buffer.len().min(self.part.len());
+        buffer[..count].copy_from_slice(&self.part.split_to(count));
+        Ok(count)
+    }
+}
+
+/// Gives the body of a request to `work` on another thread.
+async fn receive<T: Send + 'static>(
+    mut body: Body,
+    work: impl FnOnce(BodyReader) -> Result<T, images::Error> + Send + 'static,
+) -> Result<T, Refusal> {
+    let (sender, parts) = mpsc::channel(QUEUE);
+    let reader = BodyReader {
+        parts,
+        part: Bytes::new(),
+    };
+    let working = spawn_blocking(move || work(reader));
+    while let Some(frame) = body.frame().await {
+        let part = frame.map(|frame| frame.into_data().unwrap_or_default());
+        // When the work has ended, the client still sends: it reads the answer only after that.
+        let is_over = part.is_err();
+        let _ = sender.send(part.map_err(io::Error::other)).await;
+        if is_over {
+            break;
+        }
+    }
+    drop(sender);
+    let done = working.await;
+    Ok(done.map_err(|error| Refusal::Failed(error.to_string()))??)
+}
+
+pub(super) async fn load(State(agent): State<Handle>, body: Body) -> Answer<Vec<Image>> {
+    let store = agent.images.store()?;
+    let loaded = receive(body, move |archive| store.load(archive)).await?;
+    let images = loaded
+        .into_iter()
+        .map(|(name, it)| image(it, vec![name.short()]));
+    let images: Vec<_> = images.collect();
+    images.iter().for_each(|it| emit(&agent, "load", it));
+    Ok(Json(images))
+}
+
+/// Notes what has happened to an image.
+fn emit(agent: &Handle, action: &str, image: &Image) {
+    let name = image.names.first().map_or("", String::as_str);
+    let events = agent.containers.events();
+    events.object("image", action, (&image.id, name));
+}
+
+/// The name and the settings of an image that is to be made of an archive.
+fn read_import(query: Vec<(String, String)>) -> Result<(Option<Name>, ProcessDefaults), Refusal> {
+    let (mut name, mut defaults) = (None, ProcessDefaults::default());
+    for (key, value) in query {
+        match key.as_str() {
+            "name" => name = Some(value.parse::<Name>().map_err(images::Error::from)?),
+            "change" => defaults.follow(&value)?,
+            _ => {}
+        }
+    }
+    if name.as_ref().is_some_and(|it| it.digest().is_some()) {
+        let text = "a new image is named without a digest";
+        return Err(Refusal::Unusable(text.to_owned()));
+    }
+    Ok((name, defaults))
+}
+
+pub(super) async fn import(
+    State(agent): State<Handle>,
+    Query(query): Query<Vec<(String, String)>>,
+    body: Body,
+) -> Answer<Image> {
+    let store = agent.images.store()?;
+    let (name, defaults) = match read_import(query) {
+        Ok(wanted) => wanted,
+        Err(refusal) => {
+            // The client reads the answer when it has sent the archive.
+            receive(body, |mut archive| {
+                io::copy(&mut archive, &mut io::sink()).map_err(images::Error::ReadArchive)
+            })
+            .await?;
+            return Err(refusal);
+        }
+    };
+    let importing = receive(body, move |archive| store.import(name, &defaults, archive));
+    let (name, found) = importing.await?;
+    let made = image(found, vec![name.short()]);
+    emit(&agent, "import", &made);
+    Ok(Json(made))
+}
+
+/// Sends what is written to it as the body of a response.
+struct BodyWriter {
+    parts: api::body::Sender<Bytes, io::Error>,
+    runtime: Runtime,
+}
+
+impl Write for BodyWriter {
+    fn write(&mut self, part: &[u8]) -> io::Result<usize> {
+        let sent = self.parts.send_data(Bytes::copy_from_slice(part));
+        let sent = self.runtime.block_on(sent);
+        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(part.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+pub(super) async fn save(
+    State(agent): State<Handle>,
+    Query(query): Query<Vec<(String, String)>>,
+) -> Result<Response, Refusal> {
+    let store = agent.images.store()?;
+    let names = query
+        .into_iter()
+        .filter(|(key, _)| key == "name")
+        .map(|(_, name)| name);
+    let names: Vec<_> = names.collect();
+    if names.is_empty() {
+        return Err(Refusal::Unusable(
+            "name is missing: the image to save".to_owned(),
+        ));
+    }
+    let (found, images) = blocking(move || {
+        let find = |name: &String| {
+            let is_name = |it: &Name| it.digest().is_none();
+            let named = name.parse().ok().filter(is_name);
+            let named = named.filter(|it| store.resolve(it).is_ok_and(|it| it.is_some()));
+            Ok((named, one(&agent, name)?))
+        };
+        let images = names
+            .iter()
+            .map(find)
+            .collect::<Result<Vec<_>, images::Error>>()?;
+        Ok((store, images))
+    })
+    .await?;
+    let (parts, body) = Channel::new(QUEUE);
+    let runtime = Runtime::current();
+    spawn_blocking(move || {
+        let writer = io::BufWriter::with_capacity(1 << 18, BodyWriter { parts, runtime });
+        if let Err(error) = found.save(&images, writer) {
+            // The client sees that the archive has no end.
+            tracing::warn!(error = chain(&error), "an archive of images is incomplete");
+        }
+    });
+    Ok(Response::new(Body::new(body)))
+}
+
+pub(super) async fn tag(
+    State(agent): State<Handle>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Answer<Image> {
+    let ImageTag { name: new } = read(&body)?;
+    let new: Name = new.parse().map_err(images::Error::from)?;
+    if new.digest().is_some() {
+        let text = "refusing to create a tag with a digest reference";
+        return Err(Refusal::Unusable(text.to_owned()));
+    }
+    let store = agent.images.store()?;
+    let (node, old, short) = (agent.clone(), name.clone(), new.short());
+    blocking(move || store.tag(&new, &one(&node, &old)?.digest)).await?;
+    let found = find(&agent, name).await?;
+    let events = agent.containers.events();
+    events.object("image", "tag", (&found.id, &short));
+    Ok(Json(found))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Removal {
+    #[serde(default)]
+    force: bool,
+}
+
+/// Refuses to remove an image that is still needed under this name.
+async fn check_removal(agent: &Handle, name: &str) -> Result<(), Refusal> {
+    let found = find(agent, name.to_owned()).await?;
+    let is_name = found.names.iter().any(|it| {
+        let wanted = name.parse::<Name>();
+        wanted.is_ok_and(|wanted| wanted.short() == *it)
+    });
+    if found.names.len() > 1 {
+        if is_name {
+            return Ok(());
+        }
+        let text = format!(
+            "conflict: unable to delete {name} (must be forced) - image is referenced in multiple repositories"
+        );
+        return Err(Refusal::InUse(text));
+    }
+    let Some(user) = super::local::user_of(agent, &found.digest) else {
+        return Ok(());
+    };
+    let what = if is_name {
+        format!("remove repository reference \"{name}\" (must force)")
+    } else {
+        format!("delete {name} (must be forced)")
+    };
+    let text =
+        format!("conflict: unable to {what} - container {user} is using its referenced image");
+    Err(Refusal::InUse(text))
+}
+
+pub(super) async fn remove(
+    State(agent): State<Handle>,
+    Path(name): Path<String>,
+    Query(removal): Query<Removal>,
+) -> Answer<Pruned> {
+    if !removal.force {
+        check_removal(&agent, &name).await?;
+    }
+    let store = agent.images.store()?;
+    let removed = name.clone();
+    let removing = blocking(move || {
+        if let Ok(name) = name.parse::<Name>()
+            && store.untag(&name).is_ok()
+        {
+            return Ok(());
+        }
+        // An ID stands for the image with all its names.
+        let image = store.find(&name)?;
+        for (name, other) in store.list()? {
+            if other.id == image.id {
+                store.untag(&name)?;
+            }
+        }
+        Ok(())
+    });
+    removing.await?;
+    let events = agent.containers.events();
+    events.object("image", "untag", (&removed, &removed));
+    let freed = match agent.images.collect().await {
+        // The next removal takes the files.
+        Err(images::Error::Busy) => 0,
+        freed => freed?,
+    };
+    Ok(Json(Pruned { freed }))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Prune {
+    #[serde(default)]
+    all: bool,
+}
+
+pub(super) async fn prune(
+    State(agent): State<Handle>,
+    Query(query): Query<Prune>,
+) -> Answer<Pruned> {
+    if query.all {
+        let (store, used) = (agent.images.store()?, agent.images.used()?);
+        let removing = blocking(move || {
+            let all = store.list()?.into_iter();
+            let mut unused = all.filter(|(_, image)| !used.contains(&image.digest));
+            unused.try_for_each(|(name, _)| store.untag(&name))
+        });
+        removing.await?;
+    }
+    let freed = agent.images.collect().await?;
+    Ok(Json(Pruned { freed }))
+}
+
+pub(super) fn image(image: images::Image, names: Vec<String>) -> Image {
+    let size = image.size();
+    let mut sizes = image.layers.iter().map(|layer| layer.size);
+    let history = image.history.into_iter().map(|step| ImageStep {
+        created: step.created,
+        command: step.created_by.unwrap_or_default(),
+        comment: step.comment.unwrap_or_default(),
+        size: if step.empty_layer {
+            0
+        } else {
+            sizes.next().unwrap_or_default()
+        },
+    });
+    let history = history.collect();
+    let defaults = image.defaults;
+    let keys = |map: Option<BTreeMap<String, serde_json::Value>>| {
+        map.unwrap_or_default().into_keys().collect()
+    };
+    Image {
+        id: image.id.to_string(),
+        names,
+        digest: image.digest.to_string(),
+        created: image.created,
+        size,
+        platform: image.platform.to_string(),
+        entrypoint: defaults.entrypoint.unwrap_or_default(),
+        command: defaults.cmd.unwrap_or_default(),
+        environment: defaults.env.unwrap_or_default(),
+        user: defaults.user,
+        directory: defaults.working_dir,
+        ports: keys(defaults.exposed_ports),
+        volumes: keys(defaults.volumes),
+        labels: defaults.labels.unwrap_or_default(),
+        stop_signal: defaults.stop_signal,
+        layers: image
+            .layers
+            .iter()
+            .map(|it| it.content.to_string())
+            .collect(),
+        history,
+        shared_layers: BTreeMap::new(),
+    }
+}

@@ -1,0 +1,139 @@
+//! Files of containers, as tar archives.
+
+use api::FileStat;
+use api::body::Channel;
+use api::cluster::Reference;
+use axum::Json;
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use http_body_util::BodyExt as _;
+use model::Id;
+use runtime::FilesError;
+use serde::Deserialize;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
+
+use super::Answer;
+use crate::Handle;
+use crate::refusal::Refusal;
+use node::containers::{ContainerError, OpenFiles};
+
+/// Size of the parts of an archive.
+const STEP: usize = 64 << 10;
+/// Parts that may wait for the client.
+const QUEUE: usize = 4;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Place {
+    path: String,
+}
+
+/// Name and ID of a container, or of that of a task, and its files.
+async fn open(agent: &Handle, name: &str) -> Result<((String, Id), OpenFiles), Refusal> {
+    let container = match agent.containers.find(name) {
+        Err(ContainerError::NotFound(_)) => {
+            let (id, files) = agent.containers.task_files(name)?;
+            return Ok(((name.to_owned(), id), files));
+        }
+        found => found?,
+    };
+    let files = agent.containers.files(&container, true).await?;
+    Ok(((container.record().name, container.id), files))
+}
+
+fn failed(place: &Place, container: &str) -> impl Fn(FilesError) -> Refusal {
+    let (path, container) = (place.path.clone(), container.to_owned());
+    move |error| {
+        let path = path.clone();
+        let container = container.clone();
+        ContainerError::Files {
+            path,
+            container,
+            error,
+        }
+        .into()
+    }
+}
+
+pub(super) async fn stat(
+    State(agent): State<Handle>,
+    Path(name): Path<String>,
+    Query(place): Query<Place>,
+) -> Answer<FileStat> {
+    let ((container, _), open) = open(&agent, &name).await?;
+    let stat = open.files.stat(&place.path).await;
+    let stat = stat.map_err(failed(&place, &container))?;
+    Ok(Json(FileStat {
+        name: stat.name.to_string_lossy().into_owned(),
+        size: stat.size,
+        mode: stat.mode,
+        modified: stat.modified.into(),
+        target: stat.target.to_string_lossy().into_owned(),
+    }))
+}
+
+pub(super) async fn read(
+    State(agent): State<Handle>,
+    Path(name): Path<String>,
+    Query(place): Query<Place>,
+) -> Result<Response, Refusal> {
+    let ((container, _), open) = open(&agent, &name).await?;
+    // Report a missing path before the archive begins.
+    let stat = open.files.stat(&place.path).await;
+    stat.map_err(failed(&place, &container))?;
+    send(&place.path, &container, open)
+}
+
+/// Responds with an archive.
+pub(super) fn send(path: &str, container: &str, open: OpenFiles) -> Result<Response, Refusal> {
+    let packing = open.files.pack(path);
+    let path = path.to_owned();
+    let mut packing = packing.map_err(failed(&Place { path }, container))?;
+    let (mut parts, body) = Channel::<Bytes, std::io::Error>::new(QUEUE);
+    tokio::spawn(async move {
+        // Files that are mounted stay until the archive is complete.
+        let _open = open;
+        let Some(mut archive) = packing.stdout.take() else {
+            return;
+        };
+        loop {
+            let mut part = Vec::with_capacity(STEP);
+            match archive.read_buf(&mut part).await {
+                Ok(0) => break,
+                Ok(_) if parts.send_data(part.into()).await.is_ok() => {}
+                Ok(_) | Err(_) => return,
+            }
+        }
+        let ended = packing.wait_with_output().await;
+        if !ended.is_ok_and(|output| output.status.success()) {
+            // The client sees that the archive is cut off.
+            parts.abort(std::io::Error::other("the archive is not complete"));
+        }
+    });
+    Ok(Response::new(Body::new(body)))
+}
+
+pub(super) async fn write(
+    State(agent): State<Handle>,
+    Path(name): Path<String>,
+    Query(place): Query<Place>,
+    mut body: Body,
+) -> Answer<Reference> {
+    let ((container, id), open) = open(&agent, &name).await?;
+    let (mut sender, archive) = duplex(STEP);
+    let receive = async move {
+        while let Some(frame) = body.frame().await {
+            let part = frame.map_err(|error| FilesError::Failed(error.to_string()))?;
+            let part = part.into_data().unwrap_or_default();
+            if sender.write_all(&part).await.is_err() {
+                // The archive has ended, or its extraction has failed and reports the error.
+                break;
+            }
+        }
+        Ok(())
+    };
+    let (received, written) = tokio::join!(receive, open.files.unpack(&place.path, archive));
+    written.and(received).map_err(failed(&place, &container))?;
+    let id = id.container_id();
+    Ok(Json(Reference { id }))
+}

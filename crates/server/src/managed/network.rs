@@ -1,0 +1,173 @@
+use api::cluster::{Attaching, NetworkChange, NetworkSpec, Reference};
+use api::{Network, NetworkDetail, NetworkSettings};
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use control::command;
+use raft::Manager;
+
+use super::{Answer, OnManager, manager, read, reference, spec, task, timestamp};
+use crate::Handle;
+use crate::refusal::Refusal;
+
+pub(crate) async fn list(manager: Manager) -> Answer<Vec<Network>> {
+    let state = manager.latest().await?;
+    let networks = state.all::<control::Network>();
+    let mut networks: Vec<_> = networks.map(|it| network(&state, it).network).collect();
+    networks.sort_by(|first, second| first.name.cmp(&second.name));
+    Ok(Json(networks))
+}
+
+pub(crate) async fn show(manager: Manager, name: &str) -> Answer<NetworkDetail> {
+    let state = manager.latest().await?;
+    let found = state.find::<control::Network>(name)?;
+    Ok(Json(network(&state, &found)))
+}
+
+/// Makes a network of the cluster, or of this node.
+pub(crate) async fn create(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
+    let wanted: NetworkSpec = read(&body)?;
+    let is_taken = if wanted.local {
+        manager(&agent).is_ok_and(|it| it.state().named::<control::Network>(&wanted.name).is_some())
+    } else {
+        agent.containers.networks().contains_key(&wanted.name)
+    };
+    if is_taken {
+        let (kind, name) = (control::Kind::Network, wanted.name);
+        return Err(
+            raft::NotDone::Refused(control::Refusal::NameTaken { kind, name }.into()).into(),
+        );
+    }
+    if wanted.local {
+        let id = wanted.name.clone();
+        agent.containers.create_network(wanted).await?;
+        emit(&agent, "create", &id);
+        return Ok(Json(Reference { id }));
+    }
+    let manager = manager(&agent)?;
+    let wanted = spec::network(wanted)?;
+    let creating = manager.command(|draft| command::create_network(draft, wanted.clone()));
+    Ok(reference(creating.await?))
+}
+
+/// Notes what has happened to a network of this node.
+pub(crate) fn emit(agent: &Handle, action: &str, name: &str) {
+    let events = agent.containers.events();
+    events.object("network", action, (name, name));
+}
+
+/// Removes a network of this node, or of the cluster.
+pub(super) async fn remove(
+    State(agent): State<Handle>,
+    Path(name): Path<String>,
+) -> Answer<Reference> {
+    if agent.containers.remove_network(&name)? {
+        emit(&agent, "destroy", &name);
+        return Ok(Json(Reference { id: name }));
+    }
+    let manager = OnManager(manager(&agent)?);
+    super::remove::<control::Network>(manager, Path(name), command::remove_network).await
+}
+
+/// Gives a network other subnets, or switches its encryption.
+pub(super) async fn update(
+    OnManager(manager): OnManager,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Answer<Reference> {
+    let change: NetworkChange = read(&body)?;
+    let subnets = change.subnets.iter().map(|it| spec::subnet(*it));
+    let subnets: Vec<_> = subnets.collect();
+    let updating = manager.command(|draft| {
+        let id = draft.find::<control::Network>(&name)?.id;
+        if !subnets.is_empty() {
+            command::renumber_network(draft, id, &subnets)?;
+        }
+        if let Some(is_encrypted) = change.encrypted {
+            command::encrypt_network(draft, id, is_encrypted)?;
+        }
+        Ok(id)
+    });
+    Ok(reference(updating.await?))
+}
+
+/// Gives a node a place on a network; without a node this one.
+pub(super) async fn attach(
+    State(agent): State<Handle>,
+    OnManager(manager): OnManager,
+    body: Bytes,
+) -> Answer<Reference> {
+    let wanted: Attaching = read(&body)?;
+    let facts = agent.membership.as_ref().and_then(|it| it.status());
+    let own = facts.ok_or(Refusal::NoCluster)?.node;
+    let attaching = manager.command(|draft| {
+        let node = match &*wanted.node {
+            "" => own,
+            name => draft.find::<control::Node>(name)?.id,
+        };
+        let network = draft.find::<control::Network>(&wanted.network)?.id;
+        command::attach(draft, node, network, &wanted.name)
+    });
+    Ok(reference(attaching.await?))
+}
+
+pub(super) async fn detach(
+    OnManager(manager): OnManager,
+    Path(name): Path<String>,
+) -> Answer<Reference> {
+    let detaching = manager.command(|draft| command::detach(draft, &name));
+    Ok(reference(detaching.await?))
+}
+
+fn network(state: &control::State, network: &control::Network) -> NetworkDetail {
+    let is_there = |task: &control::Task| {
+        let mut places = task.attachments.iter();
+        !task.status.state.has_ended() && places.any(|it| it.network == network.id)
+    };
+    let tasks = state.all::<control::Task>().filter(|task| is_there(task));
+    let endpoint_list: Vec<_> = tasks.map(|it| task::name(state, it)).collect();
+    let uses = |service: &control::Service| {
+        let mut networks = service.spec.task.networks.iter();
+        let publishes = network.spec.ingress && service.spec.endpoint.needs_ingress();
+        publishes || networks.any(|it| it.network == network.id)
+    };
+    let services = state.all::<control::Service>().filter(|it| uses(it));
+    let service_list: Vec<_> = services.map(|it| it.spec.name.to_string()).collect();
+    let subnets = network.subnets.clone();
+    NetworkDetail {
+        network: Network {
+            id: network.id.to_string(),
+            cluster_id: None,
+            name: network.spec.name.to_string(),
+            vni: network.vni.map_or(0, model::Vni::get),
+            // As in every network, the first usable address is the network's own.
+            gateways: subnets.iter().filter_map(|it| it.iter().nth(1)).collect(),
+            subnets,
+            internal: network.spec.internal,
+            mtu: network.spec.mtu.map(u32::from),
+            encrypted: state.encrypts(network),
+            socket_lb: true,
+            endpoints: endpoint_list.len() as u64,
+            services: service_list.len() as u64,
+            settings: Some(NetworkSettings {
+                created: Some(timestamp(network.meta.created)),
+                labels: network.spec.labels.clone(),
+                ranges: network
+                    .spec
+                    .subnets
+                    .iter()
+                    .filter_map(|it| it.range)
+                    .collect(),
+                mtu: network.spec.mtu,
+                driver_options: network.spec.driver_options.clone(),
+                attachable: network.spec.attachable,
+                ingress: network.spec.ingress,
+                local: false,
+            }),
+        },
+        endpoint_list,
+        service_list,
+        encryption_pending: false,
+        encryption: None,
+    }
+}

@@ -1,0 +1,167 @@
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::cluster::{Change, Node, NodeSpec, Reference};
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use control::command::{self, Removal};
+use control::{NodeState, Reachability};
+use model::Id;
+use model::spec::Role;
+use raft::Manager;
+use tokio::time::sleep;
+
+use super::spec::{self, Same as _};
+use super::{Answer, OnManager, read, reference, timestamp};
+use crate::Handle;
+
+/// Longest wait for a node to take another role.
+const ROLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Node>> {
+    let state = manager.latest().await?;
+    let members = LogMembers::of(&manager);
+    let nodes = state.all::<control::Node>();
+    let mut nodes: Vec<_> = nodes.map(|it| node(&state, it, &members)).collect();
+    nodes.sort_by(|first, second| first.name.cmp(&second.name));
+    Ok(Json(nodes))
+}
+
+pub(super) async fn show(OnManager(manager): OnManager, Path(name): Path<String>) -> Answer<Node> {
+    let state = manager.latest().await?;
+    let found = state.find::<control::Node>(&name)?;
+    Ok(Json(node(&state, &found, &LogMembers::of(&manager))))
+}
+
+pub(super) async fn update(
+    State(agent): State<Handle>,
+    OnManager(manager): OnManager,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Answer<Reference> {
+    let change: Change<NodeSpec> = read(&body)?;
+    let wanted = spec::node(change.spec);
+    let updating = manager.command(|draft| {
+        let node = draft.find::<control::Node>(&name)?;
+        command::update_node(draft, node.id, change.version, wanted.clone())?;
+        Ok((node.id, node.spec.role))
+    });
+    let (id, former_role) = updating.await?;
+    if former_role != wanted.role {
+        let mut own = agent.manager.clone();
+        // The change goes on without this request.
+        tokio::select! {
+            () = wait_for_role(&manager, id) => {}
+            _ = own.wait_for(Option::is_none) => {}
+            () = sleep(ROLE_TIMEOUT) => {}
+        }
+    }
+    Ok(reference(id))
+}
+
+/// Returns when a promoted node counts for the quorum, or a demoted one has left the log. A promoted node
+/// that is not ready is not waited for.
+async fn wait_for_role(manager: &Manager, id: Id) {
+    let is_pending = |node: &control::Node| match (node.spec.role, &node.manager) {
+        (Role::Manager, Some(it)) if manager.voters().contains(&it.raft) => false,
+        (Role::Manager, _) => node.status.state == NodeState::Ready,
+        (Role::Worker, _) => node.role != Role::Worker,
+    };
+    let mut index = 0;
+    while manager.state().get(id).is_some_and(|it| is_pending(it)) {
+        index = manager.changed(index).await;
+    }
+}
+
+pub(super) async fn remove(
+    OnManager(manager): OnManager,
+    Path(name): Path<String>,
+) -> Answer<Reference> {
+    take_out(manager, &name, Removal::Down).await
+}
+
+pub(super) async fn force_remove(
+    OnManager(manager): OnManager,
+    Path(name): Path<String>,
+) -> Answer<Reference> {
+    take_out(manager, &name, Removal::Forced).await
+}
+
+async fn take_out(manager: Manager, name: &str, removal: Removal) -> Answer<Reference> {
+    let removing = manager.command(|draft| {
+        let id = draft.find::<control::Node>(name)?.id;
+        command::remove_node(draft, id, removal)?;
+        Ok(id)
+    });
+    Ok(reference(removing.await?))
+}
+
+/// Members of the Raft log.
+struct LogMembers {
+    leader: Option<u64>,
+    voters: BTreeSet<u64>,
+}
+
+impl LogMembers {
+    fn of(manager: &Manager) -> Self {
+        Self {
+            leader: manager.leader(),
+            voters: manager.voters(),
+        }
+    }
+
+    /// Swarm's manager status. A learner does not count towards the quorum yet.
+    fn status(&self, manager: &control::Manager) -> &'static str {
+        match manager.reachability {
+            _ if self.leader == Some(manager.raft) => "leader",
+            Reachability::Unreachable => "unreachable",
+            Reachability::Reachable if self.voters.contains(&manager.raft) => "reachable",
+            Reachability::Reachable | Reachability::Unknown => "unknown",
+        }
+    }
+}
+
+fn node(state: &control::State, node: &control::Node, members: &LogMembers) -> Node {
+    let what = &node.description;
+    let problem = what
+        .tunnel_problem()
+        .filter(|_| state.all::<control::Network>().any(|it| state.encrypts(it)));
+    let problem = problem
+        .map(|it| format!("cannot encrypt: {it}"))
+        .unwrap_or_default();
+    let messages = [node.advice(state), node.status.message.clone(), problem].into_iter();
+    let messages: Vec<_> = messages.filter(|it| !it.is_empty()).collect();
+    let host = what.host_networks().unwrap_or_default();
+    let state = match node.status.state {
+        NodeState::Unknown => "unknown",
+        NodeState::Ready => "ready",
+        NodeState::Down => "down",
+    };
+    let part = node.manager.as_ref().map(|it| members.status(it));
+    Node {
+        id: node.id.to_string(),
+        name: what.hostname.clone(),
+        version: node.meta.version,
+        spec: spec::wire_node(&node.spec),
+        role: node.role.same(),
+        state: state.to_owned(),
+        message: messages.join("; "),
+        since: timestamp(node.status.since),
+        address: node.status.address,
+        manager_status: part.unwrap_or_default().to_owned(),
+        platform: spec::platform(&what.platform),
+        nano_cpus: what.nano_cpus,
+        memory_bytes: what.memory_bytes,
+        engine_labels: what.plain_labels(),
+        host_networks: host.iter().collect(),
+        engine_version: what.version.clone(),
+        runtime: what.runtime().to_owned(),
+        manager_address: node
+            .manager
+            .as_ref()
+            .map_or_else(String::new, |it| it.address.clone()),
+        created: Some(timestamp(node.meta.created)),
+        updated: Some(timestamp(node.meta.updated)),
+    }
+}

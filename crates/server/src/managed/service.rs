@@ -1,0 +1,292 @@
+use api::cluster::{
+    Change, Reference, Scale, Service, ServicePort, ServiceSpec, ServiceVip, UpdateStatus,
+};
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{self, Path};
+use control::command::{self, Rollback};
+use control::{State, TaskState, UpdateState};
+use formats::Format;
+use model::spec::{Capabilities, Container, Mode};
+use raft::Manager;
+
+use super::spec::{self, Same as _};
+use super::{Answer, BadSpec, OnManager, own_ports, read, reference, timestamp};
+use crate::Handle;
+use crate::refusal::Refusal;
+use crate::server::run_on;
+
+/// First format in which mounts have labels for their volumes.
+const VOLUME_LABELS_SINCE: Format = Format::new(7);
+
+pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Service>> {
+    Ok(Json(all(&manager).await?))
+}
+
+pub(crate) async fn all(manager: &Manager) -> Result<Vec<Service>, Refusal> {
+    let state = manager.latest().await?;
+    let mut services: Vec<_> = state.all::<control::Service>().collect();
+    services.sort_by(|first, second| first.spec.name.cmp(&second.spec.name));
+    let services = services.into_iter();
+    Ok(services.map(|it| service(&state, it)).collect())
+}
+
+pub(super) async fn show(
+    OnManager(manager): OnManager,
+    Path(name): Path<String>,
+) -> Answer<Service> {
+    one(&manager, &name).await.map(Json)
+}
+
+pub(crate) async fn one(manager: &Manager, name: &str) -> Result<Service, Refusal> {
+    let state = manager.latest().await?;
+    let found = state.find::<control::Service>(name)?;
+    Ok(service(&state, &found))
+}
+
+/// Converts a client's spec, with the checks that need this node's settings.
+fn accept(
+    agent: &Handle,
+    state: &State,
+    wanted: &ServiceSpec,
+) -> Result<model::spec::ServiceSpec, Refusal> {
+    let mut spec = spec::service(state, wanted)?;
+    own_ports::check(agent, state, &spec)?;
+    // Every stack labels its volumes, and has to deploy during an upgrade, too.
+    if state.format() < VOLUME_LABELS_SINCE
+        && let Some(container) = &mut spec.task.process.container
+    {
+        container.clear_volume_labels();
+    }
+    Ok(spec)
+}
+
+/// Makes sure that services use networks of the cluster.
+async fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result<(), Refusal> {
+    if spec.task.networks.is_empty() {
+        return Ok(());
+    }
+    // The node's networks are locked while they are written to disk.
+    let containers = agent.containers.clone();
+    let own = run_on(&agent.runtime, async move { containers.networks() }).await;
+    let mut uses = spec.task.networks.iter();
+    match uses.find(|it| own.contains_key(&it.network)) {
+        Some(used) => Err(Refusal::Unusable(format!(
+            "network {} cannot be used with services. Only networks scoped to the swarm can be used, such as those created \
+             with the overlay driver.",
+            used.network
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Adds the digest to the name of the service's image.
+async fn pin(agent: &Handle, spec: &mut model::spec::ServiceSpec) -> Result<(), Refusal> {
+    let Some(container) = &mut spec.task.process.container else {
+        return Ok(());
+    };
+    if let Some(pinned) = agent.images.try_pin(&container.image) {
+        container.image = pinned;
+        return Ok(());
+    }
+    let (images, name) = (agent.images.clone(), container.image.clone());
+    let login = container.login.as_ref().map(node::images::credentials);
+    // Boxed: the state of a request to a registry would make the future of every caller large.
+    let pinning = Box::pin(async move { images.pin(&name, login.as_ref()).await });
+    container.image = run_on(&agent.runtime, pinning).await?;
+    Ok(())
+}
+
+/// Keeps the login for the registry unless there is another: clients do not get it back. Another registry does not get it either.
+fn keep_login(wanted: &mut model::spec::ServiceSpec, now: &model::spec::ServiceSpec) {
+    let registry = |container: &Container| {
+        let name = container.image.parse::<images::Name>().ok();
+        name.map(|it| it.registry().to_owned())
+    };
+    if let Some(now) = &now.task.process.container
+        && let Some(container) = &mut wanted.task.process.container
+        && container.login.is_none()
+        && registry(container) == registry(now)
+    {
+        container.login.clone_from(&now.login);
+    }
+}
+
+pub(super) async fn create(
+    extract::State(agent): extract::State<Handle>,
+    OnManager(manager): OnManager,
+    body: Bytes,
+) -> Answer<Reference> {
+    add(&agent, &manager, &read(&body)?).await.map(Json)
+}
+
+pub(crate) async fn add(
+    agent: &Handle,
+    manager: &Manager,
+    wanted: &ServiceSpec,
+) -> Result<Reference, Refusal> {
+    let task = &wanted.task;
+    // The log itself refuses a name that is taken.
+    let needs_others =
+        task.networks.len() + task.secrets.len() + task.configs.len() + wanted.ports.len() > 0;
+    let state = if needs_others || !manager.leads() {
+        manager.latest().await?
+    } else {
+        manager.state()
+    };
+    check_networks(agent, wanted).await?;
+    let mut wanted = accept(agent, &state, wanted)?;
+    drop(state);
+    pin(agent, &mut wanted).await?;
+    let creating = manager.command(|draft| command::create_service(draft, wanted.clone()));
+    Ok(reference(creating.await?).0)
+}
+
+pub(super) async fn update(
+    extract::State(agent): extract::State<Handle>,
+    OnManager(manager): OnManager,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Answer<Reference> {
+    let wanted = read(&body)?;
+    change(&agent, &manager, (&name, &wanted)).await.map(Json)
+}
+
+pub(crate) async fn change(
+    agent: &Handle,
+    manager: &Manager,
+    (name, change): (&str, &Change<ServiceSpec>),
+) -> Result<Reference, Refusal> {
+    let state = manager.latest().await?;
+    let found = state.find::<control::Service>(name)?;
+    let id = found.id;
+    check_networks(agent, &change.spec).await?;
+    let mut wanted = accept(agent, &state, &change.spec)?;
+    let task = &change.spec.task;
+    let now = found.spec.task.process.capabilities;
+    if task.cap_add.is_none() && task.cap_drop.is_none() {
+        wanted.task.process.capabilities = now;
+    } else if now == Capabilities::UNLIMITED {
+        // It has more than the default, which nothing has said before.
+        let drop = task.cap_drop.as_deref().unwrap_or_default();
+        let add = task.cap_add.as_deref().unwrap_or_default();
+        let changed = now.changed(add, drop).map_err(BadSpec::from)?;
+        wanted.task.process.capabilities = changed;
+    }
+    keep_login(&mut wanted, &found.spec);
+    pin(agent, &mut wanted).await?;
+    let updating = manager.command(|draft| {
+        let (version, spec) = (change.version, wanted.clone());
+        command::update_service(draft, id, version, spec, Rollback::None)
+    });
+    updating.await?;
+    Ok(reference(id).0)
+}
+
+pub(super) async fn scale(
+    OnManager(manager): OnManager,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Answer<Reference> {
+    let Scale { replicas } = read(&body)?;
+    let state = manager.latest().await?;
+    let found = state.find::<control::Service>(&name)?;
+    let mode = match found.spec.mode {
+        Mode::Replicated { .. } => Mode::Replicated { replicas },
+        Mode::ReplicatedJob { concurrent, .. } => Mode::ReplicatedJob {
+            concurrent,
+            total: replicas,
+        },
+        Mode::Global | Mode::GlobalJob => {
+            let text = "scale can only be used with replicated or replicated-job mode";
+            return Err(Refusal::Unusable(text.to_owned()));
+        }
+    };
+    let scaling = manager.command(|draft| {
+        let now = draft.find::<control::Service>(&found.id.to_string())?;
+        let mut spec = now.spec.clone();
+        spec.mode = mode;
+        command::update_service(draft, now.id, now.meta.version, spec, Rollback::None)
+    });
+    scaling.await?;
+    Ok(reference(found.id))
+}
+
+pub(super) async fn roll_back(
+    OnManager(manager): OnManager,
+    Path(name): Path<String>,
+) -> Answer<Reference> {
+    let going_back = manager.command(|draft| {
+        let now = draft.find::<control::Service>(&name)?;
+        let (id, version) = (now.id, now.meta.version);
+        command::update_service(draft, id, version, now.spec.clone(), Rollback::Previous)?;
+        Ok(id)
+    });
+    Ok(reference(going_back.await?))
+}
+
+fn service(state: &State, service: &control::Service) -> Service {
+    let wanted: Vec<_> = state
+        .tasks_of(service.id)
+        .filter(|it| it.is_wanted())
+        .collect();
+    let running = wanted
+        .iter()
+        .filter(|it| it.status.state == TaskState::Running);
+    let desired = match service.spec.mode {
+        Mode::Replicated { replicas } => replicas,
+        Mode::Global | Mode::ReplicatedJob { .. } | Mode::GlobalJob => wanted.len() as u64,
+    };
+    let completed = state.tasks_of(service.id).filter(|it| {
+        service.spec.mode.is_job()
+            && it.iteration == service.iteration
+            && it.status.state == TaskState::Complete
+    });
+    let vip = |it: &control::Vip| ServiceVip {
+        network: ::node::spec::network_name(state, it.network),
+        address: it.address,
+    };
+    let previous = service.previous.as_ref();
+    Service {
+        id: service.id.to_string(),
+        name: service.spec.name.to_string(),
+        version: service.meta.version,
+        created: timestamp(service.meta.created),
+        updated: timestamp(service.meta.updated),
+        running: running.count() as u64,
+        desired,
+        completed: completed.count() as u64,
+        iteration: service.iteration,
+        spec: spec::wire_service(state, &service.spec),
+        previous_spec: previous.map(|spec| spec::wire_service(state, spec)),
+        vips: service.endpoint.vips.iter().map(vip).collect(),
+        ports: service.endpoint.ports.iter().map(port).collect(),
+        update: service.update.as_ref().map(update_status),
+    }
+}
+
+pub(super) fn port(it: &control::Published) -> ServicePort {
+    ServicePort {
+        port: it.port.get(),
+        target: it.spec.target.get(),
+        protocol: it.spec.protocol.same(),
+        mode: it.spec.mode.same(),
+    }
+}
+
+fn update_status(update: &control::Update) -> UpdateStatus {
+    let state = match update.state {
+        UpdateState::Updating => "updating",
+        UpdateState::Paused => "paused",
+        UpdateState::Completed => "completed",
+        UpdateState::RollbackStarted => "rollback_started",
+        UpdateState::RollbackPaused => "rollback_paused",
+        UpdateState::RollbackCompleted => "rollback_completed",
+    };
+    UpdateStatus {
+        state: state.to_owned(),
+        started: timestamp(update.started),
+        ended: update.ended.map(timestamp),
+        message: update.message.clone(),
+    }
+}

@@ -1,0 +1,139 @@
+use std::sync::Arc;
+
+use api::cluster::{Task, TaskNetwork};
+use axum::Json;
+use axum::extract::{Path, Query};
+use control::{Attachment, Slot, State};
+use model::PublishMode;
+use serde::Deserialize;
+
+use super::{Answer, OnManager, spec, timestamp};
+use crate::refusal::Refusal;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Listing {
+    /// ID of the only service whose tasks are wanted.
+    service: Option<String>,
+}
+
+pub(super) async fn list(
+    OnManager(manager): OnManager,
+    Query(query): Query<Listing>,
+) -> Answer<Vec<Task>> {
+    let state = manager.latest().await?;
+    let mut tasks: Vec<_> = match query.service.map(|id| id.parse()) {
+        None => state.all::<control::Task>().collect(),
+        Some(Ok(id)) => state.tasks_of(id).collect(),
+        Some(Err(_)) => return Err(Refusal::Unusable("`service` is no ID".to_owned())),
+    };
+    // Within a slot the newest is the first.
+    tasks.sort_by_key(|it| (it.service, it.slot, std::cmp::Reverse(it.meta.created)));
+    Ok(Json(tasks.iter().map(|it| task(&state, it)).collect()))
+}
+
+pub(super) async fn show(OnManager(manager): OnManager, Path(name): Path<String>) -> Answer<Task> {
+    let state = manager.latest().await?;
+    let found = match named(&state, &name).or_else(|| newest(&state, &name)) {
+        Some(found) => found.clone(),
+        None => state.find::<control::Task>(&name)?,
+    };
+    Ok(Json(task(&state, &found)))
+}
+
+/// The task with this full name: `web.1.ID`.
+fn named<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
+    let (slot, id) = text.rsplit_once('.')?;
+    let found = state.get::<control::Task>(id.parse().ok()?)?;
+    (name(state, found) == slot).then_some(found)
+}
+
+/// The newest task of the slot with this name: `web.1`.
+fn newest<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
+    let service = state
+        .find::<control::Service>(text.rsplit_once('.')?.0)
+        .ok()?;
+    let tasks = state.tasks_of(service.id);
+    tasks
+        .filter(|it| name(state, it) == text)
+        .max_by_key(|it| it.meta.created)
+}
+
+/// Its service and slot: `web.1`.
+pub(super) fn name(state: &State, task: &control::Task) -> String {
+    if let Some(name) = task.own_name() {
+        return name.to_owned();
+    }
+    let service = service(state, task);
+    match task.slot {
+        Slot::Attachment | Slot::Container => service,
+        Slot::Number(number) => format!("{service}.{number}"),
+        Slot::Node(node) => format!("{service}.{node}"),
+    }
+}
+
+/// Its service's name; empty for one that is of none.
+fn service(state: &State, task: &control::Task) -> String {
+    if !task.slot.has_service() {
+        return String::new();
+    }
+    let service = state.get::<control::Service>(task.service);
+    service.map_or_else(|| task.service.to_string(), |it| it.spec.name.to_string())
+}
+
+fn task(state: &State, task: &control::Task) -> Task {
+    let node = task.node.and_then(|id| state.get::<control::Node>(id));
+    let place = |it: &Attachment| TaskNetwork {
+        network: ::node::spec::network_name(state, it.network),
+        addresses: it.addresses.clone(),
+    };
+    let status = &task.status;
+    let differs = state
+        .get::<control::Service>(task.service)
+        .is_none_or(|it| it.spec.task != *task.spec);
+    let host_ports = task
+        .endpoint
+        .ports
+        .iter()
+        .filter(|it| it.spec.mode == PublishMode::Host);
+    let container = task.spec.process.container.as_ref();
+    Task {
+        id: task.id.to_string(),
+        name: name(state, task),
+        service: service(state, task),
+        node: node.map_or_else(String::new, |it| it.description.hostname.clone()),
+        node_id: task.node.map_or_else(String::new, |id| id.to_string()),
+        desired_state: task.desired.as_str().to_owned(),
+        state: status.state.as_str().to_owned(),
+        since: timestamp(status.since),
+        message: status.message.clone(),
+        error: status.error.clone(),
+        exit: status.exit,
+        pid: status.pid,
+        command: task.spec.process.command.clone(),
+        networks: task.attachments.iter().map(place).collect(),
+        service_id: if task.slot.has_service() {
+            task.service.to_string()
+        } else {
+            String::new()
+        },
+        slot: match task.slot {
+            Slot::Number(number) => number,
+            Slot::Node(_) | Slot::Attachment | Slot::Container => 0,
+        },
+        version: task.meta.version,
+        created: Some(timestamp(task.meta.created)),
+        updated: Some(timestamp(task.meta.updated)),
+        container_id: container.map_or_else(String::new, |_| task.id.container_id()),
+        image: container.map_or_else(String::new, |it| it.image.clone()),
+        up_to_date: state
+            .get::<control::Service>(task.service)
+            .is_some_and(|service| !control::is_outdated(state, service, task)),
+        iteration: task.iteration,
+        spec: differs.then(|| {
+            Box::new(spec::wire_task(&task.spec, |id| {
+                ::node::spec::network_name(state, id)
+            }))
+        }),
+        host_ports: host_ports.map(super::service::port).collect(),
+    }
+}

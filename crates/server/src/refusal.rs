@@ -1,0 +1,304 @@
+//! Why a request has no answer. The words are Docker's where Docker has any.
+
+use api::{ErrorBody, path};
+use axum::Json;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use control::FindError;
+use control::command::{CommandError, CommandErrorKind};
+use raft::{NotDone, Unavailable};
+use runtime::{FilesError, VolumeError};
+
+use membership::MembershipError;
+use model::chain;
+use node::agent::{DrainError, Unanswered};
+use node::containers::{ContainerError, NetworkError};
+use node::spec::BadSpec;
+
+/// Why a request has no answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Refusal {
+    /// Nothing goes by that name.
+    #[error("{noun} {name} not found")]
+    NotFound {
+        /// The kind of object.
+        noun: &'static str,
+        /// The requested name.
+        name: String,
+    },
+    /// Several ids begin like that.
+    #[error("{noun} {name} is ambiguous ({matches} matches found based on ID prefix)")]
+    Ambiguous {
+        /// The kind of object.
+        noun: &'static str,
+        /// The requested name.
+        name: String,
+        /// How many ids begin with it.
+        matches: usize,
+    },
+    /// The topology file has never been free of errors.
+    #[error("no topology is in force: {0}")]
+    NoTopology(String),
+    /// The kernel was asked, in vain.
+    #[error(transparent)]
+    Unanswered(#[from] Unanswered),
+    /// An endpoint does not drain.
+    #[error("{}", chain(.0))]
+    Undrained(#[from] DrainError),
+    /// There is no gossip that it could be about.
+    #[error("one file names all nodes here: there are no members")]
+    NoMembers,
+    /// The node waits for a cluster.
+    #[error(
+        "This node is not a swarm manager. Use `netctl cluster init` or `netctl cluster join` to connect this node to \
+         swarm and try again."
+    )]
+    NoCluster,
+    /// Files configure this node.
+    #[error("a file says what this node has: start netd without one to have managers do so")]
+    Unmanaged,
+    /// The node is not where it was to be.
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
+    /// The question makes no sense, or not here.
+    #[error("{0}")]
+    Unusable(String),
+    /// It would be in the way of another.
+    #[error("{0}")]
+    Busy(String),
+    /// The operation was attempted and failed.
+    #[error("{0}")]
+    Failed(String),
+    /// Only managers know.
+    #[error(
+        "This node is not a swarm manager. Other nodes can't be used to view or modify cluster state: ask the netd \
+         of a manager"
+    )]
+    NoManager,
+    /// A manager refuses, or cannot decide.
+    #[error(transparent)]
+    NotDone(NotDone),
+    /// A spec is malformed.
+    #[error(transparent)]
+    Spec(#[from] BadSpec),
+    /// Something cannot be done with an image.
+    #[error("{}", chain(.0))]
+    Image(#[from] images::Error),
+    /// Something cannot be done with a container.
+    #[error("{}", chain(.0))]
+    Container(#[from] ContainerError),
+    /// Something cannot be done with a network of the node.
+    #[error("{}", chain(.0))]
+    Network(#[from] NetworkError),
+    /// Something cannot be done with a volume.
+    #[error("{}", chain(.0))]
+    Volume(#[from] VolumeError),
+    /// Something else needs the object.
+    #[error("{0}")]
+    InUse(String),
+    /// The API has no such path.
+    #[error("page not found")]
+    NoPage,
+    /// The path is asked by another method.
+    #[error("method not allowed: only {0} is")]
+    NoMethod(&'static str),
+}
+
+impl Refusal {
+    pub(super) const fn status(&self) -> StatusCode {
+        match self {
+            Self::NotFound { .. } | Self::NoPage => StatusCode::NOT_FOUND,
+            Self::InUse(_) => StatusCode::CONFLICT,
+            Self::Ambiguous { .. } | Self::Unusable(_) => StatusCode::BAD_REQUEST,
+            Self::NoTopology(_) | Self::Unanswered(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoManager | Self::NoCluster | Self::NotDone(NotDone::Unavailable(_)) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::NotDone(NotDone::Refused(error))
+            | Self::Membership(MembershipError::Refused(error)) => refused(error),
+            Self::Membership(
+                MembershipError::Token(_) | MembershipError::Nowhere | MembershipError::ZeroAddress,
+            ) => StatusCode::BAD_REQUEST,
+            Self::Membership(MembershipError::Host(_) | MembershipError::NoAddress) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
+            Self::Image(images::Error::NotFound(_)) => StatusCode::NOT_FOUND,
+            Self::Image(images::Error::Login(_)) => StatusCode::UNAUTHORIZED,
+            Self::Image(
+                images::Error::Name(_)
+                | images::Error::Ambiguous(_)
+                | images::Error::Archive(_)
+                | images::Error::Instruction(_)
+                | images::Error::ReadArchive(_),
+            ) => StatusCode::BAD_REQUEST,
+            Self::Image(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Container(error) => container(error),
+            Self::Network(NetworkError::Taken(_) | NetworkError::InUse(_)) => StatusCode::CONFLICT,
+            Self::Network(NetworkError::Write(_) | NetworkError::Full) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
+            Self::Network(_) => StatusCode::BAD_REQUEST,
+            Self::Volume(VolumeError::NotFound(_)) => StatusCode::NOT_FOUND,
+            Self::Volume(VolumeError::Name(_) | VolumeError::Option { .. }) => {
+                StatusCode::BAD_REQUEST
+            }
+            Self::Volume(
+                VolumeError::Taken(_) | VolumeError::InUse { .. } | VolumeError::Mounted { .. },
+            ) => StatusCode::CONFLICT,
+            Self::Volume(VolumeError::Host { .. }) => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Spec(BadSpec::Find(FindError::NotFound { .. })) => StatusCode::NOT_FOUND,
+            Self::Spec(_) => StatusCode::BAD_REQUEST,
+            Self::Membership(MembershipError::WrongKey) => StatusCode::UNAUTHORIZED,
+            Self::Membership(MembershipError::NotLocked) => StatusCode::CONFLICT,
+            Self::Busy(_) | Self::NoMembers | Self::Undrained(DrainError::Static) => {
+                StatusCode::CONFLICT
+            }
+            Self::Undrained(DrainError::Foreign { .. }) => StatusCode::NOT_FOUND,
+            Self::Failed(_) | Self::Undrained(DrainError::Unwritten(_)) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
+            Self::NoMethod(_) => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Membership(_) | Self::Unmanaged => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+}
+
+/// The status that Docker has.
+const fn container(error: &ContainerError) -> StatusCode {
+    match error {
+        ContainerError::NotFound(_)
+        | ContainerError::NoImage(_)
+        | ContainerError::Files {
+            error: FilesError::NotFound,
+            ..
+        } => StatusCode::NOT_FOUND,
+        ContainerError::Files {
+            error: FilesError::NoDirectory,
+            ..
+        } => StatusCode::BAD_REQUEST,
+        ContainerError::NameTaken { .. }
+        | ContainerError::OfService(_)
+        | ContainerError::Running(_)
+        | ContainerError::Removing(_)
+        | ContainerError::NotRunning(_)
+        | ContainerError::Shared(_)
+        | ContainerError::Frozen(_)
+        | ContainerError::Paused(..) => StatusCode::CONFLICT,
+        ContainerError::Connected(..) | ContainerError::NotConnected(..) => StatusCode::FORBIDDEN,
+        ContainerError::Ambiguous(_)
+        | ContainerError::Name(_)
+        | ContainerError::Spec(_)
+        | ContainerError::Signal(_)
+        | ContainerError::Image(images::Error::Name(_) | images::Error::Instruction(_)) => {
+            StatusCode::BAD_REQUEST
+        }
+        ContainerError::Start(_)
+        | ContainerError::Image(_)
+        | ContainerError::Files { .. }
+        | ContainerError::Runtime(_)
+        | ContainerError::Write(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+/// The status that Swarm has for a refusal.
+const fn refused(error: &CommandError) -> StatusCode {
+    match error.kind() {
+        CommandErrorKind::InvalidArgument | CommandErrorKind::FailedPrecondition => {
+            StatusCode::BAD_REQUEST
+        }
+        CommandErrorKind::NotFound => StatusCode::NOT_FOUND,
+        CommandErrorKind::AlreadyExists => StatusCode::CONFLICT,
+        CommandErrorKind::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        CommandErrorKind::OutOfSequence => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+impl From<NotDone> for Refusal {
+    fn from(error: NotDone) -> Self {
+        match error {
+            // It was one when it was asked.
+            NotDone::Unavailable(Unavailable::Closed) => Self::NoManager,
+            NotDone::Unavailable(_) | NotDone::Refused(_) => Self::NotDone(error),
+        }
+    }
+}
+
+impl From<FindError> for Refusal {
+    fn from(error: FindError) -> Self {
+        NotDone::from(CommandError::from(error)).into()
+    }
+}
+
+impl From<Unavailable> for Refusal {
+    fn from(error: Unavailable) -> Self {
+        NotDone::from(error).into()
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let message = self.to_string();
+        (self.status(), Json(ErrorBody { message })).into_response()
+    }
+}
+
+pub(super) async fn no_page() -> Refusal {
+    Refusal::NoPage
+}
+
+pub(super) async fn no_method(uri: Uri) -> Refusal {
+    let posted = [
+        path::IMAGE_IMPORT,
+        path::IMAGE_PRUNE,
+        path::REGISTRY_LOGIN,
+        path::PROBE_WATCH,
+        path::PROBE_SEND,
+        path::PROBE_COLLECT,
+        path::KEYS_ROTATE,
+        path::LEAVE,
+        path::CLUSTER_INIT,
+        path::CLUSTER_JOIN,
+        path::CLUSTER_LEAVE,
+        path::CLUSTER_FORCE_LEAVE,
+        path::ATTACHMENTS,
+        path::CLUSTER_RESTORE,
+        path::CLUSTER_UNLOCK,
+        path::ROTATE_UNLOCK_KEY,
+        path::ROTATE_WORKER,
+        path::ROTATE_MANAGER,
+    ];
+    let asked = uri.path();
+    let orders = [
+        path::DRAIN,
+        path::READY,
+        path::UPDATE,
+        path::SCALE,
+        path::ROLLBACK,
+        path::REMOVE,
+        path::FORCE_REMOVE,
+        path::TAG,
+        path::START,
+        path::STOP,
+        path::SIGNAL,
+        path::ATTACH,
+        path::EXEC,
+        path::PAUSE,
+        path::RESUME,
+    ];
+    let both = [
+        path::NETWORKS,
+        path::SERVICES,
+        path::SECRETS,
+        path::CONFIGS,
+        path::IMAGES,
+        path::IMAGE_ARCHIVE,
+        path::CONTAINERS,
+    ];
+    Refusal::NoMethod(if both.contains(&asked) {
+        "GET or POST"
+    } else if posted.contains(&asked) || orders.iter().any(|order| asked.ends_with(order)) {
+        "POST"
+    } else {
+        "GET"
+    })
+}
