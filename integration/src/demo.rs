@@ -32,10 +32,10 @@ pub(crate) fn run(uses_docker: bool) -> Result<()> {
     let mut session = Session { lab, console };
     steps::run_all(&mut session)?;
     let Session { lab, mut console } = session;
-    console.section("Going home")?;
+    console.section("Clean up")?;
     let result = lab.down();
     console.check(
-        "the lab is gone: no namespace, device, pin or process is left",
+        "the lab is removed: no namespace, device, pin or process is left",
         || result,
     )?;
     conclude(&console)
@@ -43,9 +43,9 @@ pub(crate) fn run(uses_docker: bool) -> Result<()> {
 
 fn conclude(console: &Console) -> Result<()> {
     let (wrong, checks) = console.outcome();
-    console.say(&format!("\n{checks} things checked, {wrong} wrong."))?;
+    console.say(&format!("\n{checks} checks, {wrong} failed."))?;
     if wrong > 0 {
-        bail!("{wrong} of {checks} answers were not what they should have been");
+        bail!("{wrong} of {checks} checks failed");
     }
     Ok(())
 }

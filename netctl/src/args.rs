@@ -33,11 +33,11 @@ json, split, join, title, lower, upper, pad, truncate. Field names are those of 
 
 Exit status: 0 done, 1 refused or failed, 2 wrong usage.";
 
-/// Inspect and control netd, the cluster's network daemon.
+/// Manage a netd cluster and its services, containers and networks.
 #[derive(Debug, Parser)]
 #[command(name = "netctl", version, after_help = ABOUT_FORMAT, arg_required_else_help = true)]
 pub(crate) struct Args {
-    /// Socket of the netd to ask [env: NETCTL_SOCKET, NETD_SOCKET] [default: /run/netd/netd.sock]
+    /// API socket of netd [env: NETCTL_SOCKET, NETD_SOCKET] [default: /run/netd/netd.sock]
     ///
     /// Repeatable: commands use the first socket; `trace` also queries the others.
     #[arg(long, global = true, value_name = "PATH")]
@@ -52,7 +52,7 @@ pub(crate) struct Args {
 /// Top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Noun {
-    /// The node as a whole: state, underlay, topology, problems, counts
+    /// Show this node's state, underlay, problems and counters
     Status {
         #[command(flatten)]
         format: FormatArg,
@@ -60,63 +60,63 @@ pub(crate) enum Noun {
     /// Create, join, leave and configure the cluster
     #[command(subcommand)]
     Cluster(ClusterVerb),
-    /// Nodes of the cluster: role, availability, labels
+    /// Manage nodes: role, availability, labels
     #[command(subcommand)]
     Node(NodeVerb),
-    /// Containers and commands that the cluster keeps running
+    /// Manage services
     #[command(subcommand)]
     Service(ServiceVerb),
-    /// Running and ended tasks of services
+    /// List and inspect tasks, and show their logs
     #[command(subcommand)]
     Task(TaskVerb),
-    /// Start a new container on this node
+    /// Create and run a standalone container on this node
     ///
-    /// It belongs to no service: it is not replaced when this node is lost. Ends with the container's exit code, and with 125 if there
-    /// is no container.
+    /// The container is not rescheduled if this node is lost. Exits with the container's exit code, or with 125 if the
+    /// container cannot be created or started.
     Run(Box<Run>),
-    /// Run a command in a container, or beside a task, of this node
+    /// Run a command in a container or task on this node
     ///
-    /// Ends with the command's exit code, and with 126 if it cannot be run.
+    /// Exits with the command's exit code, or with 126 if it cannot be run.
     Exec(ExecArgs),
-    /// Containers of this node that belong to no service
+    /// Manage this node's containers
     #[command(subcommand)]
     Container(ContainerVerb),
-    /// Images of containers on this node
+    /// Manage this node's images
     #[command(subcommand)]
     Image(ImageVerb),
-    /// Data of containers on this node
+    /// Manage this node's volumes
     #[command(subcommand)]
     Volume(VolumeVerb),
-    /// Overlay networks
+    /// Manage networks
     ///
-    /// A manager shows those of the cluster, any other node those that it has itself.
+    /// A manager lists all networks of the cluster; other nodes list only the networks that they use.
     #[command(subcommand)]
     Network(NetworkVerb),
-    /// Files that only tasks can read
+    /// Manage secrets
     #[command(subcommand)]
     Secret(DataVerb),
-    /// Files for tasks
+    /// Manage configs
     #[command(subcommand)]
     Config(DataVerb),
-    /// Attachments of tasks to networks; takes them out of service
+    /// List, inspect and drain endpoints (attachments of tasks to networks)
     #[command(subcommand)]
     Endpoint(EndpointVerb),
-    /// Virtual addresses of services, and the backends behind them
+    /// Show virtual IPs (VIPs) of services and their backends
     #[command(subcommand)]
     Vip(Verbs<vip::Filter>),
-    /// Published ports
+    /// Show published ports
     #[command(subcommand)]
     Port(PortVerb),
-    /// Translated connections
+    /// Show flows: connections that are translated per packet
     #[command(subcommand)]
     Flow(FlowVerb),
-    /// Dropped packets, counted by reason
+    /// Show dropped packets by reason
     #[command(subcommand)]
     Drop(DropVerb),
-    /// Gossip members: list, inspect, leave
+    /// List and inspect gossip members, or leave
     #[command(subcommand)]
     Member(MemberVerb),
-    /// Show whether every node knows what the others have changed
+    /// Show whether gossip has converged on all nodes
     ///
     /// Every change on a node (an endpoint is added, drained or removed) raises the version of its records, which
     /// spread by gossip. Nodes with an older version are listed with their lag; nodes that do not answer are shown as
@@ -125,15 +125,15 @@ pub(crate) enum Noun {
         #[command(flatten)]
         list: ListArgs,
     },
-    /// DNS for tasks: resolve names, show query counters
+    /// Resolve names as a task would, and show DNS counters
     #[command(subcommand)]
     Dns(DnsVerb),
-    /// The key that nodes encrypt their gossip with
+    /// Rotate the gossip encryption key
     #[command(subcommand)]
     Key(KeyVerb),
     /// Check this host: kernel, settings, firewall, ports, underlay, eBPF maps
     ///
-    /// Exits with status 1 when something fails.
+    /// Exits with status 1 if a check fails.
     Doctor {
         #[command(flatten)]
         filter: doctor::Filter,
@@ -159,7 +159,7 @@ pub(crate) enum Noun {
         /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
-    /// Write the manual into a directory, a page for each command
+    /// Write man pages to a directory
     #[command(hide = true)]
     Manual {
         /// Output directory
@@ -178,7 +178,7 @@ pub(crate) enum Verbs<F: clap::Args> {
         #[command(flatten)]
         list: ListArgs,
     },
-    /// Show details of the named objects
+    /// Show detailed information
     Inspect {
         /// Name, ID or ID prefix
         #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -193,15 +193,15 @@ pub(crate) enum Verbs<F: clap::Args> {
 pub(crate) enum EndpointVerb {
     #[command(flatten)]
     Known(Verbs<endpoint::Filter>),
-    /// Give an endpoint no new connections, on any node
+    /// Stop sending new connections to an endpoint, on all nodes
     ///
     /// The endpoint keeps its connections, and gets new ones only if its service has no other ready endpoint. Once all
     /// nodes have confirmed and its connections have ended, its task can be stopped. Nodes that do not confirm within
     /// two seconds are listed, and the exit status is 1.
     ///
-    /// An endpoint is drained by the netd of its own node: --socket names another one.
+    /// Run this on the endpoint's node, or select that node's netd with --socket.
     Drain(Changed),
-    /// Give an endpoint new connections again, on all nodes
+    /// Resume sending new connections to a drained endpoint
     Ready(Changed),
 }
 
@@ -220,7 +220,7 @@ pub(crate) struct Changed {
 pub(crate) enum MemberVerb {
     #[command(flatten)]
     Known(Verbs<NoFilter>),
-    /// Make this node leave the cluster, and stop its netd
+    /// Leave the cluster and stop netd (gossip mode)
     ///
     /// Its endpoints are drained first. Other nodes mark it as left, not as dead.
     Leave {
@@ -281,7 +281,7 @@ pub(crate) enum FlowVerb {
         filter: flow::Filter,
         #[command(flatten)]
         format: FormatArg,
-        /// Keep watching: show flows that appear, change their state and go
+        /// Watch for new, changed and expired flows
         #[arg(short, long)]
         watch: bool,
     },
@@ -290,14 +290,14 @@ pub(crate) enum FlowVerb {
 /// Subcommands for dropped packets.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DropVerb {
-    /// List the reasons that occurred
+    /// List drop counters by reason
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
         filter: drops::Filter,
         #[command(flatten)]
         list: ListArgs,
-        /// Keep watching: show reasons whose count grows
+        /// Watch for increasing drop counters
         #[arg(short, long)]
         watch: bool,
     },
@@ -308,10 +308,10 @@ pub(crate) enum DropVerb {
 pub(crate) struct ListArgs {
     #[command(flatten)]
     pub(crate) format: FormatArg,
-    /// Show only identifiers
+    /// Show only IDs
     #[arg(short, long, conflicts_with = "format")]
     pub(crate) quiet: bool,
-    /// Do not shorten long cells
+    /// Do not truncate output
     #[arg(long)]
     pub(crate) no_trunc: bool,
 }

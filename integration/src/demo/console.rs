@@ -62,7 +62,7 @@ impl Console {
                 self.wrong += 1;
                 self.say(&format!(
                     "  {} {what}: {error:#}",
-                    self.coloured("31", "✗ WRONG:")
+                    self.coloured("31", "✗ FAILED:")
                 ))
             }
         }

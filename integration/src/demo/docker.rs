@@ -109,15 +109,15 @@ pub(super) fn run(console: &mut Console) -> Result<()> {
     image::write("shop:1", &lab.file("shop.tar"))?;
     fs::write(lab.file("stack.yml"), COMPOSE)?;
     let parts = [
-        ("Three nodes become a swarm", &CLUSTER[..]),
-        ("A service", &SERVICE),
-        ("Nodes", &NODES),
-        ("A stack", &STACK),
+        ("Create a swarm of three nodes", &CLUSTER[..]),
+        ("Deploy and update a service", &SERVICE),
+        ("Manage nodes", &NODES),
+        ("Deploy a stack", &STACK),
     ];
     for (title, steps) in parts {
         console.section(title)?;
         if title == parts[0].0 {
-            console.say(&format!("{} asks netd:", version.trim()))?;
+            console.say(&format!("{}, connected to netd:", version.trim()))?;
         }
         for (node, text, expected) in steps {
             console.command(&format!("{text}   (on {node})"))?;
@@ -126,14 +126,14 @@ pub(super) fn run(console: &mut Console) -> Result<()> {
                 console.output(output)?;
             }
             console.check("as expected", || {
-                ensure!(output?.contains(expected), "{expected} is not there");
+                ensure!(output?.contains(expected), "the output lacks `{expected}`");
                 Ok(())
             })?;
         }
     }
-    console.section("Going home")?;
+    console.section("Clean up")?;
     let result = lab.down();
-    console.check("the lab is gone", || result)
+    console.check("the lab is removed", || result)
 }
 
 /// What a command prints that asks the netd of a node.

@@ -104,7 +104,7 @@ impl Session {
                 break;
             }
         }
-        let what = format!("{count} tasks answer, and see the asker's own address");
+        let what = format!("{count} tasks answer, and see the client's address");
         self.console.check(&what, || {
             problem?;
             ensure!(tasks.len() == count, "{tasks:?} have answered");
@@ -123,7 +123,7 @@ impl Session {
             Ok(answer) => bail!("{answer}"),
             Err(error) => {
                 ensure!(format!("{error:#}").contains("exit status: 7"), "{error:#}");
-                ensure!(took < REFUSAL_TIMEOUT, "that is a timer, not an answer");
+                ensure!(took < REFUSAL_TIMEOUT, "timed out instead of being refused");
                 Ok(())
             }
         })
@@ -154,7 +154,7 @@ impl Session {
 /// Formats the results of the clients.
 pub(super) fn summary(report: &Report) -> String {
     format!(
-        "{} requests in {:.1} s, {} failed, longest time without an answer {:.0} ms",
+        "{} requests in {:.1} s, {} failed, longest gap {:.0} ms",
         report.operations, report.seconds, report.errors, report.longest_gap_ms
     )
 }

@@ -22,17 +22,16 @@ const UDP_PORT: u16 = 8081;
 
 /// Introduction.
 pub(super) fn introduction(console: &mut Console) -> Result<()> {
-    console.section("Four machines become one")?;
+    console.section("A cluster of four nodes")?;
     console.say(
         "\
-netd turns Linux machines into one. Managers agree on what there is to be, decide which machine
-runs what, and replace what is lost. Tasks on any machine share networks, services have one
-address and a name, and a published port answers on every machine. What moves packets is in the
-kernel, in eBPF programs; no proxy, no bridge, no iptables rule, and the client's address stays
-visible.
+netd turns Linux machines into one cluster. Managers keep the desired state in a Raft log, schedule
+tasks and replace lost ones. Tasks share overlay networks, each service has a DNS name and a virtual
+IP, and every node answers published ports. The data plane is eBPF: it needs no proxy, bridge or
+iptables rule, and preserves the client's address.
 
-Here the machines are network namespaces on this one: four nodes, each with its own netd, and a
-client outside.
+In this demo the machines are network namespaces: four nodes, each with its own netd, and an
+external client.
 
       client ──┬──── underlay ────┬──────────────────┬──────────────────┐
                │                  │                  │                  │
@@ -62,12 +61,10 @@ pub(super) fn run_all(session: &mut Session) -> Result<()> {
 }
 
 fn form(session: &mut Session) -> Result<()> {
-    session
-        .console
-        .section("A cluster is founded, and joined")?;
-    session
-        .console
-        .say("One node founds it. Its tokens let others in, as a manager or as a worker:")?;
+    session.console.section("Create the cluster")?;
+    session.console.say(
+        "One node initialises the cluster. The others join with a manager or a worker token:",
+    )?;
     session.netctl("n1", &["cluster", "init"])?;
     let token = |role| {
         let text = session
@@ -90,10 +87,10 @@ fn form(session: &mut Session) -> Result<()> {
 }
 
 fn serve(session: &mut Session) -> Result<()> {
-    session.console.section("A service")?;
+    session.console.section("Deploy a service")?;
     session.console.say(
-        "Any manager takes any command. This service is a real HTTP and UDP server on a network of its\n\
-         own; `probe` is a task beside it that only asks. Each command returns when the tasks run.",
+        "Any manager accepts commands. `web` is an HTTP and UDP server on an overlay network, and `probe` is\n\
+         a client on the same network. Each command returns when the tasks are running.",
     )?;
     session.netctl("n2", &["network", "create", "--ipv6", "shop"])?;
     let (http, udp) = (format!("{HTTP_PORT}:8080"), format!("{UDP_PORT}:8080/udp"));
@@ -120,15 +117,19 @@ fn serve(session: &mut Session) -> Result<()> {
     let lab = &session.lab;
     session
         .console
-        .check("its three tasks run", || lab.wait_tasks("web", 3))
+        .check("three tasks of `web` are running", || {
+            lab.wait_tasks("web", 3)
+        })
 }
 
 /// Builds an image, and gives it to one node.
 fn load_image(session: &mut Session) -> Result<()> {
-    session.console.section("An image, without a registry")?;
+    session
+        .console
+        .section("Load an image without a registry")?;
     session.console.say(
-        "Services run images. One that is in no registry is loaded on any node, here from an archive as\n\
-         `docker save` writes it: the others copy it from there. This one has a server and busybox.",
+        "Load a `docker save` archive on any node, and the other nodes copy the image from there.\n\
+         This image contains a test server and busybox.",
     )?;
     let archive = session.lab.file("shop.tar");
     image::write_server(IMAGE, &archive)?;
@@ -140,10 +141,10 @@ fn load_image(session: &mut Session) -> Result<()> {
 
 /// What a container writes, and a further command in it.
 fn containers(session: &mut Session) -> Result<()> {
-    session.console.section("Looking into containers")?;
+    session.console.section("Logs, exec and run")?;
     session.console.say(
-        "Logs come from all nodes. A further command runs beside a task, on its node; and a container can be\n\
-         started without a service, as with `docker run`:",
+        "`service logs` collects logs from all nodes, `exec` runs a command in a task on its node, and\n\
+         `run` starts a standalone container:",
     )?;
     let logs = session.netctl("n2", &["service", "logs", "probe"])?;
     let tasks = session.lab.ask_managers("tasks")?;
@@ -156,7 +157,7 @@ fn containers(session: &mut Session) -> Result<()> {
     let run = ["run", "--rm", IMAGE, "echo", "hello"];
     let said = session.netctl("n4", &run)?;
     session.console.check(
-        "the container has said so, and has its own processes only",
+        "the output is as expected, and the container sees only its own processes",
         || {
             ensure!(logs.contains("ready") && said == "hello\n", "{logs}{said}");
             ensure!(processes.lines().count() == 3, "{processes}");
@@ -168,11 +169,10 @@ fn containers(session: &mut Session) -> Result<()> {
 fn names(session: &mut Session) -> Result<()> {
     session
         .console
-        .section("Tasks have names, and services one address")?;
+        .section("Service discovery and load balancing")?;
     session.console.say(
-        "Inside a task, /etc/resolv.conf says 127.0.0.11: there netd answers from what the kernel\n\
-         balances over. A service's name is its virtual address (VIP), `tasks.` before it are its tasks.\n\
-         As the task of `probe`:",
+        "Tasks use netd's DNS server at 127.0.0.11. A service's name resolves to its virtual IP (VIP), and\n\
+         `tasks.NAME` to its tasks. From the task of `probe`:",
     )?;
     let (probe, own) = session.task("probe")?;
     let vips = session.lab.ask_managers("services")?;
@@ -181,21 +181,25 @@ fn names(session: &mut Session) -> Result<()> {
     let vip = vip.and_then(|it| it.first()).context("web has a VIP")?;
     let vip = vip["Address"].as_str().context("an address")?.to_owned();
     let text = session.ask_name(&probe, "web")?;
-    session.console.check("`web` is the service's VIP", || {
-        ensure!(text.contains(&vip), "not {vip}");
-        Ok(())
-    })?;
+    session
+        .console
+        .check("`web` resolves to the service's VIP", || {
+            ensure!(text.contains(&vip), "not {vip}");
+            Ok(())
+        })?;
     let text = session.ask_name(&probe, "tasks.web")?;
-    session.console.check("`tasks.web` are its tasks", || {
-        let count = text.lines().filter(|it| it.contains("STREAM")).count();
-        ensure!(
-            count == 6,
-            "{count} addresses, not one of each family of three"
-        );
-        Ok(())
-    })?;
+    session
+        .console
+        .check("`tasks.web` resolves to its tasks", || {
+            let count = text.lines().filter(|it| it.contains("STREAM")).count();
+            ensure!(
+                count == 6,
+                "{count} addresses, expected IPv4 and IPv6 for each of three tasks"
+            );
+            Ok(())
+        })?;
     session.console.say(
-        "The kernel picks a task for each connection, which sees the address of `probe` itself:",
+        "The kernel selects a backend for each connection. The backend sees the address of `probe`:",
     )?;
     session.ask_several(&probe, "http://web:8080/", &own, 3)
 }
@@ -203,10 +207,10 @@ fn names(session: &mut Session) -> Result<()> {
 fn outside(session: &mut Session) -> Result<()> {
     session
         .console
-        .section("From outside: a published port answers on every node")?;
+        .section("Published ports answer on every node")?;
     session.console.say(
-        "The client knows nothing of overlays. It asks port 8080 of a node, any node, whether one of the\n\
-         tasks is there or not. They see the client's own address, not a node's.",
+        "The external client connects to port 8080 of any node, whether or not a task runs there.\n\
+         The tasks see the client's address, not a node's.",
     )?;
     let client = session.lab.document().client.clone();
     for node in ["n1", "n4"] {
@@ -217,7 +221,7 @@ fn outside(session: &mut Session) -> Result<()> {
             session.ask_several(&client.namespace, &url, &client.addresses, 3)?;
         }
     }
-    session.console.say("  and by UDP:")?;
+    session.console.say("  over UDP:")?;
     let target = SocketAddr::new(session.address("n2", Family::V6)?, UDP_PORT).to_string();
     session
         .console
@@ -227,7 +231,7 @@ fn outside(session: &mut Session) -> Result<()> {
     let own = Family::V6.of(&client.addresses).context("an address")?;
     session
         .console
-        .check("answered, and the client is seen as it is", || {
+        .check("the task answers, and sees the client's address", || {
             let text = text?;
             ensure!(text.contains(&own.to_string()), "{text}");
             Ok(())
@@ -237,10 +241,10 @@ fn outside(session: &mut Session) -> Result<()> {
 fn refusals(session: &mut Session) -> Result<()> {
     session
         .console
-        .section("What is not there is refused, at once")?;
+        .section("Closed ports are refused immediately")?;
     session
         .console
-        .say("Nobody listens on port 81 of the service, nothing is published at 8999: a reset, never a silence.")?;
+        .say("The service does not listen on port 81, and port 8999 is not published. Both answer with a TCP reset.")?;
     let (probe, _) = session.task("probe")?;
     session.check_refused(&probe, "http://web:81/")?;
     let target = SocketAddr::new(session.address("n2", Family::V6)?, 8999);
@@ -249,10 +253,10 @@ fn refusals(session: &mut Session) -> Result<()> {
 }
 
 fn inspect(session: &mut Session) -> Result<()> {
-    session.console.section("Looking inside")?;
-    session.console.say(
-        "Which tasks there were, how the service is balanced, and what was dropped, and why:",
-    )?;
+    session.console.section("Inspect the cluster")?;
+    session
+        .console
+        .say("Task history, backends of the VIP, and dropped packets by reason:")?;
     session.netctl("n2", &["service", "ps", "web"])?;
     session.netctl("n2", &["vip", "inspect", "web"])?;
     session.netctl("n2", &["drop", "ls"])?;

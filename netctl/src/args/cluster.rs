@@ -19,7 +19,7 @@ pub(crate) enum ClusterVerb {
     ///
     /// The token determines the role: worker or manager.
     Join(Join),
-    /// Take this node out of its cluster; its tasks end
+    /// Leave the cluster and stop this node's tasks
     Leave {
         /// Leave even if this node is a manager
         #[arg(short, long)]
@@ -80,7 +80,7 @@ pub(crate) enum ClusterVerb {
         #[command(flatten)]
         detach: Detach,
     },
-    /// Show how nodes join the cluster
+    /// Show or rotate a join token
     Token {
         /// Role of joining nodes: worker or manager
         #[arg(value_name = "ROLE")]
@@ -99,7 +99,7 @@ pub(crate) enum ClusterVerb {
 pub(crate) struct Init {
     #[command(flatten)]
     pub(crate) place: Place,
-    /// Whether this node takes tasks: active, pause or drain
+    /// Availability of this node: active, pause or drain
     #[arg(long, value_name = "WORD", default_value = "active")]
     pub(crate) availability: Availability,
     /// Address pool for the subnets of networks, except ranges that a node uses; may be repeated
@@ -109,7 +109,7 @@ pub(crate) struct Init {
     /// Prefix length of subnets from the address pools [default: 24]
     #[arg(long, value_name = "BITS")]
     pub(crate) default_addr_pool_mask_length: Option<u8>,
-    /// UDP port of VXLAN [default: 4789]
+    /// UDP port for VXLAN traffic [default: 4789]
     #[arg(long, value_name = "PORT")]
     pub(crate) data_path_port: Option<u16>,
     #[command(flatten)]
@@ -128,12 +128,12 @@ pub(crate) struct Join {
     /// Join token, shown by `netctl cluster token` on a manager
     #[arg(long, value_name = "TOKEN", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) token: String,
-    /// Whether this node takes tasks: active, pause or drain
+    /// Availability of this node: active, pause or drain
     #[arg(long, value_name = "WORD", default_value = "active")]
     pub(crate) availability: Availability,
     #[command(flatten)]
     pub(crate) place: Place,
-    /// Address of a manager, with a port unless it is 2377; several are tried in order
+    /// Manager address, as HOST[:PORT] (default port 2377); several are tried in order
     #[arg(required = true, value_name = "ADDRESS", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) managers: Vec<String>,
 }
@@ -141,8 +141,8 @@ pub(crate) struct Join {
 /// Addresses of this node.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Place {
-    /// Address or interface at which other nodes reach this one, with a port if it differs from the listening port
-    /// [default: the source address towards them]
+    /// Address or interface advertised to other nodes, with a port if it differs from the listening port
+    /// [default: detected from the routes]
     #[arg(long, value_name = "ADDRESS|INTERFACE[:PORT]")]
     pub(crate) advertise_addr: Option<String>,
     /// Listening address or interface of a manager [default: port 2377 of all addresses]
@@ -156,16 +156,16 @@ pub(crate) struct Common {
     /// Ended tasks to keep per slot; negative keeps all [default: 5]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub(crate) task_history_limit: Option<i64>,
-    /// How long certificates of nodes are valid, as in 720h; at least 1h [default: 2160h]
+    /// Validity period of node certificates, such as 720h; at least 1h [default: 2160h]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub(crate) cert_expiry: Option<u64>,
     /// Encrypt the managers' state on disk, and require the unlock key after a restart
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) autolock: Option<bool>,
-    /// Encrypt packets between nodes on all networks, and those of published ports
+    /// Encrypt traffic between nodes on all networks, including ingress
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) encrypted: Option<bool>,
-    /// Cluster label
+    /// Set a cluster label
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<Pair>,
 }

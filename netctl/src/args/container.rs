@@ -21,7 +21,7 @@ pub(crate) use alter::{AlterVerb, Connect};
 /// Commands for containers of this node.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContainerVerb {
-    /// List containers that run
+    /// List running containers
     #[command(visible_alias = "list", visible_alias = "ps")]
     Ls {
         #[command(flatten)]
@@ -29,91 +29,91 @@ pub(crate) enum ContainerVerb {
         #[command(flatten)]
         list: ListArgs,
     },
-    /// Show everything about some of them
+    /// Show detailed information on containers
     Inspect {
-        /// Name, ID or the beginning of an ID
+        /// Container name, ID or ID prefix
         #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
         #[command(flatten)]
         format: FormatArg,
     },
-    /// Start a new container, as `netctl run`
+    /// Create and run a container (same as `netctl run`)
     Run(Box<Run>),
-    /// Make a container without starting it
+    /// Create a container without starting it
     Create(Box<Create>),
-    /// Start containers that do not run
+    /// Start stopped containers
     Start(Names),
-    /// Stop containers: by a signal, and by force after a while
+    /// Stop containers, and kill them after a timeout
     Stop(Stop),
-    /// Stop containers and start them again
+    /// Restart containers
     Restart(Stop),
-    /// Send containers a signal
+    /// Send a signal to containers
     Kill {
-        /// The signal
+        /// Signal to send
         #[arg(short, long, value_name = "SIGNAL", default_value = "KILL")]
         signal: String,
         #[command(flatten)]
         names: Names,
     },
-    /// Stop the processes of containers where they are
+    /// Pause all processes of containers
     Pause(Names),
-    /// Have the processes of paused containers go on
+    /// Resume paused containers
     Unpause(Names),
-    /// Copy files or directories between a container and this computer
+    /// Copy files or directories between a container and the local file system
     Cp {
         /// Source: CONTAINER:PATH, or a local path; - for a tar archive from standard input
         #[arg(value_name = "SOURCE")]
         from: String,
-        /// Where to: a path here or CONTAINER:PATH; - for a tar archive to standard output
+        /// Destination: CONTAINER:PATH, or a local path; - for a tar archive to standard output
         #[arg(value_name = "TARGET")]
         to: String,
     },
     /// List files that a container has changed
     Diff {
-        /// Name, ID or the beginning of an ID
+        /// Container name, ID or ID prefix
         name: String,
         #[command(flatten)]
         list: ListArgs,
     },
     #[command(flatten)]
     Alter(AlterVerb),
-    /// Remove containers that do not run
+    /// Remove stopped containers
     Rm {
-        /// Kill those that run
+        /// Kill and remove running containers
         #[arg(short, long)]
         force: bool,
         #[command(flatten)]
         names: Names,
     },
-    /// Remove all containers that do not run
+    /// Remove all stopped containers
     Prune {
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(short, long)]
         force: bool,
     },
-    /// Wait until containers have ended, and print their exit codes
+    /// Wait until containers exit, and print their exit codes
     Wait(Names),
-    /// Show what a container has written
+    /// Show the logs of a container
     Logs(Logs),
-    /// Connect to the input and output of a container that runs
+    /// Attach to the standard input, output and error of a running container
     Attach {
-        /// Name, ID or the beginning of an ID
+        /// Container name, ID or ID prefix
         name: String,
         #[command(flatten)]
         terminal: Terminal,
     },
-    /// Run a command in a container, as `netctl exec`
+    /// Run a command in a container (same as `netctl exec`)
     Exec(ExecArgs),
     /// Show the processes of a container
     Top {
-        /// Container, or task on this node: name, ID or the beginning of an ID
+        /// Container or task on this node: name, ID or ID prefix
         name: String,
         #[command(flatten)]
         list: ListArgs,
     },
-    /// Show what containers use, measured over a second
+    /// Show resource usage of containers, sampled over one second
     Stats {
-        /// Containers, or tasks on this node [default: all containers that run]
+        /// Containers or tasks on this node [default: all running containers]
         names: Vec<String>,
         #[command(flatten)]
         list: ListArgs,
@@ -123,10 +123,10 @@ pub(crate) enum ContainerVerb {
 /// Which containers are listed.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Filter {
-    /// List those that do not run, too
+    /// Include stopped containers
     #[arg(short, long)]
     all: bool,
-    /// List those of services' tasks, too
+    /// Include the containers of service tasks
     #[arg(long)]
     pub(crate) tasks: bool,
 }
@@ -141,10 +141,10 @@ impl Filter {
 /// How containers are stopped.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Stop {
-    /// Signal that asks them to end [default: that of the container or its image, or SIGTERM]
+    /// Stop signal [default: from the container or its image, else SIGTERM]
     #[arg(short, long, value_name = "SIGNAL")]
     pub(crate) signal: Option<String>,
-    /// Seconds until they are killed [default: those of the container, or 10]
+    /// Seconds to wait before killing the container [default: its stop timeout, else 10]
     #[arg(short, long, visible_alias = "timeout", value_name = "SECONDS")]
     pub(crate) time: Option<u64>,
     #[command(flatten)]
@@ -154,7 +154,7 @@ pub(crate) struct Stop {
 /// Options for the terminal of a process.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Terminal {
-    /// Keys that detach from the terminal: a container keeps running, a command of exec gets SIGHUP
+    /// Key sequence for detaching: a container keeps running, an exec command gets SIGHUP
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     pub(crate) detach_keys: DetachKeys,
 }
@@ -162,26 +162,26 @@ pub(crate) struct Terminal {
 /// A further process in a container.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ExecArgs {
-    /// Pass standard input on to the command
+    /// Attach standard input to the command
     #[arg(short, long)]
     pub(crate) interactive: bool,
-    /// Give the command a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long)]
     tty: bool,
     #[command(flatten)]
     pub(crate) terminal: Terminal,
-    /// Variable besides those of the container
+    /// Set an additional environment variable
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<Variables>,
     /// User name or ID, optionally with a group after a colon
     #[arg(short, long, value_name = "USER")]
     user: Option<String>,
-    /// Where it starts
+    /// Working directory of the command
     #[arg(short, long, value_name = "DIRECTORY")]
     workdir: Option<String>,
-    /// Container, or task on this node: name, ID or the beginning of an ID
+    /// Container or task on this node: name, ID or ID prefix
     pub(crate) name: String,
-    /// The command, with arguments
+    /// Command and arguments
     #[arg(
         required = true,
         trailing_var_arg = true,
@@ -207,18 +207,18 @@ impl ExecArgs {
 /// When an image is pulled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Pull {
-    /// Also if the node has it
+    /// Pull even if the image is on this node
     Always,
-    /// If the node does not have it
+    /// Pull only if the image is not on this node
     Missing,
-    /// Never
+    /// Never pull
     Never,
 }
 
 /// A container that starts at once.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Run {
-    /// Print its ID and leave it running
+    /// Run the container in the background and print its ID
     #[arg(short, long)]
     pub(crate) detach: bool,
     #[command(flatten)]
@@ -227,49 +227,49 @@ pub(crate) struct Run {
     pub(crate) create: Create,
 }
 
-/// A container that is to be.
+/// Options of `container create` and `run`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
-    /// Name, unique on this node [default: a random one]
+    /// Container name, unique on this node [default: random]
     #[arg(long)]
     name: Option<String>,
-    /// Keep standard input open, and pass it on
+    /// Keep standard input open and attach to it
     #[arg(short, long)]
     interactive: bool,
-    /// Give it a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long)]
     tty: bool,
-    /// Remove it when it has ended
+    /// Remove the container when it exits
     #[arg(long)]
     rm: bool,
-    /// Publish a port of this node: 8080:80, 127.0.0.1:8080:80, 53:53/udp, a range 8000-8010:80-90, or 80 for any free one
+    /// Publish a container port on this node: 8080:80, 127.0.0.1:8080:80, 53:53/udp, a range 8000-8010:80-90, or 80 for a free host port
     #[arg(short, long, value_name = "PORT", value_parser = published)]
     publish: Vec<Published>,
-    /// Mount a volume or a directory of the host: data:/data, /srv:/srv:ro, or /data for a volume without a name
+    /// Mount a volume or host directory: data:/data, /srv:/srv:ro, or /data for an anonymous volume
     #[arg(short, long, value_name = "VOLUME", value_parser = volume)]
     volume: Vec<Mount>,
-    /// Mount memory: /tmp, or /tmp:size=64m,mode=1777
+    /// Mount a tmpfs: /tmp, or /tmp:size=64m,mode=1777
     #[arg(long, value_name = "PATH", value_parser = tmpfs)]
     tmpfs: Vec<Mount>,
-    /// Network of this node, or an attachable one of the cluster: app, or name=app,alias=db; host for the host's own, container:NAME for that of another container, or none [default: bridge]
+    /// Connect to a local or attachable cluster network (app, or name=app,alias=db), or use host, container:NAME or none [default: bridge]
     #[arg(long, visible_alias = "net", value_name = "NETWORK", value_parser = network)]
     network: Vec<NetworkUse>,
-    /// Its address on its network, which has to be one of this node [default: any that is free]
+    /// IP address of the container; local networks only [default: allocated]
     #[arg(long, value_name = "ADDRESS", requires = "network")]
     ip: Option<IpAddr>,
-    /// When it is started again: no, on-failure, on-failure:3, always or unless-stopped [default: no]
+    /// Restart policy: no, on-failure, on-failure:3, always or unless-stopped [default: no]
     #[arg(long, value_name = "POLICY", value_parser = restart)]
     restart: Option<(RestartPolicy, u64)>,
-    /// Variable of its environment; without =VALUE it has the value of the shell
+    /// Set an environment variable; without =VALUE, take the value from the current environment
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<Variables>,
-    /// File with variables, one a line; quotes around a value are removed, and --env takes precedence
+    /// Read environment variables from a file, one per line; quotes around a value are removed, and --env takes precedence
     #[arg(long, value_name = "FILE", value_parser = env_file)]
     env_file: Vec<Variables>,
-    /// Note about it
+    /// Set a container label
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = label)]
     label: Vec<Pair>,
-    /// Host name of the container [default: the beginning of its ID]
+    /// Hostname of the container [default: its short ID]
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
     /// User name or ID, optionally with a group after a colon [default: from the image]
@@ -278,28 +278,28 @@ pub(crate) struct Create {
     /// Working directory [default: from the image]
     #[arg(short, long, value_name = "DIRECTORY")]
     workdir: Option<String>,
-    /// Program in place of the image's entrypoint, with arguments; empty for none
+    /// Override the image's entrypoint with a command and its arguments; empty for none
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
-    /// Read-only root file system
+    /// Mount the container's root file system read-only
     #[arg(long)]
     read_only: bool,
-    /// Run a process 1 that passes signals on and reaps children
+    /// Run an init process that forwards signals and reaps children
     #[arg(long)]
     init: bool,
-    /// Most memory: 64m [default: all]
+    /// Memory limit, such as 64m [default: unlimited]
     #[arg(short, long, value_name = "BYTES", value_parser = parse_size)]
     memory: Option<u64>,
-    /// Most processors: 0.5 [default: all]
+    /// CPU limit, such as 0.5 [default: unlimited]
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     cpus: Option<u64>,
-    /// Most processes and threads [default: any number]
+    /// Maximum processes and threads [default: unlimited]
     #[arg(long, value_name = "NUMBER")]
     pids_limit: Option<u64>,
-    /// Signal that asks it to end [default: that of the image, or SIGTERM]
+    /// Signal that stops the container [default: from the image, else SIGTERM]
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// Seconds until it is killed when it is stopped [default: 10]
+    /// Seconds to wait after the stop signal before killing the container [default: 10]
     #[arg(long, value_name = "SECONDS")]
     stop_timeout: Option<u64>,
     /// When to pull the image
@@ -311,9 +311,9 @@ pub(crate) struct Create {
     lists: ContainerLists,
     #[command(flatten)]
     health: HealthArgs,
-    /// The image: nginx, or example.com:5000/app:1.2
+    /// Image to run: nginx, or example.com:5000/app:1.2
     pub(crate) image: String,
-    /// Command and arguments [default: those of the image]
+    /// Command and arguments [default: from the image]
     #[arg(
         trailing_var_arg = true,
         allow_hyphen_values = true,

@@ -38,10 +38,10 @@ pub(crate) enum NetworkVerb {
     Known(Verbs<NoFilter>),
     /// Create a network; a node sets it up when one of its tasks needs it
     Create(NetworkArgs),
-    /// Give a network other subnets, or switch its encryption, while everything on it runs
+    /// Change the subnets or the encryption of a network in use
     ///
-    /// With another subnet all that is on the network gets other addresses at once, and its open connections end.
-    /// Software that has noted its own address needs `netctl service update --force`.
+    /// A new subnet changes all addresses on the network at once, and ends its open connections.
+    /// Restart tasks that cache their own address with `netctl service update --force`.
     #[command(group(ArgGroup::new("change").args(["subnet", "encrypted"]).required(true).multiple(true)))]
     Update {
         /// Name, ID or ID prefix
@@ -56,9 +56,9 @@ pub(crate) enum NetworkVerb {
     },
     /// Remove unused networks
     Rm(Names),
-    /// Connect a container of this node to a network; a running container only to a network of this node
+    /// Connect a container to a network; running containers can join local networks only
     Connect(Connect),
-    /// Disconnect a container of this node from a network
+    /// Disconnect a container from a network
     Disconnect {
         /// Network to disconnect from
         #[arg(value_name = "NETWORK", value_parser = NonEmptyStringValueParser::new())]
@@ -95,12 +95,12 @@ pub(crate) struct Attach {
 /// Options of `network create`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NetworkArgs {
-    /// Name, unique in the cluster
+    /// Network name, unique in the cluster
     pub(crate) name: String,
-    /// Subnet, one for each family [default: one from the cluster's pools]
+    /// Subnet, one per address family [default: allocated from the cluster's pools]
     #[arg(long, value_name = "CIDR", value_parser = subnet)]
     pub(crate) subnet: Vec<api::cluster::SubnetSpec>,
-    /// Part of the subnet that tasks get their addresses from [default: all of it]
+    /// Allocate task addresses from this range of the subnet [default: the whole subnet]
     #[arg(long, value_name = "CIDR", value_parser = subnet, requires = "subnet")]
     pub(crate) ip_range: Vec<api::cluster::SubnetSpec>,
     /// Enable IPv6
@@ -112,23 +112,23 @@ pub(crate) struct NetworkArgs {
     /// Block traffic from tasks to destinations outside the cluster
     #[arg(long)]
     pub(crate) internal: bool,
-    /// Allow tasks that belong to no service
+    /// Allow standalone containers and attachments on the network
     #[arg(long)]
     pub(crate) attachable: bool,
     /// Encrypt packets between nodes
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value = "false",
         default_missing_value = "true", hide_default_value = true, conflicts_with = "local")]
     pub(crate) encrypted: bool,
-    /// Use the network for published ports
+    /// Create the ingress network, which carries the traffic of published ports
     #[arg(long)]
     pub(crate) ingress: bool,
     /// Maximum MTU of the network [default: derived from the underlay]
     #[arg(long, value_name = "BYTES")]
     pub(crate) mtu: Option<u16>,
-    /// VXLAN network identifier [default: any that is free]
+    /// VXLAN network identifier [default: allocated]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) vni: Option<u32>,
-    /// Network label
+    /// Set a network label
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<Pair>,
 }
@@ -201,9 +201,9 @@ pub(crate) struct Detach {
 pub(crate) enum ServiceVerb {
     #[command(flatten)]
     Known(Verbs<NoFilter>),
-    /// Run a command as a service
+    /// Create a service from an image or a host command
     Create(Box<service::Create>),
-    /// Change a service; its tasks are replaced where that is needed
+    /// Update a service, and replace its tasks if necessary
     Update(Box<service::Update>),
     /// Show the tasks of services
     Ps(Tasks),
@@ -211,7 +211,7 @@ pub(crate) enum ServiceVerb {
     ///
     /// Includes ended tasks for as long as `service ps` lists them.
     Logs(Logs),
-    /// Give services more or fewer tasks
+    /// Set the number of replicas of services
     Scale {
         /// Service and its desired number of tasks
         #[arg(required = true, value_name = "NAME=REPLICAS", value_parser = pair::<u64>)]
@@ -219,7 +219,7 @@ pub(crate) enum ServiceVerb {
         #[command(flatten)]
         detach: Detach,
     },
-    /// Revert the last change of a service
+    /// Roll back a service to its previous specification
     Rollback {
         /// Name, ID or ID prefix
         #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -227,7 +227,7 @@ pub(crate) enum ServiceVerb {
         #[command(flatten)]
         detach: Detach,
     },
-    /// Remove services and end their tasks
+    /// Remove services and stop their tasks
     Rm(Names),
 }
 
@@ -248,16 +248,16 @@ pub(crate) struct Logs {
     /// Name, ID or ID prefix
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
-    /// Continue with new lines
+    /// Follow log output
     #[arg(short, long, visible_alias = "watch")]
     pub(crate) follow: bool,
-    /// Number of last lines of each task, or all
+    /// Number of lines to show from the end of each log, or all
     #[arg(short = 'n', long, value_name = "NUMBER", default_value = "all", value_parser = tail)]
     pub(crate) tail: Tail,
     /// Show lines since a time: 2026-12-22T08:00:00Z, or 10m for ten minutes ago
     #[arg(long, value_name = "TIME", value_parser = since)]
     pub(crate) since: Option<Timestamp>,
-    /// Show the time of each line
+    /// Show timestamps
     #[arg(short, long)]
     pub(crate) timestamps: bool,
     /// Output format: table, json, or a Go template
@@ -272,14 +272,14 @@ pub(crate) enum DataVerb {
     Known(Verbs<NoFilter>),
     /// Create an immutable secret or config from a file
     Create {
-        /// Name, unique among its kind
+        /// Name of the secret or config
         name: String,
         /// File with the contents; - for standard input
         file: PathBuf,
-        /// Label of the secret or config
+        /// Set a label on the secret or config
         #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
         label: Vec<Pair>,
-        /// Fill in templates for each task: {{.Node.Hostname}}, {{secret "key"}}, {{config "site"}}, {{env "PORT"}}
+        /// Expand the contents as a template for each task: {{.Node.Hostname}}, {{secret "key"}}, {{config "site"}}, {{env "PORT"}}
         #[arg(long)]
         template: bool,
     },

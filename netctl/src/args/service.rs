@@ -19,10 +19,10 @@ use settings::Settings;
 /// Options of `service create`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
-    /// Name, unique in the cluster: one label of DNS
+    /// Service name, unique in the cluster; must be a valid DNS label
     #[arg(long)]
     name: String,
-    /// Service mode: replicated, global (one task per node), or either as a job, whose tasks run to completion
+    /// Service mode; global runs one task per node, and jobs run their tasks to completion
     #[arg(long, value_name = "WORD", default_value = "replicated")]
     mode: ModeWord,
     /// Maximum concurrent tasks of a job [default: all]
@@ -36,10 +36,10 @@ pub(crate) struct Create {
     /// Network to attach tasks to: app, or name=app,alias=db
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network: Vec<NetworkUse>,
-    /// Variable of the tasks' environment; without =VALUE it has the value of the shell
+    /// Set an environment variable; without =VALUE, take the value from the current environment
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<Variables>,
-    /// File with variables, one a line; quotes around a value are removed, and --env takes precedence
+    /// Read environment variables from a file, one per line; quotes around a value are removed, and --env takes precedence
     #[arg(long, value_name = "FILE", value_parser = env_file)]
     env_file: Vec<Variables>,
     /// Placement constraint: node.role==worker, node.labels.disk!=slow
@@ -48,16 +48,16 @@ pub(crate) struct Create {
     /// Spread tasks over the values of a label: spread=node.labels.rack
     #[arg(long, value_name = "PREFERENCE", value_parser = preference)]
     placement_pref: Vec<String>,
-    /// Secret that tasks can read: key, or source=key,target=site.key,mode=0400
+    /// Expose a secret to tasks: key, or source=key,target=site.key,mode=0400
     #[arg(long, value_name = "SECRET", value_parser = data)]
     secret: Vec<DataUse>,
-    /// Config that tasks can read: site, or source=site,target=/etc/site.conf
+    /// Expose a config to tasks: site, or source=site,target=/etc/site.conf
     #[arg(long, value_name = "CONFIG", value_parser = data)]
     config: Vec<DataUse>,
-    /// Service label
+    /// Set a service label
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = label)]
     label: Vec<Pair>,
-    /// Label of the service's tasks
+    /// Set a label on the service's containers
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     container_label: Vec<Pair>,
     #[command(flatten)]
@@ -68,12 +68,12 @@ pub(crate) struct Create {
     lists: ContainerLists,
     #[command(flatten)]
     settings: Settings,
-    /// Have nodes pull the image with the login that `docker login` has stored
+    /// Send the registry credentials from `docker login` to the nodes that pull the image
     #[arg(long)]
     pub(crate) with_registry_auth: bool,
     #[command(flatten)]
     pub(crate) detach: Detach,
-    /// Task command and arguments [default with --image: that of the image]
+    /// Task command and arguments [default with --image: from the image]
     #[arg(
         required_unless_present = "image",
         trailing_var_arg = true,
@@ -85,7 +85,7 @@ pub(crate) struct Create {
 /// Linux capabilities of tasks.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct CapabilityArgs {
-    /// Add a Linux capability to Docker's default ones: NET_ADMIN, or ALL
+    /// Add a Linux capability to the default set: NET_ADMIN, or ALL
     #[arg(long, value_name = "NAME")]
     cap_add: Vec<String>,
     /// Drop a default Linux capability, or ALL
@@ -161,7 +161,7 @@ pub(crate) struct Update {
     /// Name, ID or ID prefix
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
-    /// Replace all tasks, though nothing else has changed
+    /// Replace all tasks even if nothing has changed
     #[arg(long)]
     force: bool,
     /// Add or change a published port
@@ -173,10 +173,10 @@ pub(crate) struct Update {
     /// Attach a network, or change the service's aliases on it
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network_add: Vec<NetworkUse>,
-    /// Leave a network
+    /// Detach the service from a network
     #[arg(long, value_name = "NETWORK")]
     network_rm: Vec<String>,
-    /// Set an environment variable; without =VALUE it has the value of the shell
+    /// Set an environment variable; without =VALUE, take the value from the current environment
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
     env_add: Vec<Variables>,
     /// Remove an environment variable
@@ -194,13 +194,13 @@ pub(crate) struct Update {
     /// Remove a placement preference
     #[arg(long, value_name = "PREFERENCE", value_parser = preference)]
     placement_pref_rm: Vec<String>,
-    /// Add a secret, or give it another target
+    /// Add a secret, or change its target
     #[arg(long, value_name = "SECRET", value_parser = data)]
     secret_add: Vec<DataUse>,
     /// Remove a secret
     #[arg(long, value_name = "NAME")]
     secret_rm: Vec<String>,
-    /// Add a config, or give it another target
+    /// Add a config, or change its target
     #[arg(long, value_name = "CONFIG", value_parser = data)]
     config_add: Vec<DataUse>,
     /// Remove a config
@@ -218,7 +218,7 @@ pub(crate) struct Update {
     container: ContainerArgs,
     #[command(flatten)]
     settings: Settings,
-    /// Have nodes pull the image with the login that `docker login` has stored
+    /// Send the registry credentials from `docker login` to the nodes that pull the image
     #[arg(long)]
     pub(crate) with_registry_auth: bool,
     #[command(flatten)]

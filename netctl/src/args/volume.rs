@@ -14,18 +14,18 @@ pub(crate) enum VolumeVerb {
     Known(Verbs<NoFilter>),
     /// Create a volume, unless it exists
     ///
-    /// Containers create those that they name themselves. An export of a file server:
+    /// Volumes that a container names are created automatically. Example for an NFS export:
     /// netctl volume create -o type=nfs -o device=:/export -o o=addr=192.0.2.9 share
     Create(Create),
-    /// Remove volumes with their files
+    /// Remove volumes and their data
     Rm {
         /// Volume names
         #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
     },
-    /// Remove all volumes that no container has, with their files
+    /// Remove all unused volumes and their data
     ///
-    /// Volumes of services whose tasks run on other nodes just now go, too.
+    /// This includes volumes of services whose tasks currently run on other nodes.
     Prune {
         /// Include named volumes; every volume of netd has a name
         #[arg(short, long, required = true)]
@@ -36,7 +36,7 @@ pub(crate) enum VolumeVerb {
 /// A new volume.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
-    /// Name, unique on the node [default: a random one]
+    /// Volume name, unique on this node [default: random]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: Option<String>,
     /// Volume driver
@@ -45,7 +45,7 @@ pub(crate) struct Create {
     /// Mount option of the volume: type, device or o
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = pair::<String>)]
     opt: Vec<Pair>,
-    /// Volume label
+    /// Set a volume label
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = label)]
     label: Vec<Pair>,
 }

@@ -11,8 +11,8 @@ use crate::output::{Shown, align};
 /// Arguments of `dns query`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Lookup {
-    /// A service, an endpoint, an alias: web, web.app, tasks.web, _http._tcp.web; or an address, whose name
-    /// is looked for
+    /// Name of a service, endpoint or alias: web, web.app, tasks.web, _http._tcp.web; or an address, for a
+    /// reverse lookup
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     name: String,
     /// Resolve as this endpoint's task, which sees only the names of its own networks
@@ -23,7 +23,7 @@ pub(crate) struct Lookup {
         hide_default_value = true
     )]
     from: String,
-    /// Type of the records: A, AAAA, PTR, SRV, ... [default: A, for an address PTR]
+    /// Record type: A, AAAA, PTR, SRV, ... [default: A, or PTR for an address]
     #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
     kind: Option<String>,
 }

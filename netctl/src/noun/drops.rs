@@ -11,7 +11,7 @@ use crate::output::{Row, Shown, Width};
 /// Which reasons are listed.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Filter {
-    /// Only this reason (may be given several times)
+    /// Only this drop reason; may be repeated
     #[arg(long, value_name = "NAME")]
     reason: Vec<String>,
     /// Include drop reasons that never occurred

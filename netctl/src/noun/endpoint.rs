@@ -15,13 +15,13 @@ pub(crate) struct Filter {
     /// Only endpoints in this network
     #[arg(long, value_name = "NAME")]
     network: Option<String>,
-    /// Only endpoints on this node
+    /// Only endpoints on the given node
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
     /// Only endpoints behind this service
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
-    /// Only endpoints on the node that answers
+    /// Only endpoints on the local node
     #[arg(long)]
     local: bool,
 }

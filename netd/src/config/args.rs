@@ -6,23 +6,20 @@ use clap::{Parser, Subcommand};
 
 use super::{ConfigErrors, Given, file};
 
-/// Joins this machine to a cluster's network.
+/// The node daemon of a netd cluster: runs containers and programs the eBPF data plane.
 ///
-/// Without options it waits until `netctl cluster init` or `netctl cluster join` makes it a node of a cluster, whose
-/// managers say from then on what it runs; started again, it goes on with that.
+/// netd has three modes. In cluster mode, the default, it waits for `netctl cluster init` or `netctl cluster join`,
+/// and then runs the tasks that managers assign to it. The membership survives restarts.
 ///
-/// Two other ways do without managers. With --static one topology file describes the whole cluster, the same on
-/// every node. With --local, --join or --discovery nodes find each other: each has a file of its own networks,
-/// services and endpoints, and all know those of the others.
+/// In static mode (--static) all nodes read the same topology file. In gossip mode (--local, --join or --discovery)
+/// each node describes its own networks, services and endpoints in a file, and learns the others' by gossip. Neither
+/// mode has managers. Edits of the file apply at once; a file with errors changes nothing.
 ///
-/// netd brings the kernel to what this node's part of the cluster is, by differences, and keeps it there. An
-/// edit of the file is applied at once; a file with mistakes changes nothing.
+/// netd reconciles the kernel with this node's desired state. SIGHUP reloads the file and audits the kernel. SIGTERM
+/// stops the daemon but not the data plane: traffic continues, and the next start adopts it. `netd cleanup` removes it.
 ///
-/// SIGHUP reads the file again and audits the kernel. SIGTERM ends the daemon and leaves the data plane running: traffic
-/// goes on, and the next start takes over where this one ended. `netd cleanup` removes it.
-///
-/// Every option can also be given by an environment variable, or in the configuration file under
-/// its name with underscores. Flags win over the environment, the environment over the file.
+/// Every option is also an environment variable, and a key in the configuration file (with underscores). Flags
+/// override the environment, which overrides the file.
 #[derive(Debug, Parser)]
 #[command(name = "netd", version, args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
@@ -34,18 +31,16 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Checks the configuration file and the topology file, and reports all errors. Changes
-    /// nothing.
+    /// Validate the configuration and topology files, and report all errors
     Check {
         #[command(flatten)]
         topology: TopologyOptions,
         #[command(flatten)]
         file: FileOption,
     },
-    /// Removes everything that netd has made on this host, and gives settings their old values.
+    /// Remove netd's data plane from this host, unmount volumes and restore sysctls
     ///
-    /// Takes only what carries netd's name or is in its record. Without an instance, that of every
-    /// instance that ever ran here.
+    /// Removes only objects that netd has named or recorded. Without --instance, cleans up every instance.
     Cleanup {
         #[command(flatten)]
         place: PlaceOptions,
@@ -55,15 +50,13 @@ enum Verb {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Encrypts packets between nodes. Started by netd itself, with a socket that listens at this place as its
-    /// standard input.
+    /// Run the userspace WireGuard tunnel (internal; standard input is a listening socket)
     #[command(hide = true)]
     Tunnel { instance: String },
-    /// Holds the sockets of tasks' name servers while the daemon is away. Started by netd itself, with a
-    /// listening socket for its standard input.
+    /// Serve the tasks' DNS sockets while netd restarts (internal; standard input is a listening socket)
     #[command(hide = true)]
     Hold { place: PathBuf },
-    /// Writes the manual into a directory, a page for each command.
+    /// Write man pages to a directory
     #[command(hide = true)]
     Manual { directory: PathBuf },
 }
@@ -79,70 +72,70 @@ struct Daemon {
     socket: Option<String>,
     #[command(flatten)]
     place: PlaceOptions,
-    /// Entries of the flow table, two for each translated flow; a table that exists keeps its size
+    /// Capacity of the flow map, two entries per translated flow; an existing map keeps its size
     /// [default: 65536]
     #[arg(long, env = "NETD_FLOW_CAPACITY", value_name = "N")]
     flow_capacity: Option<String>,
-    /// Replace a running data plane whose tables have another layout by an empty one; its
-    /// connections are lost [default: false, which refuses]
+    /// Replace a running data plane that has an incompatible eBPF map layout, and lose its
+    /// connections [default: false]
     #[arg(long, env = "NETD_REPLACE_LAYOUT", value_name = "BOOL", num_args = 0..=1,
           require_equals = true, default_missing_value = "true")]
     replace_layout: Option<String>,
-    /// How programs are attached to interfaces: tcx, or tc for the classic way of older kernels. What is
-    /// attached already stays as it is [default: tcx where the kernel has it (6.6), else tc]
+    /// Attach eBPF programs by tcx links or classic tc filters; existing attachments are
+    /// kept [default: tcx where the kernel has it (6.6), else tc]
     #[arg(long, env = "NETD_ATTACH", value_name = "tcx|tc")]
     attach: Option<String>,
-    /// Whose packets a node forwards that forwarded none before netd: those of tasks, or all
+    /// Traffic to forward if IP forwarding was off before netd: only that of tasks, or all
     /// [default: tasks]
     #[arg(long, env = "NETD_FORWARDING", value_name = "tasks|all")]
     forwarding: Option<String>,
-    /// Compare the kernel with what it should hold at least this often, and repair it [default: 30]
+    /// Interval between audits, which compare the kernel with the desired state and repair it [default: 30]
     #[arg(long, env = "NETD_AUDIT_INTERVAL", value_name = "SECONDS")]
     audit_interval: Option<String>,
-    /// Resolvers to ask for names that are not of the cluster, with commas between them [default: those in
+    /// Upstream DNS servers for names outside the cluster, comma-separated [default: from
     /// /etc/resolv.conf]
     #[arg(long, env = "NETD_DNS", value_name = "ADDRESS[:PORT],…")]
     dns: Option<String>,
-    /// The only clients that may connect to published ports by this node: prefixes of their addresses, with commas
-    /// between them [default: all]
+    /// Client prefixes that may connect to published ports through this node, comma-separated
+    /// [default: all]
     #[arg(long, env = "NETD_INGRESS_FROM", value_name = "PREFIX,…")]
     ingress_from: Option<String>,
-    /// Registries with copies of Docker Hub's images, which are asked first, with commas between them
+    /// Docker Hub mirrors to try first, comma-separated
     #[arg(long, env = "NETD_REGISTRY_MIRROR", value_name = "HOST[:PORT],…")]
     registry_mirror: Option<String>,
-    /// Registries that are reached without TLS, with commas between them; those on this host are, too
+    /// Registries to reach without TLS, comma-separated; loopback registries need no entry
     #[arg(long, env = "NETD_INSECURE_REGISTRY", value_name = "HOST[:PORT],…")]
     insecure_registry: Option<String>,
-    /// This node's address behind a NAT that translates the advertised address to it [default: there is no NAT]
+    /// Private address of this node, if the advertised address is behind NAT [default: none]
     #[arg(long, env = "NETD_PRIVATE_ADDR", value_name = "ADDRESS")]
     private_addr: Option<String>,
-    /// Program that starts containers: crun, runc, runsc, or a path [default: crun; runc where crun is missing or cgroup v1 is
+    /// OCI runtime: crun, runc, runsc, or a path [default: crun; runc where crun is missing or cgroup v1 is
     /// mounted]
     #[arg(long, env = "NETD_OCI_RUNTIME", value_name = "PROGRAM")]
     oci_runtime: Option<String>,
-    /// Socket for programs that expect Docker at /var/run/docker.sock. Programs with a configurable
-    /// path can use the socket of the local API [default: none]
+    /// Additional Docker API socket, for clients that expect /var/run/docker.sock; --socket
+    /// serves that API, too [default: none]
     #[arg(long, env = "NETD_DOCKER_SOCKET", value_name = "PATH")]
     docker_socket: Option<String>,
-    /// Address for Docker's clients on other machines, which need a certificate: 0.0.0.0:2376 [default: none]
+    /// TCP address of the Docker API, with mutual TLS, such as 0.0.0.0:2376 [default: none]
     #[arg(long, env = "NETD_DOCKER_ADDRESS", value_name = "ADDRESS:PORT")]
     docker_address: Option<String>,
-    /// Directory with cert.pem and key.pem for them, and ca.pem, whose certificates they have [default: /etc/netd/docker]
+    /// Directory with the Docker API's TLS files: cert.pem, key.pem, and ca.pem for client certificates [default: /etc/netd/docker]
     #[arg(long, env = "NETD_DOCKER_CERTIFICATES", value_name = "DIRECTORY")]
     docker_certificates: Option<String>,
-    /// Socket where Docker's clients see the whole cluster as one host, on managers [default: none]
+    /// Docker API socket that presents the whole cluster as one host; managers only [default: none]
     #[arg(long, env = "NETD_DOCKER_CLUSTER_SOCKET", value_name = "PATH")]
     docker_cluster_socket: Option<String>,
-    /// The same for clients on other machines, as with --docker-address [default: none]
+    /// TCP address, with mutual TLS, that presents the whole cluster as one Docker host; managers only [default: none]
     #[arg(long, env = "NETD_DOCKER_CLUSTER_ADDRESS", value_name = "ADDRESS:PORT")]
     docker_cluster_address: Option<String>,
-    /// Which node gets a new container there: spread, binpack or random [default: spread]
+    /// Placement of containers created through the cluster-wide Docker API: spread, binpack or random [default: spread]
     #[arg(long, env = "NETD_DOCKER_CLUSTER_STRATEGY", value_name = "STRATEGY")]
     docker_cluster_strategy: Option<String>,
     /// Log filter: a level, or levels by target such as info,dataplane=debug [default: info]
     #[arg(long, env = "NETD_LOG", value_name = "LEVEL|TARGETS")]
     log: Option<String>,
-    /// How to log: text or json [default: text]
+    /// Log format: text or json [default: text]
     #[arg(long, env = "NETD_LOG_FORMAT", value_name = "FORMAT")]
     log_format: Option<String>,
     #[command(flatten)]
@@ -151,10 +144,10 @@ struct Daemon {
 
 #[derive(Debug, clap::Args)]
 struct TopologyOptions {
-    /// The topology file, the same on every node
+    /// Run in static mode with this topology file, the same on every node
     #[arg(long = "static", env = "NETD_STATIC", value_name = "FILE")]
     topology: Option<String>,
-    /// The file of this node's own networks, services and endpoints, where nodes find each other
+    /// Run in gossip mode with this file of the node's own networks, services and endpoints
     /// [default: /etc/netd/local.toml]
     #[arg(
         long,
@@ -163,19 +156,19 @@ struct TopologyOptions {
         conflicts_with = "topology"
     )]
     local: Option<String>,
-    /// Which node of the cluster this one is [default: the host's name]
+    /// Name of this node [default: the hostname]
     #[arg(long, env = "NETD_NODE", value_name = "NAME")]
     node: Option<String>,
 }
 
-/// How nodes find each other.
+/// Gossip and underlay options.
 #[derive(Debug, clap::Args)]
 struct GossipOptions {
-    /// Address of a node to join, with a port if it is not 7946; may be repeated. None: the first node
+    /// Gossip mode: node to join, as HOST[:PORT] (default port 7946); may be repeated; omit on the first node
     #[arg(long, env = "NETD_JOIN", value_name = "ADDRESS", value_delimiter = ',')]
     join: Vec<String>,
-    /// Where nodes to join are found: addresses by commas, as --join; file:PATH, one a line, read again when it
-    /// changes; or dns:NAME, resolved again and again
+    /// Gossip mode: source of nodes to join: comma-separated addresses; file:PATH, one per line and reloaded on
+    /// change; or dns:NAME, resolved periodically
     #[arg(
         long,
         env = "NETD_DISCOVERY",
@@ -183,26 +176,26 @@ struct GossipOptions {
         conflicts_with = "join"
     )]
     discovery: Option<String>,
-    /// This node's underlay address, for gossip and VXLAN [default: the one by which it reaches the others]
+    /// This node's underlay address, for gossip and VXLAN [default: detected from the routes]
     #[arg(long, env = "NETD_ADVERTISE_ADDR", value_name = "ADDRESS")]
     advertise_addr: Option<String>,
-    /// TCP and UDP port of gossip, the same on every node [default: 7946]
+    /// TCP and UDP port for gossip, the same on every node [default: 7946]
     #[arg(long, env = "NETD_GOSSIP_PORT", value_name = "PORT")]
     gossip_port: Option<String>,
-    /// UDP port of encrypted networks [default: 51820]
+    /// UDP port for WireGuard, which carries encrypted networks [default: 51820]
     #[arg(long, env = "NETD_TUNNEL_PORT", value_name = "PORT")]
     tunnel_port: Option<String>,
-    /// UDP port of VXLAN, the same on every node [default: 4789]
+    /// Gossip mode: UDP port for VXLAN, the same on every node [default: 4789]
     #[arg(long, env = "NETD_DATA_PATH_PORT", value_name = "PORT")]
     data_path_port: Option<String>,
-    /// The keys of gossip, the same on every node. The first node makes the file if there is none
+    /// Gossip mode: file with the encryption keys, the same on every node; the first node creates it
     /// [default: /etc/netd/gossip.key]
     #[arg(long, env = "NETD_GOSSIP_KEY_FILE", value_name = "FILE")]
     gossip_key_file: Option<String>,
-    /// Name of the cluster: nodes of others are refused [default: netd]
+    /// Gossip mode: cluster name; nodes with another name are refused [default: netd]
     #[arg(long, env = "NETD_CLUSTER", value_name = "NAME")]
     cluster: Option<String>,
-    /// Note about this node for managers, by which services can choose it; may be repeated
+    /// Engine label of this node, for constraints such as engine.labels.NAME==VALUE; may be repeated
     #[arg(
         long,
         env = "NETD_LABEL",
@@ -214,22 +207,22 @@ struct GossipOptions {
 
 #[derive(Debug, clap::Args)]
 struct PlaceOptions {
-    /// Name in every kernel object, so that several netd can share a host
+    /// Instance name, part of every kernel object's name, so that several daemons can share a host
     /// [default: the node's name; cleanup: every instance]
     #[arg(long, env = "NETD_INSTANCE", value_name = "NAME")]
     instance: Option<String>,
-    /// Directory for state that outlives netd: the host's original settings, draining endpoints,
-    /// records of other nodes [default: /var/lib/netd/INSTANCE]
+    /// Directory for persistent state: cluster membership, Raft log, images, containers and
+    /// volumes [default: /var/lib/netd/INSTANCE]
     #[arg(long, env = "NETD_STATE_DIR", value_name = "DIR")]
     state_dir: Option<String>,
-    /// The BPF file system, mounted if need be [default: /sys/fs/bpf]
+    /// Mount point of the BPF file system; mounted if necessary [default: /sys/fs/bpf]
     #[arg(long, env = "NETD_BPFFS", value_name = "DIR")]
     bpffs: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
 struct FileOption {
-    /// The configuration file [default: /etc/netd/netd.toml, if there is one]
+    /// Configuration file [default: /etc/netd/netd.toml, if it exists]
     #[arg(long, env = "NETD_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
 }

@@ -12,16 +12,18 @@ const MARKER: &str = " sees ";
 const REQUESTS: usize = 20;
 
 pub(super) fn show(session: &mut Session) -> Result<()> {
-    session.console.section("Networks can be encrypted")?;
+    session.console.section("Encrypted networks")?;
     session.console.say(
-        "Tasks on different nodes speak over the wire between them. Who listens there can read it:",
+        "On a plain network, a packet capture on the underlay shows the traffic between tasks:",
     )?;
     let (probe, _) = session.task("probe")?;
     let plain = listen(session, &probe, "http://web:8080/")?;
-    session.console.check("answers are readable", || {
-        ensure!(plain.marked > 0, "{plain:?}");
-        Ok(())
-    })?;
+    session
+        .console
+        .check("the capture contains responses in plain text", || {
+            ensure!(plain.marked > 0, "{plain:?}");
+            Ok(())
+        })?;
     session.console.say("The same on an encrypted network:")?;
     session.netctl("n1", &["network", "create", "--encrypted", "vault"])?;
     let create = ["service", "create", "--name", "ledger", "--mode", "global"];
@@ -31,10 +33,12 @@ pub(super) fn show(session: &mut Session) -> Result<()> {
     session.netctl("n1", &[&create[..], &network, &node, &command].concat())?;
     let (ledger, _) = session.task("ledger")?;
     let encrypted = listen(session, &ledger, "http://ledger:8080/")?;
-    session.console.check("nothing is readable", || {
-        ensure!(encrypted.all > 0 && encrypted.marked == 0, "{encrypted:?}");
-        Ok(())
-    })?;
+    session
+        .console
+        .check("the capture contains no plain text", || {
+            ensure!(encrypted.all > 0 && encrypted.marked == 0, "{encrypted:?}");
+            Ok(())
+        })?;
     session.netctl("n1", &["network", "inspect", "vault"])?;
     session.netctl("n1", &["service", "rm", "ledger"])?;
     Ok(())

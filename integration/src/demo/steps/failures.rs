@@ -18,14 +18,14 @@ const FAILED_NODE: &str = "n4";
 const LIMIT: Duration = Duration::from_secs(8);
 
 pub(super) fn fail_leader(session: &mut Session) -> Result<()> {
-    session.console.section("The leader dies")?;
+    session.console.section("Leader failure")?;
     let leader = session.lab.leader()?;
     let others = session.lab.managers();
     let other = others.into_iter().find(|it| *it != leader);
     let other = other.context("another manager")?;
     session.console.say(&format!(
-        "{leader} leads the managers. Its netd is killed (kill -9) while clients are busy with {leader}\n\
-         itself, on new connections and on kept ones. Another manager is asked for a change at once:",
+        "{leader} is the leader. Its netd is killed (kill -9) while clients send requests through {leader},\n\
+         on new and on persistent connections. Another manager gets a command immediately:",
     ))?;
     let target = SocketAddr::new(session.address(&leader, Family::V4)?, HTTP_PORT);
     let (new, kept) = (
@@ -37,23 +37,28 @@ pub(super) fn fail_leader(session: &mut Session) -> Result<()> {
     session.netctl(&other, &["service", "scale", "--detach", "web=5"])?;
     let took = begin.elapsed();
     session.console.check(
-        &format!("done after {:.2} s, by another leader", took.as_secs_f64()),
+        &format!(
+            "a new leader committed it after {:.2} s",
+            took.as_secs_f64()
+        ),
         || Ok(()),
     )?;
     session.lab.wait_tasks("web", 5)?;
     session.check_no_errors("new connections: ", &new.stop()?)?;
-    session.check_no_errors("kept connections: ", &kept.stop()?)?;
-    session.console.say("  It starts again, and follows:")?;
+    session.check_no_errors("persistent connections: ", &kept.stop()?)?;
+    session
+        .console
+        .say("  The old leader restarts as a follower:")?;
     session.lab.start(&leader)?;
     let formed = session.lab.wait_managers(3);
     session.netctl(&leader, &["node", "ls"])?;
     session
         .console
-        .check("all three managers reach each other", || formed)
+        .check("all three managers are reachable", || formed)
 }
 
 pub(super) fn fail_node(session: &mut Session) -> Result<()> {
-    session.console.section("A machine dies")?;
+    session.console.section("Node failure")?;
     session.lab.wait_tasks("probe", 1)?;
     let (probe, _) = session.task("probe")?;
     let tasks = session.lab.ask_managers("tasks")?;
@@ -65,15 +70,15 @@ pub(super) fn fail_node(session: &mut Session) -> Result<()> {
         .map(ToOwned::to_owned)
         .collect();
     session.console.say(&format!(
-        "{FAILED_NODE} has {} of the five tasks. Its netd is killed and its cable pulled. The others miss it, make\n\
-         sure, lead nobody there any more, neither by address nor by name, and start what is missing:",
+        "{FAILED_NODE} runs {} of the five tasks. Its netd is killed and its link is cut. The other nodes detect\n\
+         the failure and remove its backends from load balancing and DNS, and the leader reschedules its tasks:",
         addresses.len()
     ))?;
     let surprised = session.start_clients("n2")?;
     session.lab.kill(FAILED_NODE)?;
     session.lab.unplug(FAILED_NODE)?;
     let begin = Instant::now();
-    let names = wait::until(LIMIT, "out of the names", || {
+    let names = wait::until(LIMIT, "removed from DNS", || {
         let known = command::run_as_task(&probe, "getent", &["ahosts", "tasks.web"]);
         let is_gone = |line: &str| {
             let address = line.split(' ').next();
@@ -92,7 +97,7 @@ pub(super) fn fail_node(session: &mut Session) -> Result<()> {
     });
     let after = begin.elapsed();
     session.console.check(
-        &format!("out of names and picks after {after_names:.1?}"),
+        &format!("its tasks are removed from DNS after {after_names:.1?}"),
         || names,
     )?;
     session
@@ -102,13 +107,13 @@ pub(super) fn fail_node(session: &mut Session) -> Result<()> {
         })?;
     let report = surprised.stop()?;
     session.console.say(&format!(
-        "  Clients of n2 were busy meanwhile: {}.",
+        "  Clients of n2 during the failure: {}.",
         summary(&report)
     ))?;
     let running = session.start_clients("n2")?;
     running.wait_for_more(500)?;
     session.check_no_errors("since then: ", &running.stop()?)?;
-    session.console.say("  It comes back:")?;
+    session.console.say("  The node returns:")?;
     session.lab.plug(FAILED_NODE)?;
     session.lab.start(FAILED_NODE)?;
     let formed = session.lab.wait_managers(3);

@@ -15,12 +15,10 @@ use crate::demo::session::Session;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn scale(session: &mut Session) -> Result<()> {
+    session.console.section("Scale up under load")?;
     session
         .console
-        .section("More tasks, while clients are busy")?;
-    session
-        .console
-        .say("Four clients connect to n4 as fast as they can. Meanwhile the service grows:")?;
+        .say("Four clients connect to n4 as fast as they can while the service scales up:")?;
     let running = session.start_clients("n4")?;
     session.netctl("n1", &["service", "scale", "web=6"])?;
     wait::until(TIMEOUT, "n4 knows six backends", || {
@@ -39,12 +37,10 @@ pub(super) fn scale(session: &mut Session) -> Result<()> {
 }
 
 pub(super) fn update(session: &mut Session) -> Result<()> {
-    session
-        .console
-        .section("A rolling update, while clients are busy")?;
+    session.console.section("Rolling update under load")?;
     session.console.say(
-        "Each task is replaced by one with another environment, two at a time. An old one ends only when\n\
-         every node has confirmed that it sends it nothing new.",
+        "A new environment variable replaces all tasks, two at a time. An old task stops only when every\n\
+         node has confirmed that it gets no new connections.",
     )?;
     let running = session.start_clients("n4")?;
     let change = [
@@ -70,12 +66,10 @@ pub(super) fn update(session: &mut Session) -> Result<()> {
 }
 
 pub(super) fn drain(session: &mut Session) -> Result<()> {
-    session
-        .console
-        .section("A node is emptied, while clients are busy")?;
-    session
-        .console
-        .say("n4 is about to be repaired: its tasks move, and its port goes on to answer.")?;
+    session.console.section("Drain a node under load")?;
+    session.console.say(
+        "n4 is drained for maintenance: its tasks move, and it still answers the published port.",
+    )?;
     let running = session.start_clients("n4")?;
     session.netctl("n3", &["node", "update", "--availability", "drain", "n4"])?;
     let moved = session
@@ -89,7 +83,7 @@ pub(super) fn drain(session: &mut Session) -> Result<()> {
     running.wait_for_more(500)?;
     session
         .console
-        .check("its tasks run elsewhere, and none is left there", || moved)?;
+        .check("all tasks run on other nodes", || moved)?;
     session.check_no_errors("", &running.stop()?)?;
     session.netctl("n3", &["node", "update", "--availability", "active", "n4"])?;
     // Managers do not move running tasks back: an update spreads them again.

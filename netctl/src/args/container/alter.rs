@@ -15,11 +15,11 @@ use super::restart;
 /// Subcommands that change or export containers.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlterVerb {
-    /// Write an archive of a container's files, without what is mounted in it
+    /// Export a container's file system as a tar archive, without its mounts
     Export(Export),
-    /// Make an image of a container
+    /// Create an image from a container
     Commit(CommitArgs),
-    /// Give a container another name
+    /// Rename a container
     Rename {
         /// Name, ID or ID prefix
         #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -35,10 +35,10 @@ pub(crate) enum AlterVerb {
 /// Settings that can change while a container runs. Those that are not given stay.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Update {
-    /// Memory limit: 64m; 0 for unlimited
+    /// Memory limit, such as 64m; 0 for unlimited
     #[arg(short, long, value_name = "BYTES", value_parser = parse_size)]
     memory: Option<u64>,
-    /// CPU limit: 0.5; 0 for unlimited
+    /// CPU limit, such as 0.5; 0 for unlimited
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     cpus: Option<u64>,
     /// Maximum processes and threads; 0 for unlimited
@@ -62,16 +62,16 @@ impl Update {
     }
 }
 
-/// An image that is to be made of a container.
+/// Options of `container commit`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CommitArgs {
     /// Name, ID or ID prefix
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
-    /// Name of the image [default: none, it is known by its ID]
+    /// Name of the new image [default: untagged]
     #[arg(value_name = "IMAGE")]
     image: Option<String>,
-    /// Instruction of a Dockerfile that says how its containers run: 'CMD ["nginx"]'
+    /// Apply a Dockerfile instruction to the image: 'CMD ["nginx"]'
     #[arg(short, long, value_name = "INSTRUCTION")]
     change: Vec<String>,
     /// Author of the image
@@ -113,7 +113,7 @@ impl CommitArgs {
 /// Where the files of a container go.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Export {
-    /// File for the archive [default: standard output]
+    /// File to write the archive to [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
     /// Name, ID or ID prefix
@@ -127,7 +127,7 @@ pub(crate) struct Connect {
     /// Alias of the container on the network
     #[arg(long, value_name = "NAME")]
     alias: Vec<String>,
-    /// Address of the container on the network [default: any that is free]
+    /// IP address of the container on the network [default: allocated]
     #[arg(long, value_name = "ADDRESS")]
     ip: Option<IpAddr>,
     /// Network to connect to

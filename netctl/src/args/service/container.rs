@@ -15,16 +15,16 @@ pub(super) struct ContainerArgs {
     /// Image to run in containers: nginx, or example.com:5000/app:1.2
     #[arg(long, value_name = "IMAGE")]
     pub(super) image: Option<String>,
-    /// Program in place of the image's entrypoint, with arguments; empty for none
+    /// Override the image's entrypoint with a command and its arguments; empty for none
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
-    /// Read-only root file system of containers
+    /// Mount the containers' root file system read-only
     #[arg(long)]
     read_only: bool,
-    /// Run a process 1 that passes signals on and reaps children
+    /// Run an init process that forwards signals and reaps children
     #[arg(long)]
     init: bool,
-    /// Give containers a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long)]
     tty: bool,
 }
@@ -32,7 +32,7 @@ pub(super) struct ContainerArgs {
 /// Settings of a container that can be repeated.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(in crate::args) struct ContainerLists {
-    /// Mount a volume, a directory of the host or memory: type=volume,source=data,target=/data, type=bind,source=/srv,target=/srv
+    /// Mount a volume, host directory or tmpfs: type=volume,source=data,target=/data, type=bind,source=/srv,target=/srv
     /// or type=tmpfs,target=/tmp; with any of readonly, bind-propagation=WORD, volume-nocopy, volume-opt=NAME=VALUE,
     /// volume-label=NAME=VALUE, tmpfs-size=BYTES, tmpfs-mode=MODE
     #[arg(long, value_name = "MOUNT", value_parser = mount)]
@@ -40,13 +40,13 @@ pub(in crate::args) struct ContainerLists {
     /// Supplementary group of the containers' user
     #[arg(long, alias = "group-add", value_name = "GROUP")]
     group: Vec<String>,
-    /// Name for /etc/hosts: NAME:ADDRESS
+    /// Add an entry to /etc/hosts: NAME:ADDRESS
     #[arg(long, alias = "add-host", value_name = "HOST", value_parser = host)]
     host: Vec<ExtraHost>,
-    /// Search domain for names
+    /// DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search: Vec<String>,
-    /// Option of /etc/resolv.conf
+    /// DNS resolver option for /etc/resolv.conf
     #[arg(long, value_name = "OPTION")]
     dns_option: Vec<String>,
     /// Kernel parameter of the containers' namespaces: net.core.somaxconn=1024
@@ -55,7 +55,7 @@ pub(in crate::args) struct ContainerLists {
     /// Resource limit of processes: nofile=1024:4096
     #[arg(long, value_name = "LIMIT", value_parser = ulimit)]
     ulimit: Vec<Pair<Ulimit>>,
-    /// Name server for names outside of the cluster [default: those of the node]
+    /// Upstream DNS server for names outside the cluster [default: the node's resolvers]
     #[arg(long, value_name = "ADDRESS")]
     dns: Vec<IpAddr>,
     /// Log driver: json-file, local, none, journald or syslog [default: json-file]
@@ -64,19 +64,19 @@ pub(in crate::args) struct ContainerLists {
     /// Option of the log driver: max-size=10m, max-file=3, syslog-address=udp://192.0.2.1:514
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair::<String>)]
     log_opt: Vec<Pair>,
-    /// Give all capabilities, devices and system calls. Root in the container can do what root on the host can
+    /// Grant all capabilities, devices and system calls: root in the container equals root on the host
     #[arg(long)]
     privileged: bool,
-    /// Device of the host: /dev/fuse, or /dev/sda:/dev/xvda:r
+    /// Add a host device: /dev/fuse, or /dev/sda:/dev/xvda:r
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     device: Vec<Device>,
     /// Security option: no-new-privileges, apparmor=PROFILE, or seccomp=unconfined for all system calls that the capabilities allow
     #[arg(long, value_name = "OPTION", value_parser = security_option)]
     security_opt: Vec<SecurityOption>,
-    /// PID namespace: host shares that of the host [default: the container's own]
+    /// PID namespace: host shares the host's [default: private]
     #[arg(long, value_name = "MODE")]
     pid: Option<HostMode>,
-    /// IPC namespace: host shares that of the host [default: the container's own]
+    /// IPC namespace: host shares the host's [default: private]
     #[arg(long, value_name = "MODE")]
     ipc: Option<HostMode>,
     /// Size of /dev/shm [default: 64m]

@@ -18,7 +18,7 @@ pub(super) struct Settings {
     /// Number of tasks [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(super) replicas: Option<u64>,
-    /// Host name of tasks, such as {{.Node.Hostname}}
+    /// Hostname of tasks, such as {{.Node.Hostname}}
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
     /// User of tasks: a name or UID, optionally followed by :GROUP [default: root]
@@ -36,13 +36,13 @@ pub(super) struct Settings {
     /// Maximum tasks per node [default: unlimited]
     #[arg(long, value_name = "NUMBER")]
     replicas_max_per_node: Option<u64>,
-    /// Resolution of the service's name: vip, or dnsrr for its tasks' addresses [default: vip]
+    /// Endpoint mode: vip, or dnsrr to resolve the service's name to its tasks [default: vip]
     #[arg(long, value_name = "WORD")]
     endpoint_mode: Option<EndpointMode>,
     /// Load-balancing algorithm of the service's VIP [default: rr]
     #[arg(long, value_name = "NAME", value_parser = ALGORITHMS)]
     algorithm: Option<String>,
-    /// How long a client stays with its task after its last new connection [default: 0]
+    /// Session affinity: how long a client keeps its backend after its last new connection [default: 0]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     affinity: Option<u64>,
     #[command(flatten)]
@@ -59,10 +59,10 @@ pub(super) struct Settings {
 
 #[derive(Clone, Debug, clap::Args)]
 struct ResourceArgs {
-    /// CPU limit per task: 0.5 [default: unlimited]
+    /// CPU limit per task, such as 0.5 [default: unlimited]
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     limit_cpu: Option<u64>,
-    /// Memory limit per task: 64m [default: unlimited]
+    /// Memory limit per task, such as 64m [default: unlimited]
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     limit_memory: Option<u64>,
     /// Maximum processes and threads per task [default: unlimited]
