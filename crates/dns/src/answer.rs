@@ -7,11 +7,11 @@ use hickory_proto::rr::rdata::{A, AAAA, PTR, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
 
-use super::index::Asker;
+use super::asker::Asker;
 use super::key::Key;
 use super::ports::Wanted;
 use super::zone::{Named, Offer, Zone};
-use super::{Channel, Fault, LARGEST_DATAGRAM, SMALLEST_DATAGRAM, TTL, Verdict};
+use super::{Channel, Fault, LARGEST_DATAGRAM, SMALLEST_DATAGRAM, TTL, Verdict, quick};
 use gossip::Rng;
 
 /// Bytes of a header.
@@ -34,6 +34,17 @@ enum Known {
     Nothing,
     /// Other servers may know the name.
     Elsewhere,
+}
+
+impl Asker {
+    /// Answers a query, or decides what else to do with it. `random` determines the order of several addresses.
+    #[must_use]
+    pub fn answer(&self, query: &[u8], channel: Channel, random: u64) -> Verdict {
+        match quick::answer(self, query) {
+            Some(answer) => Verdict::Answer(answer),
+            None => answer(self, query, channel, random),
+        }
+    }
 }
 
 /// Answers a query.

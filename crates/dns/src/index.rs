@@ -1,13 +1,12 @@
-//! All names of a topology, and one task's view of them.
+//! All names of a topology.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use model::{EndpointName, NetworkName, TaskId, Topology};
 
-use super::zone::{self, Named, Zone};
-use super::{Channel, Verdict, answer, quick};
+use super::asker::Asker;
+use super::zone::{self, Zone};
 
 /// The names of a topology.
 #[derive(Clone, Debug)]
@@ -111,45 +110,4 @@ fn leaving(topology: &Topology) -> BTreeSet<&EndpointName> {
         }
     }
     &left - &kept
-}
-
-/// One task's view of the names.
-#[derive(Clone, Debug)]
-pub struct Asker {
-    /// In the order of the search.
-    pub(super) zones: Vec<Arc<Zone>>,
-    /// Whether none of its networks has a gateway.
-    pub(super) is_isolated: bool,
-}
-
-impl Asker {
-    /// Answers a query, or decides what else to do with it. `random` determines the order of several addresses.
-    #[must_use]
-    pub fn answer(&self, query: &[u8], channel: Channel, random: u64) -> Verdict {
-        match quick::answer(self, query) {
-            Some(answer) => Verdict::Answer(answer),
-            None => answer::answer(self, query, channel, random),
-        }
-    }
-
-    pub(super) const fn is_isolated(&self) -> bool {
-        self.is_isolated
-    }
-
-    /// Look-up of a name, with its network. Each network is searched for the whole name first.
-    pub(super) fn find(&self, name: &[u8]) -> Option<(&Zone, &Named)> {
-        let whole = self
-            .zones
-            .iter()
-            .find_map(|it| Some((&**it, it.find(name)?)));
-        whole.or_else(|| {
-            let mut zones = self.zones.iter();
-            zones.find_map(|it| Some((&**it, it.find_full(name)?)))
-        })
-    }
-
-    /// As [`Zone::owner`], in the network of the address.
-    pub(super) fn owner(&self, address: IpAddr) -> Option<Option<String>> {
-        self.zones.iter().find_map(|zone| zone.owner(address))
-    }
 }

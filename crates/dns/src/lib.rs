@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod answer;
+mod asker;
 mod index;
 mod key;
 mod ports;
@@ -28,7 +29,8 @@ mod zone;
 #[cfg(test)]
 mod tests;
 
-pub use index::{Asker, Index};
+pub use asker::Asker;
+pub use index::Index;
 pub use saved::{BadNames, Saved};
 
 /// TTL of answers in seconds. With 0 resolvers do not cache them: a drain would have to wait for caches, and the next

@@ -9,7 +9,7 @@
 
 use std::net::IpAddr;
 
-use super::index::Asker;
+use super::asker::Asker;
 use super::{LARGEST_DATAGRAM, TTL};
 
 /// Where the name of the question begins.

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use model::NodeName;
 use serde::{Deserialize, Serialize};
 
-use super::index::{Asker, Index};
+use super::asker::Asker;
+use super::index::Index;
 use super::zone::Zone;
 
 /// Views of one node's tasks, by namespace.
