@@ -1,6 +1,8 @@
 //! Static checks: format, lints, layering, sizes, and project rules that compilers do not check.
 //! `execute` never modifies sources; `fix` corrects what can be corrected automatically.
 
+mod cycles;
+mod dialect;
 mod layering;
 mod links;
 mod manifests;
@@ -32,9 +34,11 @@ type Check = fn(&Workspace) -> Result<Findings>;
 const TEXTS: &[(&str, Check)] = &[
     ("manifests", manifests::check),
     ("layering", layering::check),
+    ("cycles", cycles::check),
     ("permissions", permissions::check),
     ("sizes", sizes::check),
     ("words", words::check),
+    ("dialect", dialect::check),
     ("links", links::check),
     ("seeded faults", faults),
 ];
