@@ -34,6 +34,7 @@ fn what_was_found_does_no_harm() {
 #[test]
 fn nothing_is_found_in_ten_minutes() {
     if std::env::var_os("NETD_TEST_LONG").is_none() {
+        eprintln!("SKIPPED: needs --long");
         return;
     }
     let output = directory().join("../../target/fuzz");

@@ -16,7 +16,7 @@ pub(crate) const DIRECTORY_VARIABLE: &str = "NETD_BIN_DIR";
 
 /// Additional features of dependencies that the tests need; other features would recompile most of
 /// the workspace.
-const TEST_FEATURES: &str = "netd-integration/like-tests";
+pub(crate) const TEST_FEATURES: &str = "netd-integration/like-tests";
 
 /// Build profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub(crate) fn exec_lab(
     profile: Profile,
     arguments: &[String],
 ) -> Result<()> {
-    let toolchain = setup::everything()?;
+    let toolchain = setup::lab()?;
     build(workspace, &toolchain, profile)?;
     let directory = profile.directory(workspace);
     let program = directory.join("netd-lab");

@@ -32,10 +32,11 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Installs missing build dependencies (as root) and lists them; silent when none is missing.
+    /// Installs what the tests need and the machine lacks (as root); silent when nothing is missing.
     ///
-    /// Programs from Debian packages, the nightly toolchain that compiles the kernel programs, and
-    /// bpf-linker. Other commands do this automatically.
+    /// Debian packages, the nightly toolchain that compiles the kernel programs, bpf-linker and
+    /// cargo-nextest. No package is removed, and no service is started. Other commands install
+    /// their own part of this automatically.
     Setup,
     /// Builds the kernel programs, if their sources have changed, and the binaries.
     Build {
@@ -46,7 +47,11 @@ enum Task {
     /// Builds packages for installation, into target/package: for Debian and Ubuntu, and an archive
     /// for other systems.
     Package,
-    /// Sets up, builds and runs the tests (as root); the last line is `N passed, M failed`.
+    /// Sets up, builds and runs the tests (as root); the last line is `N passed, M failed`, with
+    /// `, K skipped` if tests could not run.
+    ///
+    /// With CI=true, a skip that is not in .config/skips.txt fails. The filter `upgrade` also builds
+    /// the earlier releases and upgrades clusters from them.
     Test {
         /// A package (`netd-abi`), a test program, or a part of test names; with --mutants, a
         /// part of the faults' names.
@@ -65,12 +70,14 @@ enum Task {
         #[arg(long, conflicts_with_all = ["long", "mutants"])]
         vm: bool,
     },
-    /// Checks format, lints, layering, sizes and the project's rules. Changes no source files.
+    /// Checks format, lints, layering, import cycles, sizes and the project's rules. Changes no source files.
     Verify,
     /// Fixes the findings of `verify` that tools can fix: format and some lints.
     Fix,
-    /// Starts three nodes in network namespaces, serves real clients, shows the results and cleans
-    /// up (as root).
+    /// Starts a cluster of four nodes in network namespaces, serves real clients, shows the results
+    /// and cleans up (as root).
+    ///
+    /// `--docker` runs a cluster of three nodes by Docker's client instead.
     Demo(Passed),
     /// Test labs: up, down, ls, kill, start, fault (as root).
     ///
@@ -110,7 +117,8 @@ fn execute(task: Task) -> Result<ExitCode> {
     let workspace = Workspace::current()?;
     match task {
         Task::Setup => {
-            setup::everything()?;
+            setup::tests(&workspace)?;
+            setup::nextest()?;
         }
         Task::Build { release } => {
             let profile = if release {
@@ -137,14 +145,19 @@ fn execute(task: Task) -> Result<ExitCode> {
         }
         Task::Verify => return verify::execute(&workspace),
         Task::Fix => verify::fix(&workspace)?,
-        Task::Demo(passed) => lab(&workspace, Profile::Dev, &["demo"], passed)?,
+        Task::Demo(passed) => {
+            if passed.arguments.iter().any(|it| it == "--docker") {
+                setup::docker_client(&workspace)?;
+            }
+            lab(&workspace, Profile::Dev, &["demo"], passed)?;
+        }
         Task::Lab(passed) => lab(&workspace, Profile::Dev, &[], passed)?,
         Task::Bench(Passed { mut arguments }) if arguments.iter().any(|it| it == "--vm") => {
             arguments.retain(|it| it != "--vm");
             vm::bench(&workspace, &arguments)?;
         }
         Task::Bench(passed) => {
-            setup::peers()?;
+            setup::peers(&workspace, &passed.arguments)?;
             lab(&workspace, Profile::Release, &["bench"], passed)?;
         }
     }

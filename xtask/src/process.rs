@@ -10,6 +10,8 @@ use std::thread;
 
 use anyhow::{Context, Result, bail};
 
+use crate::workspace::Workspace;
+
 /// Directories that a minimal `PATH` lacks.
 const SYSTEM_DIRECTORIES: &[&str] = &["/usr/local/sbin", "/usr/sbin", "/sbin"];
 
@@ -141,7 +143,7 @@ fn find_on(path: &OsString, program: &str) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-/// `PATH`, extended by the directories of cargo and the system.
+/// `PATH`, extended by the directories of cargo, the system and setup.
 fn search_path() -> OsString {
     let path = env::var_os("PATH").unwrap_or_default();
     let mut directories: Vec<PathBuf> = env::split_paths(&path).collect();
@@ -152,6 +154,7 @@ fn search_path() -> OsString {
     for extra in installed
         .into_iter()
         .chain(SYSTEM_DIRECTORIES.iter().map(PathBuf::from))
+        .chain(Workspace::current().map(|it| it.tools()))
     {
         if !directories.contains(&extra) {
             directories.push(extra);

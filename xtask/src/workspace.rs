@@ -40,6 +40,11 @@ impl Workspace {
         self.root.join("target")
     }
 
+    /// Programs that setup has unpacked; the last directory of every command's `PATH`.
+    pub(crate) fn tools(&self) -> PathBuf {
+        self.target().join("tools")
+    }
+
     /// The separate workspace of the eBPF programs.
     pub(crate) fn ebpf(&self) -> PathBuf {
         self.root.join("ebpf")

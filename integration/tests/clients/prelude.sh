@@ -32,10 +32,13 @@ need() {
 # install_once COMMAND...: fills an empty $TOOLS, unless the same command has done so before.
 install_once() {
     [[ -f $TOOLS/installed && $(<"$TOOLS/installed") == "$*" ]] && return
-    rm -rf "${TOOLS:?}"
-    mkdir -p "$TOOLS"
-    (cd "$TOOLS" && "$@") >install.log 2>&1 || skip "$* failed: $(tail -n 3 install.log | tr '\n' ' ')"
-    echo "$*" >"$TOOLS/installed"
+    # A download may fail once.
+    for _ in 1 2; do
+        rm -rf "${TOOLS:?}"
+        mkdir -p "$TOOLS"
+        (cd "$TOOLS" && "$@") >install.log 2>&1 && echo "$*" >"$TOOLS/installed" && return
+    done
+    skip "$* failed: $(tail -n 3 install.log | tr '\n' ' ')"
 }
 
 # from_debian PACKAGE=VERSION FILE. VERSION is a pattern, since Debian keeps only the latest revision.

@@ -62,7 +62,10 @@ fn only_a_healthy_container_is_a_backend() -> Result<()> {
 
 #[test]
 fn gvisor_has_published_ports_names_and_vips() -> Result<()> {
-    if !can_make_labs() || !Path::new("/usr/bin/runsc").exists() {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    if !Path::new("/usr/bin/runsc").exists() {
         integration::report_skip("needs the package runsc");
         return Ok(());
     }

@@ -61,7 +61,7 @@ pub(crate) fn execute(workspace: &Workspace, filter: Option<&str>) -> Result<Exi
         say("no seeded fault matches");
         return Ok(finish(Tally::default()));
     }
-    let toolchain = setup::everything()?;
+    let toolchain = setup::tests(workspace)?;
     let trees: Vec<Tree> = (0..COPIES.min(patches.len()))
         .map(|number| Tree::of(workspace, number))
         .collect();
@@ -272,6 +272,7 @@ fn report(patch: &Patch, fate: &MutantResult) -> Tally {
     Tally {
         passed: usize::from(passed),
         failed: usize::from(!passed),
+        skipped: 0,
     }
 }
 
@@ -291,27 +292,12 @@ mod tests {
     fn only_detected_faults_count_as_passed() {
         let patch = Patch::parse("x".into(), "Breaks: y\nTest: netd-abi z\ndiff --git").unwrap();
         let killed = report(&patch, &MutantResult::Killed(vec!["z".to_owned()]));
+        assert_eq!(killed.to_string(), "1 passed, 0 failed");
         assert_eq!(
-            killed,
-            Tally {
-                passed: 1,
-                failed: 0
-            }
-        );
-        assert_eq!(
-            report(&patch, &MutantResult::Survived),
-            Tally {
-                passed: 0,
-                failed: 1
-            }
+            report(&patch, &MutantResult::Survived).to_string(),
+            "0 passed, 1 failed"
         );
         let void = report(&patch, &MutantResult::Void("does not apply".to_owned()));
-        assert_eq!(
-            void,
-            Tally {
-                passed: 0,
-                failed: 1
-            }
-        );
+        assert_eq!(void.to_string(), "0 passed, 1 failed");
     }
 }

@@ -1,266 +1,133 @@
-//! The programs and privileges that nodes, labs and tests need.
+//! The programs that labs, tests and benchmarks need.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Context, Result, bail};
 
-use crate::process::{command, find, output, say};
+use super::apt;
+use crate::process::find;
+use crate::workspace::Workspace;
 
-/// A program, and the Debian package that contains it.
-struct Tool {
-    program: &'static str,
-    package: &'static str,
-}
+/// A program, or several with `|` of which one is enough, and its Debian package.
+pub(super) type Tool = (&'static str, &'static str);
 
-const TOOLS: &[Tool] = &[
-    Tool {
-        program: "ip",
-        package: "iproute2",
-    },
-    Tool {
-        program: "nft",
-        package: "nftables",
-    },
-    Tool {
-        program: "ping",
-        package: "iputils-ping",
-    },
-    Tool {
-        program: "curl",
-        package: "curl",
-    },
-    Tool {
-        program: "ethtool",
-        package: "ethtool",
-    },
-    Tool {
-        program: "nsenter",
-        package: "util-linux",
-    },
-    Tool {
-        program: "git",
-        package: "git",
-    },
-    Tool {
-        program: "dig",
-        package: "bind9-dnsutils",
-    },
-    Tool {
-        program: "cfssl",
-        package: "golang-cfssl",
-    },
-    Tool {
-        program: "busybox",
-        package: "busybox-static",
-    },
-    Tool {
-        program: "runc",
-        package: "runc",
-    },
-    Tool {
-        program: "catatonit",
-        package: "catatonit",
-    },
-    Tool {
-        program: "docker",
-        package: "docker.io",
-    },
-    Tool {
-        program: "dockerd",
-        package: "docker.io",
-    },
-    Tool {
-        program: "docker-registry",
-        package: "docker-registry",
-    },
-    Tool {
-        program: "skopeo",
-        package: "skopeo",
-    },
-    Tool {
-        program: "musl-gcc",
-        package: "musl-tools",
-    },
-    Tool {
-        program: "nginx",
-        package: "nginx",
-    },
-    Tool {
-        program: "xz",
-        package: "xz-utils",
-    },
+/// Programs for labs and the demo, whose nodes run containers.
+pub(super) const LAB: &[Tool] = &[
+    ("busybox", "busybox-static"),
+    ("curl", "curl"),
+    ("ethtool", "ethtool"),
+    ("ip", "iproute2"),
+    ("nft", "nftables"),
+    ("nsenter", "util-linux"),
+    ("ping", "iputils-ping"),
+    ("runc|crun", "runc"),
+    ("strip", "binutils"),
+    ("sysctl", "procps"),
+];
+
+/// Further programs for tests.
+pub(super) const TESTS: &[Tool] = &[
+    ("catatonit", "catatonit"),
+    ("cfssl", "golang-cfssl"),
+    DIG,
+    DOCKERD,
+    ("git", "git"),
+    ("musl-gcc", "musl-tools"),
+    ("nginx", "nginx"),
+    REGISTRY,
+    ("runc", "runc"),
+    SKOPEO,
+    ("xz", "xz-utils"),
 ];
 
 /// Programs for emulating a machine and creating its image.
-const MACHINE: &[Tool] = &[
-    Tool {
-        program: "qemu-system-x86_64",
-        package: "qemu-system-x86",
-    },
-    Tool {
-        program: "depmod",
-        package: "kmod",
-    },
-    Tool {
-        program: "strip",
-        package: "binutils",
-    },
-    Tool {
-        program: "ps",
-        package: "procps",
-    },
-    Tool {
-        program: "mmdebstrap",
-        package: "mmdebstrap",
-    },
-    Tool {
-        program: "mke2fs",
-        package: "e2fsprogs",
-    },
+pub(super) const MACHINE: &[Tool] = &[
+    ("depmod", "kmod"),
+    ("mke2fs", "e2fsprogs"),
+    ("mmdebstrap", "mmdebstrap"),
+    ("ps", "procps"),
+    ("qemu-system-x86_64", "qemu-system-x86"),
 ];
 
-/// Programs for comparison in benchmarks.
-const PEERS: &[Tool] = &[
-    Tool {
-        program: "haproxy",
-        package: "haproxy",
-    },
-    Tool {
-        program: "unbound",
-        package: "unbound",
-    },
-    Tool {
-        program: "dnsmasq",
-        package: "dnsmasq-base",
-    },
-    Tool {
-        program: "dnsperf",
-        package: "dnsperf",
-    },
-    Tool {
-        program: "etcd",
-        package: "etcd-server",
-    },
-    Tool {
-        program: "umoci",
-        package: "umoci",
-    },
+/// Programs for comparison, by the beginning of the benchmark's name.
+const PEERS: &[(&str, &[Tool])] = &[
+    ("api", &[DOCKERD]),
+    (
+        "dns",
+        &[
+            DIG,
+            ("dnsmasq", "dnsmasq-base"),
+            ("dnsperf", "dnsperf"),
+            ("unbound", "unbound"),
+        ],
+    ),
+    ("ingress", &[HAPROXY]),
+    ("pull", &[REGISTRY, SKOPEO, ("umoci", "umoci")]),
+    ("raft", &[("etcd", "etcd-server")]),
+    ("run", &[DOCKERD]),
+    ("vip", &[HAPROXY]),
 ];
 
-/// Programs whose services Debian starts on installation, with the names of these.
-const DAEMONS: &[(&str, &str)] = &[
-    ("containerd", "containerd.service"),
-    ("docker-registry", "docker-registry.service"),
-    ("dockerd", "docker.service"),
-    ("dockerd", "docker.socket"),
-    ("etcd", "etcd.service"),
-    ("haproxy", "haproxy.service"),
-    ("nginx", "nginx.service"),
-    ("unbound", "unbound.service"),
-];
+const DIG: Tool = ("dig", "bind9-dnsutils");
+const DOCKERD: Tool = ("dockerd", "docker.io");
+const HAPROXY: Tool = ("haproxy", "haproxy");
+const REGISTRY: Tool = ("docker-registry", "docker-registry");
+const SKOPEO: Tool = ("skopeo", "skopeo");
+
+/// The programs for the benchmarks that `arguments` name, or for all.
+pub(super) fn peers(arguments: &[String]) -> Vec<Tool> {
+    let is_name = |word: &&String| word.starts_with(char::is_alphabetic);
+    let names: Vec<_> = arguments.iter().filter(is_name).collect();
+    let is_named = |peer: &str| names.is_empty() || names.iter().any(|it| it.starts_with(peer));
+    let named = PEERS.iter().filter(|(peer, _)| is_named(peer));
+    named.flat_map(|(_, tools)| tools.iter().copied()).collect()
+}
+
+/// Whether `tools` have Docker's daemon, which is used by its client.
+pub(super) fn has_dockerd(tools: &[Tool]) -> bool {
+    tools.contains(&DOCKERD)
+}
 
 /// Installs missing programs.
 ///
 /// # Errors
 /// Without root privileges, without apt, or when a program is still missing afterwards.
-pub(super) fn ensure() -> Result<()> {
-    ensure_quietly(TOOLS)
-}
-
-/// Installs the programs for virtual machines.
-///
-/// # Errors
-/// As [`ensure`].
-pub(crate) fn ensure_machine() -> Result<()> {
-    ensure_tools(MACHINE)
-}
-
-/// Installs the missing programs for benchmarks, without starting their services.
-///
-/// # Errors
-/// As [`ensure`].
-pub(super) fn ensure_peers() -> Result<()> {
-    ensure_quietly(PEERS)
-}
-
-/// Installs missing programs without starting their services.
-fn ensure_quietly(tools: &[Tool]) -> Result<()> {
-    let absent = DAEMONS
-        .iter()
-        .filter(|(program, _)| find(program).is_none());
-    let absent: Vec<&str> = absent.map(|(_, unit)| *unit).collect();
-    ensure_tools(tools)?;
-    if !absent.is_empty() && find("systemctl").is_some() {
-        // Without systemd, no service is started.
-        let disable = ["disable", "--now"].iter().chain(&absent);
-        let _ = output(command("systemctl").args(disable));
+pub(super) fn ensure(tools: &[Tool]) -> Result<()> {
+    let own = fs::metadata("/proc/self").context("read the owner of /proc/self")?;
+    if own.uid() != 0 {
+        bail!("needs root, for network namespaces and eBPF programs");
+    }
+    let missing = || missing(tools, |program| find(program).is_some());
+    if !missing().is_empty() {
+        apt::install(&missing())?;
+    }
+    if !missing().is_empty() {
+        let packages = missing().join(", ");
+        bail!("programs of {packages} are still missing after the installation");
     }
     Ok(())
 }
 
-fn ensure_tools(tools: &[Tool]) -> Result<()> {
-    if !is_root()? {
-        bail!("needs root: network namespaces and kernel programs are not for ordinary users");
-    }
-    let missing = missing(tools, |program| find(program).is_some());
-    if missing.is_empty() {
+/// Unpacks Docker's client into the checkout if the machine has none.
+///
+/// # Errors
+/// When no package has it.
+pub(super) fn ensure_docker_client(workspace: &Workspace) -> Result<()> {
+    if find("docker").is_some() {
         return Ok(());
     }
-    install(&missing)?;
-    let still: Vec<&str> = tools
-        .iter()
-        .filter(|tool| find(tool.program).is_none())
-        .map(|tool| tool.program)
-        .collect();
-    if !still.is_empty() {
-        bail!("still missing after the installation: {}", still.join(", "));
-    }
-    Ok(())
+    // Before Debian 13, one package has the client and the daemon.
+    let packages = ["docker-cli", "docker.io"];
+    apt::unpack(&packages, "usr/bin/docker", &workspace.tools())
 }
 
 /// The packages of missing programs, sorted and unique.
 fn missing(tools: &[Tool], is_there: impl Fn(&str) -> bool) -> Vec<&'static str> {
-    let mut packages = Vec::new();
-    for tool in tools {
-        if !is_there(tool.program) && !packages.contains(&tool.package) {
-            packages.push(tool.package);
-        }
-    }
-    packages
-}
-
-fn install(packages: &[&str]) -> Result<()> {
-    let list = packages.join(", ");
-    if find("apt-get").is_none() {
-        bail!("install {list} with this system's package manager (there is no apt-get here)");
-    }
-    say(&format!("setup: installing {list} (apt-get)"));
-    if let Err(error) = output(apt_get().arg("update")) {
-        say(&format!(
-            "setup: {error:#}; going on with the package lists that are there"
-        ));
-    }
-    output(
-        apt_get()
-            .args(["install", "--yes", "--no-install-recommends"])
-            .args(packages),
-    )?;
-    Ok(())
-}
-
-fn apt_get() -> std::process::Command {
-    let mut apt_get = command("apt-get");
-    apt_get
-        .args(["-qq", "-o", "DPkg::Lock::Timeout=120"])
-        .env("DEBIAN_FRONTEND", "noninteractive");
-    apt_get
-}
-
-/// Whether this process runs as root.
-fn is_root() -> Result<bool> {
-    let own = fs::metadata("/proc/self").context("read the owner of /proc/self")?;
-    Ok(own.uid() == 0)
+    let absent = tools.iter().filter(|it| !it.0.split('|').any(&is_there));
+    let packages: BTreeSet<_> = absent.map(|(_, package)| *package).collect();
+    packages.into_iter().collect()
 }
 
 #[cfg(test)]
@@ -269,21 +136,16 @@ mod tests {
 
     #[test]
     fn only_missing_packages_are_installed() {
-        let tools = [
-            Tool {
-                program: "there",
-                package: "a",
-            },
-            Tool {
-                program: "gone",
-                package: "b",
-            },
-            Tool {
-                program: "gone-too",
-                package: "b",
-            },
-        ];
+        let tools = [("gone|there", "a"), ("gone", "b"), ("gone-too", "b")];
         assert_eq!(missing(&tools, |program| program == "there"), ["b"]);
         assert!(missing(&tools, |_| true).is_empty());
+    }
+
+    #[test]
+    fn benchmarks_get_their_own_peers_only() {
+        let of = |words: &[&str]| peers(&words.iter().map(|&it| it.into()).collect::<Vec<_>>());
+        assert!(of(&["restart", "--json"]).is_empty());
+        assert_eq!(of(&["ingress-rr"]), [HAPROXY]);
+        assert!(has_dockerd(&of(&["--rounds", "3"])));
     }
 }

@@ -1,29 +1,48 @@
-//! Sets up a machine: reports and installs what is missing, and keeps what exists.
+//! Sets up a machine: installs what a command needs and lacks, and keeps what exists. All
+//! functions print nothing if nothing is missing, and fail if something cannot be installed.
 //!
 //! In two parts, since building needs less than running: `toolchain` for building the eBPF
 //! programs, `host` for running nodes in network namespaces.
 
+mod apt;
 mod host;
 mod toolchain;
 
 use anyhow::Result;
 
-pub(crate) use host::ensure_machine as virtual_machine;
-pub(crate) use toolchain::Toolchain;
+use crate::workspace::Workspace;
 
-/// Sets up both parts. Prints nothing if nothing is missing.
-///
-/// # Errors
-/// When something is missing and cannot be installed.
-pub(crate) fn everything() -> Result<Toolchain> {
-    host::ensure()?;
+pub(crate) use toolchain::{Toolchain, ensure_nextest as nextest};
+
+/// Sets up labs and the demo.
+pub(crate) fn lab() -> Result<Toolchain> {
+    host::ensure(host::LAB)?;
     Toolchain::ensure()
 }
 
-/// Sets up the programs for benchmarks.
-///
-/// # Errors
-/// As [`everything`].
-pub(crate) fn peers() -> Result<()> {
-    host::ensure_peers()
+/// Sets up the programs that tests start.
+pub(crate) fn tests(workspace: &Workspace) -> Result<Toolchain> {
+    host::ensure(&[host::LAB, host::TESTS].concat())?;
+    docker_client(workspace)?;
+    Toolchain::ensure()
+}
+
+/// Sets up the peers of the benchmarks that `arguments` select.
+pub(crate) fn peers(workspace: &Workspace, arguments: &[String]) -> Result<()> {
+    let tools = host::peers(arguments);
+    host::ensure(&[host::LAB, &tools].concat())?;
+    if host::has_dockerd(&tools) {
+        docker_client(workspace)?;
+    }
+    Ok(())
+}
+
+/// Sets up Docker's client alone.
+pub(crate) fn docker_client(workspace: &Workspace) -> Result<()> {
+    host::ensure_docker_client(workspace)
+}
+
+/// Sets up emulated machines.
+pub(crate) fn virtual_machine() -> Result<()> {
+    host::ensure(host::MACHINE)
 }

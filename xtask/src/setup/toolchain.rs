@@ -1,5 +1,5 @@
 //! The tools for building the eBPF programs: a nightly Rust toolchain with the sources of `core`,
-//! and bpf-linker, which loads that toolchain's LLVM library.
+//! and bpf-linker, which loads that toolchain's LLVM library. Also the test runner.
 
 use std::env;
 use std::path::Path;
@@ -21,6 +21,9 @@ const LLVM: std::ops::RangeInclusive<u32> = 20..=22;
 /// The bpf-linker version to install; a later existing one is kept.
 const LINKER: &str = "0.10.4";
 
+/// The cargo-nextest version to install; a later existing one is kept.
+const NEXTEST: &str = "0.9.143";
+
 const COMPONENTS: &[&str] = &["rust-src", "rustfmt", "clippy"];
 
 /// A complete toolchain for the eBPF programs.
@@ -41,7 +44,7 @@ impl Toolchain {
         }
         let (name, version) = choose()?;
         add_components(&name)?;
-        let linker = ensure_linker()?;
+        let linker = ensure_program("bpf-linker", LINKER)?;
         Ok(Self {
             identity: format!("{version}\n{linker}"),
             name,
@@ -136,29 +139,36 @@ fn missing_components(installed: &str) -> Vec<&'static str> {
         .collect()
 }
 
-/// Installs bpf-linker unless a suitable version exists; returns its version.
-fn ensure_linker() -> Result<String> {
-    if let Some(version) = linker() {
+/// Installs cargo-nextest unless a suitable version exists.
+///
+/// # Errors
+/// When the installation fails.
+pub(crate) fn ensure_nextest() -> Result<()> {
+    ensure_program("cargo-nextest", NEXTEST).map(drop)
+}
+
+/// Installs the program of a crate unless a suitable version exists; returns its version.
+fn ensure_program(name: &str, wanted: &str) -> Result<String> {
+    let installed = || {
+        let version = output(command(name).arg("--version")).ok()?;
+        fits(&version, wanted).then_some(version)
+    };
+    if let Some(version) = installed() {
         return Ok(version);
     }
     say(&format!(
-        "setup: installing bpf-linker {LINKER} (cargo install, some minutes)"
+        "setup: installing {name} {wanted} (cargo install, some minutes)"
     ));
     let home = env::var_os("HOME").unwrap_or_else(|| "/".into());
-    let install = ["install", "bpf-linker", "--version", LINKER, "--locked"];
+    let install = ["install", name, "--version", wanted, "--locked"];
     run_cargo(cargo(Path::new(&home)).args(install))?;
-    linker().context("bpf-linker is not to be found after its installation")
+    installed().with_context(|| format!("{name} {wanted} is not in PATH after its installation"))
 }
 
-fn linker() -> Option<String> {
-    find("bpf-linker")?;
-    let version = output(command("bpf-linker").arg("--version")).ok()?;
-    linker_fits(&version).then_some(version)
-}
-
-fn linker_fits(version: &str) -> bool {
-    let number = version.trim().rsplit(' ').next().unwrap_or_default();
-    match (numbers(number), numbers(LINKER)) {
+/// Whether the output of `--version` names the wanted version or a later one.
+fn fits(version: &str, wanted: &str) -> bool {
+    let number = version.split_whitespace().nth(1).unwrap_or_default();
+    match (numbers(number), numbers(wanted)) {
         (Some(there), Some(wanted)) => there >= wanted,
         _ => false,
     }
@@ -192,10 +202,11 @@ mod tests {
     }
 
     #[test]
-    fn later_linker_versions_are_accepted() {
-        assert!(linker_fits("bpf-linker 0.10.4\n"));
-        assert!(linker_fits("bpf-linker 0.13.0\n"));
-        assert!(!linker_fits("bpf-linker 0.9.15\n"));
-        assert!(!linker_fits("no version"));
+    fn later_versions_are_accepted() {
+        assert!(fits("bpf-linker 0.10.4\n", LINKER));
+        assert!(fits("bpf-linker 0.13.0\n", LINKER));
+        assert!(!fits("bpf-linker 0.9.15\n", LINKER));
+        assert!(!fits("no version", LINKER));
+        assert!(fits("cargo-nextest 0.9.143 (60fa45f63)\nhost: x", NEXTEST));
     }
 }

@@ -1,31 +1,26 @@
-//! Runs the tests of all packages and the multi-node tests in separate processes, so that a crash
-//! or a timeout is an ordinary failure.
+//! Runs the tests of all packages, and counts the passed, failed and skipped ones. Mutants and
+//! virtual machines run single test programs instead, by [`program`].
 
 mod earlier;
-mod job;
+mod nextest;
 mod outcome;
 pub(crate) mod program;
-mod schedule;
+mod report;
 pub(crate) mod suite;
 
+use std::env;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::binaries::Profile;
-use crate::process::{print, say};
-use crate::setup::{self, Toolchain};
+use crate::process::{cargo, print, say};
 use crate::workspace::Workspace;
-use crate::{binaries, object};
+use crate::{object, setup};
 
-use job::Job;
 pub(crate) use outcome::{Outcome, Tally};
 pub(crate) use program::{Limits, Output};
-use suite::Suite;
-
-/// Enables the long variants of tests.
-const LONG_VARIABLE: &str = "NETD_TEST_LONG";
 
 /// The package with the multi-node tests.
 pub(crate) const INTEGRATION: &str = "netd-integration";
@@ -33,8 +28,8 @@ pub(crate) const INTEGRATION: &str = "netd-integration";
 /// Its test program with these tests.
 pub(crate) const NODES: &str = "nodes";
 
-const LIMIT: Duration = Duration::from_secs(30 * 60);
-const LONG_LIMIT: Duration = Duration::from_secs(3 * 60 * 60);
+/// The skips that do not fail with `CI=true`.
+const ALLOWED_SKIPS: &str = ".config/skips.txt";
 
 /// Selection of tests.
 #[derive(Debug)]
@@ -45,67 +40,47 @@ pub(crate) struct Request {
     pub(crate) long: bool,
 }
 
-/// Sets up, builds, runs, and prints `N passed, M failed`.
+/// Sets up, builds, runs, and prints the summary.
 ///
 /// # Errors
 /// When setup or build fails. Failed tests only affect the exit code.
 pub(crate) fn execute(workspace: &Workspace, request: &Request) -> Result<ExitCode> {
-    let toolchain = setup::everything()?;
-    let jobs = jobs(workspace, &prepare(workspace, &toolchain)?, request)?;
-    let limits = Limits {
-        time: if request.long { LONG_LIMIT } else { LIMIT },
-        output: Output::Kept,
-    };
-    let mut tally = Tally::default();
-    let mut failures = Vec::new();
-    for (label, outcome) in schedule::run(jobs, &limits)? {
-        tally.add(outcome.tally);
-        let names = outcome.failures.iter();
-        failures.extend(names.map(|name| format!("FAILED {label}: {name}")));
+    let toolchain = setup::tests(workspace)?;
+    setup::nextest()?;
+    object::ensure(workspace, &toolchain)?;
+    let suites = suite::build(workspace, &["--workspace", "--bins", "--tests"])?;
+    let earlier = earlier::ensure(workspace, &toolchain, request)?;
+    let cases = nextest::run(workspace, request, &suites, earlier.as_deref())?;
+    let is_ci = env::var_os("CI").is_some_and(|it| it == "true");
+    let allowed = workspace.text(Path::new(ALLOWED_SKIPS))?;
+    let (mut tally, lines) = report::count(&cases, allowed.as_deref().filter(|_| is_ci));
+    if request.filter.is_none() && suite::has_examples(workspace)? {
+        tally.add(examples(workspace)?);
     }
-    failures.iter().for_each(|failure| print(failure));
+    lines.iter().for_each(|line| print(line));
     if tally == Tally::default() {
         say("no test matches");
     }
     Ok(finish(tally))
 }
 
-/// Prints the summary and returns the exit code: success if at least one test has passed and none
-/// has failed.
+/// Prints the summary and returns the exit code: success if there was a test and none has failed.
 pub(crate) fn finish(tally: Tally) -> ExitCode {
-    print(&format!("{} passed, {} failed", tally.passed, tally.failed));
-    if tally.failed == 0 && tally.passed > 0 {
+    print(&tally.to_string());
+    if tally.failed == 0 && tally != Tally::default() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     }
 }
 
-fn prepare(workspace: &Workspace, toolchain: &Toolchain) -> Result<Vec<Suite>> {
-    object::ensure(workspace, toolchain)?;
-    suite::build(workspace, &["--workspace", "--bins", "--tests"])
-}
-
-/// Builds the commands of a test run, with the environment that tests expect.
-fn jobs(workspace: &Workspace, suites: &[Suite], request: &Request) -> Result<Vec<Job>> {
-    let filter = request.filter.as_deref();
-    let mut jobs = Vec::new();
-    for suite in suites {
-        jobs.extend(Job::of(suite, filter)?);
-    }
-    if filter.is_none() && suite::has_examples(workspace)? {
-        jobs.push(Job::examples(workspace));
-    }
-    let programs = Profile::Dev.directory(workspace);
-    let earlier = earlier::programs(workspace, request)?;
-    for job in &mut jobs {
-        if let Some(earlier) = &earlier {
-            job.command.env(earlier::VARIABLE, earlier);
-        }
-        job.command.env(binaries::DIRECTORY_VARIABLE, &programs);
-        if request.long {
-            job.command.env(LONG_VARIABLE, "1");
-        }
-    }
-    Ok(jobs)
+/// Runs the examples of the documentation, which nextest cannot.
+fn examples(workspace: &Workspace) -> Result<Tally> {
+    let limits = Limits {
+        time: Duration::from_secs(30 * 60),
+        output: Output::Live,
+    };
+    let mut cargo = cargo(workspace.root());
+    cargo.args(["test", "--quiet", "--doc", "--workspace"]);
+    Ok(program::run(&mut cargo, "documentation", &limits)?.tally)
 }

@@ -1,12 +1,16 @@
 //! Parses the output of libtest.
 
+use std::fmt;
 use std::time::Duration;
 
-/// Numbers of passed and failed tests.
+use super::report::SKIPPED;
+
+/// Numbers of passed, failed and skipped tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) passed: usize,
     pub(crate) failed: usize,
+    pub(crate) skipped: usize,
 }
 
 impl Tally {
@@ -14,6 +18,17 @@ impl Tally {
     pub(crate) fn add(&mut self, other: Self) {
         self.passed += other.passed;
         self.failed += other.failed;
+        self.skipped += other.skipped;
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} passed, {} failed", self.passed, self.failed)?;
+        if self.skipped > 0 {
+            write!(f, ", {} skipped", self.skipped)?;
+        }
+        Ok(())
     }
 }
 
@@ -21,22 +36,11 @@ impl Tally {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outcome {
     pub(crate) tally: Tally,
-    pub(crate) ignored: usize,
     /// Names of the failed tests.
     pub(crate) failures: Vec<String>,
     /// Its output, if captured.
     pub(crate) output: Vec<String>,
     pub(crate) took: Duration,
-    /// Processor time of the program and its children.
-    pub(crate) computed: Duration,
-}
-
-impl Outcome {
-    /// What tests have said about parts that this machine cannot run. libtest counts them as passed.
-    pub(crate) fn skips(&self) -> impl Iterator<Item = &str> {
-        let lines = self.output.iter();
-        lines.filter_map(|line| line.find("SKIPPED: ").map(|start| &line[start..]))
-    }
 }
 
 /// Parses a test program's output line by line.
@@ -47,12 +51,15 @@ pub(crate) struct Reader {
     /// Single tests since the last summary, used if no summary follows.
     open: Tally,
     failures: Vec<String>,
+    /// Tests that have reported a skip, which libtest counts as passed.
+    skips: usize,
     running: bool,
 }
 
 impl Reader {
     /// Parses one line.
     pub(crate) fn read(&mut self, line: &str) {
+        self.skips += usize::from(line.contains(SKIPPED));
         if line.starts_with("running ") && line.contains(" test") {
             self.running = true;
         } else if let Some(summary) = line.strip_prefix("test result: ") {
@@ -75,6 +82,9 @@ impl Reader {
             outcome.tally.failed += 1;
             self.failures.push("(the test program itself)".to_owned());
         }
+        let skips = self.skips.min(outcome.tally.passed);
+        outcome.tally.passed -= skips;
+        outcome.tally.skipped += skips;
         outcome.failures = self.failures;
         outcome
     }
@@ -100,7 +110,7 @@ impl Reader {
             match what {
                 "passed" => self.summed.tally.passed += count,
                 "failed" => self.summed.tally.failed += count,
-                "ignored" => self.summed.ignored += count,
+                "ignored" => self.summed.tally.skipped += count,
                 _ => {}
             }
         }
@@ -134,15 +144,15 @@ mod tests {
             ],
             false,
         );
-        assert_eq!(
-            outcome.tally,
-            Tally {
-                passed: 1,
-                failed: 1
-            }
-        );
-        assert_eq!(outcome.ignored, 1);
+        assert_eq!(outcome.tally.to_string(), "1 passed, 1 failed, 1 skipped");
         assert_eq!(outcome.failures, ["b::c"]);
+    }
+
+    #[test]
+    fn reported_skips_do_not_count_as_passed() {
+        let lines = ["test a ... SKIPPED: needs b", "test result: ok. 2 passed"];
+        let tally = read(&lines, true).tally;
+        assert_eq!(tally.to_string(), "1 passed, 0 failed, 1 skipped");
     }
 
     #[test]
@@ -152,36 +162,18 @@ mod tests {
             &["running 2 tests", summary, "running 2 tests", summary],
             true,
         );
-        assert_eq!(
-            outcome.tally,
-            Tally {
-                passed: 4,
-                failed: 0
-            }
-        );
+        assert_eq!(outcome.tally.to_string(), "4 passed, 0 failed");
     }
 
     #[test]
     fn crash_counts_as_failure_and_keeps_passed_tests() {
         let outcome = read(&["running 9 tests", "test a ... ok"], false);
-        assert_eq!(
-            outcome.tally,
-            Tally {
-                passed: 1,
-                failed: 1
-            }
-        );
+        assert_eq!(outcome.tally.to_string(), "1 passed, 1 failed");
     }
 
     #[test]
     fn silent_error_counts_as_failure() {
-        assert_eq!(
-            read(&[], false).tally,
-            Tally {
-                passed: 0,
-                failed: 1
-            }
-        );
+        assert_eq!(read(&[], false).tally.to_string(), "0 passed, 1 failed");
     }
 
     #[test]

@@ -1,10 +1,8 @@
 //! Runs a test program with a time limit.
 
-use std::fs;
 use std::io::{self, BufRead, BufReader, PipeReader};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -83,11 +81,10 @@ pub(crate) fn run(program: &mut Command, label: &str, limits: &Limits) -> Result
             Err(RecvTimeoutError::Disconnected) => break,
         }
     }
-    let (status, computed) = watch.wait()?;
+    let status = watch.wait()?;
     let mut outcome = reader.finish(status.success());
     outcome.output = output;
     outcome.took = started.elapsed();
-    outcome.computed = computed;
     Ok(outcome)
 }
 
@@ -112,36 +109,13 @@ fn says_something(line: &str) -> bool {
     !line.is_empty() && !line.starts_with("running ") && !line.starts_with("test result: ok")
 }
 
-/// Exit status and processor time of a process.
-type End = (ExitStatus, Duration);
-
-/// Reaps a child if it has exited. The kernel only reports the sum of all reaped children's
-/// processor time, so one is reaped at a time.
-fn reap(child: &mut Child) -> Result<Option<End>> {
-    static ONE: Mutex<()> = Mutex::new(());
-    let _one = ONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let before = computed_by_children();
-    let status = child.try_wait().context("wait for a test program")?;
-    Ok(status.map(|status| (status, computed_by_children().saturating_sub(before))))
-}
-
-/// `cutime` and `cstime` of proc_pid_stat(5), always in hundredths of a second.
-fn computed_by_children() -> Duration {
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The second field is the name in parentheses.
-    let fields = stat.rsplit(") ").next().unwrap_or_default();
-    let times = fields.split(' ').skip(13).take(2);
-    let ticks: u64 = times.filter_map(|time| time.parse::<u64>().ok()).sum();
-    Duration::from_millis(10 * ticks)
-}
-
 /// Ends a program that has exceeded its time limit: first by SIGTERM, so that it can clean up.
 struct Watch<'a> {
     child: Child,
     label: &'a str,
     next: Instant,
     signals: std::slice::Iter<'static, &'static str>,
-    end: Option<(Instant, End)>,
+    end: Option<(Instant, ExitStatus)>,
 }
 
 impl<'a> Watch<'a> {
@@ -160,7 +134,8 @@ impl<'a> Watch<'a> {
     fn is_over(&mut self) -> Result<bool> {
         let now = Instant::now();
         if self.end.is_none() {
-            self.end = reap(&mut self.child)?.map(|end| (now, end));
+            let status = self.child.try_wait().context("wait for a test program")?;
+            self.end = status.map(|status| (now, status));
         }
         if let Some((ended, _)) = self.end {
             let over = now > ended + GRACE;
@@ -192,7 +167,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Waits for the exit of a program whose output has ended.
-    fn wait(mut self) -> Result<End> {
+    fn wait(mut self) -> Result<ExitStatus> {
         loop {
             self.is_over()?;
             if let Some((_, end)) = self.end {
@@ -206,7 +181,6 @@ impl<'a> Watch<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Tally;
 
     fn shell(script: &str, time: Duration) -> Outcome {
         let limits = Limits {
@@ -219,37 +193,24 @@ mod tests {
     #[test]
     fn lines_are_counted() {
         let script = "echo 'test result: ok. 3 passed; 0 failed; 0 ignored'";
-        assert_eq!(
-            shell(script, GRACE).tally,
-            Tally {
-                passed: 3,
-                failed: 0
-            }
-        );
+        assert_eq!(shell(script, GRACE).tally.to_string(), "3 passed, 0 failed");
     }
 
     #[test]
     fn remaining_child_process_does_not_block() {
         let script = "sleep 1 >/dev/null & echo 'test result: ok. 1 passed; 0 failed'";
-        assert_eq!(
-            shell(script, GRACE).tally,
-            Tally {
-                passed: 1,
-                failed: 0
-            }
-        );
+        assert_eq!(shell(script, GRACE).tally.to_string(), "1 passed, 0 failed");
     }
 
     #[test]
-    fn processor_time_and_errors_are_reported() {
+    fn errors_are_kept_with_the_output() {
         let limits = Limits {
             time: GRACE,
             output: Output::Kept,
         };
-        let script = "echo oh >&2; i=0; while [ $i -lt 300000 ]; do i=$((i + 1)); done; echo no";
+        let script = "echo oh >&2; echo no";
         let outcome = run(command("sh").args(["-c", script]), "a script", &limits).unwrap();
         assert_eq!(outcome.output, ["oh", "no"]);
-        assert!(!outcome.computed.is_zero());
     }
 
     #[test]
@@ -258,13 +219,7 @@ mod tests {
             "echo running 1 test; exec sleep 60",
             Duration::from_millis(50),
         );
-        assert_eq!(
-            outcome.tally,
-            Tally {
-                passed: 0,
-                failed: 1
-            }
-        );
+        assert_eq!(outcome.tally.to_string(), "0 passed, 1 failed");
         assert!(outcome.took < GRACE);
     }
 }

@@ -8,11 +8,11 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use crate::object;
-use crate::process::{cargo, command, output, run_cargo};
+use crate::process::{cargo, command, run_cargo};
 use crate::workspace::Workspace;
 
 /// Enables backtraces for errors other than panics.
-const ERROR_STACKS: &str = "RUST_LIB_BACKTRACE";
+pub(super) const ERROR_STACKS: &str = "RUST_LIB_BACKTRACE";
 
 /// One test program.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,26 +72,6 @@ impl Suite {
             run.arg(filter);
         }
         run
-    }
-
-    /// The command that runs one test.
-    pub(crate) fn single(&self, test: &str) -> Command {
-        let mut run = self.command(None);
-        run.args(["--exact", test]);
-        run
-    }
-
-    /// The names of the tests selected by `filter`.
-    ///
-    /// # Errors
-    /// When they cannot be listed.
-    pub(crate) fn tests(&self, filter: Option<&str>) -> Result<Vec<String>> {
-        let mut list = self.command(filter);
-        let listed = output(list.args(["--list", "--format", "terse"]))?;
-        let names = listed
-            .lines()
-            .filter_map(|line| line.strip_suffix(": test"));
-        Ok(names.map(ToOwned::to_owned).collect())
     }
 }
 

@@ -21,7 +21,7 @@ const LIMIT: Duration = Duration::from_secs(60 * 60);
 /// # Errors
 /// When something cannot be built or installed, or the benchmark fails.
 pub(crate) fn bench(workspace: &Workspace, arguments: &[String]) -> Result<()> {
-    let toolchain = setup::everything()?;
+    let toolchain = setup::tests(workspace)?;
     setup::virtual_machine()?;
     let kernel = Kernel::ensure(workspace)?;
     binaries::build(workspace, &toolchain, Profile::Release)?;

@@ -30,7 +30,7 @@ const PACKAGE: &str = "package";
 /// When something is missing and cannot be installed, or the compilation fails.
 pub(crate) fn execute(workspace: &Workspace, filter: Option<&str>) -> Result<ExitCode> {
     let filter = filter.unwrap_or_default();
-    let toolchain = setup::everything()?;
+    let toolchain = setup::tests(workspace)?;
     setup::virtual_machine()?;
     let mut tally = Tally::default();
     if programs::matches(filter) {
