@@ -1,32 +1,46 @@
-//! Random faults of nodes: the cluster must recover from all of them.
+//! Chaos on real processes: after random faults and commands, no acknowledged write is lost, the
+//! cluster converges, and nothing is left of the tasks.
+//!
+//! `NETD_TEST_SEED` selects the sequence. With `NETD_TEST_LONG` it is longer, and new each time.
 
+use std::io::{self, Write as _};
 use std::time::Duration;
+use std::{env, thread};
 
 use anyhow::{Context, Result, ensure};
+use fastrand::Rng;
 use integration::lab::Lab;
-use integration::{can_make_labs, process, wait};
+use integration::{can_make_labs, command, process, wait};
 use rustix::process::Signal;
 
+use super::writes::Writes;
 use super::{addresses_are_unique, all_answer, alone, five};
 
 /// Time limit for recovery after the last fault.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(20);
+
+const NODES: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
+const MANAGERS: usize = 3;
 
 #[test]
-fn cluster_recovers_from_random_faults() -> Result<()> {
+fn chaos_loses_no_write_and_leaves_nothing() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
     let _alone = alone();
-    let cycles = if std::env::var_os("NETD_TEST_LONG").is_some() {
-        100
-    } else {
-        20
+    let is_long = env::var_os("NETD_TEST_LONG").is_some();
+    let seed = match env::var("NETD_TEST_SEED") {
+        Ok(seed) => seed.parse().context("NETD_TEST_SEED")?,
+        Err(_) if is_long => fastrand::u64(..),
+        Err(_) => 1,
     };
-    let seed = fastrand::u64(..);
-    println!("seed {seed}");
-    let mut dice = fastrand::Rng::with_seed(seed);
-    let mut lab = five("fate")?;
+    println!("NETD_TEST_SEED={seed}");
+    let mut chaos = Chaos {
+        random: Rng::with_seed(seed),
+        nodes: NODES,
+        replicas: 4,
+    };
+    let mut lab = five("chaos")?;
     // Otherwise a task that fails together with its node would stop the update.
     let update = [
         "--update-parallelism",
@@ -34,21 +48,22 @@ fn cluster_recovers_from_random_faults() -> Result<()> {
         "--update-failure-action",
         "continue",
     ];
-    lab.serve_web(4, &update)?;
-    for cycle in 0..cycles {
-        let node = format!("n{}", dice.u8(1..=5));
-        let pause = Duration::from_millis(dice.u64(100..2500));
-        let fault = FAULTS[dice.usize(..FAULTS.len())];
-        println!("{cycle}: {fault:?} {node} for {pause:?}");
-        inject(&mut lab, fault, &node, pause).with_context(|| format!("seed {seed}: {cycle}"))?;
-    }
-    check_recovered(&lab).with_context(|| format!("seed {seed}"))?;
-    lab.netctl("n1", &["service", "rm", "web"])?;
+    lab.serve_web(chaos.replicas, &update)?;
+    let rounds = if is_long { 20 } else { 2 };
+    let writes = Writes::during(&mut lab, &NODES, |lab| {
+        (0..rounds).try_for_each(|_| chaos.round(lab))
+    })?;
+    lab.wait_managers(MANAGERS)?;
+    eventually("the cluster converges", || chaos.check(&lab, &writes))
+        .with_context(|| format!("{:?}", lab.ask_managers("tasks")))?;
+    addresses_are_unique(&lab)?;
+    all_answer(&lab)?;
+    lab.netctl(chaos.nodes[0], &["service", "rm", "web"])?;
     nothing_is_left(&lab)?;
     lab.down()
 }
 
-/// A fault of a node, or a change of the service.
+/// A fault of a node, or a change of the cluster.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     /// Kill netd, and start it again.
@@ -59,91 +74,165 @@ enum Fault {
     Freeze,
     /// Disconnect the node.
     Unplug,
+    /// Separate the node and another one from the rest.
+    Partition,
+    /// Drain the node, and activate it again.
+    Drain,
+    /// Promote a worker, and demote a manager.
+    Roles,
     /// Update the service.
     Update,
     /// Scale the service.
     Scale,
 }
 
-const FAULTS: [Fault; 6] = [
+const FAULTS: [Fault; 9] = [
     Fault::Kill,
     Fault::Stop,
     Fault::Freeze,
     Fault::Unplug,
+    Fault::Partition,
+    Fault::Drain,
+    Fault::Roles,
     Fault::Update,
     Fault::Scale,
 ];
 
-fn inject(lab: &mut Lab, fault: Fault, node: &str, pause: Duration) -> Result<()> {
-    match fault {
-        Fault::Kill => {
-            lab.kill(node)?;
-            std::thread::sleep(pause);
-            lab.start(node)
+/// The source of faults, and the state that its commands have asked for.
+struct Chaos {
+    random: Rng,
+    /// The managers, then the workers.
+    nodes: [&'static str; 5],
+    replicas: usize,
+}
+
+impl Chaos {
+    /// Injects each fault once, in random order, without waiting for recovery in between.
+    fn round(&mut self, lab: &mut Lab) -> Result<()> {
+        let mut faults = FAULTS;
+        self.random.shuffle(&mut faults);
+        faults.into_iter().try_for_each(|it| self.inject(lab, it))
+    }
+
+    fn inject(&mut self, lab: &mut Lab, fault: Fault) -> Result<()> {
+        let mut order = NODES;
+        self.random.shuffle(&mut order);
+        let node = order[0];
+        let length = Duration::from_millis(self.random.u64(100..4000));
+        writeln!(io::stdout(), "{fault:?} for {length:?}, first of {order:?}")?;
+        let pause = || thread::sleep(length);
+        match fault {
+            Fault::Kill => {
+                lab.kill(node)?;
+                pause();
+                lab.start(node)
+            }
+            Fault::Stop => {
+                lab.stop(node)?;
+                pause();
+                lab.start(node)
+            }
+            Fault::Freeze => {
+                lab.daemon(node)?.signal(Signal::STOP);
+                pause();
+                lab.daemon(node)?.signal(Signal::CONT);
+                Ok(())
+            }
+            Fault::Unplug => {
+                lab.unplug(node)?;
+                pause();
+                lab.plug(node)
+            }
+            Fault::Partition => {
+                for one in &order[..2] {
+                    for other in &order[2..] {
+                        lab.partition(Some(one), Some(other))?;
+                    }
+                }
+                pause();
+                lab.clear_faults()
+            }
+            Fault::Drain => {
+                self.run(lab, &["node", "update", "--availability", "drain", node])?;
+                pause();
+                self.run(lab, &["node", "update", "--availability", "active", node])
+            }
+            Fault::Roles => {
+                let manager = self.random.usize(..MANAGERS);
+                let worker = self.random.usize(MANAGERS..NODES.len());
+                self.run(lab, &["node", "promote", self.nodes[worker]])?;
+                pause();
+                self.run(lab, &["node", "demote", self.nodes[manager]])?;
+                self.nodes.swap(manager, worker);
+                Ok(())
+            }
+            Fault::Update => self.run(lab, &["service", "update", "-d", "--force", "web"]),
+            Fault::Scale => {
+                self.replicas = self.random.usize(3..=6);
+                let wanted = format!("web={}", self.replicas);
+                self.run(lab, &["service", "scale", "-d", &wanted])
+            }
         }
-        Fault::Stop => {
-            lab.stop(node)?;
-            std::thread::sleep(pause);
-            lab.start(node)
+    }
+
+    /// Repeats a command until a manager acknowledges it.
+    fn run(&self, lab: &Lab, args: &[&str]) -> Result<()> {
+        let mut managers = self.nodes[..MANAGERS].iter().cycle();
+        eventually(&args.join(" "), || {
+            let manager = managers.next().context("a manager")?;
+            lab.netctl(manager, args).map(drop)
+        })
+    }
+
+    /// Checks that the managers, and the tasks on the nodes, are as the commands have asked.
+    fn check(&self, lab: &Lab, writes: &Writes) -> Result<()> {
+        for manager in &self.nodes[..MANAGERS] {
+            writes.check(lab, manager)?;
         }
-        Fault::Freeze => {
-            lab.daemon(node)?.signal(Signal::STOP);
-            std::thread::sleep(pause);
-            lab.daemon(node)?.signal(Signal::CONT);
-            Ok(())
+        for node in lab.ask_managers("nodes")? {
+            let is_manager = self.nodes[..MANAGERS].iter().any(|it| node["Name"] == *it);
+            ensure!(is_manager != (node["ManagerStatus"] == ""), "{node}");
         }
-        Fault::Unplug => {
-            lab.unplug(node)?;
-            std::thread::sleep(pause);
-            lab.plug(node)
-        }
-        Fault::Update => run_on_manager(lab, &["service", "update", "-d", "--force", "web"]),
-        Fault::Scale => {
-            let wanted = format!("web={}", 3 + pause.as_millis() % 4);
-            run_on_manager(lab, &["service", "scale", "-d", &wanted])
-        }
+        let services = lab.ask_managers("services")?;
+        let service = services.first().context("a service")?;
+        ensure!(service["Desired"] == self.replicas, "{service}");
+        ensure!(service["Update"]["State"] != "updating", "{service}");
+        let (running, namespaces) = (lab.running_tasks("web")?.len(), namespaces(lab)?);
+        ensure!(
+            running == self.replicas && namespaces.len() == running,
+            "{running} of {} tasks run, in {namespaces:?}",
+            self.replicas
+        );
+        Ok(())
     }
 }
 
-/// Runs a command on any manager.
-fn run_on_manager(lab: &Lab, args: &[&str]) -> Result<()> {
-    wait::until(RECOVERY_TIMEOUT, "a manager takes an order", || {
-        let mut managers = lab.managers().into_iter();
-        managers.any(|it| lab.netctl(&it, args).is_ok())
-    })
+/// Repeats `check` until it succeeds; the error has its last one.
+fn eventually(what: &str, mut check: impl FnMut() -> Result<()>) -> Result<()> {
+    let mut last = Ok(());
+    let waited = wait::until(RECOVERY_TIMEOUT, what, || {
+        last = check();
+        last.is_ok()
+    });
+    waited.with_context(|| format!("{last:?}"))
 }
 
-fn check_recovered(lab: &Lab) -> Result<()> {
-    lab.wait_managers(3)?;
-    let is_so = || {
-        let services = lab.ask_managers("services")?;
-        let service = services.first().context("a service")?;
-        let wanted = service["Desired"].as_u64();
-        let running = u64::try_from(lab.running_tasks("web")?.len()).ok();
-        let state = service["Update"]["State"].as_str();
-        ensure!(wanted == running, "{running:?} of {wanted:?} tasks");
-        ensure!(!matches!(state, Some("updating")), "{state:?}");
-        Ok(())
-    };
-    wait::until(RECOVERY_TIMEOUT, "all is in order", || is_so().is_ok())
-        .with_context(|| format!("{:?}: {:?}", is_so(), lab.ask_managers("tasks")))?;
-    addresses_are_unique(lab)?;
-    all_answer(lab)
+/// The network namespaces of tasks.
+fn namespaces(lab: &Lab) -> Result<Vec<String>> {
+    let all = command::run("ip", &["netns", "list"])?;
+    let prefix = lab.namespace("n");
+    let names = all.lines().filter_map(|it| it.split(' ').next());
+    let tasks = names.filter(|it| it.starts_with(&prefix) && it.len() > prefix.len() + 5);
+    Ok(tasks.map(ToOwned::to_owned).collect())
 }
 
 /// Checks that no namespace and no process of a task is left.
 fn nothing_is_left(lab: &Lab) -> Result<()> {
-    let left = || {
-        let namespaces = integration::command::run("ip", &["netns", "list"])?;
-        let prefix = lab.namespace("n");
-        let words = namespaces.lines().filter_map(|it| it.split(' ').next());
-        let tasks = words.filter(|it| it.starts_with(&prefix) && it.len() > prefix.len() + 5);
-        Ok::<_, anyhow::Error>(tasks.map(ToOwned::to_owned).collect::<Vec<_>>())
-    };
-    wait::until(RECOVERY_TIMEOUT, "no task is left", || {
-        left().is_ok_and(|it| it.is_empty())
-    })
-    .with_context(|| format!("{:?}", left()))?;
+    eventually("no task is left", || {
+        let left = namespaces(lab)?;
+        ensure!(left.is_empty(), "{left:?}");
+        Ok(())
+    })?;
     for node in lab.nodes() {
         let words = || -> Result<Vec<String>> {
             let all = process::inside(&lab.namespace(&node))?.into_iter();

@@ -17,6 +17,7 @@ mod standalone;
 mod subnets;
 mod trust;
 mod under_load;
+pub(crate) mod writes;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -2,113 +2,219 @@
 //! commands go on.
 
 use std::collections::BTreeSet;
+use std::env;
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{env, thread};
 
 use anyhow::{Context, Result, ensure};
-use integration::lab::{Lab, Mode, Spec};
-use integration::load::{self, Plan};
-use integration::{binaries, can_make_labs, command, netns, wait};
+use formats::Format;
+use integration::capture::Capture;
+use integration::lab::{Lab, Spec, TIMEOUT};
+use integration::load::{self, Plan, Running};
+use integration::{can_make_labs, command, image, netns, wait};
 
-/// Directory with the programs of an earlier release; `cargo xtask test upgrade` builds them.
+use crate::cluster::writes::Writes;
+
+/// Directory with a build of each earlier release; `cargo xtask test upgrade` makes them.
 const VARIABLE: &str = "NETD_TEST_EARLIER";
 
-/// Time between two commands.
-const PAUSE: Duration = Duration::from_millis(200);
+const MANAGERS: [&str; 3] = ["n1", "n2", "n3"];
+
+/// Part of each answer of the service on the encrypted network.
+const MARKER: &str = "confidential";
+
+/// An earlier release.
+struct Release {
+    commit: &'static str,
+    version: &'static str,
+    format: u64,
+}
 
 #[test]
-fn cluster_of_an_earlier_release_is_upgraded_without_interruption() -> Result<()> {
-    let Some(earlier) = env::var_os(VARIABLE).map(PathBuf::from) else {
-        integration::report_skip(&format!("there is no earlier release in {VARIABLE}"));
+fn rolling_upgrade_from_616c3d2() -> Result<()> {
+    let release = Release {
+        commit: "616c3d2",
+        version: "0.1.0",
+        format: 1,
+    };
+    let Some(mut lab) = release.cluster()? else {
         return Ok(());
     };
-    if !can_make_labs() {
-        return Ok(());
-    }
-    let spec = Spec {
-        mode: Mode::Cluster { managers: 3 },
-        ..Spec::new(&Spec::unique_name("releases"), 5)
-    };
-    let mut lab = Lab::started_by(spec, Some(earlier.join("netd")))?;
-    lab.serve_web(6, &[])?;
-    lab.wait_tasks("web", 6)?;
-    let tasks = identifiers(&lab)?;
-    ensure!(format(&lab, "n1")?.is_none(), "n1 is not the old release");
-
-    let entry = lab.document().node("n5").context("a node")?;
-    let address = *entry.addresses.first().context("an address")?;
-    // New connections, and some that are kept from the first release to the last node's upgrade.
-    let mut clients = Vec::new();
-    for mode in [load::Mode::Crr, load::Mode::Rr] {
-        let plan = Plan::background(mode, (address, 8080).into());
-        let running = netns::inside(&lab.namespace("client"), || load::start(&plan))?;
-        running.wait_for_more(50)?;
-        clients.push(running);
-    }
-
-    let sockets = ["n1", "n2", "n3"].map(|node| lab.socket(node));
-    let netctl = binaries::find("netctl")?.display().to_string();
-    let is_done = AtomicBool::new(false);
-    let (upgraded, acknowledged) = thread::scope(|scope| {
-        let commands = scope.spawn(|| create_secrets(&netctl, &sockets, &is_done));
-        let upgraded = upgrade(&mut lab, &earlier);
-        is_done.store(true, Ordering::Relaxed);
-        (upgraded, commands.join())
-    });
-    upgraded?;
-    let acknowledged = acknowledged.map_err(|_| anyhow::anyhow!("a panic"))?;
-
-    for running in clients {
-        let report = running.stop()?;
-        ensure!(report.errors == 0, "{:?}", report.error_kinds);
-        println!(
-            "{} requests, longest time without an answer {:.0} ms",
-            report.operations, report.longest_gap_ms
-        );
-    }
-    let now = identifiers(&lab)?;
-    ensure!(now == tasks, "tasks were replaced: {tasks:?}, now {now:?}");
-    let known = lab.netctl("n2", &["secret", "ls", "--format", "{{.Name}}"])?;
-    let known: BTreeSet<_> = known.lines().collect();
-    let lost: Vec<_> = acknowledged
-        .iter()
-        .filter(|it| !known.contains(it.as_str()))
-        .collect();
-    ensure!(
-        acknowledged.len() > 10 && lost.is_empty(),
-        "{lost:?} of {acknowledged:?} are lost"
-    );
+    release.upgrade_under_load(&mut lab)?;
     lab.down()
 }
 
-/// Upgrades all nodes, and two of them back in between.
-fn upgrade(lab: &mut Lab, earlier: &Path) -> Result<()> {
-    let old = Some(earlier.join("netd"));
-    let steps = [
-        ("n4", &None),
-        ("n2", &None),
-        ("n1", &None),
-        ("n1", &old),
-        ("n4", &old),
-        ("n4", &None),
-        ("n1", &None),
-        ("n5", &None),
-    ];
-    for (node, netd) in steps {
-        replace(lab, node, netd)?;
-        ensure!(format(lab, "n2")?.is_none_or(|it| it == 1), "raised early");
+/// With containers of a service on an encrypted network, and a standalone container on each node.
+#[test]
+fn rolling_upgrade_from_e471fd4() -> Result<()> {
+    let release = Release {
+        commit: "e471fd4",
+        version: "0.8.0",
+        format: 7,
+    };
+    let Some(mut lab) = release.cluster()? else {
+        return Ok(());
+    };
+    start_containers(&lab)?;
+    let namespace = lab.attach("n2", "app", "debug")?.namespace;
+    let lookup = ["+short", "@127.0.0.11", "vault", "A"];
+    let vip = wait::some(TIMEOUT, "vault has an address", || {
+        let answer = command::run_inside(&namespace, "dig", &lookup).ok()?;
+        answer.trim().parse().ok()
+    })?;
+    let capture = Capture::start(&lab, MARKER)?;
+    let clients = clients(&namespace, SocketAddr::new(vip, 8080))?;
+    let before = containers(&lab)?;
+
+    release.upgrade_under_load(&mut lab)?;
+
+    stop(clients)?;
+    let frames = capture.stop()?;
+    ensure!(frames.all > 200 && frames.marked == 0, "{frames:?}");
+    let after = containers(&lab)?;
+    ensure!(after == before, "{before:?} became {after:?}");
+    // The new release ends the containers of the old one, and starts others from its images.
+    for node in lab.nodes() {
+        lab.netctl(&node, &["container", "rm", "--force", "box"])?;
+        let read = [
+            "run",
+            "--rm",
+            "-v",
+            "data:/data",
+            "shop:1",
+            "cat",
+            "/data/starts",
+        ];
+        let starts = lab.netctl(&node, &read)?;
+        ensure!(starts == "started\n", "{node}: {starts}");
     }
-    let inspected = lab.netctl("n2", &["cluster", "inspect"])?;
-    ensure!(inspected.contains("n3 (0.1.0)"), "{inspected}");
-    replace(lab, "n3", &None)?;
-    wait::until(Duration::from_secs(20), "the format is raised", || {
-        ["n1", "n2", "n3"].iter().all(|node| {
-            let format = format(lab, node);
-            format.is_ok_and(|it| it.is_some_and(|it| it > 1))
+    let update = ["service", "update", "--force", "--update-parallelism", "0"];
+    lab.netctl("n1", &[&update[..], &["vault"]].concat())?;
+    stop(self::clients(&namespace, SocketAddr::new(vip, 8080))?)?;
+    lab.down()
+}
+
+fn start_containers(lab: &Lab) -> Result<()> {
+    let archive = lab.file("shop.tar");
+    image::write_server("shop:1", &archive)?;
+    let script = "echo started | tee -a /data/starts; exec sleep 10000";
+    for node in lab.nodes() {
+        lab.netctl(&node, &["image", "load", &archive.to_string_lossy()])?;
+        let run = "run -d --name box --restart always -v data:/data shop:1 sh -c";
+        lab.netctl(&node, &run.split(' ').chain([script]).collect::<Vec<_>>())?;
+    }
+    let service = format!(
+        "service create --name vault --mode global --network app --env TASK={MARKER} --env NODE=any \
+         --image shop:1 netd-lab serve"
+    );
+    for line in ["network create --attachable --encrypted app", &service] {
+        lab.netctl("n1", &line.split(' ').collect::<Vec<_>>())?;
+    }
+    lab.wait_tasks("vault", 5)
+}
+
+/// For each node: the start time of its standalone container's process, and that container's log.
+fn containers(lab: &Lab) -> Result<Vec<String>> {
+    let describe = |node: &String| {
+        let start = ["exec", "box", "cut", "-d", " ", "-f", "22", "/proc/1/stat"];
+        Ok(lab.netctl(node, &start)? + &lab.netctl(node, &["container", "logs", "box"])?)
+    };
+    lab.nodes().iter().map(describe).collect()
+}
+
+impl Release {
+    fn netd(&self) -> Option<PathBuf> {
+        let builds = env::var_os(VARIABLE)?;
+        let build = Path::new(&builds).join(self.commit);
+        Some(build.join("target/debug/netd")).filter(|it| it.is_file())
+    }
+
+    /// Three managers and two workers of this release; `None` if the test is skipped.
+    fn cluster(&self) -> Result<Option<Lab>> {
+        if self.netd().is_none() {
+            let reason = "needs the programs of an earlier release: `cargo xtask test upgrade`";
+            integration::report_skip(reason);
+            return Ok(None);
+        }
+        let spec = Spec::new(&Spec::unique_name("releases"), 5).with_managers(3);
+        let start = || Lab::started_by(spec, self.netd());
+        can_make_labs().then(start).transpose()
+    }
+
+    /// Checks that the upgrade fails no request, replaces no task and loses no write.
+    fn upgrade_under_load(&self, lab: &mut Lab) -> Result<()> {
+        lab.serve_web(6, &[])?;
+        lab.wait_tasks("web", 6)?;
+        let tasks = running_tasks(lab)?;
+        let published = SocketAddr::new(lab.vtep("n5")?, 8080);
+        let clients = clients(&lab.namespace("client"), published)?;
+        let writes = Writes::during(lab, &MANAGERS, |lab| self.upgrade(lab))?;
+        stop(clients)?;
+        let now = running_tasks(lab)?;
+        ensure!(now == tasks, "tasks were replaced: {tasks:?}, now {now:?}");
+        // After this read, the manager's own copy is current.
+        lab.netctl("n2", &["secret", "ls"])?;
+        writes.check(lab, "n2")
+    }
+
+    /// Upgrades all nodes, and two of them back in between.
+    fn upgrade(&self, lab: &mut Lab) -> Result<()> {
+        let old = self.netd();
+        let steps = [
+            ("n4", &None),
+            ("n2", &None),
+            ("n1", &None),
+            ("n1", &old),
+            ("n4", &old),
+            ("n4", &None),
+            ("n1", &None),
+            ("n5", &None),
+        ];
+        for (node, netd) in steps {
+            replace(lab, node, netd).with_context(|| format!("start {node} as {netd:?}"))?;
+            let format = format(lab, "n2")?;
+            ensure!(format.is_none_or(|it| it == self.format), "raised early");
+        }
+        let newest = u64::from(Format::NEWEST.number());
+        let inspected = lab.netctl("n2", &["cluster", "inspect"])?;
+        let is_named = inspected.contains(&format!("n3 ({})", self.version));
+        ensure!(is_named || newest == self.format, "{inspected}");
+        replace(lab, "n3", &None)?;
+        wait::until(Duration::from_secs(20), "the format is raised", || {
+            let is_raised = |node: &&str| format(lab, node).is_ok_and(|it| it == Some(newest));
+            MANAGERS.iter().all(is_raised)
         })
-    })
+    }
+}
+
+/// Starts a client with new connections, and one that keeps its connections.
+fn clients(namespace: &str, target: SocketAddr) -> Result<Vec<Running>> {
+    let start = |mode| {
+        let running = netns::inside(namespace, || load::start(&Plan::background(mode, target)))?;
+        running.wait_for_more(50)?;
+        Ok(running)
+    };
+    [load::Mode::Crr, load::Mode::Rr]
+        .map(start)
+        .into_iter()
+        .collect()
+}
+
+fn stop(clients: Vec<Running>) -> Result<()> {
+    for running in clients {
+        running.wait_for_more(10)?;
+        let report = running.stop()?;
+        ensure!(report.errors == 0, "{:?}", report.error_kinds);
+        writeln!(
+            io::stdout(),
+            "{} requests, longest time without an answer {:.0} ms",
+            report.operations,
+            report.longest_gap_ms
+        )?;
+    }
+    Ok(())
 }
 
 fn replace(lab: &mut Lab, node: &str, netd: &Option<PathBuf>) -> Result<()> {
@@ -124,32 +230,7 @@ fn format(lab: &Lab, node: &str) -> Result<Option<u64>> {
     Ok(membership["Cluster"]["Format"].as_u64())
 }
 
-fn identifiers(lab: &Lab) -> Result<BTreeSet<String>> {
-    let tasks = lab.running_tasks("web")?;
+fn running_tasks(lab: &Lab) -> Result<BTreeSet<String>> {
+    let tasks = [lab.running_tasks("web")?, lab.running_tasks("vault")?].concat();
     Ok(tasks.iter().map(|task| task["ID"].to_string()).collect())
-}
-
-/// Creates secrets by one manager after the other; returns those that were acknowledged.
-fn create_secrets(netctl: &str, sockets: &[PathBuf], is_done: &AtomicBool) -> Vec<String> {
-    let mut acknowledged = Vec::new();
-    for (number, socket) in (0..).zip(sockets.iter().cycle()) {
-        if is_done.load(Ordering::Relaxed) {
-            break;
-        }
-        let name = format!("secret-{number}");
-        let socket = socket.display().to_string();
-        let args = [
-            "--socket",
-            &socket,
-            "secret",
-            "create",
-            &name,
-            "/proc/version",
-        ];
-        if command::run(netctl, &args).is_ok() {
-            acknowledged.push(name);
-        }
-        thread::sleep(PAUSE);
-    }
-    acknowledged
 }
