@@ -1,7 +1,9 @@
-//! Answers of Docker's API compared with those of its own daemon, request by request.
+//! Answers of Docker's API compared with those of its own daemon, request by request: status, error text,
+//! and the presence, type and value of each field.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io::{BufReader, Write as _};
+use std::mem::discriminant;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
@@ -10,17 +12,17 @@ use anyhow::{Context as _, Result, ensure};
 use integration::dockerd::Dockerd;
 use integration::lab::{Lab, Mode, Spec};
 use integration::{can_make_labs, http, image, wait};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Longest time for an answer.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// Requests in their order. `?` stands before those whose text may differ: Debian's daemon is older than the release whose API netd
-/// has, and some texts say more here.
+/// has, and some texts say more here. Of a successful answer with `?`, only the types are compared.
 const REQUESTS: &str = r#"
 GET /_ping
-GET /version
-GET /info
+? GET /version
+? GET /info
 GET /nothing
 POST /containers/json
 GET /containers/json?all=1
@@ -47,8 +49,8 @@ GET /containers/zz/json
 POST /containers/zz/start
 DELETE /containers/zz
 GET /containers/aa/logs
-GET /containers/aa/top
-GET /containers/aa/stats?stream=0
+? GET /containers/aa/top
+? GET /containers/aa/stats?stream=0
 POST /containers/aa/rename?name=
 POST /containers/aa/rename?name=aa
 POST /containers/aa/kill?signal=NOPE
@@ -123,7 +125,7 @@ DELETE /secrets/k
 POST /configs/create {"Name":"k","Data":"c2VjcmV0"}
 GET /configs
 POST /networks/create {"Name":"ov","Driver":"overlay","Attachable":true}
-GET /networks/ov
+? GET /networks/ov
 DELETE /networks/ov
 GET /swarm/unlockkey
 POST /swarm/unlock {"UnlockKey":"x"}
@@ -149,6 +151,19 @@ const MISSING: &[&str] = &[
     ".cpu_stats.cpu_usage.percpu_usage",
     ".precpu_stats.cpu_usage.percpu_usage",
     ".memory_stats",
+];
+
+/// Parts of the paths of fields whose values may differ. Their types may not.
+const VARIABLE: &[&str] = &[
+    // Times, counters and identities.
+    "Created UpdatedAt StartedAt FinishedAt [].Status .Index .Pid .Id EndpointID NetworkID Sandbox JoinTokens TLSInfo",
+    // The host, its files and addresses.
+    "Hostname HostsPath LogPath ResolvConfPath .Source .Mountpoint Size MemoryBytes AppArmorProfile .Runtime",
+    "Addr Gateway PrefixLen Subnet",
+    // Defaults of other releases of Docker.
+    ".Engine. CgroupnsMode NetworkMode OomKillDisable RestartPolicy.Name Mounts[].Mode",
+    // Managers pin the image to its digest.
+    "ContainerSpec.Image",
 ];
 
 #[test]
@@ -218,17 +233,53 @@ fn difference(expected: &(u16, Value), answer: &(u16, Value), is_free: bool) -> 
         let is_same = expected == own || is_refined || is_free && !own.is_empty();
         return (!is_same).then(|| format!("{expected}\n  {own}"));
     }
-    let mut missing = fields(expected);
-    for field in &fields(own) {
-        missing.remove(field);
-    }
     let is_part = |field: &str, of: &str| {
         let rest = field.strip_prefix(of);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
     };
-    missing.retain(|field| !MISSING.iter().any(|it| is_part(field, it)));
-    let missing: Vec<_> = missing.into_iter().collect();
-    (!missing.is_empty()).then(|| format!("missing: {}", missing.join(" ")))
+    let own = fields(own);
+    let mut found = Vec::new();
+    for (field, expected) in fields(expected) {
+        if !MISSING.iter().any(|it| is_part(&field, it)) {
+            found.extend(field_difference(
+                &field,
+                &expected,
+                own.get(&field),
+                is_free,
+            ));
+        }
+    }
+    (!found.is_empty()).then(|| found.join("\n  "))
+}
+
+/// Compares the values of a field, which has several if it is inside a list.
+fn field_difference(
+    field: &str,
+    expected: &[&Value],
+    own: Option<&Vec<&Value>>,
+    is_free: bool,
+) -> Option<String> {
+    let Some(own) = own else {
+        return Some(format!("{field} is missing"));
+    };
+    // Go writes empty lists and maps as null, and reads null as any type.
+    let types = |values: &[&Value]| {
+        let values = values.iter().filter(|it| !it.is_null());
+        values.map(|it| discriminant(*it)).collect::<HashSet<_>>()
+    };
+    let scalars = |values: &[&Value]| {
+        let values = values
+            .iter()
+            .filter(|it| !it.is_array() && !it.is_object() && !it.is_null());
+        values
+            .map(|it| plain(&it.to_string()))
+            .collect::<BTreeSet<_>>()
+    };
+    let is_typed = types(expected).is_empty() || types(own).is_subset(&types(expected));
+    let mut variable = VARIABLE.iter().flat_map(|it| it.split(' '));
+    let is_variable = is_free || variable.any(|it| field.contains(it));
+    let is_same = is_typed && (is_variable || scalars(expected) == scalars(own));
+    (!is_same).then(|| format!("{field} is {}, here {}", json!(expected), json!(own)))
 }
 
 /// A text without identifiers and letter case.
@@ -242,28 +293,19 @@ fn plain(text: &str) -> String {
     words.collect::<Vec<_>>().join(" ").to_lowercase()
 }
 
-/// Paths of all fields, such as `.Config.Env[]`.
-fn fields(value: &Value) -> BTreeSet<String> {
-    fn add(value: &Value, path: &str, all: &mut BTreeSet<String>) {
-        match value {
-            Value::Object(object) => {
-                for (name, value) in object {
-                    // Objects by identifier.
-                    let name = if name.len() == 64 { "ID" } else { name };
-                    let path = format!("{path}.{name}");
-                    add(value, &path, all);
-                    all.insert(path);
-                }
-            }
-            Value::Array(array) => {
-                for value in array {
-                    add(value, &format!("{path}[]"), all);
-                }
-            }
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+/// The values of all fields by their paths, such as `.Config.Env[]`.
+fn fields(value: &Value) -> BTreeMap<String, Vec<&Value>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    let mut open = vec![(String::new(), value)];
+    while let Some((path, value)) = open.pop() {
+        for (name, value) in value.as_object().into_iter().flatten() {
+            // Objects by identifier.
+            let name = if name.len() == 64 { "ID" } else { name };
+            open.push((format!("{path}.{name}"), value));
         }
+        let items = value.as_array().into_iter().flatten();
+        open.extend(items.map(|item| (format!("{path}[]"), item)));
+        all.entry(path).or_default().push(value);
     }
-    let mut all = BTreeSet::new();
-    add(value, "", &mut all);
     all
 }

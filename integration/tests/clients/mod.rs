@@ -53,7 +53,7 @@ fn debians_command_line_works() -> Result<()> {
 }
 
 #[test]
-fn swarm_behaves_as_dockers_own() -> Result<()> {
+fn docker_command_line_runs_the_swarm_tutorial_and_scenarios() -> Result<()> {
     run("swarm")
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use integration::process::{self, Process};
 use integration::{can_make_labs, netns};
 
@@ -74,14 +74,30 @@ fn lines_of_a_container_reach_syslog() -> Result<()> {
     let lab = node_with("syslog", &[])?;
     let server = netns::inside(&lab.namespace("n1"), || UdpSocket::bind("127.0.0.1:514"))??;
     server.set_read_timeout(Some(REPLACED))?;
-    let script = "netctl run --rm --log-driver syslog --log-opt syslog-address=udp://127.0.0.1:514 --log-opt tag=shop web:1 echo hello";
+    let script = r#"
+        netctl run --rm --log-driver syslog --log-opt syslog-address=udp://127.0.0.1:514 --log-opt tag=shop \
+            --log-opt syslog-facility=local3 web:1 sh -c 'printf "one\ntwo words\n"; echo bad >&2'
+        "#;
     run_in(&lab, script)?;
-    let mut message = [0; 512];
-    let length = server.recv(&mut message)?;
-    let message = String::from_utf8_lossy(&message[..length]);
+    let mut messages = Vec::new();
+    for _ in 0..3 {
+        let mut message = [0; 512];
+        let length = server.recv(&mut message)?;
+        let message = String::from_utf8_lossy(&message[..length]);
+        // RFC 3164: `<PRIORITY>TIME TAG[PID]: LINE`.
+        let priority = message.split_inclusive('>').next().unwrap_or_default();
+        let tagged = message.split_once(" shop[").map(|(_, rest)| rest);
+        let line = tagged.and_then(|rest| rest.split_once("]: "));
+        let (_, line) = line.with_context(|| message.to_string())?;
+        messages.push(format!("{priority}{line}"));
+    }
+    // The two streams have no common order. local3 is 19, err 3 and info 6.
+    messages.sort_by_key(|message| message.starts_with("<158>"));
     ensure!(
-        message.contains("shop") && message.contains("hello"),
-        "{message}"
+        messages == ["<155>bad", "<158>one", "<158>two words"],
+        "{messages:?}"
     );
+    server.set_nonblocking(true)?;
+    ensure!(server.recv(&mut [0; 512]).is_err(), "a line came twice");
     lab.down()
 }

@@ -55,7 +55,16 @@ fn cluster_of_the_first_release_opens_complete() -> Result<()> {
     }
     let then = serde_json::from_slice(&fs::read(recorded("config.json"))?)?;
     ensure!(contains(&inspect("config", "app.conf")?, &then));
-    inspect("secret", "dbpass")?;
+    let reader = [
+        "service", "create", "--name", "reader", "--secret", "dbpass",
+    ];
+    let command = ["sh", "-c", "cat /run/secrets/dbpass; exec sleep 1000"];
+    lab.netctl("n1", &[&reader[..], &command].concat())?;
+    let logs = ["service", "logs", "reader"];
+    let read = wait::some(TIMEOUT, "a task reads the secret", || {
+        lab.netctl("n1", &logs).ok().filter(|it| !it.is_empty())
+    })?;
+    ensure!(read.ends_with("| hunter2\n"), "{read}");
     let url = format!("http://{}:8080/", lab.underlay().node(2)[0]);
     wait::until(TIMEOUT, "the published port answers", || {
         command::run_inside(&lab.namespace("client"), "curl", &["-sfm2", &url]).is_ok()

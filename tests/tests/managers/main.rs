@@ -32,6 +32,9 @@ const SEED: &str = "NETD_TEST_LIFE";
 
 #[test]
 fn managers_keep_their_promises_whatever_happens() {
+    if let Ok(seed) = env::var(SEED) {
+        return assert!(life::live(seed.parse().unwrap()).is_good());
+    }
     if let Ok(seed) = env::var("NETD_TEST_SEED") {
         let story = story(seed.parse().unwrap());
         println!("{}", story.join("\n"));
@@ -73,19 +76,11 @@ fn a_seed_tells_the_same_story_again() {
     }
 }
 
-/// Lives if it was told a seed: in a process of its own, for the others.
-#[test]
-fn one_life() {
-    let Ok(seed) = env::var(SEED) else {
-        return;
-    };
-    assert!(life::live(seed.parse().unwrap()).is_good());
-}
-
 /// Has a process of its own live, and returns what it tells.
 fn story(seed: u64) -> Vec<String> {
     let life = Command::new(env::current_exe().unwrap())
-        .args(["one_life", "--exact", "--nocapture", "--test-threads=1"])
+        .arg("managers_keep_their_promises_whatever_happens")
+        .args(["--exact", "--nocapture", "--test-threads=1"])
         .env(SEED, seed.to_string())
         .output()
         .unwrap();

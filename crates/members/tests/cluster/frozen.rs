@@ -12,13 +12,9 @@ const NETWORK: u8 = 17;
 const KEY: &str = "NETD_MEMBERS_TEST_KEY";
 
 /// Node 3 of the test below, in a process of its own.
-#[tokio::test]
-async fn the_node_that_is_frozen() {
-    let Ok(key) = std::env::var(KEY) else {
-        return;
-    };
+async fn node_to_freeze(key: &str) {
     let mut settings = Site::of(parent_id(), NETWORK).settings(3);
-    settings.keys = KeyRing::in_memory(Key::from_base64(&key).unwrap());
+    settings.keys = KeyRing::in_memory(Key::from_base64(key).unwrap());
     let node = Cluster::start(settings).await.unwrap();
     tokio::time::sleep(Duration::from_secs(60)).await;
     drop(node);
@@ -26,11 +22,17 @@ async fn the_node_that_is_frozen() {
 
 #[tokio::test]
 async fn a_frozen_node_is_ready_again_when_it_goes_on() {
+    if let Ok(key) = std::env::var(KEY) {
+        return node_to_freeze(&key).await;
+    }
     let site = Site::new(NETWORK);
     let nodes = [site.start(1).await, site.start(2).await];
     let program = std::env::current_exe().unwrap();
     let mut command = Command::new(program);
-    command.args(["--exact", "frozen::the_node_that_is_frozen"]);
+    command.args([
+        "--exact",
+        "frozen::a_frozen_node_is_ready_again_when_it_goes_on",
+    ]);
     let frozen = Frozen(command.env(KEY, site.key.to_base64()).spawn().unwrap());
     until("all", || alive(&nodes[0]) == 3).await;
 
