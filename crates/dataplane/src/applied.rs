@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use crate::backend_table;
 use crate::desired::Desired;
 use crate::edit::Edit;
 use crate::handle::{ApplyError, Dataplane, Report};
@@ -13,6 +14,7 @@ use crate::kernel_state::{KernelState, LinkName};
 use crate::lower::{self, Facts};
 use crate::plan::{self, Change, Observed, TableChange};
 use crate::problem::Problem;
+use crate::rejection;
 use crate::slice::{self, References};
 use crate::tables::{FrontendKey, TableLocation};
 
@@ -34,7 +36,7 @@ pub(crate) struct Applied {
 impl Applied {
     /// The state after `changes` turned `observed` into `wanted` without errors.
     pub(crate) fn new(
-        desired: &Desired,
+        desired: Desired,
         (facts, wanted): (Facts, &KernelState),
         (observed, changes): (Observed, &[Change]),
         index: BTreeMap<LinkName, u32>,
@@ -42,8 +44,8 @@ impl Applied {
         let mut table_locations = observed.table_locations;
         follow(&mut table_locations, changes);
         Self {
-            desired: desired.clone(),
-            relations: References::of(desired),
+            relations: References::of(&desired),
+            desired,
             facts: Facts {
                 vteps: wanted.tables.numbers(),
                 ..facts
@@ -73,10 +75,10 @@ impl Applied {
         // Ignore expired previous tables: the planner removes them itself.
         let expired_tables = std::mem::take(&mut observed.expired_tables);
         let drift = if self.desired == *desired && self.facts == *facts {
-            plan::plan(wanted, observed).ok()
+            Some(plan::plan(wanted, observed))
         } else {
             let before = lower::lower(&self.desired, &self.facts).ok();
-            before.and_then(|before| plan::plan(&before, observed).ok())
+            before.map(|before| plan::plan(&before, observed))
         };
         observed.expired_tables = expired_tables;
         let mut drift = drift.unwrap_or_default();
@@ -106,7 +108,8 @@ impl Applied {
         let edit = Edit::between(&self.desired, desired)?;
         // Run the direct return test first, in a full pass.
         let asks = edit.published.values().any(|it| it.returns_direct);
-        (!edit.is_empty() && edit.len() <= LARGEST_EDIT && !asks).then_some(edit)
+        let is_small = !edit.is_empty() && edit.len() <= LARGEST_EDIT && !asks;
+        (is_small && backend_table::limits(desired) == self.facts.table_limits).then_some(edit)
     }
 
     /// The present and the desired map contents for the objects in `edit`.
@@ -147,7 +150,7 @@ impl Dataplane {
     /// Applies an edit to the maps. After an error, the next call audits everything.
     ///
     /// # Errors
-    /// As [`Self::apply`]; also when nothing has been applied yet.
+    /// When any part of the edit cannot be applied, or nothing has been applied yet.
     pub async fn edit(&mut self, edit: &Edit) -> Result<Report, ApplyError> {
         let Some(mut applied) = self.applied.take() else {
             return Err(ApplyError::nothing_to_edit());
@@ -161,8 +164,11 @@ impl Dataplane {
             table_capacity: self.maps.backend_tables.capacity(),
             ..Observed::default()
         };
-        let planned = plan::plan_tables(&wanted.tables, &observed);
-        let changes = planned.map_err(|problem| ApplyError::unchanged(vec![problem]))?;
+        let changes = plan::plan_tables(&wanted.tables, &observed);
+        let truncated = rejection::truncated(&wanted.tables, &changes, observed.table_capacity);
+        if !truncated.is_empty() {
+            return Err(ApplyError::unchanged(rejection::summary(&truncated)));
+        }
         self.quarantine_freed(&changes, &observed);
         let index = std::mem::take(&mut applied.index);
         let (outcome, index) = self.execute(&changes, index).await;

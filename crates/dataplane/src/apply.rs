@@ -78,7 +78,7 @@ pub(crate) struct Outcome {
     /// Changes skipped because of a problem in `degraded`.
     pub(crate) skipped: Vec<Change>,
     /// Veth pairs that did not reach their desired state.
-    pub(crate) failed: BTreeSet<LinkName>,
+    pub(crate) failed: BTreeMap<LinkName, Problem>,
     /// Whether a map update failed, so that flows may go to the wrong backend.
     pub(crate) maps_outdated: bool,
     /// Whether sockets may still be connected to a removed or moved backend.
@@ -102,7 +102,7 @@ impl Executor<'_> {
         let mut created = BTreeSet::new();
         for (position, change) in changes.iter().enumerate() {
             let pair = pair_of(change);
-            if pair.is_some_and(|pair| outcome.failed.contains(pair)) {
+            if pair.is_some_and(|pair| outcome.failed.contains_key(pair)) {
                 continue;
             }
             // The file would name an unreachable name server.
@@ -140,16 +140,17 @@ impl Executor<'_> {
                         outcome.skipped.push(change.clone());
                         continue;
                     }
+                    let problem = Problem::from_error(ProblemCode::Refused, &error);
                     outcome
-                        .problems
-                        .push(Problem::from_error(ProblemCode::Refused, &error));
-                    outcome.failed.extend(pair.cloned());
+                        .failed
+                        .extend(pair.map(|it| (it.clone(), problem.clone())));
+                    outcome.problems.push(problem);
                     outcome.maps_outdated |=
                         matches!(error, ChangeError::Contents(ContentsError::Table(_)));
                 }
             }
         }
-        for name in created.intersection(&outcome.failed) {
+        for name in created.iter().filter(|it| outcome.failed.contains_key(*it)) {
             drop(self.delete_link(name).await);
         }
         outcome

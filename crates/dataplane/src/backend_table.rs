@@ -1,15 +1,21 @@
 //! Builds the backend tables, from which the programs select a backend for each new flow.
 //!
-//! A table depends only on the set of backends, so that every node builds the same one.
+//! A table depends only on the set of backends and on its length limit, so that every node builds
+//! the same one.
 
 mod allocator;
+mod limits;
 mod maglev;
 mod previous;
 mod weighted;
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+
 use abi::Algorithm;
 
 pub(crate) use allocator::RangeAllocator;
+pub(crate) use limits::{Limits, limits};
 pub(crate) use previous::PreviousTables;
 
 /// Minimum length of a table for source or destination hashing, as in IPVS (`IP_VS_SH_TAB_SIZE`).
@@ -17,6 +23,44 @@ const HASH_LENGTH: usize = 256;
 
 /// Maximum total share of one round in such a table.
 const HASH_SHARES: u32 = 256;
+
+/// The entries of a backend table, shared between frontends and compared by their digest.
+#[derive(Clone, Debug)]
+pub(crate) struct BackendTable {
+    digest: u64,
+    entries: Arc<[u32]>,
+}
+
+impl From<Vec<u32>> for BackendTable {
+    fn from(entries: Vec<u32>) -> Self {
+        Self {
+            digest: BuildHasherDefault::<DefaultHasher>::default().hash_one(&entries),
+            entries: entries.into(),
+        }
+    }
+}
+
+impl std::ops::Deref for BackendTable {
+    type Target = [u32];
+
+    fn deref(&self) -> &[u32] {
+        &self.entries
+    }
+}
+
+impl PartialEq for BackendTable {
+    fn eq(&self, other: &Self) -> bool {
+        self.digest == other.digest
+    }
+}
+
+impl Eq for BackendTable {}
+
+impl std::hash::Hash for BackendTable {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.digest.hash(state);
+    }
+}
 
 /// A backend that can be selected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,8 +72,9 @@ pub(crate) struct Candidate {
 }
 
 /// Builds the table for `algorithm`; empty if no backend has a weight. Algorithms that compare
-/// loads get pairs of backend number and weight.
-pub(crate) fn build(algorithm: Algorithm, backends: &[Candidate]) -> Vec<u32> {
+/// loads get pairs of backend number and weight. Hashing algorithms get at most `limit` entries, or
+/// a plain list of the backends.
+pub(crate) fn build(algorithm: Algorithm, backends: &[Candidate], limit: usize) -> Vec<u32> {
     let mut candidates: Vec<Candidate> = backends
         .iter()
         .copied()
@@ -49,8 +94,16 @@ pub(crate) fn build(algorithm: Algorithm, backends: &[Candidate]) -> Vec<u32> {
     match algorithm {
         Algorithm::RoundRobin => candidates.iter().map(|candidate| candidate.id).collect(),
         Algorithm::WeightedRoundRobin => weighted::round_robin(&candidates),
-        Algorithm::SourceHash | Algorithm::DestinationHash => hash(&candidates),
-        Algorithm::Maglev => maglev::table(&candidates),
+        Algorithm::SourceHash | Algorithm::DestinationHash => {
+            let length = hash_length(candidates.len());
+            if length > limit {
+                return list(&candidates);
+            }
+            list(&candidates).into_iter().cycle().take(length).collect()
+        }
+        Algorithm::Maglev => {
+            maglev::within(&candidates, limit).unwrap_or_else(|| list(&candidates))
+        }
         Algorithm::LeastConnection
         | Algorithm::WeightedLeastConnection
         | Algorithm::Locality
@@ -64,24 +117,30 @@ pub(crate) fn build(algorithm: Algorithm, backends: &[Candidate]) -> Vec<u32> {
     }
 }
 
-/// Assigns buckets in turn, to each backend as many as its share (like `ip_vs_sh_reassign` in
+/// One round of buckets, for each backend as many as its share (like `ip_vs_sh_reassign` in
 /// net/netfilter/ipvs/ip_vs_sh.c, which does not reduce weights and may therefore assign all
-/// buckets to the first heavy backend). There are at least four buckets for each backend.
-fn hash(candidates: &[Candidate]) -> Vec<u32> {
-    let length = HASH_LENGTH.max((candidates.len() * 4).next_power_of_two());
+/// buckets to the first heavy backend).
+fn list(candidates: &[Candidate]) -> Vec<u32> {
     candidates
         .iter()
         .zip(weighted::shares(candidates, HASH_SHARES))
-        .cycle()
         .flat_map(|(candidate, share)| std::iter::repeat_n(candidate.id, share as usize))
-        .take(length)
         .collect()
+}
+
+/// Length of a table for source or destination hashing: at least four buckets for each backend.
+fn hash_length(count: usize) -> usize {
+    HASH_LENGTH.max((count * 4).next_power_of_two())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    fn build(algorithm: Algorithm, backends: &[Candidate]) -> Vec<u32> {
+        super::build(algorithm, backends, usize::MAX)
+    }
 
     fn candidates(ids: &[u32]) -> Vec<Candidate> {
         ids.iter()
@@ -137,6 +196,24 @@ mod tests {
             Candidate { id: 6, weight: 1 },
         ];
         assert_eq!(build(Algorithm::NeverQueue, &backends), [6, 1, 7, 3]);
+    }
+
+    #[test]
+    fn limited_tables_keep_every_backend() {
+        let ten = candidates(&Vec::from_iter(1..=10));
+        for (algorithm, limit, length) in [
+            (Algorithm::Maglev, 12_809, 12_809),
+            (Algorithm::Maglev, 256, 251),
+            (Algorithm::Maglev, 64, 10),
+            (Algorithm::SourceHash, 64, 10),
+        ] {
+            let table = super::build(algorithm, &ten, limit);
+            assert_eq!(table.len(), length);
+            for backend in &ten {
+                let count = table.iter().filter(|id| **id == backend.id).count();
+                assert!(count >= length / 10, "{algorithm:?} within {limit}");
+            }
+        }
     }
 
     proptest! {

@@ -11,8 +11,9 @@ use abi::hash::murmur3_32;
 
 use crate::applied::Applied;
 use crate::apply::{Executor, Outcome};
-use crate::backend_table::PreviousTables;
+use crate::backend_table::{self, PreviousTables};
 use crate::desired::Desired;
+use crate::doctor::MapUsage;
 use crate::host;
 use crate::kernel::bpf::{
     self, AttachMethod, LoadDrift, LoadError, LoadOptions, Maps, Pins, Programs, Samples,
@@ -20,10 +21,10 @@ use crate::kernel::bpf::{
 };
 use crate::kernel::cookie;
 use crate::kernel::netlink::Netlink;
-use crate::kernel::netns::Netns;
 use crate::kernel::requirements;
 use crate::kernel_state::{KernelState, LinkName};
 use crate::lock::{self, Lock};
+use crate::lower::admission::Admission;
 use crate::lower::direct_return::DirectReturn;
 use crate::lower::{self, Facts};
 use crate::names::Names;
@@ -32,6 +33,7 @@ use crate::observe::{self, Node, Nodes, Sources};
 use crate::plan::{Change, Observed, TableChange, plan};
 use crate::problem::{Problem, ProblemCode};
 use crate::record::Record;
+use crate::rejection::{self, Rejections};
 use crate::repair;
 use crate::resolver;
 use crate::status::Status;
@@ -41,6 +43,7 @@ use crate::watch::Events;
 
 mod direct_return;
 mod guard;
+mod rejections;
 mod tunnel_route;
 
 /// Time before freed ranges of the backend table array are reused. A program reads the range within
@@ -160,6 +163,9 @@ pub struct Dataplane {
 
 /// Input of the planner.
 struct Prepared {
+    /// The part of the desired state that can be applied.
+    admitted: Desired,
+    rejected: Rejections,
     wanted: KernelState,
     facts: Facts,
     observed: Observed,
@@ -240,17 +246,20 @@ impl Dataplane {
     /// otherwise, and if nothing differs, it is audited.
     ///
     /// # Errors
-    /// If `desired` is invalid, nothing is changed; if the kernel rejects a change, all others are
-    /// made.
+    /// If the node's underlay is unusable, nothing is changed. Objects that are invalid, find no room
+    /// in a map or are refused by the kernel fail alone: see [`Status::rejected`].
     pub async fn apply(&mut self, desired: &Desired) -> Result<Report, ApplyError> {
         let edit = self
             .applied
             .as_ref()
             .and_then(|applied| applied.edit(desired));
-        match edit {
-            Some(edit) => self.edit(&edit).await,
-            None => self.audit(desired).await,
+        // An edit fails as a whole; the audit finds the objects concerned.
+        if let Some(edit) = edit
+            && let Ok(report) = self.edit(&edit).await
+        {
+            return Ok(report);
         }
+        self.audit(desired).await
     }
 
     /// Compares the whole kernel state with `desired` and applies the differences.
@@ -258,19 +267,26 @@ impl Dataplane {
     /// # Errors
     /// As [`Self::apply`].
     pub async fn audit(&mut self, desired: &Desired) -> Result<Report, ApplyError> {
-        let desired = &*self.keep_from_leaving_unencrypted(desired).await;
+        let whole = &*self.keep_from_leaving_unencrypted(desired).await;
         let applied = self.applied.take();
         self.watched.send_replace(None);
         let mut repaired = self.programs.restore_pins().map_err(ApplyError::refused)?;
-        let prepared = self.prepare(desired, applied.as_ref()).await;
+        let prepared = self.prepare(whole, applied.as_ref()).await;
         let Prepared {
+            admitted,
+            mut rejected,
             wanted,
             facts,
             mut observed,
             index,
         } = prepared.map_err(ApplyError::unchanged)?;
-        let planned = plan(&wanted, &observed);
-        let changes = planned.map_err(|problem| ApplyError::unchanged(vec![problem]))?;
+        let desired = &admitted;
+        let changes = plan(&wanted, &observed);
+        rejected.extend(rejection::truncated(
+            &wanted.tables,
+            &changes,
+            observed.table_capacity,
+        ));
         let drift = applied.map(|it| it.drift((desired, &facts, &wanted), &mut observed));
         self.quarantine_freed(&changes, &observed);
         let (mut outcome, index) = self.execute(&changes, index).await;
@@ -281,13 +297,24 @@ impl Dataplane {
         if outcome.problems.is_empty() {
             outcome.problems.extend(self.finish_startup().err());
         }
+        outcome.problems.extend(rejection::summary(&rejected));
+        rejected.extend(rejections::failed_pairs(
+            desired,
+            &self.names,
+            &outcome.failed,
+        ));
+        let usage = MapUsage::of(&self.maps, &wanted.tables, &observed.table_locations);
+        outcome
+            .degraded
+            .extend(usage.iter().filter_map(MapUsage::warning));
         self.update_status(desired, &facts, &outcome);
+        self.status.rejected = rejected;
         let mut drift = drift.unwrap_or_default();
         drift.retain(|change| !outcome.skipped.contains(change));
         repaired.extend(repair::repairs(&drift, &changes));
         if !outcome.problems.is_empty() {
             return Err(ApplyError {
-                unattached: unattached(desired, &self.names, &outcome.failed),
+                unattached: rejections::unattached(whole, &self.status.rejected),
                 problems: outcome.problems,
                 applied: true,
                 maps_current: !outcome.maps_outdated,
@@ -296,7 +323,7 @@ impl Dataplane {
         self.watched
             .send_replace(Some(Arc::new(Expected::of(&wanted))));
         let (from, to) = ((observed, &changes[..]), (facts, &wanted));
-        self.applied = Some(Applied::new(desired, to, from, index));
+        self.applied = Some(Applied::new(admitted, to, from, index));
         Ok(Report {
             changes: outcome.done,
             audited: true,
@@ -378,7 +405,6 @@ impl Dataplane {
         let next_hops = self.next_hops.find(desired, &self.netlink, &names);
         let nodes = Nodes {
             vteps,
-            vtep_capacity: self.maps.vteps.capacity(),
             next_hops: next_hops.await.map_err(problem)?,
             native: self.programs.native().clone(),
             direct: self.test_direct_return(desired).await,
@@ -400,15 +426,22 @@ impl Dataplane {
         if let Some(applied) = applied {
             facts.vteps.clone_from(applied.vteps());
         }
-        facts.cookie = cookie::own().ok();
-        facts.cookies = cookie::of(&desired.namespaces());
-        let wanted = lower::lower(desired, &facts)?;
-        let problems = check_namespaces(&wanted, &self.names);
-        if !problems.is_empty() {
-            return Err(problems);
-        }
         let refused =
             |error: &dyn std::error::Error| one(Problem::from_error(ProblemCode::Refused, error));
+        let names = node.names();
+        let (tables, table_locations) = self.maps.observe(&names).map_err(|e| refused(&e))?;
+        let admission = Admission {
+            names: &self.names,
+            present: &tables,
+            usage: MapUsage::of(&self.maps, &tables, &table_locations),
+            namespaces: rejections::unusable_namespaces(desired).map_err(one)?,
+            rejections: Rejections::new(),
+        };
+        let (admitted, rejected) = admission.admit(desired);
+        facts.cookie = cookie::own().ok();
+        facts.cookies = cookie::of(&admitted.namespaces());
+        facts.table_limits = backend_table::limits(&admitted);
+        let wanted = lower::lower(&admitted, &facts)?;
         let pinned = self
             .programs
             .pins()
@@ -428,8 +461,6 @@ impl Dataplane {
         let mut observed = observe::observe(&wanted, sources)
             .await
             .map_err(|e| refused(&e))?;
-        let names = node.names();
-        let (tables, table_locations) = self.maps.observe(&names).map_err(|e| refused(&e))?;
         observed.kernel_state.tables = tables;
         observed.expired_tables = self
             .previous
@@ -442,6 +473,8 @@ impl Dataplane {
             .map(|(number, name)| (name, number))
             .collect();
         Ok(Prepared {
+            admitted,
+            rejected,
             wanted,
             facts,
             observed,
@@ -501,50 +534,6 @@ fn take_locks(settings: &Settings) -> Result<[Lock; 2], Problem> {
         Lock::instance(Path::new(lock::DIRECTORY), &settings.instance)?,
         Lock::state(&settings.state_dir)?,
     ])
-}
-
-fn check_namespaces(wanted: &KernelState, names: &Names) -> Vec<Problem> {
-    let own = names.node();
-    let tasks = wanted.pairs.iter().filter(|(name, _)| **name != own);
-    let tasks = tasks.map(|(_, pair)| pair.namespace.as_path());
-    namespace_problems(
-        tasks
-            .chain(wanted.namespaces.keys().map(PathBuf::as_path))
-            .collect(),
-    )
-}
-
-fn namespace_problems(namespaces: BTreeSet<&Path>) -> Vec<Problem> {
-    namespaces
-        .into_iter()
-        .filter_map(namespace_problem)
-        .collect()
-}
-
-fn namespace_problem(namespace: &Path) -> Option<Problem> {
-    match Netns::open(namespace).and_then(|it| it.is_here()) {
-        Ok(false) => None,
-        // The task's default route would replace the node's.
-        Ok(true) => Some(Problem::new(
-            ProblemCode::Namespace,
-            format!("{} is the node's own namespace", namespace.display()),
-            "a namespace of the task's own",
-        )),
-        Err(error) => Some(Problem {
-            needed: "a network namespace bound to this path".to_owned(),
-            ..Problem::from_error(ProblemCode::Namespace, &error)
-        }),
-    }
-}
-
-/// Endpoints without their own interface or their task's gateway interface.
-fn unattached(desired: &Desired, names: &Names, failed: &BTreeSet<LinkName>) -> BTreeSet<String> {
-    let attachments = desired.attachments.iter();
-    let lacking = attachments.filter(|(name, attachment)| {
-        failed.contains(&names.attachment(name))
-            || failed.contains(&names.gateway(&attachment.namespace))
-    });
-    lacking.map(|(name, _)| name.clone()).collect()
 }
 
 fn problem(error: impl std::error::Error) -> Problem {

@@ -1,5 +1,6 @@
 //! Translates the desired state into the kernel state: pure.
 
+pub(crate) mod admission;
 pub(crate) mod direct_return;
 pub(crate) mod encapsulation;
 pub(crate) mod encryption;
@@ -17,6 +18,7 @@ use std::path::PathBuf;
 
 use abi::Address;
 
+use crate::backend_table::Limits;
 use crate::desired::Desired;
 use crate::kernel_state::{Guard, Hook, KernelState, LinkName, Program, SocketHook, Tunnel};
 use crate::lower::direct_return::DirectReturn;
@@ -42,8 +44,8 @@ pub(crate) struct Facts {
     pub(crate) cookies: BTreeMap<PathBuf, u64>,
     /// The node numbers in use.
     pub(crate) vteps: BTreeMap<u32, Address>,
-    /// Maximum number of nodes.
-    pub(crate) vtep_capacity: u32,
+    /// Length limits of backend tables: they depend on all services, also for an edit of one.
+    pub(crate) table_limits: Limits,
     /// Next hops to other nodes by address; missing for nodes without a route.
     pub(crate) next_hops: BTreeMap<IpAddr, NextHop>,
     /// Whether the programs can encapsulate packets on this host, or why not.

@@ -43,7 +43,6 @@ pub(crate) enum ObserveError {
 #[derive(Debug)]
 pub(crate) struct Nodes {
     pub(crate) vteps: BTreeMap<u32, abi::Address>,
-    pub(crate) vtep_capacity: u32,
     pub(crate) next_hops: BTreeMap<IpAddr, NextHop>,
     pub(crate) native: Result<(), String>,
     pub(crate) direct: BTreeMap<IpAddr, DirectReturn>,
@@ -98,7 +97,7 @@ impl Node {
             cookie: None,
             cookies: BTreeMap::new(),
             vteps: nodes.vteps,
-            vtep_capacity: nodes.vtep_capacity,
+            table_limits: BTreeMap::new(),
             next_hops: nodes.next_hops,
             native: nodes.native,
             direct: nodes.direct,

@@ -19,7 +19,6 @@ use ipnetwork::IpNetwork;
 use crate::kernel_state::{
     Firewall, Hook, KernelState, LinkName, Pair, Route, Rule, SocketHook, Tunnel,
 };
-use crate::problem::Problem;
 use crate::tables::{FrontendKey, LinkRef, TableLocation, Tables};
 
 pub(crate) use links::new_pair;
@@ -180,32 +179,41 @@ pub(crate) enum EndChange {
 }
 
 /// Computes the changes from `observed` to `wanted`.
-///
-/// # Errors
-/// When the backend tables do not fit.
-pub(crate) fn plan(wanted: &KernelState, observed: &Observed) -> Result<Vec<Change>, Problem> {
+pub(crate) fn plan(wanted: &KernelState, observed: &Observed) -> Vec<Change> {
     let replaced = links::replaced(wanted, observed);
     let left = (!replaced.is_empty()).then(|| observed.without(&replaced));
     let observed = left.as_ref().unwrap_or(observed);
     let links = links::plan(wanted, observed);
-    let tables = tables::plan(&wanted.tables, observed)?;
+    let tables = tables::plan(&wanted.tables, observed);
     let mut changes = links.before;
     changes.extend(tables.put.into_iter().map(Change::Table));
     changes.extend(links.after);
     changes.extend(tables.publish.into_iter().map(Change::Table));
     changes.extend(tables.remove.into_iter().map(Change::Table));
     changes.extend(links.removal);
-    Ok(changes)
+    changes
 }
 
 /// As [`plan`], for the maps only.
-///
-/// # Errors
-/// As [`plan`].
-pub(crate) fn plan_tables(wanted: &Tables, observed: &Observed) -> Result<Vec<Change>, Problem> {
-    let tables = tables::plan(wanted, observed)?;
+pub(crate) fn plan_tables(wanted: &Tables, observed: &Observed) -> Vec<Change> {
+    let tables = tables::plan(wanted, observed);
     let all = tables.put.into_iter().chain(tables.publish);
-    Ok(all.chain(tables.remove).map(Change::Table).collect())
+    all.chain(tables.remove).map(Change::Table).collect()
+}
+
+/// The frontends, with their services, that `changes` give a shorter backend table than `wanted`
+/// for lack of room.
+pub(crate) fn truncated(wanted: &Tables, changes: &[Change]) -> Vec<(FrontendKey, u32)> {
+    let mut truncated = Vec::new();
+    for change in changes {
+        if let Change::Table(TableChange::PutFrontends(frontends)) = change {
+            let short = frontends.iter().filter(|(key, value)| {
+                (value.table_length as usize) < wanted.frontends[key].backend_table.len()
+            });
+            truncated.extend(short.map(|(key, value)| (*key, value.id)));
+        }
+    }
+    truncated
 }
 
 #[cfg(test)]

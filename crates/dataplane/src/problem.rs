@@ -39,6 +39,8 @@ pub enum ProblemCode {
     DirectReturn,
     /// The desired state is inconsistent or exceeds the capacity of a map.
     Desired,
+    /// A map is nearly full. A warning: everything was applied.
+    Capacity,
     /// The kernel rejected a change or a query.
     Refused,
     /// The running data plane has maps of another layout, with its flows.
@@ -98,6 +100,7 @@ impl ProblemCode {
             Self::SocketHooks => "socket-hooks",
             Self::DirectReturn => "direct-return",
             Self::Desired => "desired",
+            Self::Capacity => "capacity",
             Self::Refused => "refused",
             Self::Layout => "layout",
             Self::Busy => "busy",

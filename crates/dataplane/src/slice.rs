@@ -71,10 +71,21 @@ impl References {
     }
 
     fn replace(&mut self, front: &FrontendRef, old: Option<&Service>, new: Option<&Service>) {
-        for id in old.iter().flat_map(|service| &service.backends) {
+        let [old, new] = [old, new].map(|it| it.map_or(&[][..], |it| &it.backends));
+        // Long lists usually differ in one place.
+        let same = |(a, b): &(&u32, &u32)| a == b;
+        let head = old.iter().zip(new).take_while(same).count();
+        let (old, new) = (&old[head..], &new[head..]);
+        let tail = old
+            .iter()
+            .rev()
+            .zip(new.iter().rev())
+            .take_while(same)
+            .count();
+        for id in &old[..old.len() - tail] {
             self.before.remove(&(*id, front.clone()));
         }
-        let new = new.iter().flat_map(|service| &service.backends);
+        let new = new[..new.len() - tail].iter();
         self.before.extend(new.map(|id| (*id, front.clone())));
     }
 
@@ -101,8 +112,8 @@ fn endpoint_id(backend: &Backend) -> EndpointId {
 /// The part of `old` that `edit` affects, before and after the edit. `relations` belong to `old`.
 pub(crate) fn slices(old: &Desired, relations: &References, edit: &Edit) -> (Desired, Desired) {
     let mut new_relations = References::default();
-    // Added references only; extra ones are harmless.
-    new_relations.edit(&common_part(old), edit);
+    // Added references only.
+    new_relations.edit(old, edit);
     let mut keys = Selection {
         old,
         edit,

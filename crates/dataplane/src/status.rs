@@ -15,6 +15,7 @@ use crate::lower::encryption::OverlayMtu;
 use crate::lower::{self, Facts, Underlay, direct_return, encapsulation};
 use crate::ports;
 use crate::problem::Problem;
+use crate::rejection::Object;
 use crate::watch::link_name;
 
 /// Status of the data plane.
@@ -46,6 +47,8 @@ pub struct Status {
     pub(crate) check_input: Arc<CheckInput>,
     /// Problems that affect traffic, and those of the last applied state.
     pub problems: Vec<Problem>,
+    /// The objects that the last pass left out or applied in part. `problems` has the first ones.
+    pub rejected: BTreeMap<Object, Problem>,
 }
 
 /// The route to another node.

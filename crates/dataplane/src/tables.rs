@@ -10,6 +10,7 @@ use abi::{
     Netns, Network, PublishedKey, ServiceKey, Settings, Vtep,
 };
 
+use crate::backend_table::BackendTable;
 use crate::kernel_state::LinkName;
 
 /// Contents of the maps, except flows and counters.
@@ -80,7 +81,7 @@ pub(crate) struct Balancer {
     /// Session affinity in seconds after a client's last new flow; 0 for none.
     pub(crate) affinity_seconds: u32,
     /// The backend table for new flows.
-    pub(crate) backend_table: Vec<u32>,
+    pub(crate) backend_table: BackendTable,
 }
 
 impl Balancer {

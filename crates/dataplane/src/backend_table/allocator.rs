@@ -20,7 +20,8 @@ impl RangeAllocator {
         }
     }
 
-    /// Marks a range as allocated. Overlapping ranges of corrupt tables are merged.
+    /// Marks a range as allocated. Adjacent and overlapping ranges are merged, so that a search
+    /// visits the gaps only.
     pub(crate) fn take(&mut self, range: Range<u32>) {
         let mut range = range.start..range.end.min(self.capacity);
         if range.is_empty() {
@@ -28,10 +29,10 @@ impl RangeAllocator {
         }
         while let Some((start, end)) = self
             .taken
-            .range(..range.end)
+            .range(..=range.end)
             .next_back()
             .map(|(start, end)| (*start, *end))
-            .filter(|(_, end)| *end > range.start)
+            .filter(|(_, end)| *end >= range.start)
         {
             self.taken.remove(&start);
             range = start.min(range.start)..end.max(range.end);
@@ -51,7 +52,7 @@ impl RangeAllocator {
         let end = start
             .checked_add(length)
             .filter(|end| *end <= self.capacity)?;
-        self.taken.insert(start, end);
+        self.take(start..end);
         Some(start..end)
     }
 }

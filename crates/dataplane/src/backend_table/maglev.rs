@@ -7,9 +7,29 @@ use abi::hash::murmur3_32;
 use super::Candidate;
 use super::weighted::gcd;
 
-/// Builds the table. `candidates` must be sorted by id, unique, at least two, with weights above 0.
-pub(super) fn table(candidates: &[Candidate]) -> Vec<u32> {
-    let length = length(candidates.len());
+/// Tables do not grow beyond the length for this number of backends.
+pub(super) const MOST_BACKENDS: usize = 512;
+
+/// Minimum number of rounds in a shortened table: shares then differ by at most an eighth.
+const LEAST_ROUNDS: usize = 8;
+
+/// Builds a table of at most `limit` entries; `None` if those are too few for even shares.
+/// `candidates` must be sorted by id, unique, at least two, with weights above 0.
+pub(super) fn within(candidates: &[Candidate], limit: usize) -> Option<Vec<u32>> {
+    let full = length(candidates.len().min(MOST_BACKENDS));
+    if full <= limit && candidates.len() <= MOST_BACKENDS {
+        return Some(table(candidates, full));
+    }
+    let round: usize = claims_per_round(candidates)
+        .into_iter()
+        .map(usize::from)
+        .sum();
+    let length = (round * LEAST_ROUNDS..=full.min(limit)).rfind(|it| is_prime(*it))?;
+    Some(table(candidates, length))
+}
+
+/// `length` must be a prime.
+fn table(candidates: &[Candidate], length: usize) -> Vec<u32> {
     let turns = claims_per_round(candidates);
     let mut walks: Vec<Permutation> = candidates
         .iter()
@@ -97,7 +117,10 @@ impl Permutation {
     fn next_free(&mut self, table: &[u32]) -> usize {
         loop {
             let place = self.place;
-            self.place = (self.place + self.step) % self.length;
+            self.place += self.step;
+            if self.place >= self.length {
+                self.place -= self.length;
+            }
             if table[place] == 0 {
                 return place;
             }
@@ -111,6 +134,10 @@ mod tests {
 
     use super::*;
     use proptest::prelude::*;
+
+    fn table(candidates: &[Candidate]) -> Vec<u32> {
+        within(candidates, usize::MAX).unwrap()
+    }
 
     fn equal(ids: &[u32]) -> Vec<Candidate> {
         ids.iter()

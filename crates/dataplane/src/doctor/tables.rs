@@ -1,10 +1,15 @@
 //! Usage of the eBPF maps.
 
+use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
+
 use abi::Seen;
 
 use super::host::NEARLY_FULL;
 use super::{CheckInput, Finding};
-use crate::kernel::bpf::{Maps, TableError};
+use crate::kernel::bpf::{LinkNames, Maps, TableError};
+use crate::problem::{Problem, ProblemCode};
+use crate::tables::{FrontendKey, TableLocation, Tables};
 
 /// Usage of one eBPF map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +23,7 @@ pub struct MapUsage {
 }
 
 /// Effect of a full map, and the remedy.
-const WHEN_FULL: [(&str, &str, &str); 10] = [
+const WHEN_FULL: [(&str, &str, &str); 11] = [
     (
         "flows",
         "what is established stays; new flows stay among the openings, where still newer ones may \
@@ -36,80 +41,79 @@ const WHEN_FULL: [(&str, &str, &str); 10] = [
     ("backends", REFUSED, SMALLER),
     (
         "picks",
-        REFUSED,
+        "changed services are balanced unevenly",
         "services with fewer backends or smaller weights",
     ),
     ("interfaces", REFUSED, SMALLER),
     ("networks", REFUSED, SMALLER),
     ("nodes", REFUSED, SMALLER),
+    ("allowed", REFUSED, SMALLER),
 ];
 
-const REFUSED: &str = "an edit that asks for more is refused and changes nothing";
+const REFUSED: &str = "new objects that need it are left out, and all others go on";
 const SMALLER: &str = "a smaller topology";
 
 /// Counts the entries of every map that can fill up.
 pub(super) fn map_usage(maps: &Maps) -> Result<Vec<MapUsage>, TableError> {
-    let fill = |name, used: usize, capacity: u32| MapUsage {
-        name,
-        used: used as u64,
-        capacity: u64::from(capacity),
-    };
-    let vteps = maps.vteps.entries()?;
-    let vteps = vteps
-        .iter()
-        .filter(|(_, vtep)| !vtep.address.is_unspecified())
-        .count();
-    let services = maps.services.entries()?.into_iter().map(|(_, value)| value);
-    let published = maps
-        .published
-        .entries()?
-        .into_iter()
-        .map(|(_, value)| value);
-    let (services, published): (Vec<_>, Vec<_>) = (services.collect(), published.collect());
-    let table_locations = services.iter().chain(&published).map(table_locations).sum();
-    Ok(vec![
-        fill(
-            "flows",
-            maps.flows.count(|_, _| true)?,
-            maps.flows.capacity(),
-        ),
-        fill(
-            "embryos",
-            maps.embryos.count(|_, flow| Seen(flow.seen).is_flow())?,
-            maps.embryos.capacity(),
-        ),
-        fill(
-            "endpoints",
-            maps.endpoints.count(|_, _| true)?,
-            maps.endpoints.capacity(),
-        ),
-        fill("services", services.len(), maps.services.capacity()),
-        fill("published", published.len(), maps.published.capacity()),
-        fill(
-            "backends",
-            maps.backends.count(|_, _| true)?,
-            maps.backends.capacity(),
-        ),
-        fill("picks", table_locations, maps.backend_tables.capacity()),
-        fill(
-            "interfaces",
-            maps.ifaces.count(|_, _| true)?,
-            maps.ifaces.capacity(),
-        ),
-        fill(
-            "networks",
-            maps.networks.count(|_, _| true)?,
-            maps.networks.capacity(),
-        ),
-        fill("nodes", vteps, maps.vteps.capacity()),
-    ])
+    let flows = maps.flows.count(|_, _| true)?;
+    let embryos = maps.embryos.count(|_, flow| Seen(flow.seen).is_flow())?;
+    let (tables, locations) = maps.observe(&LinkNames::new())?;
+    let mut usage = vec![
+        MapUsage::new("flows", flows, maps.flows.capacity()),
+        MapUsage::new("embryos", embryos, maps.embryos.capacity()),
+    ];
+    usage.extend(MapUsage::of(maps, &tables, &locations));
+    Ok(usage)
 }
 
-/// Number of entries that a frontend uses in the backend table array.
-fn table_locations(service: &abi::Service) -> usize {
-    let own = service.table_length;
-    let own = if own > abi::Service::INLINE { own } else { 0 };
-    (own + service.previous_length) as usize
+impl MapUsage {
+    fn new(name: &'static str, used: usize, capacity: u32) -> Self {
+        Self {
+            name,
+            used: used as u64,
+            capacity: capacity.into(),
+        }
+    }
+
+    /// Usage of the maps that netd writes, if they hold `tables`.
+    pub(crate) fn of(
+        maps: &Maps,
+        tables: &Tables,
+        locations: &BTreeMap<FrontendKey, TableLocation>,
+    ) -> Vec<Self> {
+        let is_vip = |key: &&FrontendKey| matches!(key, FrontendKey::Service(_));
+        let services = tables.frontends.keys().filter(is_vip).count();
+        let published = tables.frontends.len() - services;
+        let ranges = locations
+            .values()
+            .flat_map(|it| [it.range(), it.previous_range()]);
+        let picks = ranges.collect::<HashSet<_>>().iter().map(Range::len).sum();
+        vec![
+            Self::new(
+                "endpoints",
+                tables.endpoints.len(),
+                maps.endpoints.capacity(),
+            ),
+            Self::new("services", services, maps.services.capacity()),
+            Self::new("published", published, maps.published.capacity()),
+            Self::new("backends", tables.backends.len(), maps.backends.capacity()),
+            Self::new("picks", picks, maps.backend_tables.capacity()),
+            Self::new("interfaces", tables.ifaces.len(), maps.ifaces.capacity()),
+            Self::new("networks", tables.networks.len(), maps.networks.capacity()),
+            Self::new("nodes", tables.vteps.len(), maps.vteps.capacity()),
+            Self::new("allowed", tables.allowed.len(), maps.allowed.capacity()),
+        ]
+    }
+
+    /// The warning for a map that is nearly full.
+    pub(crate) fn warning(&self) -> Option<Problem> {
+        let Self { name, capacity, .. } = *self;
+        (self.used * 100 >= capacity * NEARLY_FULL).then(|| {
+            let message =
+                format!("map {name} uses at least {NEARLY_FULL} % of its {capacity} entries");
+            Problem::new(ProblemCode::Capacity, message, SMALLER)
+        })
+    }
 }
 
 /// Reports the usage of each map.

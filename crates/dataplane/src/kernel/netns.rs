@@ -37,6 +37,13 @@ pub(crate) struct NetnsError {
     source: io::Error,
 }
 
+impl NetnsError {
+    /// Whether the path is not a namespace, as opposed to a failure of the host.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.source.kind() == io::ErrorKind::NotFound || self.source.raw_os_error().is_none()
+    }
+}
+
 impl Netns {
     /// Opens the namespace bound to `path`.
     ///

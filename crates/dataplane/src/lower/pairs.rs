@@ -34,7 +34,7 @@ pub(super) fn lower(
     problems: &mut Vec<Problem>,
 ) {
     for (name, attachment) in &desired.attachments {
-        if let Some(interface) = interface(&attachment.interface, problems) {
+        if let Ok(interface) = interface(&attachment.interface).map_err(|it| problems.push(it)) {
             let mtu = attachment_mtu(desired, attachment, mtu);
             let pair = attachment_pair(name, attachment, interface, mtu);
             kernel_state
@@ -43,7 +43,7 @@ pub(super) fn lower(
         }
     }
     for (namespace, gateway) in &desired.gateways {
-        if let Some(interface) = interface(&gateway.interface, problems) {
+        if let Ok(interface) = interface(&gateway.interface).map_err(|it| problems.push(it)) {
             let pair = gateway_pair(namespace, gateway, interface, mtu.plain);
             kernel_state
                 .pairs
@@ -67,16 +67,14 @@ pub(super) fn lower(
     }
 }
 
-fn interface(name: &str, problems: &mut Vec<Problem>) -> Option<LinkName> {
-    let link = LinkName::new(name);
-    if link.is_none() {
-        problems.push(Problem::new(
+pub(super) fn interface(name: &str) -> Result<LinkName, Problem> {
+    LinkName::new(name).ok_or_else(|| {
+        Problem::new(
             ProblemCode::Desired,
             format!("{name:?} cannot be the name of an interface"),
             "1 to 15 bytes without spaces, slashes or colons",
-        ));
-    }
-    link
+        )
+    })
 }
 
 fn attachment_mtu(desired: &Desired, attachment: &Attachment, mtu: OverlayMtu) -> u32 {

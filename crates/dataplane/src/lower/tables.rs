@@ -1,6 +1,6 @@
 //! Computes the desired contents of the eBPF maps.
 
-mod allowed;
+pub(super) mod allowed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use abi::{
 
 use super::encryption::{self, OverlayMtu};
 use super::{Facts, direct_return, node};
-use crate::backend_table::{self, Candidate};
+use crate::backend_table::{self, BackendTable, Candidate};
 use crate::desired::{Desired, Frontend, Location, Published, Service};
 use crate::names::mac_of;
 use crate::problem::{Problem, ProblemCode};
@@ -28,16 +28,6 @@ pub(super) fn lower(
     problems: &mut Vec<Problem>,
 ) -> Tables {
     let vteps = number_vteps(desired, facts);
-    if vteps.len() > facts.vtep_capacity as usize {
-        problems.push(Problem::new(
-            ProblemCode::Desired,
-            format!(
-                "{} nodes are more than the table of nodes holds",
-                vteps.len()
-            ),
-            format!("at most {}", facts.vtep_capacity),
-        ));
-    }
     let lowering = Lowering {
         desired,
         facts,
@@ -357,19 +347,28 @@ impl Lowering<'_> {
     }
 
     fn frontends(&self) -> BTreeMap<FrontendKey, Balancer> {
-        let inside = self.desired.services.iter().map(|(frontend, service)| {
-            (
-                service_key(frontend),
-                self.balance(service, every_port(frontend)),
-            )
-        });
+        let inside = self.desired.services.iter();
+        let inside = inside.map(|(it, service)| (service_key(it), service, every_port(it)));
         let outside = self.desired.published.iter().map(|(published, service)| {
             let filters = allowed::flags(self.desired, published, service);
             let flags = service_flag::PUBLISHED | self.direct(service) | filters;
             let key = FrontendKey::Published(published_key(published));
-            (key, self.balance(service, flags))
+            (key, service, flags)
         });
-        inside.chain(outside).collect()
+        let mut tables = BTreeMap::new();
+        let mut frontends = BTreeMap::new();
+        for (key, service, flags) in inside.chain(outside) {
+            let table = tables.entry((service.id, service.algorithm, &service.backends));
+            let balancer = Balancer {
+                service: service.id,
+                algorithm: service.algorithm,
+                flags,
+                affinity_seconds: service.affinity_seconds,
+                backend_table: table.or_insert_with(|| self.table(service)).clone(),
+            };
+            frontends.insert(key, balancer);
+        }
+        frontends
     }
 
     fn direct(&self, service: &Service) -> u32 {
@@ -411,15 +410,10 @@ impl Lowering<'_> {
         ready
     }
 
-    fn balance(&self, service: &Service, flags: u32) -> Balancer {
+    fn table(&self, service: &Service) -> BackendTable {
+        let limit = self.facts.table_limits.get(&service.id).copied();
         let candidates = self.candidates(service);
-        Balancer {
-            service: service.id,
-            algorithm: service.algorithm,
-            flags,
-            affinity_seconds: service.affinity_seconds,
-            backend_table: backend_table::build(service.algorithm, &candidates),
-        }
+        backend_table::build(service.algorithm, &candidates, limit.unwrap_or(usize::MAX)).into()
     }
 }
 
@@ -442,7 +436,7 @@ fn virtual_endpoint(kind: EndpointKind) -> Linked<Endpoint> {
     }
 }
 
-fn unresolved(what: &str) -> Problem {
+pub(super) fn unresolved(what: &str) -> Problem {
     Problem::new(
         ProblemCode::Desired,
         format!("{what} is at a place that does not exist"),
@@ -450,7 +444,7 @@ fn unresolved(what: &str) -> Problem {
     )
 }
 
-fn service_key(frontend: &Frontend) -> FrontendKey {
+pub(super) fn service_key(frontend: &Frontend) -> FrontendKey {
     let (port, protocol) = frontend.port.unwrap_or((0, 0));
     let address = frontend.address.into();
     FrontendKey::Service(ServiceKey {
@@ -462,7 +456,7 @@ fn service_key(frontend: &Frontend) -> FrontendKey {
     })
 }
 
-fn published_key(published: &Published) -> PublishedKey {
+pub(super) fn published_key(published: &Published) -> PublishedKey {
     let Published {
         address,
         port,

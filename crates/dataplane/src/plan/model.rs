@@ -97,7 +97,7 @@ impl Model {
 
     fn balance(&self, service: &Service) -> Balancer {
         let place = TableLocation::of(service);
-        let backend_table = if place.range().is_empty() {
+        let backend_table: Vec<u32> = if place.range().is_empty() {
             service
                 .inline
                 .iter()
@@ -113,7 +113,7 @@ impl Model {
             algorithm,
             flags: service.flags,
             affinity_seconds: service.affinity_seconds,
-            backend_table,
+            backend_table: backend_table.into(),
         }
     }
 
@@ -438,7 +438,10 @@ impl Model {
         }
         let kept: Vec<u32> = second.map(|at| self.backend_table[&at]).collect();
         let old = self.balance(&self.frontends[key]);
-        assert_eq!(kept, old.backend_table, "another table than the one before");
+        assert_eq!(
+            kept, *old.backend_table,
+            "another table than the one before"
+        );
     }
 
     /// Old tables must stay readable: programs may still use a value that refers to them.

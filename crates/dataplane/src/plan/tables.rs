@@ -11,7 +11,6 @@ use abi::{
 };
 
 use super::Observed;
-use crate::problem::Problem;
 use crate::tables::{FrontendKey, LinkRef, Linked, Tables};
 
 /// An update of one map.
@@ -134,18 +133,18 @@ pub(super) struct Steps {
     pub(super) remove: Vec<TableChange>,
 }
 
-pub(super) fn plan(wanted: &Tables, observed: &Observed) -> Result<Steps, Problem> {
+pub(super) fn plan(wanted: &Tables, observed: &Observed) -> Steps {
     let present = &observed.kernel_state.tables;
     let mut steps = Steps::default();
     put(wanted, present, &mut steps.put);
-    frontends::plan(wanted, observed, &mut steps)?;
+    frontends::plan(wanted, observed, &mut steps);
     push(
         &mut steps.publish,
         new(&wanted.netns, &present.netns),
         TableChange::PutNetns,
     );
     remove(wanted, present, &mut steps.remove);
-    Ok(steps)
+    steps
 }
 
 fn put(wanted: &Tables, present: &Tables, changes: &mut Vec<TableChange>) {

@@ -2,6 +2,7 @@
 
 mod edits;
 mod order;
+mod scale;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,7 +12,7 @@ use abi::{Algorithm, Iface, NetId};
 use ipnetwork::IpNetwork;
 use proptest::prelude::*;
 
-use super::model::{Model, PICKS};
+use super::model::Model;
 use super::{Change, Observed, TableChange, plan};
 use crate::desired::{
     Attachment, Backend, Desired, Endpoint, Frontend, Gateway, Location, Network, Published,
@@ -262,7 +263,7 @@ fn lowered(desired: &Desired, case: &Case, model: &Model) -> (KernelState, Facts
         next_hops: BTreeMap::new(),
         native: Err("not tried".to_owned()),
         direct: BTreeMap::new(),
-        vtep_capacity: 64,
+        table_limits: crate::backend_table::limits(desired),
         reserved_ports: "1000".to_owned(),
         forwarded_v6: Some(false),
         guard: None,
@@ -288,14 +289,14 @@ fn reach(model: &mut Model, case: &Case) {
 }
 
 fn reach_state(model: &mut Model, wanted: &KernelState) {
-    for change in plan(wanted, &model.observe()).unwrap() {
+    for change in plan(wanted, &model.observe()) {
         model.apply(&change);
     }
     model.check_flows();
     model.begin_flows();
     let reached = model.observe();
     assert_eq!(&reached.kernel_state, wanted);
-    assert_eq!(plan(wanted, &reached).unwrap(), []);
+    assert_eq!(plan(wanted, &reached), []);
 }
 
 proptest! {
@@ -317,7 +318,7 @@ proptest! {
     ) {
         let mut model = node();
         reach(&mut model, &first);
-        let changes = plan(&wanted(&second, &model), &model.observe()).unwrap();
+        let changes = plan(&wanted(&second, &model), &model.observe());
         for change in changes.iter().take(at.index(changes.len() + 1)) {
             model.apply(change);
         }
@@ -340,32 +341,6 @@ proptest! {
             }
         }
     }
-}
-
-#[test]
-fn full_backend_table_array_is_a_problem() {
-    let tasks = (0..8u8).map(|number| Task {
-        number: number + 1,
-        node: 0,
-        net: number % 2,
-        gateway: false,
-        publishes: false,
-        interface: 0,
-        weight: 1,
-        is_draining: false,
-    });
-    let case = Case {
-        tasks: tasks.collect(),
-        algorithm: Algorithm::Maglev,
-        uplinks: 1,
-        mtu: 1500,
-        port: 4789,
-    };
-    let model = node();
-    let mut observed = model.observe();
-    observed.quarantine.push(0..PICKS - 1000);
-    let problem = plan(&wanted(&case, &model), &observed).unwrap_err();
-    assert!(problem.message.contains("no room"), "{problem}");
 }
 
 /// One task with a published port.
@@ -435,7 +410,7 @@ fn accept_ra_is_set_before_forwarding() {
         port: 4789,
     };
     let model = node();
-    let changes = plan(&wanted(&case, &model), &model.observe()).unwrap();
+    let changes = plan(&wanted(&case, &model), &model.observe());
     let position = |wanted: &str| {
         let is_set =
             |change: &Change| matches!(change, Change::SetSysctl { key, .. } if key == wanted);
@@ -464,7 +439,7 @@ fn stale_entries_are_removed_before_an_index_is_reused() {
         kernel_state: state(LinkRef::Gone(4)),
         ..Observed::default()
     };
-    let changes = plan(&state(LinkRef::Named(link("eth4"))), &observed).unwrap();
+    let changes = plan(&state(LinkRef::Named(link("eth4"))), &observed);
     assert!(
         matches!(
             changes[..],
@@ -513,7 +488,7 @@ fn replaced_maglev_table_is_kept_until_it_expires() {
     assert_eq!(second.previous_range(), first.range());
     let mut observed = model.observe();
     observed.expired_tables.insert(key);
-    let changes = plan(&wanted(&case(&[1, 2, 3]), &model), &observed).unwrap();
+    let changes = plan(&wanted(&case(&[1, 2, 3]), &model), &observed);
     changes.iter().for_each(|change| model.apply(change));
     let third = model.observe().table_locations[&key];
     assert_eq!((third.range(), third.previous_length), (second.range(), 0));
@@ -553,13 +528,14 @@ fn draining_backend_leaves_the_table_unless_it_is_the_last() {
             .next()
             .unwrap()
             .backend_table
+            .to_vec()
     };
     assert_eq!(backend_table([false, false]), [1, 2]);
     assert_eq!(backend_table([true, false]), [2]);
     assert_eq!(backend_table([true, true]), [1, 2]);
     let mut model = node();
     reach(&mut model, &case([false, false]));
-    let changes = plan(&wanted(&case([true, false]), &model), &model.observe()).unwrap();
+    let changes = plan(&wanted(&case([true, false]), &model), &model.observe());
     let purges = |change: &Change| matches!(change, Change::Table(TableChange::PurgeFlows(_)));
     assert!(!changes.iter().any(purges), "connections go on");
 }

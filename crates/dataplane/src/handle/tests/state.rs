@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{desired, settings};
 use crate::kernel::testing::{Namespace, in_node, run};
-use crate::{Attachment, Dataplane, ProblemCode};
+use crate::{Attachment, Dataplane, Object, ProblemCode};
 
 #[test]
 fn state_is_reached_kept_and_removed() {
@@ -225,25 +225,61 @@ fn failed_pairs_are_removed_and_the_rest_is_applied() {
 }
 
 #[test]
-fn invalid_namespaces_are_rejected_before_any_change() {
+fn invalid_namespace_fails_its_endpoint_only() {
     in_node("192.0.2.1/24", |directory| async move {
+        let (one, two) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
-        let before = run("ip -o link");
         for path in ["/run/netns/netd-does-not-exist", "/proc/thread-self/ns/net"] {
-            let mut wanted = desired(&[&Namespace::new()]);
+            let mut wanted = desired(&[&one, &two]);
             let attachment = wanted.attachments.get_mut("web-1").unwrap();
             attachment.namespace = PathBuf::from(path);
             let error = dataplane.apply(&wanted).await.unwrap_err();
-            assert!(!error.applied);
-            assert!(
-                error
-                    .problems
-                    .iter()
-                    .any(|p| p.code == ProblemCode::Namespace && p.message.contains(path)),
-                "{error}"
-            );
-            assert_eq!(run("ip -o link"), before);
+            assert!(error.applied && error.maps_current, "{error:?}");
+            assert_eq!(Vec::from_iter(error.unattached), ["web-1"]);
+            let rejected = Vec::from_iter(dataplane.status().rejected);
+            let [(object, problem)] = &rejected[..] else {
+                panic!("{rejected:?}");
+            };
+            assert_eq!(*object, Object::Endpoint("web-1".to_owned()));
+            assert_eq!(problem.code, ProblemCode::Namespace);
+            assert!(problem.message.contains(path), "{problem}");
+            assert!(two.run("ip -o link").contains("eth0"));
         }
+    });
+}
+
+#[test]
+fn full_map_is_announced_and_blocks_no_removal() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let capacity = dataplane.maps.networks.capacity();
+        let with = |numbers: std::ops::Range<u32>| {
+            let mut wanted = desired(&[]);
+            let network = crate::Network {
+                subnets: Vec::new(),
+                ..wanted.networks[&super::NET].clone()
+            };
+            let networks = numbers.map(|it| (abi::NetId(10_000 + it), network.clone()));
+            wanted.networks.extend(networks);
+            wanted
+        };
+        dataplane.apply(&with(0..capacity * 9 / 10)).await.unwrap();
+        let problems = dataplane.status().problems;
+        assert_eq!(problems.len(), 1, "{problems:?}");
+        assert_eq!(problems[0].code, ProblemCode::Capacity);
+
+        let error = dataplane.apply(&with(0..capacity - 1)).await.unwrap_err();
+        assert!(error.applied && error.maps_current, "{error:?}");
+        let last = Object::Network(abi::NetId(10_000 + capacity - 2));
+        assert_eq!(
+            Vec::from_iter(dataplane.status().rejected.into_keys()),
+            [last]
+        );
+
+        // The first pass makes room.
+        dataplane.apply(&with(1..capacity - 1)).await.unwrap_err();
+        dataplane.apply(&with(1..capacity - 1)).await.unwrap();
+        assert!(dataplane.status().rejected.is_empty());
     });
 }
 

@@ -8,6 +8,7 @@ use abi::{Address, Algorithm, Flow, FlowKey, Service, Vtep, delivery};
 use super::flows::{clock_ns, source_node};
 use super::object::Maps;
 use super::table::{Plain, Table, TableError};
+use crate::backend_table::BackendTable;
 use crate::kernel_state::LinkName;
 use crate::plan::{Purge, TableChange};
 use crate::tables::{Balancer, FrontendKey, HasIfindex, LinkRef, Linked, TableLocation, Tables};
@@ -85,32 +86,37 @@ impl Maps {
             .map(|(key, value)| (FrontendKey::Service(key), value))
             .chain(outside.map(|(key, value)| (FrontendKey::Published(key), value)));
         let (mut frontends, mut table_locations) = (BTreeMap::new(), BTreeMap::new());
+        let mut read = BTreeMap::new();
         for (key, value) in all {
             let place = TableLocation::of(&value);
             table_locations.insert(key, place);
-            frontends.extend(self.balance(&value, place)?.map(|balance| (key, balance)));
+            frontends.extend(
+                self.balance(&value, &mut read)?
+                    .map(|balance| (key, balance)),
+            );
         }
         Ok((frontends, table_locations))
     }
 
-    /// `None` for a value that no build of this layout writes: it will be overwritten.
+    /// `None` for a value that no build of this layout writes: it will be overwritten. `read` holds
+    /// the tables read so far, by offset and length.
     fn balance(
         &self,
         value: &Service,
-        place: TableLocation,
+        read: &mut BTreeMap<(u32, u32), BackendTable>,
     ) -> Result<Option<Balancer>, TableError> {
         let Some(algorithm) = Algorithm::from_u32(value.algorithm) else {
             return Ok(None);
         };
+        let place = TableLocation::of(value);
         let backend_table = if place.range().is_empty() {
-            value
-                .inline
-                .iter()
-                .copied()
-                .take(place.length as usize)
-                .collect()
+            Vec::from_iter(value.inline.into_iter().take(place.length as usize)).into()
+        } else if let Some(table) = read.get(&(place.offset, place.length)) {
+            table.clone()
         } else {
-            self.backend_tables.range(place.range())?
+            let table = BackendTable::from(self.backend_tables.range(place.range())?);
+            read.insert((place.offset, place.length), table.clone());
+            table
         };
         Ok(Some(Balancer {
             service: value.id,

@@ -71,6 +71,10 @@ const LRU_MAPS: [(&str, u32); 4] = [
 /// have reserved all: hence twice as many.
 const ENTRIES_PER_CPU: u32 = 2 * 128;
 
+/// Capacity of a new array of backend tables: four times the budget of the hashing algorithms, for
+/// present, previous, new and quarantined tables. An existing array keeps its size.
+const BACKEND_TABLE_ENTRIES: u32 = 1 << 21;
+
 /// The program that updates `LOADS`; see [`Maps::correct`].
 const CORRECT: &str = "correct";
 
@@ -264,6 +268,7 @@ fn load_object(pins: &Pins, flow_capacity: Option<u32>) -> Result<(Ebpf, Program
     for name in PINNED {
         loader.map_pin_path(name, pins.maps().join(name));
     }
+    loader.map_max_entries("PICKS", BACKEND_TABLE_ENTRIES);
     if let Some(capacity) = flow_capacity {
         loader.map_max_entries("FLOWS", capacity);
     }

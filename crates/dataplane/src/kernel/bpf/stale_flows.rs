@@ -4,7 +4,7 @@
 //! after the purge, and a process may end between updating the maps and purging the flows. Also
 //! removes idle UDP flows of draining backends; active ones move by themselves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use abi::{Backend, Flow, FlowKey, Side, backend_state, delivery, protocol};
 
@@ -52,7 +52,11 @@ impl Maps {
         let mut retired: BTreeSet<u32> = known.iter().filter(drains).map(|(id, _)| *id).collect();
         if !retired.is_empty() {
             let (frontends, _) = self.frontends()?;
-            for id in frontends.values().flat_map(Balancer::backends) {
+            let mut seen = HashSet::new();
+            let distinct = frontends
+                .values()
+                .filter(|it| seen.insert(&it.backend_table));
+            for id in distinct.flat_map(Balancer::backends) {
                 retired.remove(&id);
             }
         }

@@ -54,7 +54,7 @@ fn facts() -> Facts {
         ]),
         loopback: Loopback::default(),
         vteps: BTreeMap::new(),
-        vtep_capacity: 64,
+        table_limits: BTreeMap::new(),
         next_hops: BTreeMap::from([(ip(OTHER), hop)]),
         native: Ok(()),
         direct: BTreeMap::new(),

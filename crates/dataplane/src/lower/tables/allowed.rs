@@ -11,24 +11,28 @@ use crate::desired::{Desired, Published, Service};
 
 /// The client lists of all ports, and that of the node.
 pub(super) fn lower(desired: &Desired) -> BTreeSet<AllowedKey> {
-    let ports = desired.published.iter().map(|(published, service)| {
-        let list = (published_key(published), published.address.is_ipv4());
-        (list, &service.from)
-    });
-    let any: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
-    let node = any.into_iter().map(|any| {
-        let list = (PublishedKey::on_any(&any.into(), 0, 0), any.is_ipv4());
-        (list, &desired.ingress_from)
-    });
-    let lists = ports.chain(node);
-    let keys = lists.flat_map(|((port, is_v4), prefixes)| {
-        let own = prefixes.iter().filter(move |it| it.is_ipv4() == is_v4);
-        own.map(move |prefix| key(port, prefix))
-    });
-    keys.collect()
+    let ports = desired.published.iter();
+    let keys = ports.flat_map(|(it, service)| list(published_key(it), &service.from));
+    keys.chain(of_node(desired)).collect()
 }
 
-fn key(port: PublishedKey, prefix: &IpNetwork) -> AllowedKey {
+/// The client list of the node.
+pub(crate) fn of_node(desired: &Desired) -> impl Iterator<Item = AllowedKey> {
+    let any: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    let ports = any.map(|any| PublishedKey::on_any(&any.into(), 0, 0));
+    ports
+        .into_iter()
+        .flat_map(|port| list(port, &desired.ingress_from))
+}
+
+fn list(port: PublishedKey, prefixes: &[IpNetwork]) -> impl Iterator<Item = AllowedKey> {
+    let own = prefixes
+        .iter()
+        .filter(move |it| it.is_ipv4() == port.address.is_v4());
+    own.map(move |prefix| key(port, prefix))
+}
+
+pub(crate) fn key(port: PublishedKey, prefix: &IpNetwork) -> AllowedKey {
     // An IPv4 address is stored as an IPv4-mapped IPv6 address.
     let family_bits = if prefix.is_ipv4() { 32 } else { 128 };
     AllowedKey {

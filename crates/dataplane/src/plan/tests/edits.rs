@@ -115,11 +115,11 @@ fn happen(desired: &mut Desired, event: &Event) -> Option<()> {
 fn reach(model: &mut Model, desired: &Desired, case: &Case) -> Applied {
     let (wanted, facts): (KernelState, Facts) = lowered(desired, case, model);
     let observed: Observed = model.observe();
-    let changes = plan(&wanted, &observed).unwrap();
+    let changes = plan(&wanted, &observed);
     changes.iter().for_each(|change| model.apply(change));
     model.begin_flows();
     let to = (facts, &wanted);
-    Applied::new(desired, to, (observed, &changes), BTreeMap::new())
+    Applied::new(desired.clone(), to, (observed, &changes), BTreeMap::new())
 }
 
 proptest! {
@@ -141,14 +141,14 @@ proptest! {
             let edit = Edit::between(&desired, &next).expect("nothing but tables differs");
             let [present, wanted] = known.lower(&edit).unwrap();
             let observed = Observed { kernel_state: present, ..model.observe() };
-            let changes = plan_tables(&wanted.tables, &observed).unwrap();
+            let changes = plan_tables(&wanted.tables, &observed);
             changes.iter().for_each(|change| model.apply(change));
             model.check_flows();
             model.begin_flows();
             known.follow(&edit, &changes);
             let (whole, _) = lowered(&next, &case, &model);
             prop_assert_eq!(&model.observe().kernel_state, &whole);
-            prop_assert_eq!(plan(&whole, &model.observe()).unwrap(), []);
+            prop_assert_eq!(plan(&whole, &model.observe()), []);
             prop_assert_eq!(&known, &reach(&mut model, &next, &case));
             desired = next;
         }

@@ -44,7 +44,7 @@ fn brings_up(change: &Change) -> bool {
 fn new_backends_are_used_after_their_interface_is_up() {
     let mut model = node();
     reach(&mut model, &serving(1));
-    let changes = plan(&wanted(&serving(2), &model), &model.observe()).unwrap();
+    let changes = plan(&wanted(&serving(2), &model), &model.observe());
     let (up, published) = (
         table_locations(&changes, brings_up),
         table_locations(&changes, publishes),
@@ -60,7 +60,7 @@ fn new_backends_are_used_after_their_interface_is_up() {
 #[test]
 fn new_frontends_exist_before_interfaces_are_up() {
     let model = node();
-    let changes = plan(&wanted(&serving(1), &model), &model.observe()).unwrap();
+    let changes = plan(&wanted(&serving(1), &model), &model.observe());
     let (up, published) = (
         table_locations(&changes, brings_up),
         table_locations(&changes, publishes),

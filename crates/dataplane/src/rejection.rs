@@ -1,0 +1,85 @@
+//! Objects that a pass has left out or applied in part, each with its reason.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use abi::NetId;
+
+use crate::plan::{self, Change};
+use crate::ports;
+use crate::problem::{Problem, ProblemCode};
+use crate::tables::{FrontendKey, Tables};
+
+/// Maximum number of rejections in a list of problems.
+const LISTED: usize = 20;
+
+/// An object of the desired state that can fail alone.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Object {
+    /// Another node, by its underlay address.
+    Node(IpAddr),
+    /// A network.
+    Network(NetId),
+    /// An endpoint of this node, by its name.
+    Endpoint(String),
+    /// The gateway attachment of a task on this node, by the task's namespace.
+    Task(PathBuf),
+    /// A service, by its number.
+    Service(u32),
+    /// An address on another node.
+    Address(NetId, IpAddr),
+}
+
+/// The first problem of each object.
+pub(crate) type Rejections = BTreeMap<Object, Problem>;
+
+/// The problem of an entry that does not fit into a map.
+pub(crate) fn full(map: &str, capacity: u64) -> Problem {
+    Problem::new(
+        ProblemCode::Desired,
+        format!("map {map} is full: it holds {capacity} entries"),
+        "fewer or smaller services and networks",
+    )
+}
+
+/// Prefixes a problem with its consequence.
+pub(crate) fn explain(consequence: &str, problem: &Problem) -> Problem {
+    let message = format!("{consequence}: {}", problem.message);
+    Problem::new(problem.code, message, &problem.needed)
+}
+
+/// Names a frontend in messages.
+pub(crate) fn frontend_name(key: &FrontendKey) -> String {
+    match key {
+        FrontendKey::Published(it) => {
+            format!("published port {}", ports::name(it.protocol, it.port))
+        }
+        FrontendKey::Service(it) if it.port == 0 => format!("VIP {}", IpAddr::from(it.address)),
+        FrontendKey::Service(it) => format!("VIP {}", SocketAddr::new(it.address.into(), it.port)),
+    }
+}
+
+/// The services whose backend tables found no room in an array of `capacity` entries.
+pub(crate) fn truncated(wanted: &Tables, changes: &[Change], capacity: u32) -> Rejections {
+    let mut rejections = Rejections::new();
+    for (key, service) in plan::truncated(wanted, changes) {
+        rejections
+            .entry(Object::Service(service))
+            .or_insert_with(|| {
+                let consequence = format!("{} is balanced unevenly", frontend_name(&key));
+                explain(&consequence, &full("picks", capacity.into()))
+            });
+    }
+    rejections
+}
+
+/// The first problems, and the number of the others.
+pub(crate) fn summary(rejections: &Rejections) -> Vec<Problem> {
+    let mut problems: Vec<Problem> = rejections.values().take(LISTED).cloned().collect();
+    if rejections.len() > LISTED {
+        let message = format!("{} more objects are not applied", rejections.len() - LISTED);
+        problems.push(Problem::new(ProblemCode::Desired, message, ""));
+    }
+    problems
+}
