@@ -162,7 +162,7 @@ impl Executor<'_> {
     async fn release_route(&self, route: &Route, later: &[Change]) -> Result<(), ChangeError> {
         let losers = later.iter().filter_map(route_loser);
         let losers: BTreeSet<_> = losers.filter_map(|name| self.index.get(name)).collect();
-        for (index, old) in self.netlink.routes().await? {
+        for (index, old) in self.netlink.routes().await?.own {
             let is_same = (old.table, old.destination) == (route.table, route.destination);
             if is_same && losers.contains(&index) {
                 ignore_missing(self.netlink.remove_route(index, &old).await)?;
@@ -428,6 +428,7 @@ async fn configure(netlink: &Netlink, index: u32, change: &EndChange) -> Result<
             ignore_missing(netlink.remove_address(index, *address).await)?;
         }
         EndChange::AddRoute(route) => netlink.add_route(index, route).await?,
+        EndChange::RestoreRoute(route) => netlink.restore_route(index, route).await?,
         EndChange::RemoveRoute(route) => {
             ignore_missing(netlink.remove_route(index, route).await)?;
         }

@@ -423,6 +423,7 @@ impl Dataplane {
     ) -> Result<Prepared, Vec<Problem>> {
         let one = |problem| vec![problem];
         let (node, mut facts) = self.facts(desired).await.map_err(one)?;
+        self.restore_tunnel_route(&node).await;
         if let Some(applied) = applied {
             facts.vteps.clone_from(applied.vteps());
         }

@@ -110,6 +110,9 @@ pub(crate) struct End {
     pub(crate) addresses: BTreeSet<IpNetwork>,
     /// Routes through it.
     pub(crate) routes: BTreeSet<Route>,
+    /// Routes that the kernel added with an address, and that have been removed since. Empty in a
+    /// desired state.
+    pub(crate) lost_routes: BTreeSet<Route>,
     /// Permanent neighbours.
     pub(crate) neighbours: BTreeMap<IpAddr, Mac>,
     /// Per-interface sysctls: "ipv4/rp_filter" stands for net/ipv4/conf/NAME/rp_filter.
@@ -127,6 +130,32 @@ pub(crate) struct Route {
     pub(crate) gateway: Option<IpAddr>,
     /// The preferred source address.
     pub(crate) source: Option<IpAddr>,
+}
+
+impl Route {
+    /// `RT_TABLE_MAIN`.
+    pub(crate) const MAIN: u32 = 254;
+    /// `RT_TABLE_LOCAL`.
+    pub(crate) const LOCAL: u32 = 255;
+
+    /// The routes that the kernel adds with an address of an interface that is up. The local route
+    /// of an IPv6 address is omitted: it appears with a delay.
+    pub(crate) fn of_address(address: IpNetwork) -> impl Iterator<Item = Self> {
+        let host = IpNetwork::from(address.ip());
+        let subnet = IpNetwork::new(address.network(), address.prefix()).ok();
+        let subnet = subnet.filter(|it| *it != host).map(|it| (Self::MAIN, it));
+        let local = address.is_ipv4().then_some((Self::LOCAL, host));
+        // The local route first: the kernel accepts only a local address as a source.
+        local
+            .into_iter()
+            .chain(subnet)
+            .map(move |(table, destination)| Self {
+                table,
+                destination,
+                gateway: None,
+                source: Some(address.ip()).filter(IpAddr::is_ipv4),
+            })
+    }
 }
 
 /// A policy routing rule that selects a table by source address.

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use crate::kernel::bpf::{LinkNames, PinError, PinnedLink, TableError};
-use crate::kernel::netlink::{Kind, Link, LinkAddress, LinkNeighbour, Netlink, NetlinkError, Port};
+use crate::kernel::netlink::{
+    Kind, Link, LinkAddress, LinkNeighbour, Netlink, NetlinkError, Port, Routes,
+};
 use crate::kernel::netns::{Netns, NetnsError};
 use crate::kernel::nft::{self, NftError};
 use crate::kernel::sysctl::{self, SysctlError};
@@ -54,7 +56,7 @@ pub(crate) struct Node {
     pub(crate) links: Vec<Link>,
     addresses: Vec<LinkAddress>,
     neighbours: Vec<LinkNeighbour>,
-    routes: Vec<(u32, Route)>,
+    routes: Routes,
 }
 
 impl Node {
@@ -150,7 +152,7 @@ impl Node {
         own.filter(|address| !is_link_scoped(*address)).collect()
     }
 
-    fn end(&self, link: &Link) -> End {
+    pub(crate) fn end(&self, link: &Link) -> End {
         end(link, &self.addresses, &self.neighbours, &self.routes)
     }
 }
@@ -188,7 +190,7 @@ struct NamespaceState {
     links: Vec<Link>,
     addresses: Vec<LinkAddress>,
     neighbours: Vec<LinkNeighbour>,
-    routes: Vec<(u32, Route)>,
+    routes: Routes,
     namespace: Namespace,
     /// Values by interface and setting.
     sysctls: BTreeMap<(LinkName, &'static str), String>,
@@ -320,19 +322,26 @@ fn end(
     link: &Link,
     addresses: &[LinkAddress],
     neighbours: &[LinkNeighbour],
-    routes: &[(u32, Route)],
+    routes: &Routes,
 ) -> End {
     let here = |index: u32| index == link.index;
+    let addresses = addresses.iter().filter(|a| here(a.index) && a.global);
+    let addresses: BTreeSet<_> = addresses.map(|a| a.address).collect();
+    let automatic = addresses.iter().copied().flat_map(Route::of_address);
+    let is_lost = |it: &Route| {
+        link.up
+            && !routes
+                .automatic
+                .contains(&(link.index, it.table, it.destination))
+    };
     End {
         mac: link.mac,
         mtu: link.mtu,
         up: link.up,
-        addresses: addresses
-            .iter()
-            .filter(|a| here(a.index) && a.global)
-            .map(|a| a.address)
-            .collect(),
+        lost_routes: automatic.filter(is_lost).collect(),
+        addresses,
         routes: routes
+            .own
             .iter()
             .filter(|(index, _)| here(*index))
             .map(|(_, r)| r.clone())

@@ -174,6 +174,8 @@ pub(crate) enum EndChange {
     RemoveAddress(IpNetwork),
     AddRoute(Route),
     RemoveRoute(Route),
+    /// Adds one of [`crate::kernel_state::End::lost_routes`].
+    RestoreRoute(Route),
     AddNeighbour(IpAddr, Mac),
     RemoveNeighbour(IpAddr),
 }

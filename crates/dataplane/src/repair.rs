@@ -202,7 +202,9 @@ fn configured(end: &EndRef, change: &EndChange) -> String {
         EndChange::AddAddress(address) | EndChange::RemoveAddress(address) => {
             format!("address {address}")
         }
-        EndChange::AddRoute(route) | EndChange::RemoveRoute(route) => {
+        EndChange::AddRoute(route)
+        | EndChange::RemoveRoute(route)
+        | EndChange::RestoreRoute(route) => {
             format!("route to {}", route.destination)
         }
         EndChange::AddNeighbour(address, _) | EndChange::RemoveNeighbour(address) => {

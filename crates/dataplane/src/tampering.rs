@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ipnetwork::IpNetwork;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -15,7 +16,7 @@ use crate::kernel::bpf::Pins;
 use crate::kernel::netlink::{Link, LinkAddress, Netlink, NetlinkError};
 use crate::kernel::notifications::Notifications;
 use crate::kernel::{nft, sysctl};
-use crate::kernel_state::{Firewall, Hook, KernelState, LinkName, Program, Route, SocketHook};
+use crate::kernel_state::{Firewall, Hook, KernelState, LinkName, Program, SocketHook};
 use crate::names::Names;
 use crate::tables::LinkRef;
 use crate::watch::{link_index, link_name};
@@ -92,7 +93,8 @@ struct Baseline {
 struct Network {
     links: BTreeMap<u32, Link>,
     addresses: BTreeSet<LinkAddress>,
-    routes: BTreeSet<(u32, Route)>,
+    /// Interface, table and destination.
+    routes: BTreeSet<(u32, u32, IpNetwork)>,
 }
 
 /// The trigger of a comparison.
@@ -217,11 +219,16 @@ impl Tampering {
         let own = links.filter(|link| self.names.role(&link.name).is_some());
         let links: BTreeMap<u32, Link> = own.map(|link| (link.index, link)).collect();
         let addresses = self.netlink.addresses().await?.into_iter();
+        let routes = self.netlink.routes().await?;
+        let own = routes
+            .own
+            .iter()
+            .map(|(index, it)| (*index, it.table, it.destination));
         Ok(Network {
             addresses: addresses
                 .filter(|it| it.global && links.contains_key(&it.index))
                 .collect(),
-            routes: self.netlink.routes().await?.into_iter().collect(),
+            routes: own.chain(routes.automatic).collect(),
             links,
         })
     }
@@ -236,7 +243,7 @@ impl Network {
         let mut routes = self.routes.difference(&now.routes);
         links.any(|(index, link)| now.links.get(index) != Some(link))
             || addresses.any(|address| is_there(&address.index))
-            || routes.any(|(index, _)| is_there(index))
+            || routes.any(|(index, ..)| is_there(index))
     }
 }
 

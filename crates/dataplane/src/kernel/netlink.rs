@@ -21,6 +21,7 @@ pub(crate) use addresses::{LinkAddress, LinkNeighbour};
 pub(crate) use filters::{Filter, Side};
 pub(crate) use links::{Kind, Link, NewPair, Port};
 pub(crate) use policies::{Direction, Policy, policies};
+pub(crate) use routes::Routes;
 pub(crate) use watch::Watch;
 
 /// The protocol number that marks netd's routes, rules and neighbours.

@@ -50,7 +50,10 @@ impl Notifications {
             NEW_LINK | DELETE_LINK => {
                 text(body, LINK_HEADER, LINK_NAME).is_some_and(|name| names::parse(name).is_some())
             }
-            DELETE_ROUTE => body.get(ROUTE_PROTOCOL) == Some(&PROTOCOL),
+            DELETE_ROUTE => matches!(
+                body.get(ROUTE_PROTOCOL),
+                Some(&(PROTOCOL | libc::RTPROT_KERNEL))
+            ),
             DELETE_ADDRESS | DELETE_QDISC | DELETE_FILTER => true,
             _ => false,
         })

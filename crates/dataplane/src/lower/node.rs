@@ -9,7 +9,7 @@ use abi::{Iface, Mac, NetId, Netns, NetnsNetwork, iface, netns};
 use ipnetwork::IpNetwork;
 
 use super::Facts;
-use super::pairs::{MAIN, node_end, task_sysctls};
+use super::pairs::{node_end, task_sysctls};
 use super::tables::by_family;
 use crate::desired::Desired;
 use crate::kernel_state::{End, LinkName, Pair, Route};
@@ -70,7 +70,7 @@ pub(super) fn pair(desired: &Desired, facts: &Facts, mtu: u32) -> Option<(LinkNa
 
 fn block_route(block: &IpNetwork) -> Route {
     Route {
-        table: MAIN,
+        table: Route::MAIN,
         destination: *block,
         gateway: None,
         source: None,

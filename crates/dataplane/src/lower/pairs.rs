@@ -19,8 +19,6 @@ use crate::problem::{Problem, ProblemCode};
 const NEXT_HOP_V4: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 1, 1));
 const NEXT_HOP_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1));
 
-/// `RT_TABLE_MAIN`.
-pub(super) const MAIN: u32 = 254;
 /// Routing table for packets from an ingress address, in the task's namespace.
 const INGRESS: u32 = 0x6e64;
 /// Before the main table, whose overlay subnets may contain the client's address.
@@ -124,7 +122,7 @@ fn gateway_pair(namespace: &Path, gateway: &Gateway, interface: LinkName, mtu: u
     task.routes
         .extend(gateway.addresses.iter().map(|address| Route {
             source: Some(*address),
-            ..default_route(MAIN, *address)
+            ..default_route(Route::MAIN, *address)
         }));
     task.routes.extend(
         gateway
@@ -205,7 +203,7 @@ fn default_route(table: u32, like: IpAddr) -> Route {
 
 fn host_route(address: IpAddr) -> Route {
     Route {
-        table: MAIN,
+        table: Route::MAIN,
         destination: address.into(),
         gateway: None,
         source: None,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::{Change, EndChange, EndRef, Observed, Side};
-use crate::kernel_state::{End, Hook, KernelState, LinkName, Namespace, Pair, Tunnel};
+use crate::kernel_state::{End, Hook, KernelState, LinkName, Namespace, Pair, Route, Tunnel};
 use crate::lower::settings::FORWARDING_V6;
 use crate::tables::LinkRef;
 
@@ -226,6 +226,9 @@ fn connect_end(wanted: &End, present: &End) -> Vec<EndChange> {
     if wanted.up && !present.up {
         changes.push(EndChange::Up);
     }
+    let automatic = wanted.addresses.iter().copied().flat_map(Route::of_address);
+    let lost = automatic.filter(|route| present.lost_routes.contains(route));
+    changes.extend(lost.map(EndChange::RestoreRoute));
     let neighbours = wanted.neighbours.iter();
     changes.extend(
         neighbours

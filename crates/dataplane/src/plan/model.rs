@@ -532,6 +532,7 @@ fn configure(end: &mut End, change: &EndChange) {
             end.routes.insert(route.clone());
         }
         EndChange::RemoveRoute(route) => assert!(end.routes.remove(route)),
+        EndChange::RestoreRoute(route) => assert!(end.lost_routes.remove(route)),
         EndChange::AddNeighbour(address, mac) => drop(end.neighbours.insert(*address, *mac)),
         EndChange::RemoveNeighbour(address) => assert!(end.neighbours.remove(address).is_some()),
     }

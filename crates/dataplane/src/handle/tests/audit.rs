@@ -183,3 +183,42 @@ fn new_and_removed_interfaces_are_no_repairs() {
         drop(namespace);
     });
 }
+
+#[test]
+fn flushed_routes_are_restored() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let task = Namespace::new();
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut tampering = dataplane.tampering().unwrap();
+        let (tunnel, own) = (dataplane.names.encrypted(), dataplane.names.node_far());
+        run(&format!("ip link add {tunnel} up type veth peer name far"));
+        run(&format!("ip address add fd00:77::1/64 dev {tunnel} nodad"));
+        dataplane.apply(&desired(&[&task])).await.unwrap();
+        let routes = || {
+            let lists = [
+                run("ip route show 10.255.0.0/16"),
+                run("ip route show 172.30.1.1"),
+                run("ip -6 route show fd00:77::/64"),
+                run(&format!("ip route show table local type local dev {own}")),
+                task.run("ip route"),
+                task.run("ip -6 route show fd00:1::/64"),
+            ];
+            assert!(lists.iter().all(|it| !it.is_empty()), "{lists:?}");
+            lists
+        };
+        let before = routes();
+        let quiet = timeout(Duration::from_millis(300), tampering.changed());
+        assert!(quiet.await.is_err());
+        run("ip route del 10.255.0.0/16");
+        let noticed = timeout(Duration::from_secs(10), tampering.changed());
+        assert_eq!(noticed.await, Ok(Some(())));
+        for flush in ["ip route flush table main", "ip -6 route flush table main"] {
+            run(flush);
+            task.run(flush);
+        }
+        run(&format!("ip route flush table local dev {own}"));
+        let reported = repaired(&mut dataplane, &task).await;
+        assert!(reported.contains("route to 10.255.0.0/16"), "{reported}");
+        assert_eq!(routes(), before);
+    });
+}

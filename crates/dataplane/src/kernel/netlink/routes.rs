@@ -1,15 +1,19 @@
 //! netd's routes and rules, and route lookups.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use futures_util::StreamExt;
 use ipnetwork::IpNetwork;
-use rtnetlink::packet_route::AddressFamily;
+use rtnetlink::packet_core::{
+    NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
+};
 use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteLwEnCapType, RouteMessage, RouteMetric,
     RouteProtocol, RouteScope, RouteType, RouteVia,
 };
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
+use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::{IpVersion, RouteMessageBuilder};
 
 use super::addresses::family;
@@ -27,6 +31,15 @@ pub(crate) struct Hop {
     pub(crate) mtu: Option<u32>,
     /// Whether the route encapsulates packets, like those of MPLS and segment routing.
     pub(crate) is_encapsulating: bool,
+}
+
+/// The routes that netd relies on, each with its interface index.
+#[derive(Debug, Default)]
+pub(crate) struct Routes {
+    /// Added by netd.
+    pub(crate) own: Vec<(u32, Route)>,
+    /// Added by the kernel with an address: interface, table and destination.
+    pub(crate) automatic: BTreeSet<(u32, u32, IpNetwork)>,
 }
 
 impl Netlink {
@@ -62,15 +75,24 @@ impl Netlink {
         }
     }
 
-    /// netd's routes, each with its interface index.
-    pub(crate) async fn routes(&self) -> Result<Vec<(u32, Route)>, NetlinkError> {
-        let mut routes = Vec::new();
+    pub(crate) async fn routes(&self) -> Result<Routes, NetlinkError> {
+        let mut routes = Routes::default();
         for query in [
             RouteMessageBuilder::<Ipv4Addr>::new().build(),
             RouteMessageBuilder::<Ipv6Addr>::new().build(),
         ] {
             let messages = collect("list routes", self.handle.route().get(query).execute()).await?;
-            routes.extend(messages.iter().filter_map(read_route));
+            for message in &messages {
+                let RouteHeader { protocol, kind, .. } = message.header;
+                if protocol == RouteProtocol::Other(PROTOCOL) && kind == RouteType::Unicast {
+                    routes.own.extend(read_route(message));
+                } else if protocol == RouteProtocol::Kernel {
+                    let route = read_route(message);
+                    routes
+                        .automatic
+                        .extend(route.map(|(index, it)| (index, it.table, it.destination)));
+                }
+            }
         }
         Ok(routes)
     }
@@ -81,6 +103,37 @@ impl Netlink {
             .execute()
             .await
             .map_err(|e| NetlinkError::new("add route", route.destination, e))
+    }
+
+    /// Adds one of [`Route::of_address`] as the kernel does: it is removed with its address, and
+    /// comes after the routes of other interfaces to the same subnet.
+    pub(crate) async fn restore_route(
+        &self,
+        index: u32,
+        route: &Route,
+    ) -> Result<(), NetlinkError> {
+        /// `IP6_RT_PRIO_ADDRCONF`.
+        const METRIC_V6: u32 = 256;
+        let mut message = write_route(index, route);
+        message.header.protocol = RouteProtocol::Kernel;
+        if route.table == Route::LOCAL {
+            message.header.kind = RouteType::Local;
+            message.header.scope = RouteScope::Host;
+        } else if route.destination.is_ipv6() {
+            message.attributes.push(RouteAttribute::Priority(METRIC_V6));
+        }
+        let mut request = NetlinkMessage::from(RouteNetlinkMessage::NewRoute(message));
+        request.header.flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | NLM_F_APPEND;
+        let error = |e| NetlinkError::new("restore route", route.destination, e);
+        let mut answers = self.handle.clone().request(request).map_err(error)?;
+        while let Some(answer) = answers.next().await {
+            if let NetlinkPayload::Error(answer) = answer.payload
+                && answer.code.is_some()
+            {
+                return Err(error(rtnetlink::Error::NetlinkError(answer)));
+            }
+        }
+        Ok(())
     }
 
     /// Drops packets to a network for which there is no other route: they must not take the default
@@ -250,10 +303,6 @@ fn finish<T>(builder: RouteMessageBuilder<T>, index: u32, table: u32) -> RouteMe
 }
 
 fn read_route(message: &RouteMessage) -> Option<(u32, Route)> {
-    let is_ours = message.header.protocol == RouteProtocol::Other(PROTOCOL);
-    if !is_ours || message.header.kind != RouteType::Unicast {
-        return None;
-    }
     let any = if message.header.address_family == AddressFamily::Inet {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED)
     } else {
