@@ -111,6 +111,11 @@ pub(crate) fn from_client(
         Some(translation) => translation,
         None => {
             if ADDRESSES.get_ptr(header.destination).is_none() {
+                // The address may have moved here just now. The stack would reset the connection;
+                // by the time of the retransmission, netd has entered the address.
+                if matches!(client, Client::Uplink) && route::is_stray(skb, header) {
+                    return Err(DropReason::NoFlow);
+                }
                 return Ok(Verdict::PASS);
             }
             // There is no route for replies, or it leads to this node itself.

@@ -1,11 +1,15 @@
 //! Route lookups for packets to clients. They use the node's own routes, as its processes do,
 //! whichever interface the client's packets arrive on.
 
-use abi::{Address, Flow, Header, Verdict, iface};
-use aya_ebpf::helpers::generated::{bpf_fib_lookup, bpf_redirect_neigh};
+use abi::{Address, Flow, Header, Verdict, iface, protocol, tcp};
+use aya_ebpf::helpers::generated::{
+    bpf_fib_lookup, bpf_redirect_neigh, bpf_sk_release, bpf_skc_lookup_tcp,
+};
 
 use crate::{
-    flows, link,
+    flows,
+    global::global,
+    link,
     maps::{IFACES, ROUTE, WAYS, slot},
     skb::Skb,
 };
@@ -27,6 +31,10 @@ const OUTPUT: u32 = 1 << 1;
 /// `ip6_route_output_flags`).
 const LOOPBACK: u32 = 1;
 const FOUND: i64 = 0;
+/// `BPF_FIB_LKUP_RET_NOT_FWDED`: the destination is local, or has no route.
+const NOT_FORWARDED: i64 = 4;
+/// `BPF_F_CURRENT_NETNS`.
+const CURRENT_NAMESPACE: u64 = u64::MAX;
 /// `BPF_FIB_LKUP_RET_NO_NEIGH`: a route without neighbour entry, which the redirect resolves.
 const NO_NEIGHBOUR: i64 = 7;
 /// `BPF_FIB_LKUP_RET_FRAG_NEEDED`: the helper compares the current packet, which is not the one to
@@ -166,7 +174,59 @@ fn find(skb: Skb, arrival: u32, destination: &Address, source: &Address) -> bool
     } else {
         (LOOPBACK, 0)
     };
-    fib_lookup(skb, interface, destination, source, flags)
+    let answer = fib_lookup(skb, interface, destination, source, flags);
+    matches!(answer, FOUND | NO_NEIGHBOUR | TOO_BIG)
+}
+
+global! {
+    /// Whether the packet is from the middle of a TCP connection, and the node's stack would neither
+    /// forward it nor find a socket for it.
+    pub(crate) fn is_stray(skb: Skb, header: &Header) -> bool = is_stray_here as is_stray;
+}
+
+#[inline(always)]
+fn is_stray_here(skb: Skb, header: &Header) -> bool {
+    let (source, destination) = (&header.source, &header.destination);
+    // The kernel does not look up routes for these addresses.
+    let is_scoped = |address: &Address| address.is_martian() || is_link_local(address);
+    header.protocol == protocol::TCP
+        && header.has_transport()
+        && !tcp::is_initial(header.flags)
+        && !is_scoped(source)
+        && !is_scoped(destination)
+        && fib_lookup(skb, skb.ifindex(), destination, source, 0) == NOT_FORWARDED
+        && !has_socket(skb, header)
+}
+
+/// Whether a TCP socket of the node, connected or listening, would receive the packet.
+#[inline(always)]
+fn has_socket(skb: Skb, header: &Header) -> bool {
+    // Holds a `struct bpf_sock_tuple` here: the stack is full.
+    let Ok(tuple) = slot(&ROUTE) else {
+        return true;
+    };
+    let [a, b] = header.source_port.to_be_bytes();
+    let [c, d] = header.destination_port.to_be_bytes();
+    let ports = u32::from_ne_bytes([a, b, c, d]);
+    let length = if header.destination.is_v4() {
+        [tuple[0], tuple[1], tuple[2]] =
+            [header.source.v4_word(), header.destination.v4_word(), ports];
+        12
+    } else {
+        [tuple[0], tuple[1], tuple[2], tuple[3]] = header.source.words;
+        [tuple[4], tuple[5], tuple[6], tuple[7]] = header.destination.words;
+        tuple[8] = ports;
+        36
+    };
+    let raw = tuple.as_mut_ptr().cast();
+    // SAFETY: `raw` points to `length` initialised bytes, which the helper only reads.
+    let socket = unsafe { bpf_skc_lookup_tcp(skb.raw().cast(), raw, length, CURRENT_NAMESPACE, 0) };
+    if socket.is_null() {
+        return false;
+    }
+    // SAFETY: the lookup has returned this reference, which is released once.
+    unsafe { bpf_sk_release(socket.cast()) };
+    true
 }
 
 /// Whether the address is in fe80::/10 and needs an interface.
@@ -185,7 +245,7 @@ fn is_in_vrf(interface: u32) -> bool {
     })
 }
 
-/// Looks up a route. Stores the result in [`ROUTE`].
+/// Looks up a route and returns the helper's code. Stores the result in [`ROUTE`].
 #[inline(never)]
 fn fib_lookup(
     skb: Skb,
@@ -193,9 +253,9 @@ fn fib_lookup(
     destination: &Address,
     source: &Address,
     flags: u32,
-) -> bool {
+) -> i64 {
     let Ok(lookup) = slot(&ROUTE) else {
-        return false;
+        return -1;
     };
     *lookup = [0; 16];
     lookup[INTERFACE] = interface;
@@ -218,6 +278,5 @@ fn fib_lookup(
     }
     let raw = lookup.as_mut_ptr().cast();
     // SAFETY: `lookup` has the size of the structure, which the helper reads and writes.
-    let answer = unsafe { bpf_fib_lookup(skb.raw().cast(), raw, LENGTH, flags) };
-    matches!(answer, FOUND | NO_NEIGHBOUR | TOO_BIG)
+    unsafe { bpf_fib_lookup(skb.raw().cast(), raw, LENGTH, flags) }
 }

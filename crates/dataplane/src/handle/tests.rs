@@ -2,6 +2,7 @@
 
 mod audit;
 mod classic;
+mod connections;
 mod files;
 mod leftovers;
 mod loads;

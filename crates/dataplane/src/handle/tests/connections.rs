@@ -1,0 +1,150 @@
+//! Open connections while addresses move and tasks are lost.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::{IpAddr, TcpListener, TcpStream};
+use std::time::{Duration, Instant};
+
+use abi::DropReason;
+
+use super::{desired, settings};
+use crate::kernel::testing::{Namespace, in_node, run};
+use crate::{Dataplane, Location};
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A client on the node's link.
+fn client() -> Namespace {
+    let client = Namespace::new();
+    run(&format!(
+        "ip link set wire netns {}",
+        client.path().display()
+    ));
+    client.run("ip address add 192.0.2.100/24 dev wire");
+    client.run("ip link set wire up");
+    client
+}
+
+fn listen(task: &Namespace) -> TcpListener {
+    task.enter(|| TcpListener::bind("0.0.0.0:8080").unwrap())
+}
+
+/// Both ends of a new connection.
+fn connect(from: &Namespace, to: &str, listener: &TcpListener) -> (TcpStream, TcpStream) {
+    let near = from.enter(|| TcpStream::connect_timeout(&to.parse().unwrap(), TIMEOUT).unwrap());
+    let (far, _) = listener.accept().unwrap();
+    for end in [&near, &far] {
+        end.set_read_timeout(Some(TIMEOUT)).unwrap();
+    }
+    (near, far)
+}
+
+#[test]
+fn connections_survive_until_a_moved_address_is_known() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let (task, client) = (Namespace::new(), client());
+        run("ip address add 192.0.2.50/32 dev eth0");
+        let wanted = desired(&[&task]);
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.apply(&wanted).await.unwrap();
+        let (mut near, mut far) = connect(&client, "192.0.2.50:8080", &listen(&task));
+
+        // The maps of a node that has just got the address.
+        let maps = &dataplane.maps;
+        let floating = IpAddr::from([192, 0, 2, 50]).into();
+        assert!(maps.addresses.remove(&floating).unwrap());
+        for flows in [&maps.flows, &maps.embryos] {
+            for (key, _) in flows.entries().unwrap() {
+                flows.remove(&key).unwrap();
+            }
+        }
+        near.write_all(b"x").unwrap();
+        let deadline = Instant::now() + TIMEOUT;
+        let dropped = || maps.dropped(DropReason::NoFlow).unwrap();
+        while dropped().iter().all(|cpu| cpu.count == 0) {
+            assert!(near.take_error().unwrap().is_none() && Instant::now() < deadline);
+            std::thread::yield_now();
+        }
+        dataplane.audit(&wanted).await.unwrap();
+        far.read_exact(&mut [0]).unwrap();
+        far.write_all(b"y").unwrap();
+        near.read_exact(&mut [0]).unwrap();
+    });
+}
+
+#[test]
+fn listeners_on_routed_local_addresses_keep_their_packets() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let (task, client) = (Namespace::new(), client());
+        run("ip route add local 198.51.100.0/24 dev lo");
+        client.run("ip route add default via 192.0.2.1");
+        let listener = TcpListener::bind("0.0.0.0:8080").unwrap();
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.apply(&desired(&[&task])).await.unwrap();
+        let mut near = client.enter(|| TcpStream::connect("198.51.100.7:8080").unwrap());
+        near.write_all(b"x").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let deadline = Instant::now() + TIMEOUT;
+        while listener.accept().is_err() {
+            assert!(Instant::now() < deadline, "the handshake does not complete");
+            std::thread::yield_now();
+        }
+    });
+}
+
+#[test]
+fn connections_outlast_a_silent_task_and_end_with_its_endpoint() {
+    for socket_lb in [true, false] {
+        in_node("192.0.2.1/24", move |directory| async move {
+            let (lost, other, client) = (Namespace::new(), Namespace::new(), client());
+            let mut wanted = desired(&[&lost, &other]);
+            wanted
+                .networks
+                .values_mut()
+                .for_each(|it| it.socket_lb = socket_lb);
+            let weigh = |wanted: &mut crate::Desired, weights: [u16; 2]| {
+                for (id, backend) in &mut wanted.backends {
+                    backend.weight = weights[*id as usize % 100 - 1];
+                }
+            };
+            weigh(&mut wanted, [1, 0]);
+            let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+            dataplane.apply(&wanted).await.unwrap();
+            let listener = listen(&lost);
+            let mut connections = [
+                connect(&other, "10.0.1.100:80", &listener),
+                connect(&other, "10.0.1.100:82", &listener),
+                connect(&client, "192.0.2.1:8080", &listener),
+            ];
+
+            weigh(&mut wanted, [0, 1]);
+            dataplane.apply(&wanted).await.unwrap();
+            for (near, far) in &mut connections {
+                near.write_all(b"x").unwrap();
+                far.read_exact(&mut [0]).unwrap();
+            }
+
+            wanted.backends.retain(|id, _| id % 100 != 1);
+            let services = wanted
+                .services
+                .values_mut()
+                .chain(wanted.published.values_mut());
+            services.for_each(|it| it.backends.retain(|id| id % 100 != 1));
+            let places = [
+                Location::Attachment("web-1".to_owned()),
+                Location::Gateway(lost.path().to_owned()),
+            ];
+            wanted
+                .endpoints
+                .retain(|_, it| !places.contains(&it.location));
+            dataplane.apply(&wanted).await.unwrap();
+            for (near, _) in &mut connections {
+                let ended = near
+                    .write_all(b"x")
+                    .and_then(|()| near.read_exact(&mut [0]));
+                let kind = ended.unwrap_err().kind();
+                let ends = [ErrorKind::ConnectionReset, ErrorKind::ConnectionAborted];
+                assert!(ends.contains(&kind), "{kind} with socket_lb = {socket_lb}");
+            }
+        });
+    }
+}
