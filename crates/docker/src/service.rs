@@ -16,7 +16,7 @@ use crate::json::{Body, read};
 use crate::names::Names;
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::spec::{AFFINITY, ALGORITHM, EndpointSpec, PortConfig, ServiceSpec};
+use crate::spec::{EndpointSpec, PortConfig, ServiceSpec};
 
 /// Size of most services as JSON.
 const SIZE: usize = 1 << 10;
@@ -186,8 +186,8 @@ pub(crate) async fn update(
             .map_err(Error::of_managers)?;
         return Ok(answer);
     }
-    let mut spec = spec.wire(login(&headers)?)?;
-    keep(&mut spec, &engine.client.service(&name).await?.spec);
+    let current = engine.client.service(&name).await?;
+    let spec = spec.apply_to(&current.spec, login(&headers)?)?;
     let change = Change { version, spec };
     engine
         .client
@@ -195,40 +195,6 @@ pub(crate) async fn update(
         .await
         .map_err(Error::of_managers)?;
     Ok(answer)
-}
-
-/// Keeps settings for which Docker has no words: a client that changes something else sends back what it has read.
-fn keep(spec: &mut wire::ServiceSpec, before: &wire::ServiceSpec) {
-    let is_unstated =
-        |label| !spec.labels.contains_key(label) && !before.labels.contains_key(label);
-    if is_unstated(ALGORITHM) {
-        spec.algorithm.clone_from(&before.algorithm);
-    }
-    if is_unstated(AFFINITY) {
-        spec.affinity = before.affinity;
-    }
-    for port in &mut spec.ports {
-        let key = |it: &wire::Publish| (it.target, it.protocol, it.mode);
-        let alike = before.ports.iter().filter(|it| key(it) == key(port));
-        // The same published port, or else one with a list of clients.
-        if let Some(known) = alike.max_by_key(|it| (it.port == port.port, !it.from.is_empty())) {
-            *port = wire::Publish {
-                port: port.port,
-                ..known.clone()
-            };
-        }
-    }
-    if let (Some(container), Some(known)) = (&mut spec.task.container, &before.task.container) {
-        container.privileged = known.privileged;
-        container.devices.clone_from(&known.devices);
-        container.host_processes = known.host_processes;
-        container.host_ipc = known.host_ipc;
-        container.shm_size = known.shm_size;
-        // Clients know whether there is a profile, but not its name.
-        if container.apparmor.is_empty() && known.apparmor != "unconfined" {
-            container.apparmor.clone_from(&known.apparmor);
-        }
-    }
 }
 
 pub(crate) async fn remove(
@@ -377,57 +343,6 @@ pub(crate) const fn is_job(spec: &wire::ServiceSpec) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_update_keeps_what_docker_does_not_know() {
-        let publish = |from: &[&str]| wire::Publish {
-            port: Some(80),
-            target: 80,
-            protocol: api::Protocol::Tcp,
-            mode: PortMode::Ingress,
-            algorithm: None,
-            affinity: 0,
-            direct_return: false,
-            from: from.iter().map(|it| (*it).to_owned()).collect(),
-        };
-        let mut before = wire::ServiceSpec {
-            ports: vec![publish(&["192.0.2.0/24"])],
-            affinity: 5,
-            ..wire::ServiceSpec::default()
-        };
-        before.task.container = Some(wire::Container {
-            privileged: true,
-            ..wire::Container::default()
-        });
-        let mut spec = wire::ServiceSpec {
-            ports: vec![wire::Publish {
-                port: Some(81),
-                ..publish(&[])
-            }],
-            ..wire::ServiceSpec::default()
-        };
-        spec.task.container = Some(wire::Container::default());
-        keep(&mut spec, &before);
-        assert_eq!(
-            (spec.ports[0].port, spec.ports[0].from.len()),
-            (Some(81), 1)
-        );
-        assert!(spec.affinity == 5 && spec.task.container.unwrap().privileged);
-
-        before.ports.insert(
-            0,
-            wire::Publish {
-                port: Some(79),
-                ..publish(&[])
-            },
-        );
-        let mut spec = before.clone();
-        spec.ports[1].from.clear();
-        spec.labels.insert(AFFINITY.to_owned(), "9".to_owned());
-        spec.affinity = 9;
-        keep(&mut spec, &before);
-        assert_eq!((spec.ports, spec.affinity), (before.ports, 9));
-    }
 
     #[test]
     fn logins_are_read_in_every_encoding() {

@@ -2,6 +2,7 @@
 
 mod container;
 mod task;
+mod update;
 
 use std::collections::BTreeMap;
 

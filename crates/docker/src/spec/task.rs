@@ -1,7 +1,5 @@
 //! Specs of tasks.
 
-use std::collections::BTreeMap;
-
 use api::cluster as wire;
 use serde::{Deserialize, Serialize};
 
@@ -195,7 +193,7 @@ impl TaskSpec {
         let resources = &task.resources;
         let generic = resources.reserve_generic.iter();
         let container = task.container.as_ref();
-        let driver = container.and_then(|it| it.log_driver.clone());
+        let logs = container.filter(|it| it.log_driver.is_some() || !it.log_options.is_empty());
         let platform = |text: &String| {
             let (os, architecture) = text.split_once('/').unwrap_or((text, ""));
             Platform {
@@ -242,9 +240,9 @@ impl TaskSpec {
                     aliases: it.aliases.clone(),
                 })
                 .collect(),
-            log_driver: driver.map(|name| Driver {
-                name,
-                options: container.map_or_else(BTreeMap::new, |it| it.log_options.clone()),
+            log_driver: logs.map(|it| Driver {
+                name: it.log_driver.clone().unwrap_or_default(),
+                options: it.log_options.clone(),
             }),
             force_update: task.force,
             runtime: "container".to_owned(),

@@ -1,4 +1,9 @@
+use std::cell::Cell;
+use std::mem::discriminant;
+
+use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
 
 use super::*;
@@ -11,9 +16,9 @@ fn kept(spec: &Value) -> Value {
     serde_json::to_value(ServiceSpec::of(&wire, &Names::default())).unwrap()
 }
 
-#[test]
-fn a_service_is_shown_as_it_was_created() {
-    let spec = json!({
+/// A service with nearly all settings.
+fn service() -> Value {
+    json!({
         "Name": "web",
         "Labels": {"a": "1", "netd.algorithm": "mh"},
         "TaskTemplate": {
@@ -49,8 +54,12 @@ fn a_service_is_shown_as_it_was_created() {
             "MaxFailureRatio": 0.4, "Order": "start-first"},
         "RollbackConfig": {"Parallelism": 1, "FailureAction": "pause", "MaxFailureRatio": 0.0, "Order": "stop-first"},
         "EndpointSpec": {"Mode": "vip", "Ports": [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "host"}]},
-    });
-    assert_eq!(kept(&spec), spec);
+    })
+}
+
+#[test]
+fn a_service_is_shown_as_it_was_created() {
+    assert_eq!(kept(&service()), service());
 }
 
 #[test]
@@ -124,7 +133,7 @@ fn clients_get_back_what_they_have_sent() {
     );
 }
 
-/// Any JSON, with the names and values that clients send among others.
+/// Any JSON, with the values that clients send among others.
 fn any_json() -> impl Strategy<Value = Value> {
     let words = proptest::sample::select(vec![
         "",
@@ -146,65 +155,63 @@ fn any_json() -> impl Strategy<Value = Value> {
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
         any::<i64>().prop_map(Value::from),
+        (-1..70_000).prop_map(Value::from),
         any::<f64>().prop_map(Value::from),
         words.prop_map(Value::from),
         ".{0,8}".prop_map(Value::from),
     ];
-    let keys = proptest::sample::select(vec![
-        "HostConfig",
-        "Binds",
-        "PortBindings",
-        "80/tcp",
-        "HostPort",
-        "Cmd",
-        "Env",
-        "Mounts",
-        "Type",
-        "Source",
-        "Target",
-        "TmpfsOptions",
-        "TaskTemplate",
-        "ContainerSpec",
-        "Image",
-        "Healthcheck",
-        "Test",
-        "Interval",
-        "Placement",
-        "Constraints",
-        "Mode",
-        "Replicated",
-        "Replicas",
-        "EndpointSpec",
-        "Ports",
-        "PublishedPort",
-        "TargetPort",
-        "Resources",
-        "Limits",
-        "NanoCPUs",
-        "UpdateConfig",
-        "Order",
-        "NetworkingConfig",
-        "EndpointsConfig",
-        "IPAMConfig",
-        "Ulimits",
-        "RestartPolicy",
-        "Name",
-        "Secrets",
-        "File",
-        "Mode",
-        "Tmpfs",
-    ]);
-    leaf.prop_recursive(5, 60, 6, move |inner| {
+    leaf.prop_recursive(2, 8, 3, |inner| {
         prop_oneof![
-            proptest::collection::vec(inner.clone(), 0..6).prop_map(Value::from),
-            proptest::collection::vec((keys.clone(), inner), 0..6).prop_map(|all| {
-                Value::Object(
-                    all.into_iter()
-                        .map(|(key, value)| (key.to_owned(), value))
-                        .collect(),
-                )
-            }),
+            vec(inner.clone(), 0..3).prop_map(Value::from),
+            vec((".{0,8}", inner), 0..3).prop_map(Value::from_iter),
         ]
+    })
+}
+
+/// A container with many settings.
+fn container() -> Value {
+    json!({
+        "Hostname": "h", "User": "5:6", "Tty": true, "Env": ["A=1"], "Cmd": ["sleep"], "Entrypoint": [""], "Image": "web",
+        "Labels": {"a": "b"}, "Volumes": {"/cache": {}}, "ExposedPorts": {"80/tcp": {}}, "StopTimeout": 3,
+        "Healthcheck": {"Test": ["CMD-SHELL", "true"], "Interval": 1_000_000_000_i64, "Retries": 2},
+        "HostConfig": {
+            "Binds": ["data:/data:ro", "/srv:/srv:rslave"], "NetworkMode": "app", "Memory": 1024, "CpuQuota": 50_000,
+            "CpuPeriod": 100_000, "PortBindings": {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "8080"}]},
+            "RestartPolicy": {"Name": "on-failure", "MaximumRetryCount": 2}, "Tmpfs": {"/tmp": "size=1m,mode=700"},
+            "SecurityOpt": ["no-new-privileges"], "ExtraHosts": ["db:10.0.0.9"], "PidsLimit": 9, "Dns": ["192.0.2.1"],
+            "Ulimits": [{"Name": "nofile", "Hard": -1, "Soft": 10}], "ShmSize": 4096,
+            "Mounts": [{"Type": "tmpfs", "Target": "/run", "TmpfsOptions": {"SizeBytes": 4096}}],
+        },
+        "NetworkingConfig": {"EndpointsConfig": {"app": {"Aliases": ["www"], "IPAMConfig": {"IPv4Address": "10.0.0.9"}}}},
+    })
+}
+
+/// The JSON pointers of a value and of all values in it.
+fn pointers(value: &Value, at: String, all: &mut Vec<String>) {
+    for (name, inner) in value.as_object().into_iter().flatten() {
+        pointers(inner, format!("{at}/{}", name.replace('/', "~1")), all);
+    }
+    for (index, inner) in value.as_array().into_iter().flatten().enumerate() {
+        pointers(inner, format!("{at}/{index}"), all);
+    }
+    all.push(at);
+}
+
+/// A valid request with a few values replaced, by one of the same type if a candidate has it.
+fn mutated(valid: Value) -> impl Strategy<Value = String> {
+    let mut places = Vec::new();
+    pointers(&valid, String::new(), &mut places);
+    let mutation = (proptest::sample::select(places), vec(any_json(), 1..8));
+    vec(mutation, 1..3).prop_map(move |mutations| {
+        let mut request = valid.clone();
+        for (place, candidates) in mutations {
+            if let Some(value) = request.pointer_mut(&place) {
+                let mut alike = candidates.iter();
+                let alike = alike.find(|it| discriminant(*it) == discriminant(value));
+                *value = alike.unwrap_or(&candidates[0]).clone();
+            }
+        }
+        request.to_string()
     })
 }
 
@@ -217,20 +224,36 @@ fn config() -> ProptestConfig {
     }
 }
 
-proptest! {
-    #![proptest_config(config())]
-
-    #[test]
-    fn whatever_clients_send_is_read_or_refused(sent in any_json(), filters in any_json()) {
-        let text = sent.to_string();
-        if let Ok(spec) = read::<ServiceSpec>(text.as_bytes()) && let Ok(wire) = spec.wire(None) {
-            ServiceSpec::show(&wire, &Names::default());
+#[test]
+fn whatever_clients_send_is_read_or_refused() {
+    let current: ServiceSpec = read(service().to_string().as_bytes()).unwrap();
+    let current = current.wire(None).unwrap();
+    let (services, containers) = (Cell::new(0), Cell::new(0));
+    let filters = json!({"name": {"web": true}, "label": ["a=b"]});
+    let requests = (mutated(service()), mutated(container()), mutated(filters));
+    let run = TestRunner::new(config()).run(&requests, |(service, container, filters)| {
+        if let Ok(spec) = read::<ServiceSpec>(service.as_bytes())
+            && let Ok(wire) = spec.wire(None)
+        {
+            services.set(services.get() + 1);
+            drop(spec.apply_to(&current, None));
+            // A client that sends back what it has read changes nothing.
+            let shown = ServiceSpec::show(&wire, &Names::default());
+            prop_assert_eq!(json!(shown.apply_to(&wire, None).unwrap()), json!(wire));
         }
-        if let Ok(container) = read::<crate::container::Create>(text.as_bytes()) {
-            // A container that cannot be has an error.
-            drop(container.wire(None));
-        }
-        let filters = filters.to_string();
-        drop(crate::query::Parameters::of(&[("filters", &filters)]).filters(&["name"]));
+        let container = read::<crate::container::Create>(container.as_bytes());
+        let is_accepted = container.is_ok_and(|it| it.wire(None).is_ok());
+        containers.set(containers.get() + u32::from(is_accepted));
+        drop(crate::query::Parameters::of(&[("filters", &filters)]).filters(&["label", "name"]));
+        Ok(())
+    });
+    run.unwrap();
+    // Both outcomes are common, so the checks behind the first one are reached.
+    let cases = config().cases;
+    for accepted in [services.get(), containers.get()] {
+        assert!(
+            (cases / 10..cases * 9 / 10).contains(&accepted),
+            "{accepted}"
+        );
     }
 }

@@ -1,0 +1,162 @@
+//! Updates by difference. A client reads a spec, changes some fields and sends all of it back, but Docker's form cannot express
+//! every setting of netd. So only the fields in which its spec differs from the one that it has read are applied.
+
+use api::cluster as wire;
+use serde_json::{Value, json};
+
+use super::{AFFINITY, ServiceSpec};
+use crate::error::{Error, Result};
+use crate::names::Names;
+
+impl ServiceSpec {
+    /// `current` with the changes that this spec asks for.
+    pub(crate) fn apply_to(
+        &self,
+        current: &wire::ServiceSpec,
+        login: Option<wire::RegistryLogin>,
+    ) -> Result<wire::ServiceSpec> {
+        let sent = self.wire(login)?;
+        // Without IDs, references to other objects count as changed; their translation loses nothing.
+        let mut shown = Self::show(current, &Names::default());
+        // netctl accepts two things that Docker's form does not: a command of the host, and any text in this label.
+        if current.task.container.is_none() {
+            "<none>".clone_into(&mut shown.task_template.container_spec.image);
+        }
+        let labels = &mut shown.labels;
+        labels.retain(|name, text| name != AFFINITY || text.parse::<u32>().is_ok());
+        let merged = merge(&json!(current), &json!(shown.wire(None)?), json!(sent));
+        let merged = serde_json::from_value(merged);
+        let mut merged: wire::ServiceSpec =
+            merged.map_err(|error| Error::invalid(error.to_string()))?;
+        for port in &mut merged.ports {
+            inherit(port, &current.ports);
+        }
+        Ok(merged)
+    }
+}
+
+/// `current`, except where `sent` differs from `shown`, which is `current` after its translation to Docker's form and back.
+fn merge(current: &Value, shown: &Value, sent: Value) -> Value {
+    match (current, shown, sent) {
+        (_, _, sent) if sent == *shown => current.clone(),
+        (Value::Object(current), Value::Object(shown), Value::Object(sent)) => {
+            let mut merged = current.clone();
+            merged.retain(|name, _| !shown.contains_key(name));
+            for (name, sent) in sent {
+                match (current.get(&name), shown.get(&name)) {
+                    (Some(current), Some(shown)) => {
+                        merged.insert(name, merge(current, shown, sent))
+                    }
+                    (None, Some(shown)) if *shown == sent => None,
+                    _ => merged.insert(name, sent),
+                };
+            }
+            merged.into()
+        }
+        // Objects keep their order in the translation. Texts may not: managers normalise constraints.
+        (Value::Array(current), Value::Array(shown), Value::Array(sent))
+            if current.len() == shown.len() =>
+        {
+            let mut known: Vec<_> = shown.iter().zip(current).collect();
+            let element = |sent: Value| {
+                let same = known
+                    .iter()
+                    .position(|(it, _)| it.is_object() && **it == sent);
+                same.map_or(sent, |index| known.remove(index).1.clone())
+            };
+            sent.into_iter().map(element).collect()
+        }
+        (_, _, sent) => sent,
+    }
+}
+
+/// A port that gets another number stays the same port: above all it keeps its list of allowed clients.
+fn inherit(port: &mut wire::Publish, current: &[wire::Publish]) {
+    if current.contains(port) {
+        return;
+    }
+    let key = |it: &wire::Publish| (it.target, it.protocol, it.mode);
+    let alike = current.iter().filter(|it| key(it) == key(port));
+    if let Some(known) = alike.max_by_key(|it| (it.port == port.port, !it.from.is_empty())) {
+        *port = wire::Publish {
+            port: port.port,
+            ..known.clone()
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::json::read;
+
+    /// A service with settings that Docker's form cannot express.
+    fn current() -> wire::ServiceSpec {
+        let publish = |port, from: &[&str]| wire::Publish {
+            port: Some(port),
+            target: 80,
+            protocol: api::Protocol::Tcp,
+            mode: api::PortMode::Ingress,
+            algorithm: None,
+            affinity: 0,
+            direct_return: false,
+            from: from.iter().map(|it| (*it).to_owned()).collect(),
+        };
+        let mut spec = wire::ServiceSpec {
+            ports: vec![publish(79, &[]), publish(80, &["192.0.2.0/24"])],
+            algorithm: Some("lc".to_owned()),
+            affinity: 5,
+            labels: [("a".to_owned(), "1".to_owned())].into(),
+            ..wire::ServiceSpec::default()
+        };
+        spec.task.environment = vec!["A=1".to_owned()];
+        spec.task.container = Some(wire::Container {
+            image: "web".to_owned(),
+            entrypoint: Some(Vec::new()),
+            privileged: true,
+            apparmor: "own".to_owned(),
+            log_options: [("max-size".to_owned(), "1m".to_owned())].into(),
+            ..wire::Container::default()
+        });
+        spec
+    }
+
+    fn updated(change: impl FnOnce(&mut Value)) -> wire::ServiceSpec {
+        let mut shown = json!(ServiceSpec::show(&current(), &Names::default()));
+        change(&mut shown);
+        let sent: ServiceSpec = read(shown.to_string().as_bytes()).unwrap();
+        sent.apply_to(&current(), None).unwrap()
+    }
+
+    #[test]
+    fn scaling_changes_nothing_else() {
+        let scaled = updated(|it| it["Mode"]["Replicated"]["Replicas"] = json!(7));
+        let mode = wire::Mode::Replicated { replicas: 7 };
+        assert_eq!(scaled, wire::ServiceSpec { mode, ..current() });
+    }
+
+    #[test]
+    fn changed_and_removed_settings_are_applied() {
+        let changed = updated(|it| {
+            it["Labels"] = json!({AFFINITY: "9"});
+            it["TaskTemplate"]["ContainerSpec"] = json!({"Image": "web", "Command": ["sh"]});
+            it["TaskTemplate"]["LogDriver"] = Value::Null;
+        });
+        let mut expected = current();
+        expected.labels = [(AFFINITY.to_owned(), "9".to_owned())].into();
+        expected.affinity = 9;
+        expected.task.environment.clear();
+        let container = expected.task.container.as_mut().unwrap();
+        container.entrypoint = Some(vec!["sh".to_owned()]);
+        container.log_options.clear();
+        assert_eq!(changed, expected);
+    }
+
+    #[test]
+    fn a_port_with_another_number_keeps_its_allowed_clients() {
+        let moved = updated(|it| it["EndpointSpec"]["Ports"][1]["PublishedPort"] = json!(81));
+        let mut expected = current();
+        expected.ports[1].port = Some(81);
+        assert_eq!(moved, expected);
+    }
+}
