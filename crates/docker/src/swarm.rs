@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::json::Body;
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::spec::{Labels, word};
+use crate::spec::{Labels, millis, nanos, word};
 
 const OWN_CA: &str = "netd makes the key of its CA itself: for another CA use \"docker swarm ca --rotate --ca-cert FILE --external-ca SERVER\"";
 const SECOND: u64 = 1_000_000_000;
@@ -51,6 +51,7 @@ pub(crate) struct Join {
 pub(crate) struct Spec {
     labels: Option<Labels>,
     orchestration: Orchestration,
+    dispatcher: Dispatcher,
     #[serde(rename = "CAConfig")]
     ca_config: CaConfig,
     encryption_config: EncryptionConfig,
@@ -112,13 +113,22 @@ pub(crate) struct Unlock {
     unlock_key: String,
 }
 
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Dispatcher {
+    /// Nanoseconds; 0 changes nothing.
+    heartbeat_period: i64,
+}
+
 impl Spec {
     fn wire(self) -> ClusterSpec {
+        let heartbeat = self.dispatcher.heartbeat_period;
         let expiry = self.ca_config.node_cert_expiry;
         ClusterSpec {
             labels: self.labels,
             task_history: self.orchestration.task_history_retention_limit,
             certificate_validity: (expiry != 0).then_some(expiry / SECOND),
+            heartbeat_ms: (heartbeat != 0).then(|| millis(heartbeat)),
             autolock: self.encryption_config.auto_lock_managers,
             ..ClusterSpec::default()
         }
@@ -283,7 +293,7 @@ pub(crate) fn describe(cluster: &Cluster, tls: &Value) -> Value {
             "Orchestration": {"TaskHistoryRetentionLimit": spec.task_history},
             "Raft": {"SnapshotInterval": 10000, "KeepOldSnapshots": 0, "LogEntriesForSlowFollowers": 500,
                 "ElectionTick": 10, "HeartbeatTick": 1},
-            "Dispatcher": {"HeartbeatPeriod": 5 * SECOND},
+            "Dispatcher": {"HeartbeatPeriod": nanos(spec.heartbeat_ms.unwrap_or(5_000))},
             "CAConfig": {"NodeCertExpiry": spec.certificate_validity.unwrap_or_default() * SECOND},
             "TaskDefaults": {},
             "EncryptionConfig": {"AutoLockManagers": spec.autolock},

@@ -9,7 +9,7 @@ use ipnetwork::IpNetwork;
 
 use super::FormatArg;
 use super::managed::Detach;
-use super::value::{Pair, label, seconds, signing_server};
+use super::value::{Pair, label, millis, seconds, signing_server};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterVerb {
@@ -159,6 +159,9 @@ pub(crate) struct Common {
     /// Validity period of node certificates, such as 720h; at least 1h [default: 2160h]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub(crate) cert_expiry: Option<u64>,
+    /// Time between two heartbeats of a node [default: 5s]
+    #[arg(long, value_name = "TIME", value_parser = millis)]
+    pub(crate) dispatcher_heartbeat: Option<u64>,
     /// Encrypt the managers' state on disk, and require the unlock key after a restart
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) autolock: Option<bool>,

@@ -33,6 +33,7 @@ impl Shown for Membership {
                     data_path_port: Some(4789),
                     autolock: Some(false),
                     encrypted: Some(false),
+                    heartbeat_ms: None,
                 },
                 nodes: 5,
                 managers: 3,

@@ -126,6 +126,7 @@ fn spec(common: Common) -> ClusterSpec {
         labels: (!labels.is_empty()).then_some(labels),
         task_history: common.task_history_limit,
         certificate_validity: common.cert_expiry,
+        heartbeat_ms: common.dispatcher_heartbeat,
         autolock: common.autolock,
         encrypted: common.encrypted,
         ..ClusterSpec::default()

@@ -304,6 +304,9 @@ fn cluster(manager: &Manager) -> Option<Cluster> {
             data_path_port: Some(spec.data_path_port.get()),
             autolock: Some(spec.autolock),
             encrypted: Some(spec.encrypted),
+            // Clients before 0.9 refuse the field.
+            heartbeat_ms: (spec.heartbeat != spec::ClusterSpec::default().heartbeat)
+                .then(|| u64::try_from(spec.heartbeat.as_millis()).unwrap_or(u64::MAX)),
         },
         nodes: nodes.count() as u64,
         managers: state
@@ -336,7 +339,9 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
         data_path_port,
         autolock,
         encrypted,
+        heartbeat_ms,
     } = wanted;
+    spec.heartbeat = heartbeat_ms.map_or(spec.heartbeat, Duration::from_millis);
     spec.encrypted = encrypted.unwrap_or(spec.encrypted);
     spec.autolock = autolock.unwrap_or(spec.autolock);
     spec.labels = labels.unwrap_or(spec.labels);
