@@ -77,15 +77,21 @@ impl Row for Vip {
     ];
 
     fn cells(&self, width: Width) -> Vec<String> {
+        let addresses = if is_published_only(self) {
+            "node addresses".to_owned()
+        } else {
+            cell::list(&self.addresses)
+        };
+        let all = [&self.backends[..], &self.published].concat();
         vec![
             self.id.clone(),
             self.service.clone(),
             self.network.clone(),
-            cell::list(&self.addresses),
-            cell::shorten(ports(&self.ports), width),
-            self.algorithm.clone(),
-            endpoints(&self.backends).to_string(),
-            cell::optional(active(&self.backends)),
+            addresses,
+            cell::shorten(ports(self), width),
+            algorithms(self),
+            endpoints(&all).to_string(),
+            cell::optional(active(&all)),
         ]
     }
 
@@ -101,8 +107,8 @@ pub(crate) fn describe(vip: &Vip) -> Vec<String> {
         format!("Service:\t{}", vip.service),
         format!("Network:\t{}", vip.network),
         format!("Addresses:\t{}", cell::list(&vip.addresses)),
-        format!("Ports:\t{}", ports(&vip.ports)),
-        format!("Algorithm:\t{}", vip.algorithm),
+        format!("Ports:\t{}", ports(vip)),
+        format!("Algorithm:\t{}", algorithms(vip)),
         format!("Affinity:\t{}", cell::seconds(vip.affinity)),
     ]);
     if !vip.backends.is_empty() {
@@ -158,14 +164,33 @@ fn backend(backend: &Backend) -> String {
     cells.join("\t")
 }
 
-fn ports(ports: &[VipPort]) -> String {
-    if ports.is_empty() {
-        return "all".to_owned();
+/// Whether the service has no VIP, and is reached by its published ports.
+fn is_published_only(vip: &Vip) -> bool {
+    vip.addresses.is_empty() && !vip.published_ports.is_empty()
+}
+
+fn algorithms(vip: &Vip) -> String {
+    if !is_published_only(vip) {
+        return vip.algorithm.clone();
     }
-    let ports: Vec<_> = ports
+    let all: BTreeSet<_> = vip
+        .published_ports
         .iter()
-        .map(|port| format!("{}->{}/{}", port.port, port.target, port.protocol))
+        .map(|it| &*it.algorithm)
         .collect();
+    Vec::from_iter(all).join(", ")
+}
+
+fn ports(vip: &Vip) -> String {
+    let ports: Vec<_> = if is_published_only(vip) {
+        let published = vip.published_ports.iter();
+        published.map(|port| format!("*:{}", port.id)).collect()
+    } else if vip.ports.is_empty() {
+        return "all".to_owned();
+    } else {
+        let text = |port: &VipPort| format!("{}->{}/{}", port.port, port.target, port.protocol);
+        vip.ports.iter().map(text).collect()
+    };
     ports.join(", ")
 }
 
@@ -193,6 +218,15 @@ mod tests {
         vip.addresses.clear();
         assert!(!refuses(&vip));
         assert!(describe(&vip).contains(&"Backends of published ports:".to_owned()));
+    }
+
+    #[test]
+    fn a_service_without_a_network_is_listed_with_its_published_ports() {
+        let mut vip = Vip::example();
+        vip.published = std::mem::take(&mut vip.backends);
+        vip.addresses.clear();
+        let cells = vip.cells(Width::Full);
+        assert_eq!(cells[3..], ["node addresses", "*:8080/tcp", "mh", "1", "1"]);
     }
 
     #[test]
