@@ -18,7 +18,7 @@ pub struct Probe {
     /// Where its socket was led before anything was sent: `10.0.1.12:8080`; empty when it was not.
     pub led: String,
     /// Whether it was answered without leaving its sender's namespace, where no program sees it: the
-    /// sender has dialled itself, or its socket was led to it.
+    /// sender has dialled itself, or its socket was redirected to it.
     pub stayed: bool,
     /// What the programs have noted, in order of time.
     pub sightings: Vec<Sighting>,

@@ -62,8 +62,8 @@ pub(crate) async fn ping(State(engine): State<Engine>) -> Response {
     response
 }
 
-pub(crate) async fn version(State(engine): State<Engine>) -> Result<Json<Value>> {
-    let status = engine.client.status().await?;
+pub(crate) async fn version() -> Json<Value> {
+    let own = env!("CARGO_PKG_VERSION");
     let host = uname();
     let kernel = host.release().to_string_lossy();
     let (newest, oldest) = (version_text(NEWEST), "1.24");
@@ -72,11 +72,11 @@ pub(crate) async fn version(State(engine): State<Engine>) -> Result<Json<Value>>
         "ApiVersion": newest, "MinAPIVersion": oldest, "Os": "linux", "Arch": architecture, "KernelVersion": kernel,
         "Experimental": "false", "GitCommit": "", "GoVersion": "", "BuildTime": "",
     });
-    Ok(Json(json!({
-        "Platform": {"Name": format!("netd {}", status.version)},
+    Json(json!({
+        "Platform": {"Name": format!("netd {own}")},
         "Components": [
             {"Name": "Engine", "Version": RELEASE, "Details": details},
-            {"Name": "netd", "Version": status.version, "Details": {}},
+            {"Name": "netd", "Version": own, "Details": {}},
         ],
         "Version": RELEASE,
         "ApiVersion": newest,
@@ -87,7 +87,7 @@ pub(crate) async fn version(State(engine): State<Engine>) -> Result<Json<Value>>
         "Arch": architecture,
         "KernelVersion": kernel,
         "BuildTime": "",
-    })))
+    }))
 }
 
 /// The processor in Go's words.
@@ -170,7 +170,7 @@ pub(crate) async fn info(
 
 async fn swarm(engine: &Engine, status: &api::Status) -> Result<Value> {
     let Ok(membership) = engine.client.membership().await else {
-        // A file says what this node has.
+        // This node uses a topology file.
         return Ok(
             json!({"NodeID": "", "NodeAddr": "", "LocalNodeState": "inactive", "ControlAvailable": false, "Error": "",
             "RemoteManagers": null}),

@@ -69,6 +69,8 @@ fn own(state: &agent::State) -> Vec<Finding> {
             failed(&it.code, "", it.message.clone(), advice)
         })
         .collect();
+    findings
+        .extend(status::rejections(state).map(|it| failed(&it.code, "", it.message, it.needed)));
     let file = state.load.file.display().to_string();
     findings.extend(state.load.errors.iter().map(|error| {
         let advice = "correct the file; what was in force before stays so";

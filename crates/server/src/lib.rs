@@ -25,6 +25,7 @@ mod names;
 mod network;
 mod port;
 mod probe;
+mod readings;
 mod refusal;
 mod server;
 mod share;
@@ -50,8 +51,12 @@ use axum::routing::{get, post};
 
 fn router(agent: Handle) -> Router {
     let one = |collection: &str| format!("{collection}/{{name}}");
+    let readings = readings::Readings::start(&agent.live);
     Router::new()
-        .route(path::STATUS, get(status::show))
+        .route(
+            path::STATUS,
+            get(move |agent| status::show(agent, readings)),
+        )
         .route(
             path::NETWORKS,
             get(network::list).post(managed::network::create),

@@ -55,7 +55,7 @@ pub(super) enum Refusal {
     )]
     NoCluster,
     /// Files configure this node.
-    #[error("a file says what this node has: start netd without one to have managers do so")]
+    #[error("this node uses a topology file: restart netd without it to join a cluster")]
     Unmanaged,
     /// The node is not where it was to be.
     #[error(transparent)]

@@ -7,12 +7,13 @@ use axum::extract::State;
 
 use super::encryption;
 use crate::Handle;
+use crate::readings::{Kernel, Readings};
 use node::agent::{self, Attached, Unanswered};
 
 /// Always returns a status: values that the kernel does not provide are omitted, and listed.
-pub(super) async fn show(State(agent): State<Handle>) -> Json<Status> {
+pub(super) async fn show(State(agent): State<Handle>, readings: Readings) -> Json<Status> {
+    let kernel = readings.latest().await;
     let state = agent.state.borrow().clone();
-    let kernel = Kernel::ask(&agent).await;
     let (kernel, silence) = match kernel {
         Ok(kernel) => (kernel, None),
         Err(error) => (Kernel::default(), Some(error)),
@@ -46,6 +47,7 @@ pub(super) async fn show(State(agent): State<Handle>) -> Json<Status> {
         topology: topology(&state.load),
         problems: problems(&state, silence)
             .into_iter()
+            .chain(rejections(&state))
             .chain(membership(&agent))
             .collect(),
         audit: audit(&state.audit),
@@ -58,25 +60,6 @@ fn mode(agent: &Handle) -> &'static str {
         (Some(_), _) => "managed",
         (None, Some(_)) => "gossip",
         (None, None) => "static",
-    }
-}
-
-/// Status read from the kernel.
-#[derive(Default)]
-struct Kernel {
-    attached: Attached,
-    flows: u64,
-    drops: u64,
-}
-
-impl Kernel {
-    async fn ask(agent: &Handle) -> Result<Self, Unanswered> {
-        let drops = agent.live.drops().await?;
-        Ok(Self {
-            attached: agent.live.attached().await?,
-            flows: agent.live.flow_count().await? as u64,
-            drops: drops.iter().map(|drop| drop.count).sum(),
-        })
     }
 }
 
@@ -160,7 +143,16 @@ fn problems(state: &agent::State, silence: Option<Unanswered>) -> Vec<Problem> {
     problems
 }
 
-/// What keeps this node from its work in a cluster. The data plane may be ready nevertheless.
+/// Objects that have failed alone: the node is ready for all others.
+pub(super) fn rejections(state: &agent::State) -> impl Iterator<Item = Problem> {
+    state.rejections.iter().map(|rejection| Problem {
+        code: "rejected".to_owned(),
+        message: rejection.to_string(),
+        needed: format!("change or remove {}", rejection.object),
+    })
+}
+
+/// Anything that keeps this node from its work in a cluster. The data plane may be ready nevertheless.
 pub(super) fn membership(agent: &Handle) -> Option<Problem> {
     Some(Problem {
         code: "membership".to_owned(),

@@ -2,6 +2,7 @@
 
 mod managed;
 mod node;
+mod status;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -585,5 +586,8 @@ async fn a_nodes_own_process_is_traced_from_the_other_node_on() {
     assert_eq!(here.id, "tcp 192.0.2.12:40000 -> 192.0.2.11:8080");
     let own = node.client.trace(&ask("n1", "web:8080")).await.unwrap_err();
     let text = own.to_string();
-    assert!(text.contains("led to a backend by its socket"), "{text}");
+    assert!(
+        text.contains("redirected to a backend at connect()"),
+        "{text}"
+    );
 }

@@ -110,7 +110,7 @@ impl<'a> PathFormatter<'a> {
         let sockets = is_vip.then(|| Step {
             table: "sockets".to_owned(),
             key: packet.destination.to_string(),
-            found: "a process that dials a VIP is led to a backend before it sends; what follows \
+            found: "a process that dials a VIP is redirected to a backend before it sends; what follows \
                     is for a packet that bears the VIP"
                 .to_owned(),
         });

@@ -110,7 +110,7 @@ fn describe_probe(probe: &Probe, is_explained: bool) -> Vec<String> {
     let sent = &probe.sent;
     let mut lines = vec![format!("sent by {}: {}", sent.node, sent.packet)];
     if !probe.led.is_empty() {
-        lines.push(format!("  its socket was led to {} before that", probe.led));
+        lines.push(format!("  connect() was redirected to {}", probe.led));
     }
     let rows: Vec<_> = shown(&probe.sightings)
         .map(|it| describe_sighting(it, sent.time_us))

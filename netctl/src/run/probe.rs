@@ -163,7 +163,9 @@ async fn compare(
     };
     if !led.is_empty() && !trace.hops.is_empty() {
         if !trace.hops.iter().any(|hop| hop.destination == led) {
-            differences.push(format!("its socket was led to {led}, another backend"));
+            differences.push(format!(
+                "connect() was redirected to {led}, another backend"
+            ));
         }
         // The packet sent differs from the one that was explained.
         let direct = TraceQuestion {
@@ -215,7 +217,7 @@ fn led(seen: &Seen) -> String {
     }
 }
 
-/// Whether it was answered where it was sent: whose socket is led to its own task meets no program.
+/// Whether it was answered where it was sent: a socket that is redirected to its own task meets no program.
 fn has_stayed(seen: &Seen) -> bool {
     let is_answered = !matches!(seen.sent.answer, ProbeAnswer::Silence | ProbeAnswer::Failed);
     is_answered && seen.sightings.is_empty() && seen.nodes.contains(&seen.sent.node)

@@ -126,6 +126,8 @@ pub(super) struct Node {
     dir: TempDir,
     pub(super) client: Client,
     state: watch::Sender<Arc<State>>,
+    /// The agent answers nothing while this is locked.
+    pub(super) busy: Arc<tokio::sync::Mutex<()>>,
     pub(super) stop: Option<oneshot::Sender<()>>,
     pub(super) serving: tokio::task::JoinHandle<()>,
 }
@@ -140,7 +142,8 @@ impl Node {
         let (state, current) = watch::channel(Arc::new(state(dir.path())));
         let (live, questions) = Live::new(4);
         let topology = current.borrow().topology.clone().unwrap();
-        tokio::spawn(answer(questions, kernel, topology));
+        let busy = Arc::default();
+        tokio::spawn(answer(questions, kernel, topology, Arc::clone(&busy)));
         let socket = dir.path().join("netd.sock");
         let server = Server::bind(&socket).unwrap();
         let agent = Handle::from(Parts {
@@ -167,6 +170,7 @@ impl Node {
             dir,
             client: Client::new(socket),
             state,
+            busy,
             stop: Some(stop),
             serving,
         }
@@ -228,8 +232,10 @@ async fn answer(
     mut questions: mpsc::Receiver<Question>,
     kernel: Kernel,
     topology: Arc<model::Topology>,
+    busy: Arc<tokio::sync::Mutex<()>>,
 ) {
     while let Some(question) = questions.recv().await {
+        drop(busy.lock().await);
         let silent = || Unanswered::Dataplane("no bpf here".to_owned());
         let works = matches!(kernel, Kernel::Answers);
         // The asker may have gone.

@@ -150,7 +150,7 @@ fn by_node(
     let mut nodes = snapshot.topology.nodes.iter();
     match nodes.find(|(_, it)| it.address == target) {
         Some((there, _)) if there == name => Err(Refusal::Unusable(format!(
-            "a process of {name} that dials {name} is led to a backend by its socket, before it sends"
+            "a process of {name} that dials {name} is redirected to a backend at connect(), before it sends"
         ))),
         Some((there, _)) if *there == snapshot.state.node => {
             Ok(Start::Here(TraceOrigin::Outside, packet))
