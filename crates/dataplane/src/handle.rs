@@ -556,4 +556,4 @@ fn list(problems: &[Problem]) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

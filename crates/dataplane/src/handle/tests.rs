@@ -26,7 +26,7 @@ use crate::kernel::testing::Namespace;
 const NET: NetId = NetId(4097);
 const INGRESS: NetId = NetId(4096);
 
-fn settings(directory: &Path) -> Settings {
+pub(crate) fn settings(directory: &Path) -> Settings {
     Settings {
         instance: format!("test-{}", std::process::id()),
         bpffs: directory.join("bpf"),

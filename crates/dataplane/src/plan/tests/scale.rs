@@ -3,7 +3,10 @@
 use super::super::model::PICKS;
 use super::super::truncated;
 use super::*;
+use crate::Dataplane;
 use crate::doctor::MapUsage;
+use crate::handle::tests::settings;
+use crate::kernel::testing::in_node;
 use crate::lower::admission::Admission;
 use crate::rejection::{Object, Rejections};
 
@@ -86,6 +89,20 @@ fn tables_are_shortened_only_beyond_the_budget() {
     assert_eq!(written(&cluster(40, 9, 1, 1)), [12_809; 40]);
     assert_eq!(written(&cluster(2000, 10, 1, 1)), [251; 2000]);
     assert_eq!(written(&cluster(1, 3, 10_000, 10_000)), [0; 0], "inline");
+}
+
+#[test]
+fn large_states_fit_the_kernel_and_lose_a_backend_by_an_edit() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        for mut desired in [cluster(2000, 10, 1, 1), cluster(1, 1000, 100, 1)] {
+            dataplane.apply(&desired).await.unwrap();
+            desired.backends.get_mut(&1).unwrap().is_draining = true;
+            assert!(!dataplane.apply(&desired).await.unwrap().audited);
+            assert_eq!(dataplane.audit(&desired).await.unwrap().changes, 0);
+            assert_eq!(dataplane.status().problems, []);
+        }
+    });
 }
 
 #[test]
