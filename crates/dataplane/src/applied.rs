@@ -12,9 +12,9 @@ use crate::edit::Edit;
 use crate::handle::{ApplyError, Dataplane, Report};
 use crate::kernel_state::{KernelState, LinkName};
 use crate::lower::{self, Facts};
+use crate::plan::rejection;
 use crate::plan::{self, Change, Observed, TableChange};
 use crate::problem::Problem;
-use crate::rejection;
 use crate::slice::{self, References};
 use crate::tables::{FrontendKey, TableLocation};
 

@@ -6,7 +6,6 @@
 mod allocator;
 mod limits;
 mod maglev;
-mod previous;
 mod weighted;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -16,7 +15,6 @@ use abi::Algorithm;
 
 pub(crate) use allocator::RangeAllocator;
 pub(crate) use limits::{Limits, limits};
-pub(crate) use previous::PreviousTables;
 
 /// Minimum length of a table for source or destination hashing, as in IPVS (`IP_VS_SH_TAB_SIZE`).
 const HASH_LENGTH: usize = 256;

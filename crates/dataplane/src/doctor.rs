@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-pub use self::tables::MapUsage;
 use crate::applied::Applied;
 use crate::desired::Desired;
 use crate::handle::Dataplane;
@@ -22,6 +21,7 @@ use crate::kernel::tunnel_ping::PingTarget;
 use crate::lower::encryption::OverlayMtu;
 use crate::lower::{Facts, Underlay};
 use crate::ports::PortClaims;
+use crate::tables::MapUsage;
 
 /// Result of one check for one object.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,9 +11,8 @@ use abi::hash::murmur3_32;
 
 use crate::applied::Applied;
 use crate::apply::{Executor, Outcome};
-use crate::backend_table::{self, PreviousTables};
+use crate::backend_table;
 use crate::desired::Desired;
-use crate::doctor::MapUsage;
 use crate::host;
 use crate::kernel::bpf::{
     self, AttachMethod, LoadDrift, LoadError, LoadOptions, Maps, Pins, Programs, Samples,
@@ -30,14 +29,14 @@ use crate::lower::{self, Facts};
 use crate::names::Names;
 use crate::next_hops::NextHopCache;
 use crate::observe::{self, Node, Nodes, Sources};
+use crate::plan::rejection::{self, Rejections};
 use crate::plan::{Change, Observed, TableChange, plan};
 use crate::problem::{Problem, ProblemCode};
 use crate::record::Record;
-use crate::rejection::{self, Rejections};
 use crate::repair;
 use crate::resolver;
 use crate::status::Status;
-use crate::tables::{FrontendKey, TableLocation};
+use crate::tables::{FrontendKey, MapUsage, PreviousTables, TableLocation};
 use crate::tampering::{Expected, Tampering, Watched};
 use crate::watch::Events;
 

@@ -6,6 +6,7 @@
 //! backends. Obsolete objects are removed in reverse order.
 
 mod links;
+pub(crate) mod rejection;
 mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -201,21 +202,6 @@ pub(crate) fn plan_tables(wanted: &Tables, observed: &Observed) -> Vec<Change> {
     let tables = tables::plan(wanted, observed);
     let all = tables.put.into_iter().chain(tables.publish);
     all.chain(tables.remove).map(Change::Table).collect()
-}
-
-/// The frontends, with their services, that `changes` give a shorter backend table than `wanted`
-/// for lack of room.
-pub(crate) fn truncated(wanted: &Tables, changes: &[Change]) -> Vec<(FrontendKey, u32)> {
-    let mut truncated = Vec::new();
-    for change in changes {
-        if let Change::Table(TableChange::PutFrontends(frontends)) = change {
-            let short = frontends.iter().filter(|(key, value)| {
-                (value.table_length as usize) < wanted.frontends[key].backend_table.len()
-            });
-            truncated.extend(short.map(|(key, value)| (*key, value.id)));
-        }
-    }
-    truncated
 }
 
 #[cfg(test)]

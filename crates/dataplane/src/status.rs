@@ -13,9 +13,9 @@ use crate::kernel::{bpf, requirements};
 use crate::kernel_state::{Program, SocketHook};
 use crate::lower::encryption::OverlayMtu;
 use crate::lower::{self, Facts, Underlay, direct_return, encapsulation};
+use crate::plan::rejection::Object;
 use crate::ports;
 use crate::problem::Problem;
-use crate::rejection::Object;
 use crate::watch::link_name;
 
 /// Status of the data plane.

@@ -3,6 +3,8 @@
 //! They refer to interfaces by name, since indexes are assigned on creation and change when an
 //! interface is recreated.
 
+mod previous;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use abi::{
@@ -12,6 +14,19 @@ use abi::{
 
 use crate::backend_table::BackendTable;
 use crate::kernel_state::LinkName;
+
+pub(crate) use previous::PreviousTables;
+
+/// Usage of one eBPF map.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MapUsage {
+    /// The map's name, lowercase.
+    pub name: &'static str,
+    /// Entries.
+    pub used: u64,
+    /// Maximum number of entries.
+    pub capacity: u64,
+}
 
 /// Contents of the maps, except flows and counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

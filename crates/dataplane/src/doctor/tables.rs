@@ -9,18 +9,7 @@ use super::host::NEARLY_FULL;
 use super::{CheckInput, Finding};
 use crate::kernel::bpf::{LinkNames, Maps, TableError};
 use crate::problem::{Problem, ProblemCode};
-use crate::tables::{FrontendKey, TableLocation, Tables};
-
-/// Usage of one eBPF map.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MapUsage {
-    /// The map's name, lowercase.
-    pub name: &'static str,
-    /// Entries.
-    pub used: u64,
-    /// Maximum number of entries.
-    pub capacity: u64,
-}
+use crate::tables::{FrontendKey, MapUsage, TableLocation, Tables};
 
 /// Effect of a full map, and the remedy.
 const WHEN_FULL: [(&str, &str, &str); 11] = [

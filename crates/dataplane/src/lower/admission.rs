@@ -13,12 +13,11 @@ use abi::{Address, EndpointKey, NetId};
 use super::pairs;
 use super::tables::{allowed, published_key, service_key, unresolved};
 use crate::desired::{Desired, Location, Service};
-use crate::doctor::MapUsage;
 use crate::kernel_state::LinkName;
 use crate::names::Names;
+use crate::plan::rejection::{Object, Rejections, explain, frontend_name, full};
 use crate::problem::Problem;
-use crate::rejection::{Object, Rejections, explain, frontend_name, full};
-use crate::tables::{FrontendKey, LinkRef, Tables};
+use crate::tables::{FrontendKey, LinkRef, MapUsage, Tables};
 
 /// The state of the node that decides on admission.
 pub(crate) struct Admission<'a> {

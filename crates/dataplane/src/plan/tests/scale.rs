@@ -1,14 +1,13 @@
 //! Large states: shared and shortened backend tables, and full maps.
 
 use super::super::model::PICKS;
-use super::super::truncated;
 use super::*;
 use crate::Dataplane;
-use crate::doctor::MapUsage;
 use crate::handle::tests::settings;
 use crate::kernel::testing::in_node;
 use crate::lower::admission::Admission;
-use crate::rejection::{Object, Rejections};
+use crate::plan::rejection::{Object, Rejections, truncated};
+use crate::tables::MapUsage;
 
 /// Services with published ports and tasks on another node. The ports of a service lead to
 /// `targets` target ports, each with its own backends.
@@ -68,7 +67,7 @@ fn written(desired: &Desired) -> Vec<usize> {
     };
     let wanted = state(desired, &node());
     let changes = plan(&wanted, &observed);
-    assert_eq!(truncated(&wanted.tables, &changes), []);
+    assert_eq!(truncated(&wanted.tables, &changes, 0), Rejections::new());
     let mut lengths = Vec::new();
     for change in changes {
         if let Change::Table(TableChange::WriteBackendTables(tables)) = change {
@@ -132,7 +131,7 @@ fn full_array_does_not_block_the_removal_of_a_backend() {
         let mut observed = model.observe();
         observed.quarantine.push(0..PICKS - free);
         let changes = plan(&wanted, &observed);
-        assert_eq!(truncated(&wanted.tables, &changes).len(), 1);
+        assert_eq!(truncated(&wanted.tables, &changes, PICKS).len(), 1);
         changes.iter().for_each(|change| model.apply(change));
         let reached = model.observe().kernel_state.tables;
         assert_eq!(reached.backends, wanted.tables.backends);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::tables::{FrontendKey, TableLocation};
+use super::{FrontendKey, TableLocation};
 
 /// Minimum retention of a replaced table.
 const RETENTION: Duration = Duration::from_secs(30);

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use abi::NetId;
+use abi::{NetId, protocol};
 
-use crate::plan::{self, Change};
-use crate::ports;
+use super::{Change, TableChange};
 use crate::problem::{Problem, ProblemCode};
 use crate::tables::{FrontendKey, Tables};
 
@@ -53,7 +52,12 @@ pub(crate) fn explain(consequence: &str, problem: &Problem) -> Problem {
 pub(crate) fn frontend_name(key: &FrontendKey) -> String {
     match key {
         FrontendKey::Published(it) => {
-            format!("published port {}", ports::name(it.protocol, it.port))
+            let is_tcp = it.protocol == protocol::TCP;
+            format!(
+                "published port {}/{}",
+                it.port,
+                if is_tcp { "tcp" } else { "udp" }
+            )
         }
         FrontendKey::Service(it) if it.port == 0 => format!("VIP {}", IpAddr::from(it.address)),
         FrontendKey::Service(it) => format!("VIP {}", SocketAddr::new(it.address.into(), it.port)),
@@ -63,13 +67,19 @@ pub(crate) fn frontend_name(key: &FrontendKey) -> String {
 /// The services whose backend tables found no room in an array of `capacity` entries.
 pub(crate) fn truncated(wanted: &Tables, changes: &[Change], capacity: u32) -> Rejections {
     let mut rejections = Rejections::new();
-    for (key, service) in plan::truncated(wanted, changes) {
-        rejections
-            .entry(Object::Service(service))
-            .or_insert_with(|| {
-                let consequence = format!("{} is balanced unevenly", frontend_name(&key));
-                explain(&consequence, &full("picks", capacity.into()))
-            });
+    for change in changes {
+        let Change::Table(TableChange::PutFrontends(frontends)) = change else {
+            continue;
+        };
+        for (key, value) in frontends {
+            if (value.table_length as usize) < wanted.frontends[key].backend_table.len() {
+                let consequence = format!("{} is balanced unevenly", frontend_name(key));
+                let problem = explain(&consequence, &full("picks", capacity.into()));
+                rejections
+                    .entry(Object::Service(value.id))
+                    .or_insert(problem);
+            }
+        }
     }
     rejections
 }
