@@ -33,6 +33,7 @@ mod session;
 mod task_logs;
 mod tls;
 mod tunnel;
+mod validity;
 
 #[cfg(test)]
 mod testing;

@@ -116,11 +116,4 @@ mod tests {
             assert_eq!(Service::of(name), None);
         }
     }
-
-    #[test]
-    fn earlier_formats_are_refused_once_the_cluster_has_the_next() {
-        let names = Service::names(Format::NEWEST);
-        assert!(!names.contains(&b"netd-session/1".to_vec()));
-        assert!(names.contains(&b"netd-log/1".to_vec()));
-    }
 }

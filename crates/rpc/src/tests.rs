@@ -213,22 +213,34 @@ async fn a_refused_connection_is_reported_as_such() {
 }
 
 #[tokio::test]
-async fn a_node_of_the_first_release_takes_part_until_the_format_is_raised() {
-    for (format, ip) in [
-        (Format::FIRST, "127.77.1.21"),
-        (Format::NEWEST, "127.77.1.22"),
-    ] {
+async fn earlier_formats_are_refused_once_the_cluster_has_the_next() {
+    for format in Format::known() {
         let cluster = Cluster::with_format(1, format);
-        let address = cluster.manager(ip).await;
-        let tls = cluster.tls(7, Role::Worker).current();
-        let opened = open(&address, &tls, (Service::Session, [Format::FIRST])).await;
-        if format == Format::FIRST {
-            opened.unwrap();
-        } else {
-            let error = opened.unwrap_err();
-            assert!(matches!(error, Error::Version), "{error:?}");
+        let address = cluster.manager("127.77.1.21").await;
+        let tls = cluster.tls(7, Role::Manager).current();
+        for offered in Format::known() {
+            match open(&address, &tls, (Service::Session, [offered])).await {
+                Ok((_, writer)) => assert!(offered >= format && writer.format() == offered),
+                Err(Error::Version) => assert!(offered < format, "{offered} in {format}"),
+                Err(error) => panic!("{offered} in {format}: {error:?}"),
+            }
         }
+        // A manager that was away learns the new format from the log.
+        let log = open(&address, &tls, (Service::Log, [Format::FIRST]));
+        log.await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn certificates_from_a_clock_that_was_ahead_are_accepted() {
+    let cluster = Cluster::new(1);
+    let early = |node| cluster.credentials(node, Role::Manager, now().after(80 * DAY));
+    let [server, client] = [7, 8].map(|node| Tls::new(&early(node)).unwrap());
+    let (_, log) = tokio::sync::watch::channel(None);
+    let (address, _) = cluster.answer("127.77.1.22:0", server, log).await;
+    ask(&client, &address).await.unwrap();
+    let token = cluster.token(WORKER);
+    join(&address, &token, Availability::Active).await.unwrap();
 }
 
 #[tokio::test]

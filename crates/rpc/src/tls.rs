@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 
 use crate::certificate::{self, Identity};
 use crate::credentials::{BadCredentials, Credentials};
+use crate::validity::AnyStart;
 
 pub(crate) type Stream = tokio_rustls::TlsStream<TcpStream>;
 
@@ -86,7 +87,8 @@ fn client(credentials: &Credentials) -> Result<ClientConfig, Error> {
     let chain = credentials.chain();
     let config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
-        .with_root_certificates(trusting(&credentials.root)?)
+        .dangerous()
+        .with_custom_certificate_verifier(server_verifier(&credentials.root)?)
         .with_client_auth_cert(chain, credentials.key.der().into())?;
     Ok(without_resumption(config))
 }
@@ -103,7 +105,7 @@ fn server(credentials: &Credentials) -> Result<ServerConfig, Error> {
     chain.push(credentials.root.clone());
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::new(AnyStart(verifier)))
         .with_single_cert(chain, credentials.key.der().into())?;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -125,6 +127,13 @@ pub(crate) fn joining(digest: Digest) -> ClientConfig {
 fn without_resumption(mut config: ClientConfig) -> ClientConfig {
     config.resumption = Resumption::disabled();
     config
+}
+
+fn server_verifier(root: &CertificateDer<'static>) -> Result<Arc<dyn ServerCertVerifier>, Error> {
+    let verifier = WebPkiServerVerifier::builder_with_provider(trusting(root)?, provider())
+        .build()
+        .map_err(|error| Error::General(error.to_string()))?;
+    Ok(Arc::new(AnyStart::<dyn ServerCertVerifier>(verifier)))
 }
 
 fn trusting(root: &CertificateDer<'static>) -> Result<Arc<RootCertStore>, Error> {
@@ -156,11 +165,13 @@ impl ServerCertVerifier for ByDigest {
     ) -> Result<ServerCertVerified, Error> {
         let root = others.iter().find(|it| certificate::digest(it) == self.0);
         let root = root.ok_or(CertificateError::ApplicationVerificationFailure)?;
-        let roots = trusting(&root.clone().into_owned())?;
-        WebPkiServerVerifier::builder_with_provider(roots, provider())
-            .build()
-            .map_err(|error| Error::General(error.to_string()))?
-            .verify_server_cert(certificate, others, name, ocsp, now)
+        server_verifier(&root.clone().into_owned())?.verify_server_cert(
+            certificate,
+            others,
+            name,
+            ocsp,
+            now,
+        )
     }
 
     fn verify_tls12_signature(
