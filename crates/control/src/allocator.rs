@@ -24,6 +24,7 @@ use model::{Family, Id, Protocol};
 use crate::object::Stored;
 use crate::{Draft, Kind, Network, Node, Service, State, Task, TaskState};
 use ledger::{Holder, Ledger, Space};
+pub(crate) use renumber::fits;
 
 /// Allocates numbers and addresses.
 #[derive(Debug)]

@@ -102,7 +102,7 @@ fn needs(task: &Task) -> Vec<(Kind, Id)> {
     needed
 }
 
-/// Whether two versions of an object are equal for the node, which knows its own status and that of its tasks.
+/// Whether two versions of an object are equal for the node, which knows the status of its tasks.
 fn tells_same(known: &Object, next: &Object) -> bool {
     match (known, next) {
         (Object::Task(known), Object::Task(next)) => {
@@ -113,6 +113,7 @@ fn tells_same(known: &Object, next: &Object) -> bool {
                 && known.role == next.role
                 && known.description == next.description
                 && known.ingress == next.ingress
+                && known.status.message == next.status.message
         }
         _ => known.meta().version == next.meta().version,
     }

@@ -2,7 +2,6 @@
 //! transaction can have a new service, its addresses, its tasks and their nodes.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::time::Duration;
 
 use model::Id;
 
@@ -10,13 +9,14 @@ use crate::allocator::Allocator;
 use crate::ca;
 use crate::draft::Draft;
 use crate::enforcer::Enforcer;
-use crate::nodes::{GossipState, Nodes};
+use crate::nodes::{Faults, GossipState, Nodes};
 use crate::object::{Description, Kind, Object, Origin, TaskStatus};
 use crate::orchestrator;
 use crate::parts;
 use crate::reaper::Reaper;
 use crate::reports::Reports;
 use crate::restart::Restarts;
+use crate::rewind;
 use crate::scheduler::Scheduler;
 use crate::state::{Event, State, Transaction};
 use crate::time::Time;
@@ -87,9 +87,14 @@ impl Leader {
         self.reports.insert(node, task, status);
     }
 
-    /// Handles a forward step of the clock, during which no node has been silent.
-    pub fn handle_clock_step(&mut self, step: Duration) {
-        self.nodes.handle_clock_step(step);
+    /// Handles a change of the faults that this manager observes in a node.
+    pub fn handle_faults(&mut self, node: Id, faults: Faults) {
+        self.nodes.handle_faults(node, faults);
+    }
+
+    /// Handles a time in which this manager has not run, or a step of its clock: no node is blamed for it.
+    pub const fn handle_stall(&mut self) {
+        self.nodes.handle_stall();
     }
 
     /// Handles committed changes, including those of other managers.
@@ -119,6 +124,7 @@ impl Leader {
         }
         let changed = std::mem::take(&mut self.changed);
         let mut draft = Draft::with_changes(state, (now, random), changed);
+        rewind::decide(&mut draft);
         self.nodes.decide(&mut draft);
         upgrade::decide(&mut draft);
         ca::decide(&mut draft);

@@ -28,6 +28,7 @@ mod parts;
 mod reaper;
 mod reports;
 mod restart;
+mod rewind;
 mod roles;
 mod scheduler;
 mod state;
@@ -43,7 +44,7 @@ pub use draft::Draft;
 pub use encryption::{ENCRYPTION_SINCE, EncryptingNode, Encryption, TunnelEnd};
 pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
-pub use nodes::GossipState;
+pub use nodes::{Faults, GossipState};
 pub use object::{
     Attachment, Cluster, Config, Description, Endpoint, Kind, Manager, Meta, Network, Node,
     NodeState, NodeStatus, Object, Origin, Published, Reachability, Secret, Service, Slot, Stored,

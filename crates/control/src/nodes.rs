@@ -9,19 +9,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::Id;
+use model::spec::ClusterSpec;
 
 use crate::draft::Draft;
-use crate::object::{Description, Kind, Node, NodeState, NodeStatus, Origin};
+use crate::object::{Description, Kind, Node, NodeState, Origin, Reachability};
 use crate::time::Time;
 
 /// Time without a heartbeat after which gossip decides that a node is dead.
 const GOSSIP_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Time without a heartbeat after which a node is down even if gossip says otherwise.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time after which a heartbeat is overdue. A node that fails together with a lost one has been silent for longer.
+const OVERDUE: Duration = Duration::from_millis(800);
 /// Nodes that fail within this time fail together.
 const OUTAGE_WINDOW: Duration = Duration::from_secs(5);
 /// How long a failure of many nodes is ignored: this manager is probably isolated itself.
 const OUTAGE_DELAY: Duration = Duration::from_secs(15);
+/// Time that nodes need for a new session after an outage, or after a stall of the leader.
+const RECOVERY: Duration = Duration::from_secs(4);
+
+const GOSSIP_BLOCKED: &str = "gossip between this node and the leader is blocked: check that its port (7946 by default) is open for TCP and UDP";
 
 /// Liveness of all nodes, as the leader sees it.
 #[derive(Debug, Default)]
@@ -29,17 +34,42 @@ pub(crate) struct Nodes {
     liveness: BTreeMap<Id, Liveness>,
     /// Reports of nodes until they are committed.
     updates: BTreeMap<Id, NodeUpdate>,
+    timeouts: Timeouts,
+    /// Start of a failure of many nodes.
+    outage: Option<Time>,
     /// Until then no node is set to down.
-    outage_until: Option<Time>,
+    recovery: Time,
+    /// Whether the time since the last decision says nothing about nodes.
+    has_stalled: bool,
     /// Time of the last decision.
     decided: Time,
+}
+
+/// Times without a heartbeat after which a node is down, by its state in gossip.
+#[derive(Clone, Copy, Debug, Default)]
+struct Timeouts {
+    alive: Duration,
+    dead: Duration,
 }
 
 /// Signs of life of a node.
 #[derive(Clone, Copy, Debug, Default)]
 struct Liveness {
-    heartbeat: Time,
+    /// Start of its silence; `None` if it has not been present in this term.
+    heartbeat: Option<Time>,
+    /// Whether it has found this leader.
+    is_heard: bool,
     gossip: GossipState,
+    faults: Faults,
+}
+
+/// Lasting faults of a node that sends heartbeats, as the leader observes them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Faults {
+    /// Gossip does not reach the node.
+    pub gossip: bool,
+    /// The node's manager does not follow the log.
+    pub log: bool,
 }
 
 /// State of a node in gossip.
@@ -57,6 +87,8 @@ enum NodeUpdate {
     Session(Box<Description>, Origin),
     /// The node leaves.
     Leave,
+    /// The node has other [`Faults`].
+    Faults,
 }
 
 impl Nodes {
@@ -77,7 +109,8 @@ impl Nodes {
     }
 
     pub(crate) fn handle_heartbeat(&mut self, node: Id, now: Time) {
-        self.liveness.entry(node).or_default().heartbeat = now;
+        let liveness = self.liveness.entry(node).or_default();
+        (liveness.heartbeat, liveness.is_heard) = (Some(now), true);
     }
 
     pub(crate) fn handle_leave(&mut self, node: Id) {
@@ -90,109 +123,149 @@ impl Nodes {
         self.liveness.entry(node).or_default().gossip = gossip;
     }
 
-    pub(crate) fn handle_clock_step(&mut self, step: Duration) {
-        for liveness in self.liveness.values_mut() {
-            liveness.heartbeat = liveness.heartbeat.after(step);
-        }
+    pub(crate) fn handle_faults(&mut self, node: Id, faults: Faults) {
+        self.liveness.entry(node).or_default().faults = faults;
+        self.updates.entry(node).or_insert(NodeUpdate::Faults);
+    }
+
+    pub(crate) const fn handle_stall(&mut self) {
+        self.has_stalled = true;
     }
 
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
-        self.sync(draft);
         let now = draft.time();
         self.decided = now;
+        self.timeouts = Timeouts::of(draft.cluster().map(|it| it.spec.heartbeat));
         for (id, update) in std::mem::take(&mut self.updates) {
             let Some(node) = draft.get::<Node>(id).cloned() else {
                 continue;
             };
-            let next = update.applied(draft, &node);
+            let faults = self.liveness.get(&id).map(|it| it.faults);
+            let next = update.applied(draft, &node, faults.unwrap_or_default());
             if next != *node {
                 draft.put(next);
                 self.updates.insert(id, update);
             }
         }
+        self.sync(draft);
         let (mut lost, mut found) = (Vec::new(), Vec::new());
         for (id, liveness) in &self.liveness {
+            let is_lost = liveness.end(self.timeouts) <= now;
             match draft.get::<Node>(*id) {
-                Some(node) if node.is_present() && liveness.is_lost(now) => lost.push(*id),
-                Some(node) if node.status.state == NodeState::Down && !liveness.is_lost(now) => {
-                    found.push(*id);
+                Some(node) if node.is_present() && is_lost => lost.push(*id),
+                Some(node) if node.status.state == NodeState::Down && !is_lost => {
+                    found.push((*id, liveness.faults));
                 }
                 _ => {}
             }
         }
-        if self.is_plausible(draft, lost.len()) {
+        if self.is_plausible(draft, &lost) {
             for id in lost {
-                draft.change(id, |node: &mut Node| {
-                    node.set_state(NodeState::Down, "heartbeat failure", now);
-                });
+                draft.change(id, |node: &mut Node| node.set_silent(now));
             }
         }
-        for id in found {
+        for (id, faults) in found {
             draft.change(id, |node: &mut Node| {
                 let problem = node.description.problem().to_owned();
-                node.set_present(&problem, now);
+                set_present(node, &problem, faults, now);
             });
         }
     }
 
     /// Adds new nodes and drops removed ones. A new leader has no heartbeats yet, and gives every present node the full
-    /// time.
+    /// time; so does a leader that has stalled.
     fn sync(&mut self, draft: &Draft) {
+        let now = draft.time();
         for id in draft.changed(Kind::Node) {
-            let Some(node) = draft.get::<Node>(id) else {
-                self.liveness.remove(&id);
-                continue;
-            };
-            self.liveness.entry(id).or_insert(Liveness {
-                heartbeat: if node.is_present() {
-                    draft.time()
-                } else {
-                    Time::default()
-                },
-                gossip: GossipState::Alive,
-            });
+            match draft.get::<Node>(id) {
+                None => drop(self.liveness.remove(&id)),
+                Some(node) if node.is_present() => {
+                    let liveness = self.liveness.entry(id).or_default();
+                    liveness.heartbeat.get_or_insert(now);
+                }
+                Some(_) => {}
+            }
+        }
+        if std::mem::take(&mut self.has_stalled) {
+            (self.outage, self.recovery) = (None, now.after(RECOVERY));
+            for (id, liveness) in &mut self.liveness {
+                let node = draft.get::<Node>(*id);
+                liveness.heartbeat = node.filter(|it| it.is_present()).map(|_| now);
+            }
         }
     }
 
-    /// Whether so many nodes can have failed, or the leader should wait.
-    fn is_plausible(&mut self, draft: &Draft, lost: usize) -> bool {
+    /// Whether the lost nodes are set to down now. The leader waits if more than a third of all nodes have fallen
+    /// silent together. Gossip confirms such failures one by one, so overdue heartbeats count, too.
+    fn is_plausible(&mut self, draft: &Draft, lost: &[Id]) -> bool {
         let now = draft.time();
-        let has_just_gone = |status: &NodeStatus| {
-            status.state == NodeState::Down && now.since(status.since) < OUTAGE_WINDOW
+        let begin = self.outage.take().unwrap_or(now);
+        if lost.is_empty() {
+            return false;
+        }
+        let is_overdue = |id| {
+            let liveness = self.liveness.get(&id).filter(|it| it.is_heard);
+            let heartbeat = liveness.and_then(|it| it.heartbeat);
+            heartbeat.is_some_and(|it| now.since(it) >= OVERDUE)
         };
-        let gone = draft.all::<Node>().filter(|it| has_just_gone(&it.status));
-        let together = gone.count() + lost;
-        let is_much = lost > 0 && together > 1 && together * 3 > self.liveness.len();
-        self.outage_until = is_much.then(|| self.outage_until.unwrap_or(now.after(OUTAGE_DELAY)));
-        self.outage_until.is_none_or(|end| end <= now)
+        let (mut all, mut silent) = (0, 0);
+        for node in draft.all::<Node>() {
+            let has_just_gone = node.is_silent() && begin.since(node.status.since) < OUTAGE_WINDOW;
+            if has_just_gone || node.is_present() {
+                let is_lost = lost.binary_search(&node.id).is_ok();
+                all += 1;
+                silent += usize::from(has_just_gone || is_lost || is_overdue(node.id));
+            }
+        }
+        if silent > 1 && silent * 3 > all {
+            self.outage = Some(begin).filter(|it| now.since(*it) < OUTAGE_DELAY);
+        } else {
+            // Nodes return one by one, too.
+            let rest = now.since(begin).min(RECOVERY);
+            self.recovery = self.recovery.max(now.after(rest));
+        }
+        self.outage.is_none() && self.recovery <= now
     }
 
     /// The time at which the next node has been silent for too long.
     pub(crate) fn due(&self) -> Option<Time> {
-        let silent = self.liveness.values().map(Liveness::end);
+        let silent = self.liveness.values().map(|it| it.end(self.timeouts));
+        let outage = self.outage.map(|it| it.after(OUTAGE_DELAY));
+        let all = silent.chain(outage).chain([self.recovery]);
         // Nodes that are lost already need no further decision.
-        let silent = silent.filter(|end| *end > self.decided);
-        silent.chain(self.outage_until).min()
+        all.filter(|end| *end > self.decided).min()
+    }
+}
+
+impl Timeouts {
+    /// Three periods, as in Swarm. Gossip shortens that unless the operator has asked for more than the default.
+    fn of(period: Option<Duration>) -> Self {
+        let default = ClusterSpec::HEARTBEAT;
+        let period = period.unwrap_or(default);
+        let alive = period.saturating_mul(3).max(GOSSIP_TIMEOUT);
+        let dead = if period > default {
+            alive
+        } else {
+            GOSSIP_TIMEOUT
+        };
+        Self { alive, dead }
     }
 }
 
 impl Liveness {
     /// The time at which the node is lost without another heartbeat.
-    fn end(&self) -> Time {
-        self.heartbeat.after(match self.gossip {
-            GossipState::Alive => HEARTBEAT_TIMEOUT,
-            GossipState::Dead => GOSSIP_TIMEOUT,
-        })
-    }
-
-    fn is_lost(&self, now: Time) -> bool {
-        self.end() <= now
+    fn end(&self, timeouts: Timeouts) -> Time {
+        let timeout = match self.gossip {
+            GossipState::Alive => timeouts.alive,
+            GossipState::Dead => timeouts.dead,
+        };
+        self.heartbeat.map_or(Time(0), |it| it.after(timeout))
     }
 }
 
 impl NodeUpdate {
     /// The node after the report.
-    fn applied(&self, draft: &Draft, node: &Node) -> Node {
+    fn applied(&self, draft: &Draft, node: &Node, faults: Faults) -> Node {
         let now = draft.time();
         let mut next = node.clone();
         match self {
@@ -201,184 +274,35 @@ impl NodeUpdate {
                 next.status.address = origin.address;
                 next.status.authority = origin.authority.clone();
                 let problem = names::settle(draft, node, &mut next.description);
-                next.set_present(&problem, now);
+                set_present(&mut next, &problem, faults, now);
             }
             Self::Leave => next.set_state(NodeState::Down, "it has left the cluster", now),
+            Self::Faults if !node.is_present() => {}
+            Self::Faults if node.status.state == NodeState::Ready => {
+                set_present(&mut next, "", faults, now);
+            }
+            Self::Faults => set_present(&mut next, &node.status.message, faults, now),
         }
         next
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use model::HostNetworks;
-
-    use super::*;
-    use crate::testing::World;
-
-    /// Lets time pass in steps of half a second, with heartbeats of all nodes but `silent` and a decision in each.
-    fn pass(world: &mut World, nodes: &mut Nodes, halves: u32, silent: &[u128]) {
-        for _ in 0..halves {
-            world.wait(Duration::from_millis(500));
-            let ids: Vec<Id> = world.state.all::<Node>().map(|node| node.id).collect();
-            for id in ids {
-                if !silent.iter().any(|number| Id::new(*number) == id) {
-                    nodes.handle_heartbeat(id, world.time);
-                }
-            }
-            world.decide(|draft| nodes.decide(draft));
-        }
+/// Marks a node as present. A node with a problem gets no tasks, and keeps those that it has. One without gossip stays
+/// ready: the fault may be the leader's.
+fn set_present(node: &mut Node, problem: &str, faults: Faults, now: Time) {
+    match problem {
+        "" if faults.gossip => node.set_state(NodeState::Ready, GOSSIP_BLOCKED, now),
+        "" => node.set_state(NodeState::Ready, "", now),
+        problem => node.set_state(NodeState::Unknown, problem, now),
     }
-
-    fn state(world: &World, number: u128) -> NodeState {
-        world
-            .state
-            .get::<Node>(Id::new(number))
-            .unwrap()
-            .status
-            .state
-    }
-
-    #[test]
-    fn a_node_is_down_after_moments_if_gossip_agrees_and_else_after_long_silence() {
-        let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
-        pass(&mut world, &mut nodes, 2, &[]);
-        nodes.handle_gossip(Id::new(1), GossipState::Dead);
-        pass(&mut world, &mut nodes, 2, &[1, 2]);
-        assert_eq!(state(&world, 1), NodeState::Ready);
-        pass(&mut world, &mut nodes, 1, &[1, 2]);
-        assert_eq!(state(&world, 1), NodeState::Down);
-        pass(&mut world, &mut nodes, 26, &[1, 2]);
-        assert_eq!(state(&world, 2), NodeState::Ready);
-        pass(&mut world, &mut nodes, 1, &[1, 2]);
-        assert_eq!(state(&world, 2), NodeState::Down);
-    }
-
-    #[test]
-    fn who_is_dead_by_gossip_and_sends_heartbeats_is_ready() {
-        let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
-        nodes.handle_gossip(Id::new(1), GossipState::Dead);
-        pass(&mut world, &mut nodes, 40, &[]);
-        assert_eq!(state(&world, 1), NodeState::Ready);
-    }
-
-    fn connect(world: &mut World, nodes: &mut Nodes, (number, name): (u128, &str), problem: &str) {
-        let description = Description {
-            hostname: name.to_owned(),
-            ..Description::default()
+    if let Some(manager) = &mut node.manager {
+        manager.reachability = if faults.log {
+            Reachability::Unreachable
+        } else {
+            Reachability::Reachable
         };
-        let description = description.reporting(&HostNetworks::default(), problem);
-        let origin = Origin {
-            address: [192, 0, 2, 1].into(),
-            authority: crate::ca::KeyId::default(),
-        };
-        nodes.handle_session(Id::new(number), description, origin, world.time);
-        world.decide(|draft| nodes.decide(draft));
-    }
-
-    #[test]
-    fn a_node_that_cannot_run_tasks_says_why_and_is_not_ready() {
-        let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
-        connect(&mut world, &mut nodes, (1, "n1"), "no kernel for it");
-        let status = |world: &World| world.state.get::<Node>(Id::new(1)).unwrap().status.clone();
-        assert_eq!(state(&world, 1), NodeState::Unknown);
-        assert_eq!(status(&world).message, "no kernel for it");
-        pass(&mut world, &mut nodes, 31, &[1]);
-        assert_eq!(state(&world, 1), NodeState::Down);
-        pass(&mut world, &mut nodes, 1, &[]);
-        assert_eq!(state(&world, 1), NodeState::Unknown);
-        connect(&mut world, &mut nodes, (1, "n1"), "");
-        assert_eq!(
-            (state(&world, 1), &*status(&world).message),
-            (NodeState::Ready, "")
-        );
-    }
-
-    #[test]
-    fn nodes_of_one_host_name_get_names_of_their_own() {
-        let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
-        let names = |world: &World| {
-            let nodes = world.state.all::<Node>();
-            nodes
-                .map(|it| it.description.hostname.clone())
-                .collect::<Vec<_>>()
-        };
-        for number in [3, 4, 1, 3] {
-            connect(&mut world, &mut nodes, (number, "n1"), "");
-        }
-        assert_eq!(names(&world), ["n1", "n2", "n1-2", "n1-3"]);
-        nodes.handle_leave(Id::new(1));
-        connect(&mut world, &mut nodes, (2, "n1"), "");
-        assert_eq!(names(&world), ["n1", "n1", "n1-2", "n1-3"], "it is gone");
-        connect(&mut world, &mut nodes, (1, "n1"), "");
-        assert_eq!(names(&world), ["n1", "n1-4", "n1-2", "n1-3"], "it is back");
-        connect(&mut world, &mut nodes, (4, "db"), "");
-        assert_eq!(names(&world)[3], "db");
-    }
-
-    #[test]
-    fn a_node_that_leaves_is_down_at_once_and_stays_so() {
-        let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
-        pass(&mut world, &mut nodes, 31, &[]);
-        nodes.handle_leave(Id::new(1));
-        pass(&mut world, &mut nodes, 1, &[1]);
-        assert_eq!(state(&world, 1), NodeState::Down);
-        pass(&mut world, &mut nodes, 2, &[1]);
-        assert_eq!(state(&world, 1), NodeState::Down);
-    }
-
-    #[test]
-    fn a_node_that_is_heard_again_is_ready_again() {
-        let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
-        pass(&mut world, &mut nodes, 31, &[3]);
-        assert_eq!(state(&world, 3), NodeState::Down);
-        pass(&mut world, &mut nodes, 1, &[]);
-        assert_eq!(state(&world, 3), NodeState::Ready);
-    }
-
-    #[test]
-    fn a_failure_of_a_third_of_all_nodes_is_ignored_for_a_while() {
-        let (mut world, mut nodes) = (World::with_nodes(5), Nodes::default());
-        pass(&mut world, &mut nodes, 1, &[]);
-        let gone = [1, 2];
-        for number in gone {
-            nodes.handle_gossip(Id::new(number), GossipState::Dead);
-        }
-        pass(&mut world, &mut nodes, 30, &gone);
-        assert_eq!(state(&world, 1), NodeState::Ready);
-        pass(&mut world, &mut nodes, 4, &gone);
-        assert_eq!(
-            [1, 2, 3].map(|it| state(&world, it)),
-            [NodeState::Down, NodeState::Down, NodeState::Ready]
-        );
-    }
-
-    #[test]
-    fn a_new_leader_gives_present_nodes_time_and_revives_none() {
-        let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
-        pass(&mut world, &mut nodes, 31, &[3]);
-        let mut next = Nodes::default();
-        world.wait(Duration::from_secs(60));
-        world.decide(|draft| next.decide(draft));
-        assert_eq!(state(&world, 1), NodeState::Ready);
-        assert_eq!(state(&world, 3), NodeState::Down);
-    }
-
-    #[test]
-    fn a_step_of_the_clock_loses_no_node_and_a_lost_one_sets_no_timer() {
-        let (mut world, mut nodes) = (World::with_nodes(1), Nodes::default());
-        world.decide(|draft| nodes.decide(draft));
-        for (is_step, expected) in [(true, NodeState::Ready), (false, NodeState::Down)] {
-            world.wait(2 * HEARTBEAT_TIMEOUT);
-            if is_step {
-                nodes.handle_clock_step(2 * HEARTBEAT_TIMEOUT);
-            }
-            world.decide(|draft| nodes.decide(draft));
-            assert_eq!(
-                world.state.get::<Node>(Id::new(1)).unwrap().status.state,
-                expected
-            );
-        }
-        assert_eq!(nodes.due(), None);
     }
 }
+
+#[cfg(test)]
+mod tests;

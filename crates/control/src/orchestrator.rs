@@ -19,6 +19,10 @@ use crate::draft::Draft;
 use crate::object::{Endpoint, Kind, Node, Service, Slot, Task, TaskState, TaskStatus};
 use crate::restart;
 
+/// Maximum number of a service's tasks that wait for addresses or a node. Further slots are filled as those are placed,
+/// which bounds the work of a decision, and the state of a service that the cluster has no room for.
+const MAX_WAITING: usize = 1000;
+
 /// Fills empty slots of changed services, and removes surplus ones.
 pub(crate) fn decide(draft: &mut Draft) {
     for (id, nodes) in concerned(draft) {
@@ -78,6 +82,9 @@ fn is_settled(draft: &Draft, task: &Task) -> bool {
     let Some(service) = draft.get::<Service>(task.service) else {
         return task.desired == TaskState::Remove;
     };
+    if service.spec.mode.tasks_at_a_time(0) > MAX_WAITING as u64 {
+        return false;
+    }
     let is_under_way = task.is_wanted() && !task.status.state.has_ended();
     let is_filled = || is_filled(service, &tasks_in(draft, service, task.slot));
     is_under_way || !service.spec.mode.is_job() && is_filled()
@@ -90,6 +97,12 @@ pub(crate) fn is_filled(service: &Service, slot: &[Arc<Task>]) -> bool {
         last.is_some_and(|last| !restart::is_followed(service, last, slot))
     };
     slot.iter().any(|task| task.is_wanted()) || has_ended_for_good()
+}
+
+/// Number of tasks that may be added to these of a service.
+fn room(tasks: &[Arc<Task>]) -> usize {
+    let waits = |task: &&Arc<Task>| task.is_wanted() && task.status.state < TaskState::Assigned;
+    MAX_WAITING.saturating_sub(tasks.iter().filter(waits).count())
 }
 
 /// Stops a task and has it removed.

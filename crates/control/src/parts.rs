@@ -6,8 +6,9 @@
 
 use std::collections::VecDeque;
 
-use formats::Format;
+use formats::{Format, Unknown};
 use model::Id;
+use serde::Serialize;
 
 use crate::object::Object;
 use crate::state::{Change, Transaction};
@@ -16,6 +17,8 @@ use crate::state::{Change, Transaction};
 const ENOUGH: usize = 1 << 20;
 /// The same in format 1, which has no compression: a thousand tasks have a thousand copies of one spec.
 const ENOUGH_UNCOMPRESSED: usize = 512 << 10;
+/// Minimum size that a change counts for: applying it takes time, too.
+const LEAST: usize = 300;
 
 /// Divides a transaction for a log with this format.
 pub(crate) fn of(whole: Transaction, log: Format) -> VecDeque<Transaction> {
@@ -53,35 +56,14 @@ pub(crate) fn of(whole: Transaction, log: Format) -> VecDeque<Transaction> {
                 format: None,
             });
         }
-        size += estimate(&change);
+        size += self::size(&change).max(LEAST);
         all.back_mut().expect("there is one").changes.push(change);
     }
     all
 }
 
-/// Approximate size of a change in the log, in bytes.
-fn estimate(change: &Change) -> usize {
-    /// Size of a change without texts.
-    const LEAST: usize = 300;
-    let Change::Put(object) = change else {
-        return LEAST;
-    };
-    let text = |all: &[String]| all.iter().map(String::len).sum::<usize>();
-    let spec = match object {
-        Object::Task(task) => &task.spec,
-        Object::Service(service) => &service.spec.task,
-        Object::Secret(secret) => return LEAST + secret.spec.data.len(),
-        Object::Config(config) => return LEAST + config.spec.data.len(),
-        Object::Node(node) => {
-            let labels = node.description.labels.iter();
-            return LEAST
-                + labels
-                    .map(|(name, value)| name.len() + value.len())
-                    .sum::<usize>();
-        }
-        Object::Cluster(_) | Object::Network(_) => return LEAST,
-    };
-    let aliases = spec.networks.iter().flat_map(|it| &it.aliases);
-    let aliases: usize = aliases.map(|it| it.as_str().len()).sum();
-    LEAST + text(&spec.process.command) + text(&spec.process.environment) + aliases
+/// Size of a value in the log before compression, in bytes.
+pub(crate) fn size(value: &impl Serialize) -> usize {
+    let encoded = formats::encode(Format::NEWEST, "", value, Unknown::Drop);
+    encoded.map_or(0, |it| it.len())
 }

@@ -3,6 +3,8 @@
 //! The new task is created at once, so that its node can prepare it. It starts when the old one has ended and the
 //! restart delay is over. That applies to every task whose desired state is [`TaskState::Ready`].
 
+mod stranded;
+
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,6 +44,7 @@ impl Restarts {
             };
             let new = LazyCell::new(|| NewTasks::of(&service));
             for slot in slots {
+                stranded::end_redundant(draft, &service, slot);
                 match end_lost(draft, &service, slot) {
                     Next::None => {}
                     Next::Now => {
@@ -64,7 +67,8 @@ impl Restarts {
     }
 
     fn start_prepared(&mut self, draft: &mut Draft, service: &Service, slot: Slot) {
-        let tasks: Vec<_> = draft.tasks_in(service.id, slot).cloned().collect();
+        let tasks = draft.tasks_in(service.id, slot);
+        let tasks: Vec<_> = tasks.filter(|it| !draft.is_stranded(it)).cloned().collect();
         let prepared = tasks.iter().filter(|it| it.desired == TaskState::Ready);
         let waits = |it: &&Arc<Task>| stops_first(service) && is_preceded(it, &tasks);
         for task in prepared.filter(|it| !waits(it)) {
@@ -119,14 +123,19 @@ fn concerned(draft: &Draft) -> BTreeMap<Id, BTreeSet<Slot>> {
     let on_nodes = nodes.flat_map(|node| draft.tasks_on(node));
     let mut slots: BTreeMap<Id, BTreeSet<Slot>> = BTreeMap::new();
     for task in tasks.chain(on_nodes) {
-        if task.desired != TaskState::Running || is_lost(draft, task) {
+        let has_rival = || {
+            let mut others = draft.tasks_in(task.service, task.slot);
+            others.any(|it| it.id != task.id && it.is_wanted())
+        };
+        let is_gone = is_lost(draft, task) || draft.is_stranded(task);
+        if task.desired != TaskState::Running || is_gone || has_rival() {
             slots.entry(task.service).or_default().insert(task.slot);
         }
     }
     slots
 }
 
-/// Whether a task has ended, or its node is down or drained.
+/// Whether a task has ended, or its node is down or drained. A stranded task is not lost yet.
 fn is_lost(draft: &Draft, task: &Task) -> bool {
     let keeps = |id| {
         let node = draft.get::<Node>(id);
@@ -134,7 +143,10 @@ fn is_lost(draft: &Draft, task: &Task) -> bool {
             node.status.state != NodeState::Down && node.spec.availability != Availability::Drain
         })
     };
-    task.status.state.has_ended() || task.node.is_some_and(|node| !keeps(node))
+    task.status.state.has_ended()
+        || task
+            .node
+            .is_some_and(|node| !keeps(node) && !draft.is_stranded(task))
 }
 
 /// The replacement of lost tasks.
@@ -145,7 +157,7 @@ enum Next {
     Later(Time),
 }
 
-/// Stops the lost tasks of a slot; returns their replacement.
+/// Stops the lost tasks of a slot; returns the replacement of those and of stranded ones.
 fn end_lost(draft: &mut Draft, service: &Service, slot: Slot) -> Next {
     let tasks: Vec<_> = draft.tasks_in(service.id, slot).cloned().collect();
     let wanted = tasks.iter().filter(|task| task.is_wanted());
@@ -167,10 +179,21 @@ fn end_lost(draft: &mut Draft, service: &Service, slot: Slot) -> Next {
         };
         draft.change(task.id, |task: &mut Task| task.desired = aim);
     }
-    let Some(last) = lost.into_iter().max_by_key(|task| task.age()) else {
+    let (stranded, kept): (Vec<_>, Vec<_>) = kept.into_iter().partition(|it| draft.is_stranded(it));
+    let Some(last) = lost.iter().chain(&stranded).max_by_key(|task| task.age()) else {
         return Next::None;
     };
     let has_next = kept.iter().any(|task| task.generation >= last.generation);
+    let mut last = *last;
+    if lost.is_empty() {
+        let due = stranded::replaceable(draft, last);
+        if due > draft.time() {
+            return Next::Later(due);
+        }
+        // Earlier replacements may have used up the attempts.
+        let all = tasks.iter().filter(|it| it.desired != TaskState::Remove);
+        last = all.max_by_key(|task| task.age()).unwrap_or(last);
+    }
     let has_node = match slot {
         Slot::Number(_) | Slot::Attachment | Slot::Container => true,
         Slot::Node(id) => draft.get(id).is_some_and(|node| takes_task(node, service)),

@@ -104,7 +104,7 @@ impl State {
         (object.name() == Some(name)).then_some(object)
     }
 
-    /// The latest time of a transaction.
+    /// The time of the last transaction.
     #[must_use]
     pub const fn time(&self) -> Time {
         self.time
@@ -199,7 +199,7 @@ impl State {
         }
         let events = events?;
         self.recent.note(id);
-        self.time = self.time.max(time);
+        self.time = time;
         self.format = self.format.max(format.unwrap_or_default());
         Ok(events)
     }

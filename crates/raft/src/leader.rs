@@ -5,13 +5,18 @@ use std::time::Duration;
 use control::{Leader, Node, NodeState, State, Time};
 use model::Id;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::events::StateEvent;
 use crate::leadership::Leadership;
 use crate::log::{Log, ProposeError};
 use crate::manager::NodeReport;
+
+/// Longest sleep of the loop.
+const TICK: Duration = Duration::from_millis(500);
+/// A longer round of the loop is a stall: the process was stopped, or has waited for its disk.
+const STALL: Duration = Duration::from_secs(1);
 
 /// Decides whenever this manager is the leader.
 pub(crate) async fn run(log: Log, mut reports: mpsc::Receiver<NodeReport>) {
@@ -58,10 +63,12 @@ async fn lead(
     if let Some((node, time)) = former.and_then(|it| last_heartbeat(log, &state(), it)) {
         leader.handle_heartbeat(node, time);
     }
+    let mut round = Instant::now();
     while *leadership.borrow_and_update() == *term {
-        if let Some(step) = clock.catch_up(&*log.host) {
-            warn!(?step, "the clock of this host has jumped forwards");
-            leader.handle_clock_step(step);
+        if clock.follow(&*log.host) {
+            warn!("the clock of this host has jumped");
+            leader.handle_refusal(&state());
+            leader.handle_stall();
         }
         // One decision for all changes since the last one.
         while let Some(event) = events.try_next() {
@@ -71,7 +78,16 @@ async fn lead(
         while let Ok(report) = reports.try_recv() {
             handle(&mut leader, report, clock.now());
         }
-        if let Some(transaction) = leader.decide(&state(), clock.now(), log.host.random()) {
+        // The time is read first: a stall after the check must not count.
+        let (present, now) = (state(), clock.now());
+        let time = std::mem::replace(&mut round, Instant::now()).elapsed();
+        if time > STALL {
+            warn!(?time, "the leader has stalled");
+            leader.handle_stall();
+        }
+        let decision = leader.decide(&present, now, log.host.random());
+        drop(present);
+        if let Some(transaction) = decision {
             match log.propose(transaction).await {
                 Ok(events) => leader.handle_events(&events),
                 Err(ProposeError::Refused(_)) => leader.handle_refusal(&state()),
@@ -92,7 +108,7 @@ async fn lead(
                 Some(report) => handle(&mut leader, report, clock.now()),
                 None => return,
             },
-            () = sleep(due.unwrap_or_default().max(Duration::from_millis(1))), if due.is_some() => {}
+            () = sleep(due.unwrap_or(TICK).clamp(Duration::from_millis(1), TICK)) => {}
             _ = leadership.changed() => {}
         }
     }
@@ -128,5 +144,6 @@ fn handle(leader: &mut Leader, report: NodeReport, now: Time) {
         NodeReport::Leave(node) => leader.handle_leave(node),
         NodeReport::Status(node, task, status) => leader.handle_status(node, task, status),
         NodeReport::Gossip(node, gossip) => leader.handle_gossip(node, gossip),
+        NodeReport::Faults(node, faults) => leader.handle_faults(node, faults),
     }
 }

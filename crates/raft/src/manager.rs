@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use control::command::CommandError;
 use control::{
-    Assignment, Description, Draft, GossipState, Origin, Refusal, State, TaskStatus, Time,
+    Assignment, Description, Draft, Faults, GossipState, Origin, Refusal, State, TaskStatus, Time,
 };
 use formats::Unknown;
 use model::Id;
@@ -48,6 +48,8 @@ pub enum NodeReport {
     Status(Id, Id, TaskStatus),
     /// State of the node in gossip.
     Gossip(Id, GossipState),
+    /// Faults that the leader observes in the node.
+    Faults(Id, Faults),
 }
 
 /// A command has failed.
@@ -152,6 +154,20 @@ impl Manager {
     #[must_use]
     pub fn silence(&self, member: u64) -> Option<Duration> {
         self.log.contacts.silence(member)
+    }
+
+    /// Log index of this manager's state.
+    #[must_use]
+    pub fn index(&self) -> u64 {
+        self.log.state().borrow().index
+    }
+
+    /// Index of the last entry that a member has stored, as far as this manager knows as the leader.
+    #[must_use]
+    pub fn stored_by(&self, member: u64) -> Option<u64> {
+        let metrics = self.log.raft.metrics();
+        let stored = *metrics.borrow().replication.as_ref()?.get(&member)?;
+        stored.map(|it| it.index)
     }
 
     /// The present leader, and its changes.

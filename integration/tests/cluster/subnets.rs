@@ -130,7 +130,7 @@ fn cluster_avoids_local_subnets_and_can_change_its_own() -> Result<()> {
     lab.netctl("n1", &[&service[..], &[server.as_str(), "serve"]].concat())?;
     all_answer(&lab)?;
     ensure!(
-        ingress(&lab)?.contains("10.202.0.0/24"),
+        ingress(&lab)?.contains("10.202.0.0/16"),
         "{}",
         ingress(&lab)?
     );

@@ -1,6 +1,6 @@
 //! Index of all allocated numbers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::{Family, Id, Protocol};
 
@@ -33,7 +33,7 @@ pub(super) type Claim = (Space, Range);
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     stocks: BTreeMap<Space, Stock>,
-    held: BTreeMap<Holder, Vec<Claim>>,
+    held: BTreeMap<Holder, BTreeSet<Claim>>,
 }
 
 /// The free numbers of a space.
@@ -95,7 +95,7 @@ impl Ledger {
         let is_free = stock.free.remove(numbers);
         if is_free {
             stock.last.insert(holder.0, numbers.1);
-            self.held.entry(holder).or_default().push(claim);
+            self.held.entry(holder).or_default().insert(claim);
         }
         is_free
     }
@@ -125,6 +125,7 @@ impl Ledger {
         let Some(held) = self.held.get_mut(&holder) else {
             return Vec::new();
         };
+        let keep: BTreeSet<_> = keep.iter().collect();
         let freed: Vec<_> = held.extract_if(.., |it| !keep.contains(it)).collect();
         if held.is_empty() {
             self.held.remove(&holder);

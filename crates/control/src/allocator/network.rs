@@ -16,6 +16,8 @@ const VNIS: Range = (4096, (1 << 24) - 1);
 /// Start of the search for subnets in the default pools. Few sites use these addresses, and nodes that join later may
 /// be at a site that no node has reported yet.
 const START: Ipv4Addr = Ipv4Addr::new(10, 201, 0, 0);
+/// Prefix length of the ingress network in the default pools, which has an address for each task behind a published port.
+const INGRESS_LENGTH: u8 = 16;
 /// Offset of the first VIP in subnets of 65,536 addresses and more; in smaller ones it is the middle.
 const MIDDLE: u128 = 32_768;
 
@@ -162,11 +164,18 @@ impl Allocator {
         let last = self.ledger.last(space, Kind::Network);
         let cluster = state.cluster();
         let free = cluster.map(|it| free(state, it, (family, last)));
-        let (pools, prefix) = free.unwrap_or_default();
-        let size = 1 << (family.bits() - prefix).min(127);
-        let taken = self.ledger.take(holder, space, &pools, size);
-        let subnet = taken
-            .and_then(|(first, _)| IpNetwork::new(claims::numbered(family, first), prefix).ok());
+        let (pools, longest) = free.unwrap_or_default();
+        let has_defaults = cluster.is_some_and(|it| {
+            let default = ClusterSpec::default();
+            it.spec.pools == default.pools && it.spec.subnet_length == default.subnet_length
+        });
+        let is_wide = network.spec.ingress && family == Family::V4 && has_defaults;
+        let shortest = if is_wide { INGRESS_LENGTH } else { longest };
+        let subnet = [shortest, longest].into_iter().find_map(|prefix| {
+            let size = 1 << (family.bits() - prefix).min(127);
+            let (first, _) = self.ledger.take(holder, space, &pools, size)?;
+            IpNetwork::new(claims::numbered(family, first), prefix).ok()
+        });
         subnet.ok_or_else(|| Shortage {
             space,
             reason: format!(

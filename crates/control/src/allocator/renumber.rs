@@ -1,7 +1,7 @@
 //! Replaces subnets of networks: on request, or because a node has joined that uses their addresses.
 //!
-//! Every address keeps its offset in the subnet, and all tasks continue. Nodes apply the change at different times:
-//! they tell the old network from the new one by its VNI, which increases.
+//! Every address keeps its offset unless the subnet shrinks, and all tasks continue. Nodes apply the change at different
+//! times: they tell the old network from the new one by its VNI, which increases.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,6 +17,9 @@ use crate::{Attachment, Draft, Kind, Network, Node, Service, State, Task, hosts}
 
 /// A subnet and its replacement.
 type Move = (IpNetwork, IpNetwork);
+
+/// Addresses at the start of a subnet that no object gets.
+const RESERVED: u128 = 2;
 
 impl Allocator {
     pub(super) fn renumber(&mut self, draft: &mut Draft) {
@@ -62,7 +65,7 @@ impl Allocator {
         moves.collect()
     }
 
-    /// Takes another subnet of at least the same size; without one the network keeps the present one.
+    /// Takes another subnet that is large enough; without one the network keeps the present one.
     fn next_subnet(
         &mut self,
         draft: &Draft,
@@ -79,7 +82,7 @@ impl Allocator {
             Some(asked) => self.certain_subnet(draft, network, asked),
             None => self.any_subnet(draft, network, Family::of_subnet(present)),
         };
-        let next = next.ok().filter(|it| it.prefix() <= present.prefix());
+        let next = next.ok().filter(|it| fits(draft, network, (present, *it)));
         if next.is_none() {
             self.ledger.trim(holder, &keep);
             self.ledger.claim(holder, present_claim);
@@ -103,8 +106,8 @@ impl Allocator {
         };
         draft.put(next.clone());
         let users = users(draft, network.id);
-        for user in &users {
-            move_user(draft, *user, (network.id, moves));
+        for (position, user) in (0..).zip(&users) {
+            move_user(draft, (*user, position), (network.id, moves));
         }
         for family in Family::ALL {
             self.ledger.clear(Space::Addresses(network.id, family));
@@ -118,6 +121,13 @@ impl Allocator {
         let freed = self.ledger.trim(holder, &claims::of(draft, holder));
         self.freed.extend(freed);
     }
+}
+
+/// Whether a subnet is large enough to replace another. Only the ingress network may shrink: no client knows its addresses.
+pub(crate) fn fits(state: &State, network: &Network, (from, to): Move) -> bool {
+    let (first, last) = claims::range(to);
+    let has_room = || users(state, network.id).len() as u128 + RESERVED <= last - first;
+    to.prefix() <= from.prefix() || network.spec.ingress && has_room()
 }
 
 /// Whether a subnet from the pools has to avoid addresses that nodes use. A network in use stays: its connections would
@@ -168,13 +178,19 @@ fn users(state: &State, network: Id) -> Vec<Holder> {
     nodes.chain(services).chain(tasks).collect()
 }
 
-/// Moves an object's addresses to the new subnets.
-fn move_user(draft: &mut Draft, (kind, id): Holder, (network, moves): (Id, &[Move])) {
-    let shift = |address: &mut IpAddr| {
-        let from = moves.iter().find(|(from, _)| from.contains(*address));
-        if let Some((from, to)) = from {
-            *address = claims::shifted(*address, *from, *to);
+/// Moves an object's addresses to the new subnets. In a smaller one its position among all users is its offset.
+fn move_user(
+    draft: &mut Draft,
+    ((kind, id), position): (Holder, u128),
+    (network, moves): (Id, &[Move]),
+) {
+    let shift = |address: &mut IpAddr| match moves.iter().find(|it| it.0.contains(*address)) {
+        Some((from, to)) if to.prefix() > from.prefix() => {
+            let number = claims::range(*to).0 + RESERVED + position;
+            *address = claims::numbered(Family::of(*address), number);
         }
+        Some((from, to)) => *address = claims::shifted(*address, *from, *to),
+        None => {}
     };
     let attached = |attachments: &mut [Attachment]| {
         let here = attachments.iter_mut().filter(|it| it.network == network);

@@ -36,6 +36,14 @@ pub enum CommandError {
     #[error(transparent)]
     Template(#[from] BadTemplate),
 
+    /// A service, or all services together, would exceed a limit.
+    #[error("{owner} can have at most {limit} {what}, not {wanted}")]
+    Limit {
+        owner: &'static str,
+        limit: u64,
+        what: &'static str,
+        wanted: u64,
+    },
     /// A replicated service cannot become a global one, nor a job.
     #[error("service mode change is not allowed")]
     ModeChange,
@@ -249,6 +257,7 @@ impl CommandError {
             | Self::Cluster(_)
             | Self::Secret(_)
             | Self::Config(_)
+            | Self::Limit { .. }
             | Self::PortTaken { .. }
             | Self::NoClient { .. }
             | Self::Missing { .. }

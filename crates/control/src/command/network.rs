@@ -8,6 +8,7 @@ use model::{Alias, Family, Id};
 use serde::{Deserialize, Serialize};
 
 use super::CommandError;
+use crate::allocator;
 use crate::draft::Draft;
 use crate::encryption::ENCRYPTION_SINCE;
 use crate::hosts;
@@ -19,7 +20,18 @@ use crate::state::{FindError, Refusal};
 /// # Errors
 /// When the spec is invalid, the name is taken, or there is another ingress network.
 pub fn create_network(draft: &mut Draft, spec: NetworkSpec) -> Result<Id, CommandError> {
+    /// The eBPF map of networks has room for so many, besides those of a node itself.
+    const LIMIT: u64 = 8000;
     spec.check()?;
+    let wanted = draft.networks.len() as u64 + 1;
+    if wanted > LIMIT {
+        return Err(CommandError::Limit {
+            owner: "a cluster",
+            limit: LIMIT,
+            what: "networks",
+            wanted,
+        });
+    }
     check_encryption(draft, spec.is_encrypted())?;
     if spec.ingress
         && let Some(network) = ingress(draft)
@@ -44,7 +56,7 @@ pub fn create_network(draft: &mut Draft, spec: NetworkSpec) -> Result<Id, Comman
 /// Replaces subnets of a network in use. Each replaces the present one of its family.
 ///
 /// # Errors
-/// When the network has no subnet of the family, the new one is smaller, or something else uses its addresses.
+/// When the network has no subnet of the family, the new one is too small, or something else uses its addresses.
 pub fn renumber_network(
     draft: &mut Draft,
     id: Id,
@@ -67,7 +79,7 @@ pub fn renumber_network(
         let is_new = network.vni.is_none();
         match present {
             None if !is_new => return Err(CommandError::OtherFamily { name, family }),
-            Some(present) if present.prefix() < wanted.subnet.prefix() => {
+            Some(present) if !allocator::fits(draft, &network, (present, wanted.subnet)) => {
                 let subnet = wanted.subnet;
                 return Err(CommandError::Smaller { subnet, present });
             }

@@ -1,6 +1,7 @@
 //! Services.
 
 mod clients;
+mod limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{discriminant, replace};
@@ -99,6 +100,7 @@ const IMAGE_HEALTH_SINCE: (u32, u32) = (0, 4);
 
 fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     spec.check()?;
+    limits::check(draft, id, spec)?;
     template::check(&spec.task.process)?;
     check_networks(draft, spec)?;
     check_ports(draft, id, spec)?;

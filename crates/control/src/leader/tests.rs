@@ -1,5 +1,8 @@
 //! All decisions together, with agents that follow their assignments.
 
+mod hiccups;
+mod scale;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +72,7 @@ impl Lab {
         {
             self.commit(transaction);
             count += 1;
-            assert!(count < 20, "it goes round in circles");
+            assert!(count < 200, "it goes round in circles");
         }
         count
     }

@@ -11,6 +11,8 @@ use super::{Attachment, Meta};
 use crate::Time;
 use crate::ca::KeyId;
 
+const SILENT: &str = "heartbeat failure";
+
 /// A machine that has joined the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
@@ -57,17 +59,13 @@ impl Node {
         *state == NodeState::Ready || *state == NodeState::Unknown && !message.is_empty()
     }
 
-    /// Marks the node as present. A node with a problem gets no tasks, and keeps those that it has.
-    pub(crate) fn set_present(&mut self, problem: &str, now: Time) {
-        let state = if problem.is_empty() {
-            NodeState::Ready
-        } else {
-            NodeState::Unknown
-        };
-        self.set_state(state, problem, now);
-        if let Some(manager) = &mut self.manager {
-            manager.reachability = Reachability::Reachable;
-        }
+    /// Whether it is down for lack of heartbeats: its tasks may still run, and it may return.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.status.state == NodeState::Down && self.status.message == SILENT
+    }
+
+    pub(crate) fn set_silent(&mut self, now: Time) {
+        self.set_state(NodeState::Down, SILENT, now);
     }
 
     /// Sets the state. The manager of a node that is down is unreachable.
@@ -106,7 +104,7 @@ pub struct Description {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub state: NodeState,
-    /// Reason for the state.
+    /// Reason for the state; of a ready node, a fault that the leader observes.
     pub message: String,
     /// Underlay address.
     pub address: IpAddr,

@@ -12,6 +12,7 @@ use crate::time::Time;
 const PREFIX: &str = "netd.";
 const HOST_NETWORKS: &str = "netd.host-networks";
 const PROBLEM: &str = "netd.problem";
+const REJECTIONS: &str = "netd.rejections";
 const FORMAT: &str = "netd.format";
 const RUNTIME: &str = "netd.runtime";
 const TUNNEL: &str = "netd.tunnel";
@@ -53,6 +54,19 @@ impl Description {
     #[must_use]
     pub fn problem(&self) -> &str {
         self.labels.get(PROBLEM).map_or("", String::as_str)
+    }
+
+    /// Adds the reasons why single objects fail on the node, which takes tasks all the same.
+    pub fn set_rejections(&mut self, text: &str) {
+        if !text.is_empty() {
+            self.labels.insert(REJECTIONS.to_owned(), text.to_owned());
+        }
+    }
+
+    /// Reasons why single objects fail on the node; empty if none does.
+    #[must_use]
+    pub fn rejections(&self) -> &str {
+        self.labels.get(REJECTIONS).map_or("", String::as_str)
     }
 
     /// Adds name and version of the program that starts containers.

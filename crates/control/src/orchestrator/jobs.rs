@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use model::Id;
 use model::spec::MAX_REPLICAS;
 
-use super::{NewTasks, dismiss, is_filled, takes_task, tasks_in};
+use super::{NewTasks, dismiss, is_filled, room, takes_task, tasks_in};
 use crate::draft::Draft;
 use crate::object::{Node, Service, Slot, Task, TaskState};
 
@@ -30,6 +30,7 @@ pub(super) fn decide_replicated(
         .filter(|slot| slot.iter().any(|it| is_under_way(it)));
     let concurrent = usize::try_from(concurrent.min(MAX_REPLICAS)).unwrap_or(usize::MAX);
     let more = concurrent.saturating_sub(under_way.count());
+    let more = more.min(room(&tasks));
     let is_free = |slot: &Slot| slots.binary_search_by_key(slot, |it| it[0].slot).is_err();
     let free = (1..=total).map(Slot::Number).filter(is_free).take(more);
     let new = LazyCell::new(|| NewTasks::of(service));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use model::Id;
 use model::spec::MAX_REPLICAS;
 
-use super::{NewTasks, dismiss, is_filled};
+use super::{NewTasks, dismiss, is_filled, room};
 use crate::draft::Draft;
 use crate::object::{Service, Slot, Task, TaskState};
 
@@ -20,14 +20,14 @@ pub(super) fn decide(draft: &mut Draft, service: &Service, replicas: u64) {
     let slots = tasks.chunk_by(|one, next| one.slot == next.slot);
     let slots: Vec<_> = slots.filter(|slot| is_filled(service, slot)).collect();
     if slots.len() > replicas {
-        let surplus = surplus(&slots, replicas).into_iter().flatten();
+        let surplus = surplus(draft, &slots, replicas).into_iter().flatten();
         surplus.for_each(|task| dismiss(draft, task));
         return;
     }
     let is_free = |slot: &Slot| slots.binary_search_by_key(slot, |it| it[0].slot).is_err();
     let free = (1..).map(Slot::Number).filter(is_free);
     let new = LazyCell::new(|| NewTasks::of(service));
-    for slot in free.take(replicas - slots.len()) {
+    for slot in free.take(room(&tasks).min(replicas - slots.len())) {
         let task = new.task(draft, slot);
         draft.put(task);
     }
@@ -35,9 +35,10 @@ pub(super) fn decide(draft: &mut Draft, service: &Service, replicas: u64) {
 
 /// The surplus slots. Slots without a node come first, then those on the nodes with most tasks of the service, then
 /// those whose task does not run.
-fn surplus<'a>(slots: &[&'a [Arc<Task>]], replicas: usize) -> Vec<&'a [Arc<Task>]> {
+fn surplus<'a>(draft: &Draft, slots: &[&'a [Arc<Task>]], replicas: usize) -> Vec<&'a [Arc<Task>]> {
     let of_slot = |(index, tasks): (usize, &&[Arc<Task>])| {
-        let task = tasks.iter().max_by_key(|task| (runs(task), task.age()));
+        let tasks = tasks.iter().filter(|task| !draft.is_stranded(task));
+        let task = tasks.max_by_key(|task| (runs(task), task.age()));
         let node = task.and_then(|task| task.node);
         (!task.is_some_and(|task| runs(task)), index, node)
     };

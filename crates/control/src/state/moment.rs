@@ -17,26 +17,33 @@ impl Transaction {
             }
         };
         for change in &mut self.changes {
-            match change {
-                Change::Put(Object::Node(node)) => correct(&mut Arc::make_mut(node).status.since),
-                Change::Put(Object::Service(service)) => {
-                    if let Some(update) = &mut Arc::make_mut(service).update {
-                        correct(&mut update.started);
-                        update.ended.as_mut().map(correct);
-                    }
-                }
-                Change::Put(Object::Task(task)) => {
-                    let status = &mut Arc::make_mut(task).status;
-                    correct(&mut status.since);
-                    status.running.as_mut().map(correct);
-                }
-                Change::Put(
-                    Object::Cluster(_) | Object::Network(_) | Object::Secret(_) | Object::Config(_),
-                )
-                | Change::Remove(..) => {}
+            if let Change::Put(object) = change {
+                object.change_times(correct);
             }
         }
         self
+    }
+}
+
+impl Object {
+    /// Visits all times but those in [`Meta`](crate::Meta).
+    pub(crate) fn change_times(&mut self, change: impl Fn(&mut Time)) {
+        match self {
+            Self::Cluster(cluster) => change(&mut Arc::make_mut(cluster).gossip.since),
+            Self::Node(node) => change(&mut Arc::make_mut(node).status.since),
+            Self::Service(service) => {
+                if let Some(update) = &mut Arc::make_mut(service).update {
+                    change(&mut update.started);
+                    update.ended.as_mut().map(change);
+                }
+            }
+            Self::Task(task) => {
+                let status = &mut Arc::make_mut(task).status;
+                change(&mut status.since);
+                status.running.as_mut().map(change);
+            }
+            Self::Network(_) | Self::Secret(_) | Self::Config(_) => {}
+        }
     }
 }
 

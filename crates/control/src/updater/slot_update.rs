@@ -74,6 +74,10 @@ impl SlotUpdate {
         let (mut surplus, mut right): (Vec<_>, Vec<_>) = wanted
             .into_iter()
             .partition(|task| is_outdated(draft, service, task));
+        if right.len() + surplus.len() > 1 {
+            // A stranded task ends when its replacement runs.
+            right.retain(|task| !draft.is_stranded(task));
+        }
         right.sort_by_key(|task| (task.desired, task.status.state == TaskState::Running));
         let keeper = right.pop();
         surplus.append(&mut right);

@@ -22,7 +22,7 @@ pub struct ClusterSpec {
     pub labels: Labels,
     /// How many ended tasks of each slot are kept to be looked at; below 0 all.
     pub task_history: i64,
-    /// How long a node may be silent before it counts as down.
+    /// A node is down after three such periods of silence.
     pub heartbeat: Duration,
     /// How long certificates of nodes are valid.
     pub certificate_validity: Duration,
@@ -54,7 +54,7 @@ impl Default for ClusterSpec {
         Self {
             labels: Labels::new(),
             task_history: 5,
-            heartbeat: Duration::from_secs(5),
+            heartbeat: Self::HEARTBEAT,
             certificate_validity: Duration::from_secs(90 * 24 * 3600),
             autolock: false,
             pools: pools.map(Into::into).collect(),
@@ -108,6 +108,9 @@ pub enum BadCluster {
 }
 
 impl ClusterSpec {
+    /// The default of [`heartbeat`](Self::heartbeat).
+    pub const HEARTBEAT: Duration = Duration::from_secs(5);
+
     /// Whether there can be such a cluster.
     ///
     /// # Errors

@@ -92,6 +92,16 @@ impl Mode {
         matches!(self, Self::ReplicatedJob { .. } | Self::GlobalJob)
     }
 
+    /// Number of its tasks that run at a time in a cluster of so many nodes.
+    #[must_use]
+    pub fn tasks_at_a_time(self, nodes: u64) -> u64 {
+        match self {
+            Self::Replicated { replicas } => replicas,
+            Self::ReplicatedJob { concurrent, total } => concurrent.min(total),
+            Self::Global | Self::GlobalJob => nodes,
+        }
+    }
+
     /// Whether every node is to have one of its tasks.
     #[must_use]
     pub const fn is_global(self) -> bool {

@@ -66,12 +66,12 @@ fn subnets_are_those_that_no_host_uses() {
         let world = world(&[], hosts);
         [INGRESS, APP].map(|id| world.subnets(id).join(" "))
     };
-    assert_eq!(both(&[""]), ["10.201.0.0/24", "10.201.1.0/24"]);
+    assert_eq!(both(&[""]), ["10.201.0.0/16", "10.202.0.0/24"]);
     let some = both(&["10.201.0.2/32", "10.201.1.0/24 10.201.2.0/23"]);
-    assert_eq!(some, ["10.201.4.0/24", "10.201.5.0/24"]);
+    assert_eq!(some, ["10.202.0.0/16", "10.203.0.0/24"]);
     // Companies announce whole ranges.
-    assert_eq!(both(&["10.0.0.0/8"]), ["172.16.0.0/24", "172.16.1.0/24"]);
-    let most = both(&["10.0.0.0/8 172.16.0.0/12 192.168.0.0/17"]);
+    assert_eq!(both(&["10.0.0.0/8"]), ["172.16.0.0/16", "172.17.0.0/24"]);
+    let most = both(&["10.0.0.0/8 172.16.0.0/12 192.168.0.0/17 100.64.0.0/10"]);
     assert_eq!(most, ["192.168.128.0/24", "192.168.129.0/24"]);
 }
 
@@ -92,11 +92,11 @@ fn a_pool_within_a_range_that_a_company_routes_is_used_if_it_is_named() {
 fn a_network_makes_room_for_a_node_that_joins_unless_something_is_on_it() {
     let mut world = world(&[], &[""]);
     world.decide(|draft| draft.put(service(200, &[APP])));
-    world.decide(|draft| draft.put(node(2, "10.201.0.0/16")));
-    assert_eq!(world.subnets(INGRESS), ["10.202.0.0/24"]);
-    assert_eq!(world.subnets(APP), ["10.201.1.0/24"]);
+    world.decide(|draft| draft.put(node(2, "10.200.0.0/14")));
+    assert_eq!(world.subnets(INGRESS), ["10.204.0.0/16"]);
+    assert_eq!(world.subnets(APP), ["10.202.0.0/24"]);
     let addresses = [1, 2].map(|id| world.get::<Node>(id).ingress.clone().unwrap().addresses);
-    let expected = [128, 129].map(|last| vec![IpAddr::from([10, 202, 0, last])]);
+    let expected = [0, 1].map(|last| vec![IpAddr::from([10, 204, 128, last])]);
     assert_eq!(addresses, expected);
     let vni = |id| world.get::<Network>(id).vni.unwrap().get();
     assert!(vni(INGRESS) > vni(APP), "nodes believe the highest");
@@ -107,28 +107,28 @@ fn a_network_gets_another_subnet_while_tasks_run_on_it() {
     let mut world = world(&[], &["192.168.7.0/24"]);
     world.decide(|draft| draft.put(publishing(200, Some(80))));
     world.task(300, 200);
-    assert_eq!(world.task_addresses(300), ["10.201.1.2", "10.201.0.2"]);
+    assert_eq!(world.task_addresses(300), ["10.202.0.2", "10.201.0.2"]);
     let renumber = |world: &mut World, id, to: &str| {
         ask(world, |draft| {
             renumber_network(draft, Id::new(id), &[subnet(to)])
         })
     };
-    renumber(&mut world, INGRESS, "10.201.0.0/22").unwrap_err();
+    renumber(&mut world, INGRESS, "10.202.0.0/22").unwrap_err();
     renumber(&mut world, INGRESS, "172.20.0.0/22").unwrap();
     renumber(&mut world, APP, "10.201.0.0/16").unwrap();
     assert_eq!(world.subnets(INGRESS), ["172.20.0.0/22"]);
-    assert_eq!(world.task_addresses(300), ["10.201.0.2", "172.20.0.2"]);
+    assert_eq!(world.task_addresses(300), ["10.201.0.2", "172.20.0.3"]);
     let vip = world.get::<Service>(200).endpoint.vips[0].address;
     assert_eq!(vip.to_string(), "10.201.0.128");
     world.change_leader();
     world.task(301, 200);
-    assert_eq!(world.task_addresses(301), ["10.201.0.3", "172.20.0.3"]);
+    assert_eq!(world.task_addresses(301), ["10.201.0.3", "172.20.0.4"]);
     let refused = renumber(&mut world, APP, "192.168.0.0/16").unwrap_err();
     let expected = "subnet 192.168.0.0/16 overlaps 192.168.7.0/24, which node n1 uses: ";
     assert!(refused.starts_with(expected), "{refused}");
-    let refused = renumber(&mut world, INGRESS, "172.21.0.0/24").unwrap_err();
+    let refused = renumber(&mut world, APP, "172.21.0.0/24").unwrap_err();
     assert!(
-        refused.contains("is smaller than 172.20.0.0/22"),
+        refused.contains("is smaller than 10.201.0.0/16"),
         "{refused}"
     );
 }
@@ -184,7 +184,9 @@ fn take(world: &mut World, number: u128, step: Step) {
         }
         Step::Use(which) => {
             world.decide(|draft| {
-                let mut new = service(number, &[pick(which).get()]);
+                // Commands refuse a service that names the ingress network.
+                let network = Some(pick(which).get()).filter(|it| *it != INGRESS);
+                let mut new = service(number, network.as_slice());
                 new.spec.endpoint.ports = vec![publish(None, PublishMode::Ingress)];
                 draft.put(new);
             });

@@ -17,7 +17,7 @@ const LEAST_MEMORY_BYTES: u64 = 4 << 20;
 const LEAST_HEALTH_TIME: Duration = Duration::from_millis(1);
 /// Clients that mean -1 send more.
 const MOST_TASKS: u64 = u64::MAX / 2;
-/// Maximum number of a service's tasks at a time: the leader creates all of them in one decision.
+/// Maximum number of a service's tasks at a time.
 pub const MAX_REPLICAS: u64 = 100_000;
 
 /// A service that cannot be.

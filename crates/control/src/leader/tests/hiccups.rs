@@ -1,0 +1,161 @@
+//! Nodes that fall silent and return, and clocks that are set back.
+
+use model::spec::{Container, Mode, Mount, RestartCondition, Source};
+
+use super::*;
+use crate::{NodeState, Service};
+
+const HOME: Id = Id::new(1);
+
+/// A cluster in which the service's first task runs on [`HOME`].
+fn lab(change: impl FnOnce(&mut ServiceSpec)) -> (Lab, Id, Id) {
+    let mut lab = Lab::new(4);
+    let mut web = spec("web", 1);
+    change(&mut web);
+    let web = lab.command(|draft| command::create_service(draft, web).unwrap());
+    lab.pass(Duration::from_secs(1));
+    let first = lab.state.tasks_on(HOME).next().unwrap().id;
+    (lab, web, first)
+}
+
+impl Lab {
+    /// Returns in the step in which the node is set to down.
+    fn silence(&mut self, node: Id) {
+        self.agents.remove(&node);
+        self.leader.handle_gossip(node, GossipState::Dead);
+        while self.state.get::<Node>(node).unwrap().status.state != NodeState::Down {
+            self.step();
+        }
+    }
+
+    fn resume(&mut self, node: Id) {
+        self.agents.insert(node, Assignment::default());
+        self.leader.handle_gossip(node, GossipState::Alive);
+        self.pass(Duration::from_secs(2));
+    }
+
+    fn desired(&self, task: Id) -> TaskState {
+        self.state.get::<Task>(task).unwrap().desired
+    }
+
+    fn ids(&self, service: Id) -> Vec<Id> {
+        self.state.tasks_of(service).map(|it| it.id).collect()
+    }
+}
+
+fn pin(spec: &mut ServiceSpec) {
+    let constraint = "node.hostname==n1".parse().unwrap();
+    spec.task.placement.constraints.push(constraint);
+}
+
+#[test]
+fn a_stranded_task_is_stopped_when_its_replacement_runs() {
+    let (mut lab, web, first) = lab(|_| {});
+    lab.silence(HOME);
+    for _ in 0..5 {
+        assert_eq!(lab.desired(first), TaskState::Running);
+        lab.step();
+    }
+    assert_eq!(lab.running(web).len(), 1);
+    assert_eq!(lab.desired(first), TaskState::Shutdown);
+    lab.resume(HOME);
+    assert_eq!(lab.running(web).len(), 1);
+}
+
+#[test]
+fn the_replacement_is_dropped_when_the_node_returns_first() {
+    let (mut lab, web, first) = lab(|_| {});
+    lab.silence(HOME);
+    assert_eq!(lab.ids(web).len(), 2);
+    lab.leader = Leader::new(&lab.state);
+    assert_eq!(lab.decide(), 0);
+    lab.resume(HOME);
+    assert_eq!(lab.ids(web), [first]);
+    assert_eq!(lab.desired(first), TaskState::Running);
+    assert_eq!(lab.state.get::<Service>(web).unwrap().update, None);
+}
+
+#[test]
+fn a_task_that_has_nowhere_else_to_go_stays() {
+    let changes: [fn(&mut ServiceSpec); 3] = [
+        pin,
+        |it| it.mode = Mode::Global,
+        |it| it.task.restart.condition = RestartCondition::None,
+    ];
+    for change in changes {
+        let (mut lab, web, first) = lab(change);
+        let before = lab.ids(web);
+        lab.silence(HOME);
+        lab.pass(Duration::from_secs(70));
+        lab.resume(HOME);
+        assert_eq!(lab.ids(web), before);
+        assert_eq!(lab.desired(first), TaskState::Running);
+    }
+}
+
+#[test]
+fn a_stranded_task_moves_once_its_service_allows_it() {
+    let (mut lab, web, first) = lab(pin);
+    lab.silence(HOME);
+    let version = lab.state.get::<Service>(web).unwrap().meta.version;
+    let (next, rollback) = (spec("web", 1), command::Rollback::None);
+    lab.command(|draft| command::update_service(draft, web, version, next, rollback).unwrap());
+    lab.pass(Duration::from_secs(8));
+    assert_eq!(lab.running(web).len(), 1);
+    assert_eq!(lab.desired(first), TaskState::Shutdown);
+    let update = lab.state.get::<Service>(web).unwrap().update.clone();
+    assert_eq!(update.unwrap().state, crate::UpdateState::Completed);
+}
+
+#[test]
+fn a_task_with_a_volume_is_replaced_later() {
+    let (mut lab, web, first) = lab(|spec| {
+        let source = Source::Volume {
+            name: Some("data".to_owned()),
+            options: BTreeMap::new(),
+            is_empty: false,
+            labels: BTreeMap::new(),
+        };
+        let mounts = vec![Mount {
+            target: "/data".to_owned(),
+            is_read_only: false,
+            source,
+        }];
+        spec.task.process.container = Some(Box::new(Container {
+            image: "db".to_owned(),
+            mounts,
+            ..Container::default()
+        }));
+    });
+    lab.silence(HOME);
+    lab.pass(Duration::from_secs(14));
+    assert_eq!(lab.ids(web), [first]);
+    lab.pass(Duration::from_secs(2));
+    assert_eq!(lab.running(web).len(), 1);
+}
+
+#[test]
+fn a_node_that_leaves_loses_its_tasks_at_once() {
+    let (mut lab, _, first) = lab(pin);
+    lab.leader.handle_leave(HOME);
+    lab.decide();
+    assert_eq!(lab.desired(first), TaskState::Shutdown);
+}
+
+#[test]
+fn delays_pass_after_the_clock_was_set_back() {
+    let (mut lab, web, first) = lab(|_| {});
+    let right = lab.time;
+    lab.time = right.after(Duration::from_secs(80 * 86_400));
+    lab.leader.handle_stall();
+    let failed = TaskStatus {
+        state: TaskState::Failed,
+        ..TaskStatus::default()
+    };
+    lab.leader.handle_status(HOME, first, failed);
+    lab.decide();
+    (lab.time, lab.leader) = (right, Leader::new(&lab.state));
+    lab.pass(Duration::from_secs(6));
+    assert_eq!(lab.running(web).len(), 1);
+    assert!(lab.state.time() <= lab.time);
+}

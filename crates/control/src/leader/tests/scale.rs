@@ -1,0 +1,98 @@
+//! Large services, and many of them, with default settings.
+
+use model::spec::{ClusterSpec, MAX_REPLICAS};
+
+use super::*;
+use crate::Cluster;
+use crate::testing::port;
+
+fn lab(nodes: u128) -> Lab {
+    let mut lab = Lab::new(nodes);
+    lab.command(|draft| {
+        draft.change(cluster().id, |it: &mut Cluster| {
+            it.spec = ClusterSpec::default()
+        });
+        let spec = NetworkSpec {
+            ingress: true,
+            ..network("ingress")
+        };
+        command::create_network(draft, spec).unwrap();
+    });
+    lab.decide();
+    lab
+}
+
+fn publishing(name: &str, replicas: u64, ports: std::ops::Range<i64>) -> ServiceSpec {
+    let mut spec = spec(name, replicas);
+    spec.endpoint.ports = ports.map(port).collect();
+    spec
+}
+
+fn placed(lab: &Lab) -> usize {
+    let tasks = lab.state.all::<Task>();
+    tasks.filter(|it| it.node.is_some()).count()
+}
+
+#[test]
+fn two_thousand_published_services_of_ten_replicas_are_placed() {
+    let mut lab = lab(100);
+    for number in 10_000..12_000 {
+        let spec = publishing(&format!("s{number}"), 10, number..number + 1);
+        lab.command(|draft| command::create_service(draft, spec).unwrap());
+    }
+    lab.decide();
+    assert_eq!(placed(&lab), 20_000);
+}
+
+#[test]
+fn many_replicas_behind_many_ports_and_a_wide_range_are_placed() {
+    let mut lab = lab(8);
+    for spec in [
+        publishing("many", 1000, 8000..8100),
+        publishing("wide", 10, 10_000..20_000),
+    ] {
+        lab.command(|draft| command::create_service(draft, spec).unwrap());
+    }
+    lab.decide();
+    assert_eq!(placed(&lab), 1010);
+    let more = publishing("more", 1, 80..81);
+    let refusal = lab.command(|draft| command::create_service(draft, more).unwrap_err());
+    let expected = "a cluster can have at most 200000 backends (tasks times their networks and target ports), not 200001";
+    assert_eq!(refusal.to_string(), expected);
+}
+
+#[test]
+fn a_service_has_as_many_tasks_as_there_is_room_for_and_a_thousand_that_wait() {
+    let mut lab = lab(10);
+    lab.command(|draft| command::create_service(draft, spec("huge", MAX_REPLICAS)).unwrap());
+    lab.decide();
+    assert_eq!((placed(&lab), lab.state.tasks.len()), (2530, 3530));
+    lab.command(|draft| draft.put(node(11)));
+    lab.decide();
+    assert_eq!((placed(&lab), lab.state.tasks.len()), (2783, 3783));
+}
+
+#[test]
+fn a_service_beyond_a_limit_is_refused_and_a_stored_one_can_shrink() {
+    let mut lab = lab(1);
+    let mut refusal = |spec| {
+        let created = lab.command(|draft| command::create_service(draft, spec));
+        created.unwrap_err().to_string()
+    };
+    let expected = "a service can have at most 32768 published ports, not 32769";
+    assert_eq!(refusal(publishing("wide", 1, 1..32_770)), expected);
+    let mut large = service(100, "large", 2000);
+    large.spec.task.process.environment = vec!["x".repeat(100_000)];
+    let text = refusal(large.spec.clone());
+    assert!(text.contains("at most 128 MiB"), "{text}");
+    lab.command(|draft| draft.put(large.clone()));
+    let version = lab.index;
+    for (replicas, is_accepted) in [(2100, false), (1900, true)] {
+        let mut next = large.spec.clone();
+        next.mode = model::spec::Mode::Replicated { replicas };
+        let rollback = command::Rollback::None;
+        let updated =
+            lab.command(|draft| command::update_service(draft, large.id, version, next, rollback));
+        assert_eq!(updated.is_ok(), is_accepted, "{updated:?}");
+    }
+}
