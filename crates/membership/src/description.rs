@@ -16,7 +16,7 @@ use tracing::warn;
 
 use super::NodeContext;
 use super::encryption::tunnel_end;
-use node::agent::State;
+use node::agent::{Rejection, State};
 
 const BILLION: u64 = 1_000_000_000;
 /// Minimum time between two observations of the host's addresses and routes.
@@ -35,6 +35,10 @@ pub(super) struct Observed {
     pub(super) host: Arc<HostNetworks>,
     /// Reason why networking fails; empty if it works.
     problem: String,
+    /// Whether the data plane has been loaded in this run of netd.
+    is_loaded: bool,
+    /// Reasons why single objects fail on this node.
+    rejections: String,
     /// How often the node's key of the tunnel has changed.
     tunnel_keys: u32,
     /// Implementation of the tunnel, or the reason why it keeps failing; `None` without encrypted networks.
@@ -61,7 +65,13 @@ impl NodeContext {
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let observed = self.observed.borrow().clone().unwrap_or_default();
-        let mut description = description.reporting(&observed.host, &observed.problem);
+        let problem = match &*observed.problem {
+            // A node is asked to join a cluster after it has loaded the data plane.
+            "" if self.is_resumed && !observed.is_loaded => "the data plane is loading",
+            problem => problem,
+        };
+        let mut description = description.reporting(&observed.host, problem);
+        description.set_rejections(&observed.rejections);
         description.set_runtime(&observed.runtime.0);
         let implementation = observed.tunnel.clone().and_then(Result::ok);
         description.set_tunnel(&tunnel_end(self, implementation.unwrap_or_default()));
@@ -145,7 +155,15 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
             due = now + INTERVAL.max(now.elapsed() * PAUSE_FACTOR);
             context.observe_runtime().await;
         }
-        let failure = agent.borrow_and_update().failure.clone();
+        let state = agent.borrow_and_update().clone();
+        let failure = state.failure.clone();
+        // A pass that has only minor problems leaves no report.
+        let has_passed = state.applied.is_some() || !state.problems.is_empty();
+        context.update(|it| {
+            it.is_loaded |= has_passed && failure.is_empty();
+            it.rejections = summary(&state.rejections);
+        });
+        drop(state);
         let mut next = due;
         if failure.is_empty() {
             failing = None;
@@ -167,6 +185,23 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
     }
 }
 
+/// The first rejections, and the number of the others: a description has a limited size.
+fn summary(rejections: &[Rejection]) -> String {
+    const SHOWN: usize = 3;
+    const MAX_TEXT: usize = 512;
+    let text = |rejection: &Rejection| {
+        let mut text = rejection.to_string();
+        text.truncate(text.floor_char_boundary(MAX_TEXT));
+        text
+    };
+    let mut texts: Vec<_> = rejections.iter().take(SHOWN).map(text).collect();
+    if rejections.len() > SHOWN {
+        let more = rejections.len() - SHOWN;
+        texts.push(format!("and {more} more: see `netctl status` on the node"));
+    }
+    texts.join("; ")
+}
+
 /// The name servers that a resolv.conf(5) names.
 fn resolvers(file: &str) -> Vec<IpAddr> {
     let text = fs::read_to_string(file).unwrap_or_default();
@@ -184,5 +219,23 @@ fn architecture() -> &'static str {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_number_of_rejections_fits_into_a_description() {
+        let rejection = Rejection {
+            object: "service web".to_owned(),
+            tasks: Vec::new(),
+            reason: "no room ".repeat(1000),
+        };
+        let text = summary(&vec![rejection; 2000]);
+        assert!(text.starts_with("service web: no room") && text.contains("and 1997 more"));
+        assert!(text.len() < 2000);
+        assert_eq!(summary(&[]), "");
     }
 }

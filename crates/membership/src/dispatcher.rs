@@ -212,8 +212,11 @@ impl NodeSession<'_> {
         if self.keys.as_ref() == Some(&ring) {
             return Ok(());
         }
-        let is_other =
-            |it: &&std::sync::Arc<Node>| it.id != self.node && it.status.state == NodeState::Ready;
+        // A node whose data plane is loading gossips already.
+        let is_other = |it: &&std::sync::Arc<Node>| {
+            let is_there = it.status.state != NodeState::Down;
+            it.id != self.node && is_there && !it.status.address.is_unspecified()
+        };
         let others = state.all::<Node>().filter(is_other);
         let seeds = others.map(|it| it.status.address).take(SEEDS).collect();
         let keys = if ring.is_empty() {
@@ -317,3 +320,6 @@ impl NodeSession<'_> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

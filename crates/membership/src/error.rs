@@ -46,6 +46,16 @@ pub enum MembershipError {
     /// The host has no address that other nodes can reach.
     #[error("could not choose an IP address to advertise: specify one with --advertise-addr")]
     NoAddress,
+    /// Another program has a port of the cluster.
+    #[error(
+        "port {port}/{protocol}, which the cluster needs for {purpose}, is in use: stop the program that has it \
+         (`ss -tulpn`), such as a Docker daemon in a swarm"
+    )]
+    PortTaken {
+        port: model::Port,
+        protocol: model::Protocol,
+        purpose: &'static str,
+    },
     /// The join token is invalid.
     #[error(transparent)]
     Token(#[from] BadToken),

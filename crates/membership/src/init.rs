@@ -16,10 +16,10 @@ use raft::{Committed, NotDone};
 use rpc::{Credentials, Identity, Key, RootCa};
 
 use super::address::{Addresses, RequestedAddresses};
-use super::manager_runtime::{self, ManagerRuntime};
+use super::manager_runtime::{self, ManagerRuntime, random_member_id};
 use super::member::{Ending, Member};
 use super::state_dir::{LocalNode, NodeRecord, StateDir};
-use super::{MembershipError, NodeContext};
+use super::{MembershipError, NodeContext, ports};
 use node::host::{now, random};
 
 /// Request to create a cluster.
@@ -50,6 +50,7 @@ pub(super) async fn init(
     spec.check()
         .map_err(|error| MembershipError::Refused(error.into()))?;
     let addresses = Addresses::choose(context, request.address, None).await?;
+    ports::check(context, addresses.advertise.ip(), Some(spec.data_path_port)).await?;
     let created = create(context, dir, &request, addresses).await;
     if created.is_err() {
         // Files that cannot be removed now make the next attempt fail only if they cannot be removed then either.
@@ -115,6 +116,9 @@ pub(super) async fn restore(
     request: RestoreRequest,
 ) -> Result<Member, MembershipError> {
     let addresses = Addresses::choose(context, request.address, None).await?;
+    let cluster = request.before.state.cluster();
+    let data_path = cluster.map(|it| it.spec.data_path_port);
+    ports::check(context, addresses.advertise.ip(), data_path).await?;
     let host = |error: anyhow::Error| MembershipError::Host(error);
     dir.remove().map_err(|error| host(error.into()))?;
     let node = restore_log(dir, addresses, request.before).await;
@@ -266,9 +270,4 @@ pub fn external_signer(certificate: Vec<u8>, url: String, cross_signed: Vec<u8>)
         signing: Signing::Server(url),
         cross_signed: Some(cross_signed),
     }
-}
-
-/// An identifier in the log that no manager has had.
-pub(super) fn random_member_id() -> u64 {
-    u64::try_from(random() >> 64).unwrap_or_default() | 1
 }

@@ -8,10 +8,10 @@ use model::spec::{Availability, Role};
 use rpc::{Credentials, Denied};
 
 use super::address::{Addresses, PORT, RequestedAddresses};
-use super::init::random_member_id;
+use super::manager_runtime::random_member_id;
 use super::member::Member;
 use super::state_dir::{LocalNode, NodeRecord, StateDir};
-use super::{MembershipError, NodeContext};
+use super::{MembershipError, NodeContext, ports};
 
 /// Timeout of a request to join, until the node has its first assignment.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,6 +34,11 @@ pub(super) async fn join(
 ) -> Result<Member, MembershipError> {
     let host = |error: anyhow::Error| MembershipError::Host(error);
     let managers: Vec<_> = request.managers.iter().map(|it| with_port(it)).collect();
+    // Managers list the node as soon as it has a certificate.
+    let first = managers.first().map(String::as_str);
+    if let Ok(addresses) = Addresses::choose(context, request.address, first).await {
+        ports::check(context, addresses.advertise.ip(), None).await?;
+    }
     let (credentials, manager) = request_credentials(&managers, request).await?;
     let addresses = Addresses::choose(context, request.address, Some(&manager)).await?;
     context.observe_host().await;

@@ -7,6 +7,8 @@ use tokio::time::Instant;
 /// Bounds of the pause between two managers.
 const MIN_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(1);
+/// Time after which a search is reported: elections and restarts of managers take less.
+const LASTING: Duration = Duration::from_secs(10);
 
 /// A search for the leader.
 ///
@@ -56,6 +58,12 @@ impl LeaderSearch {
     pub(super) fn delay(&mut self, now: Instant) -> Duration {
         let since = *self.since.get_or_insert(now);
         (now.duration_since(since) / 4).clamp(MIN_DELAY, MAX_DELAY)
+    }
+
+    /// Whether the node has been without a leader for long.
+    pub(super) fn is_lasting(&self, now: Instant) -> bool {
+        self.since
+            .is_some_and(|it| now.duration_since(it) >= LASTING)
     }
 
     /// Whether the present manager has named another one as the leader.
@@ -113,7 +121,9 @@ mod tests {
         assert_eq!(search.delay(begin), MIN_DELAY);
         assert_eq!(search.delay(at(1200)), Duration::from_millis(300));
         assert_eq!(search.delay(at(60_000)), MAX_DELAY);
+        assert!(!search.is_lasting(at(9000)) && search.is_lasting(at(60_000)));
         search.found();
+        assert!(!search.is_lasting(at(60_000)));
         assert_eq!(search.delay(at(61_000)), MIN_DELAY);
     }
 }

@@ -54,7 +54,7 @@ pub(super) struct LeaderUpdates {
     ca: watch::Sender<Option<(Vec<u8>, KeyId)>>,
     /// Encrypted networks, and the keys of all nodes.
     encryption: watch::Sender<Option<Encryption>>,
-    /// Reason why managers refuse this node; empty unless they do.
+    /// Reason why this node has no session, if that lasts; empty otherwise.
     problem: watch::Sender<String>,
     /// Whether managers have removed this node.
     is_removed: watch::Sender<bool>,
@@ -172,8 +172,24 @@ impl LeaderSession {
                     self.check_removal(&error, &mut progress);
                 }
             }
+            if progress.search.is_lasting(Instant::now()) {
+                self.report_no_leader(&managers);
+            }
             let delay = progress.search.delay(Instant::now());
             collecting(&mut self.reports, &mut progress, sleep(delay)).await;
+        }
+    }
+
+    /// Reports that no leader answers, unless the reason is known.
+    fn report_no_leader(&self, managers: &[String]) {
+        if self.updates.problem.borrow().is_empty() {
+            let problem = format!(
+                "no manager answers as the leader, so tasks of this node are neither updated nor replaced: check that a \
+                 quorum of the managers runs and is reachable ({})",
+                managers.join(", ")
+            );
+            warn!("{problem}");
+            self.updates.problem.send_replace(problem);
         }
     }
 

@@ -27,6 +27,7 @@ mod liveness;
 mod manager_runtime;
 mod member;
 mod membership_state;
+mod ports;
 mod roles;
 mod services;
 mod settings;
@@ -136,6 +137,8 @@ struct NodeContext {
     /// `None` before the first observation of the host.
     observed: watch::Sender<Option<Observed>>,
     agent: watch::Receiver<Arc<State>>,
+    /// Whether netd has started with a membership on disk.
+    is_resumed: bool,
 }
 
 type Answer = oneshot::Sender<Result<Id, MembershipError>>;
@@ -161,6 +164,7 @@ pub fn start(
     let (requests, received) = mpsc::channel(1);
     let tunnel_key = TunnelKey::open(&config.state_dir);
     let context = Arc::new(NodeContext {
+        is_resumed: StateDir::of(&config.state_dir).load_record().is_ok(),
         config,
         managed,
         images,

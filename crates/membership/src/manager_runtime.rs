@@ -20,7 +20,7 @@ use super::state_dir::{LocalNode, StateDir};
 use super::task_logs::LogBroker;
 use super::tunnels::TunnelBroker;
 use super::{NodeContext, keys, liveness, roles};
-use node::host::Machine;
+use node::host::{Machine, random};
 
 /// Delay before the next attempt to read the committed state.
 const RETRY: Duration = Duration::from_secs(1);
@@ -128,6 +128,11 @@ pub(super) enum ManagerEvent {
     Fault(Fault),
     /// The cluster has another unlock key, or none.
     Lock(Option<UnlockKey>),
+}
+
+/// An identifier in the log that no manager has had.
+pub(super) fn random_member_id() -> u64 {
+    u64::try_from(random() >> 64).unwrap_or_default() | 1
 }
 
 /// Settings of the manager's log.

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use control::Node;
 use control::ca::UnlockKey;
+use control::{Node, NodeState};
 use model::Id;
 use model::spec::Role;
 use runtime::Executor;
@@ -110,6 +110,7 @@ impl Member {
             session: SessionHandle::new(tokio::spawn(session.run()), leave, updates),
             ending: requested,
             is_active: false,
+            fault: String::new(),
         };
         Ok(Self {
             node: id,
@@ -148,6 +149,8 @@ struct MemberTask {
     is_named: bool,
     /// Whether the node has an assignment, and on managers the log.
     is_active: bool,
+    /// The fault that the leader observes in this node; empty if there is none.
+    fault: String,
 }
 
 impl MemberTask {
@@ -202,6 +205,13 @@ impl MemberTask {
         self.node.tls.identity().role
     }
 
+    fn problem(&self) -> String {
+        let session = self.received.problem.borrow();
+        let all = [self.manager.problem(), &session, &self.fault];
+        let first = all.into_iter().find(|it| !it.is_empty());
+        first.unwrap_or_default().to_owned()
+    }
+
     fn publish_status(&self) {
         let identity = self.node.tls.identity();
         let status = MembershipStatus {
@@ -212,10 +222,7 @@ impl MemberTask {
             is_active: self.is_active,
             is_locked: false,
             is_removed: *self.received.is_removed.borrow(),
-            problem: match self.manager.problem() {
-                "" => self.received.problem.borrow().clone(),
-                problem => problem.to_owned(),
-            },
+            problem: self.problem(),
         };
         self.context.status.send_if_modified(|known| {
             let is_new = known.as_ref() != Some(&status);
@@ -242,6 +249,12 @@ impl MemberTask {
         let own = assignment.all::<Node>().next();
         if let Some(node) = own {
             self.take_name(&node.description.hostname);
+            let is_ready = node.status.state == NodeState::Ready;
+            let fault = if is_ready { &*node.status.message } else { "" };
+            if !fault.is_empty() && fault != self.fault {
+                warn!("{fault}");
+            }
+            fault.clone_into(&mut self.fault);
         }
         let own = own.map(|it| it.role);
         if own.is_some_and(|role| role != self.role()) {

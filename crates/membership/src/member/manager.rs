@@ -10,8 +10,7 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use super::{MemberTask, RETRY};
-use crate::init::random_member_id;
-use crate::manager_runtime::{ManagerEvent, ManagerRuntime};
+use crate::manager_runtime::{ManagerEvent, ManagerRuntime, random_member_id};
 use model::chain;
 
 pub(super) struct ManagerSlot {

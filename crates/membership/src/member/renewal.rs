@@ -69,7 +69,11 @@ impl Renewal {
 async fn request(node: LocalNode) -> Option<Credentials> {
     for address in &node.record.managers {
         match rpc::renew(address, &node.tls, &node.credentials).await {
-            Ok(next) => return Some(next),
+            Ok(next) if next.certificate().until > now() => return Some(next),
+            Ok(_) => warn!(
+                address,
+                "this manager has issued an expired certificate: check its clock"
+            ),
             Err(error) => warn!(address, %error, "this manager has issued no certificate"),
         }
     }

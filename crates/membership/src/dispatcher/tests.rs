@@ -1,0 +1,174 @@
+//! Sessions with a real manager on the loopback interface.
+
+use std::sync::Arc;
+
+use control::ca::Trust;
+use control::command::{self, Removal};
+use control::{Cluster, Description, Task, TaskState, TaskStatus};
+use model::spec::{ClusterSpec, NodeSpec, ServiceSpec};
+use node::host::{Machine, now};
+use node::images::Images;
+use raft::{Directory, Leadership, Log};
+use rpc::{Credentials, Denied, Identity, Key, LogTransport, RootCa, Tls};
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+
+use super::*;
+use crate::services::ManagerServices;
+
+const CLUSTER: Id = Id::new(1);
+const WORKER: Id = Id::new(2);
+
+struct Leader {
+    manager: Manager,
+    address: String,
+    worker: Tls,
+    _files: TempDir,
+}
+
+impl Leader {
+    async fn start() -> Self {
+        let files = TempDir::new().unwrap();
+        let dir = StateDir::of(files.path());
+        dir.create_keys().unwrap();
+        let ca = RootCa::new(now());
+        let tls = tls(&ca, Id::new(3), Role::Manager);
+        let settings = raft::Settings {
+            disk: Arc::new(Directory::new(dir.log())),
+            key: raft::Key::new(&[7; raft::Key::LENGTH]),
+            id: 1,
+            host: Arc::new(Machine),
+        };
+        let transport = Arc::new(LogTransport::new(tls.clone()));
+        let log = Log::open(settings, transport).await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let member = Member {
+            id: 1,
+            address: address.clone(),
+        };
+        log.init(member).await.unwrap();
+        let mut leadership = log.leadership();
+        leadership.wait_for(Leadership::is_leader).await.unwrap();
+        let manager = Manager::start(log.clone());
+        let trust = Trust::new(crate::init::signer(&ca, None), [1, 2]);
+        let cluster = Cluster::new(CLUSTER, ClusterSpec::default(), trust);
+        let creating = manager.command(|draft| {
+            let first = Node::new(WORKER, NodeSpec::default(), draft.time());
+            command::create_cluster(draft, cluster.clone(), first)
+        });
+        creating.await.unwrap();
+        let services = ManagerServices {
+            log,
+            manager: manager.clone(),
+            dir,
+            tls: tls.clone(),
+            logs: crate::task_logs::LogBroker::default(),
+            blobs: crate::blobs::BlobBroker::default(),
+            tunnels: crate::tunnels::TunnelBroker::default(),
+            images: Images::new(files.path()),
+        };
+        tokio::spawn(rpc::serve(listener, tls, Arc::new(services)));
+        Self {
+            manager,
+            address,
+            worker: self::tls(&ca, WORKER, Role::Worker),
+            _files: files,
+        }
+    }
+
+    async fn session(&self) -> Result<Session<FromNode, FromManager>, Error> {
+        rpc::session(&self.address, &self.worker).await
+    }
+
+    async fn until(&self, is_so: impl Fn(&State) -> bool) {
+        let mut index = 0;
+        while !is_so(&self.manager.state()) {
+            index = self.manager.changed(index).await;
+        }
+    }
+}
+
+fn tls(ca: &RootCa, node: Id, role: Role) -> Tls {
+    let (cluster, key) = (CLUSTER, Key::generate());
+    let identity = Identity {
+        node,
+        role,
+        cluster,
+    };
+    let issued = ca.issue(&key.request(), identity, now(), Duration::from_secs(3600));
+    let root = ca.certificate().to_vec();
+    Tls::new(&Credentials::new(root, vec![issued.unwrap()], key).unwrap()).unwrap()
+}
+
+fn description(problem: &str) -> FromNode {
+    let description = Description {
+        hostname: "n1".to_owned(),
+        ..Description::default()
+    };
+    FromNode::Description(description.reporting(&model::HostNetworks::default(), problem))
+}
+
+#[tokio::test]
+async fn settings_come_before_the_assignment() {
+    let leader = Leader::start().await;
+    let mut session = leader.session().await.unwrap();
+    let mut next = async || session.receiver.next().await.unwrap();
+    assert!(matches!(next().await, FromManager::Managers { .. }));
+    assert!(matches!(next().await, FromManager::Gossip { .. }));
+    assert!(matches!(next().await, FromManager::Ca { .. }));
+    assert!(matches!(next().await, FromManager::Encryption(_)));
+    assert!(matches!(next().await, FromManager::Assignment(_)));
+}
+
+#[tokio::test]
+async fn a_node_gets_its_task_once_it_has_no_problem_and_reports_its_status() {
+    let leader = Leader::start().await;
+    let Session {
+        mut sender,
+        mut receiver,
+    } = leader.session().await.unwrap();
+    sender.send(&description("loading")).await.unwrap();
+    let has_problem = |it: &State| it.get::<Node>(WORKER).unwrap().status.message == "loading";
+    leader.until(has_problem).await;
+    let spec = ServiceSpec::new("web".parse().unwrap(), &["serve"]);
+    let creating = |draft: &mut control::Draft| command::create_service(draft, spec.clone());
+    leader.manager.command(creating).await.unwrap();
+    let is = |state| move |it: &State| it.all::<Task>().any(|it| it.status.state == state);
+    leader.until(is(TaskState::Pending)).await;
+    sender.send(&description("")).await.unwrap();
+    sender.send(&FromNode::Heartbeat).await.unwrap();
+    let mut known = Assignment::default();
+    while known.tasks().next().is_none() {
+        let message = receiver.next().await.unwrap();
+        if let FromManager::Assignment(all) = message {
+            known = all;
+        } else if let FromManager::Difference(difference) = message {
+            known.apply(difference);
+        }
+    }
+    let task = known.tasks().next().unwrap().id;
+    let status = TaskStatus {
+        state: TaskState::Running,
+        ..TaskStatus::default()
+    };
+    sender.send(&FromNode::Status(task, status)).await.unwrap();
+    leader.until(is(TaskState::Running)).await;
+}
+
+#[tokio::test]
+async fn a_removed_node_loses_its_session_and_gets_no_other() {
+    let leader = Leader::start().await;
+    let mut session = leader.session().await.unwrap();
+    let removing =
+        |draft: &mut control::Draft| command::remove_node(draft, WORKER, Removal::Forced);
+    leader.manager.command(removing).await.unwrap();
+    let end = loop {
+        if let Err(error) = session.receiver.next().await {
+            break error;
+        }
+    };
+    assert!(matches!(end, Error::Closed | Error::Io(_)), "{end:?}");
+    let refusal = leader.session().await.unwrap_err();
+    assert!(matches!(refusal, Error::Denied(Denied::Removed)));
+}
