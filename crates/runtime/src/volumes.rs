@@ -421,6 +421,7 @@ mod tests {
     #[test]
     fn files_of_other_file_systems_are_not_removed() {
         if !rustix::process::geteuid().is_root() {
+            eprintln!("SKIPPED: needs root");
             return;
         }
         let real = tempfile::tempdir().unwrap();

@@ -360,7 +360,7 @@ mod tests {
             rustix::fs::XattrFlags::empty(),
         );
         if made.is_err() || marked.is_err() {
-            eprintln!("skipped: not root");
+            eprintln!("SKIPPED: needs root");
             return;
         }
         let hidden = ["mounted", "etc/hosts"].map(|name| path(name).display().to_string());

@@ -153,7 +153,8 @@ impl Release {
         let writes = Writes::during(lab, &MANAGERS, |lab| self.upgrade(lab))?;
         stop(clients)?;
         let now = running_tasks(lab)?;
-        ensure!(now == tasks, "tasks were replaced: {tasks:?}, now {now:?}");
+        let history = || lab.netctl("n2", &["service", "ps", "web"]);
+        ensure!(now == tasks, "tasks were replaced: {}", history()?);
         // After this read, the manager's own copy is current.
         lab.netctl("n2", &["secret", "ls"])?;
         writes.check(lab, "n2")
