@@ -16,8 +16,8 @@ const KNOWN: &[(&str, &str)] = &[
     ("crates/api", "probe trace"),
     (
         "crates/control",
-        "allocator ca command draft encryption hosts keys object orchestrator restart state \
-         template updater",
+        "allocator ca command draft encryption hosts keys object orchestrator parts restart \
+         state template updater",
     ),
     (
         "crates/dataplane",
