@@ -16,7 +16,6 @@ use crate::config::{Args, Check, Command, Config, Given};
 use crate::topology::{self, LoadError, Own};
 use crate::{agent, logging};
 use dns::server::holder;
-use node::worker;
 
 /// Does what was asked for.
 ///
@@ -147,7 +146,7 @@ fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
     let runtime = runtime()?;
     let mut cleaned = runtime.block_on(dataplane::cleanup(wanted));
     if cleaned.problems.is_empty() {
-        let ended = runtime.block_on(worker::clean(wanted))?;
+        let ended = runtime.block_on(node::clean(wanted))?;
         cleaned.removed.extend(ended);
     }
     for place in holder::places(wanted.instance.as_deref()) {

@@ -8,38 +8,36 @@
 //! | `containers/networks.json` | networks that only this node has (`networks`) |
 //! | `standalone/` | its process while it runs, and its log, as those of tasks are in `tasks/` |
 //!
-//! A container that runs has a task of its own (`life`). The data plane gets its addresses and ports as a
+//! A container that runs has a life cycle like a task (`steps`); `registry` finds both kinds.
+//! The data plane gets its addresses and ports as a
 //! [`LocalPart`](model::LocalPart) (`network`).
 
-mod attachments;
 mod change;
+mod connection;
 mod container;
-mod description;
 mod error;
-mod events;
 mod files;
-mod life;
+mod lenient;
 mod names;
 mod network;
 mod networks;
 mod record;
-mod start;
-mod tasks;
+mod registry;
+mod steps;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use api::cluster::NetworkSpec;
-use api::{ContainerSpec, ContainerState, RestartPolicy};
+use api::{ContainerSpec, ContainerState};
 use control::command::ContainerAttachment;
-use images::{Digest, Image, Name};
+use images::{Image, Name};
 use model::{Id, LocalPart};
-use runtime::{Executor, LogReader, Running, Signal, Volumes};
+use runtime::{Executor, Running, Volumes};
 use tokio::sync::{oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -47,26 +45,20 @@ use tracing::{error, warn};
 
 use crate::agent::State;
 use crate::events::Events;
-use crate::host::random;
+use crate::host::{CONTAINERS, TASKS, lock, random, shim};
 use crate::images::Images;
-use crate::worker::{TASKS, shim};
-pub use attachments::Attachments;
-use container::Wish;
+pub use crate::lifecycle::Stop;
+use crate::worker::{Assigned, Attachments};
 pub use container::{Container, OpenFiles};
-pub use description::{exit_code, health_tests};
-pub use error::ContainerError;
+pub use error::{ContainerError, StartError};
 use network::Network;
 pub use network::is_local;
 use networks::Networks;
 pub use networks::{NetworkError, StoredNetwork};
 pub use record::Record;
-pub use start::StartError;
-pub use tasks::{keep_summary, store_description};
-pub use volumes::Assigned;
+pub use registry::{Entry, Log, Scope};
 
-/// Where containers are, in the state directory.
-const CONTAINERS: &str = "containers";
-/// Networks of this node, in the same directory.
+/// Networks of this node, in the directory of containers.
 const NETWORKS: &str = "networks.json";
 /// Where the files of a container are mounted that does not run, in its directory.
 const VIEW: &str = "view";
@@ -93,10 +85,6 @@ struct Shared {
     events: Events,
     all: Mutex<BTreeMap<Id, Arc<Container>>>,
     agent: OnceLock<watch::Receiver<Arc<State>>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Containers {
@@ -172,6 +160,10 @@ impl Containers {
         self.0.events.clone()
     }
 
+    fn emit(&self, action: &str, container: &Container) {
+        self.0.events.container(action, container.stored());
+    }
+
     /// Places of containers on networks of the cluster.
     pub fn attachments(&self) -> Attachments {
         self.0.attachments.clone()
@@ -210,48 +202,17 @@ impl Containers {
         used.extend(running.into_iter().map(|(id, _)| id));
         self.0.network.remove_unused(&used);
         for container in all {
-            let running = lock(&container.running).clone();
             let record = container.record();
-            let restarts = match record.spec.restart {
-                // One that was never started is not.
-                RestartPolicy::Always => record.finished.is_some(),
-                RestartPolicy::UnlessStopped => record.is_wanted,
-                RestartPolicy::OnFailure => record.is_wanted && record.may_restart(),
-                RestartPolicy::No => false,
-            };
-            // Whatever was started by the netd before is under way already.
-            if running.is_some() || restarts {
-                let is_ending = running.is_some() && !record.is_wanted;
-                if running.is_none() {
-                    container.change(|record| record.is_wanted = true);
-                }
-                self.spawn(&container, running, None);
-                if is_ending {
-                    // A user has stopped it just before netd ended.
-                    container.wish.send_replace(Wish::End(None, None));
-                }
+            if container.process().is_ok() {
+                self.spawn(&container, None);
+            } else if record.restart().resumes(record.is_wanted, record.exit) {
+                container.change(|record| record.is_wanted = true);
+                self.spawn(&container, None);
             } else if record.spec.auto_remove {
                 let containers = self.clone();
                 tokio::spawn(async move { containers.forget(&container).await });
             }
         }
-    }
-
-    fn spawn(
-        &self,
-        container: &Arc<Container>,
-        running: Option<Running>,
-        told: Option<oneshot::Sender<Result<(), StartError>>>,
-    ) {
-        container.wish.send_replace(Wish::Run);
-        let is_paused = running.as_ref().is_some_and(Running::is_frozen);
-        container.set_state(if is_paused {
-            ContainerState::Paused
-        } else {
-            ContainerState::Running
-        });
-        let life = life::live(self.clone(), container.clone(), running, told);
-        tokio::spawn(life);
     }
 
     /// All containers, the newest first.
@@ -262,7 +223,7 @@ impl Containers {
     }
 
     /// Finds one by its name, its ID or the beginning of that.
-    pub fn find(&self, name: &str) -> Result<Arc<Container>, ContainerError> {
+    fn find(&self, name: &str) -> Result<Arc<Container>, ContainerError> {
         let all = lock(&self.0.all);
         let wanted = name.trim_start_matches('/');
         if let Some(named) = all.values().find(|it| lock(&it.record).name == wanted) {
@@ -347,29 +308,25 @@ impl Containers {
             return Err(ContainerError::Start(StartError::Paused));
         }
         if phase.state == ContainerState::Restarting {
-            container.end(None, None).await;
+            container.end(Stop::default()).await;
         }
         container.want(true).await;
         container.change(|record| record.restarts = 0);
         let (told, heard) = oneshot::channel();
-        self.spawn(container, None, Some(told));
+        self.spawn(container, Some(told));
         // The lifecycle task always replies.
         heard.await.unwrap_or(Ok(()))?;
         Ok(())
     }
 
     /// Removes a container that does not run, or ends it before.
-    pub async fn remove(
-        &self,
-        container: &Arc<Container>,
-        force: bool,
-    ) -> Result<(), ContainerError> {
+    async fn remove(&self, container: &Arc<Container>, force: bool) -> Result<(), ContainerError> {
         let _turn = container.turn.lock().await;
         if container.phase.borrow().state.is_active() {
             if !force {
                 return Err(ContainerError::Running(container.name()));
             }
-            container.end(Some(Signal::KILL), Some(0)).await;
+            container.end(Stop::KILL).await;
         }
         self.forget(container).await;
         Ok(())
@@ -403,30 +360,12 @@ impl Containers {
         });
     }
 
-    /// The log of a container.
-    pub fn log(
-        &self,
-        container: &Container,
-        tail: Option<u64>,
-    ) -> Result<LogReader, ContainerError> {
-        Ok(self.0.executor.read_log(container.id, tail)?)
-    }
-
-    /// The process of a container, or of a task of this node.
-    pub fn process(&self, name: &str) -> Result<Running, ContainerError> {
-        match self.find(name) {
-            Ok(container) => container.process(),
-            Err(ContainerError::NotFound(_)) => Ok(self.task(name)?.1),
-            Err(error) => Err(error),
-        }
-    }
-
     /// The network namespace of the other container, or task, whose network a container has.
     fn other_namespace(&self, record: &Record) -> Result<PathBuf, StartError> {
         let mut networks = record.spec.task.networks.iter();
-        let name = networks.find_map(|it| start::other(&it.network));
+        let name = networks.find_map(|it| connection::other(&it.network));
         let name = name.unwrap_or_default();
-        let running = self.process(name).ok();
+        let running = self.lookup(name).and_then(|it| it.process()).ok();
         let status = running.and_then(|it| it.status().ok());
         let pid = status.filter(|it| it.end.is_none()).and_then(|it| it.pid);
         let pid = pid.ok_or_else(|| StartError::NoOther(name.to_owned()))?;
@@ -469,21 +408,12 @@ impl Containers {
     }
 }
 
-/// Digests of the images that containers in a state directory have.
-pub fn used_images(state: &Path) -> io::Result<BTreeSet<Digest>> {
-    let records = record::load(&state.join(CONTAINERS))?;
-    let digests = records
-        .into_iter()
-        .filter_map(|(_, it)| it.image.parse().ok());
-    Ok(digests.collect())
-}
-
 /// Stops and removes all containers in a state directory whose netd is not running. Returns a list
 /// of them.
 ///
 /// # Errors
 /// When something is left.
-pub async fn clean(instance: &str, state: &Path, dry_run: bool) -> Result<Vec<String>> {
+pub(crate) async fn clean(instance: &str, state: &Path, dry_run: bool) -> Result<Vec<String>> {
     let executor = Executor::new(shim(), state.join(RUNNING));
     let records = record::load(&state.join(CONTAINERS))?;
     let told = records

@@ -7,11 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use api::{Event, Timestamp};
-use control::{Assignment, Service, Task};
-use model::Id;
+use runtime::Signal;
 use tokio::sync::broadcast::{self, Receiver};
 
-use crate::worker;
 pub use cluster::follow;
 
 /// Events that are remembered, as in Docker.
@@ -64,24 +62,44 @@ impl Events {
         (past, self.0.live.subscribe())
     }
 
-    /// Notes what has happened to a container of this node.
-    pub fn container(
-        &self,
-        action: &str,
-        id: Id,
-        (name, image): (&str, &str),
-        more: impl IntoIterator<Item = (String, String)>,
-    ) {
-        let own = [("name", name), ("image", image)];
-        let own = own.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    /// Notes what has happened to a container of this node, with Docker's attributes.
+    pub(crate) fn container(&self, action: &str, container: api::Container) {
+        let mut attributes = container.spec.task.labels;
+        attributes.insert("name".to_owned(), container.name);
+        attributes.insert("image".to_owned(), container.image);
         self.publish(Event {
             time: SystemTime::now().into(),
             kind: "container".to_owned(),
             action: action.to_owned(),
-            id: id.container_id(),
+            id: container.id,
             is_shared: false,
-            attributes: more.into_iter().chain(own).collect(),
+            attributes,
         });
+    }
+
+    /// Notes that a container is sent a signal.
+    pub(crate) fn kill(&self, mut container: api::Container, signal: Signal) {
+        let attributes = &mut container.spec.task.labels;
+        attributes.insert("signal".to_owned(), signal.number().to_string());
+        self.container("kill", container);
+    }
+
+    /// Notes that a container's process has ended.
+    pub(crate) fn die(&self, mut container: api::Container) {
+        if container.out_of_memory {
+            self.container("oom", container.clone());
+        }
+        let attributes = &mut container.spec.task.labels;
+        attributes.extend(
+            container
+                .exit
+                .map(|it| ("exitCode".to_owned(), it.to_string())),
+        );
+        if let Some((end, start)) = container.finished.zip(container.started) {
+            let seconds = end.0.duration_since(start.0).unwrap_or_default().as_secs();
+            attributes.insert("execDuration".to_owned(), seconds.to_string());
+        }
+        self.container("die", container);
     }
 
     /// Notes what has happened to an image, a volume or a network of this node.
@@ -95,29 +113,6 @@ impl Events {
             attributes: BTreeMap::from([("name".to_owned(), name.to_owned())]),
         });
     }
-
-    /// The same for the container of a task; nothing for a command of the host.
-    pub fn task(&self, action: &str, assignment: &Assignment, id: Id, exit: Option<i32>) {
-        let task = assignment.get::<Task>(id);
-        let container = task.and_then(|it| it.spec.process.container.as_ref());
-        let Some((task, container)) = task.zip(container) else {
-            return;
-        };
-        let service = assignment.get::<Service>(task.service);
-        let service = service.map_or_else(String::new, |it| it.spec.name.to_string());
-        let mut more: BTreeMap<String, String> = task.spec.process.labels.clone();
-        more.insert(
-            "com.docker.swarm.service.id".to_owned(),
-            task.service.to_string(),
-        );
-        more.insert("com.docker.swarm.service.name".to_owned(), service);
-        more.insert("com.docker.swarm.task.id".to_owned(), id.to_string());
-        // Tasks have negative numbers for signals, containers those of a shell.
-        let exit = exit.map(|code| if code < 0 { 128 - code } else { code });
-        more.extend(exit.map(|code| ("exitCode".to_owned(), code.to_string())));
-        let name = worker::full_name(assignment, task);
-        self.container(action, id, (&name, &container.image), more);
-    }
 }
 
 #[cfg(test)]
@@ -127,7 +122,7 @@ mod tests {
     #[test]
     fn clients_get_the_past_once_and_then_the_future() {
         let events = Events::default();
-        let publish = |action: &str| events.container(action, Id::new(1), ("box", "web"), None);
+        let publish = |action: &str| events.object("volume", action, ("data", "data"));
         (0..RECENT).for_each(|_| publish("create"));
         publish("start");
         let (past, mut live) = events.subscribe(Some(SystemTime::UNIX_EPOCH.into()));

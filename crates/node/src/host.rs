@@ -1,9 +1,18 @@
-//! The machine that this netd is on: its clock and random numbers.
+//! The machine that this netd is on: its clock, its random numbers, and the places of netd's files.
 
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use control::Time;
 use rustix::rand::{GetRandomFlags, getrandom};
+
+/// Where tasks have their directories, in the state directory.
+pub const TASKS: &str = "tasks";
+/// Where standalone containers have theirs.
+pub(crate) const CONTAINERS: &str = "containers";
+/// The record of a standalone container, in its directory.
+pub(crate) const RECORD: &str = "container.json";
 
 /// This machine, for those who do not ask it themselves.
 #[derive(Clone, Copy, Debug)]
@@ -31,4 +40,16 @@ pub fn random() -> u128 {
     let mut bytes = [0; 16];
     getrandom(&mut bytes, GetRandomFlags::empty()).expect("the kernel has random numbers");
     u128::from_ne_bytes(bytes)
+}
+
+/// The program that stays with tasks: beside this one.
+pub fn shim() -> PathBuf {
+    const NAME: &str = "netd-shim";
+    let beside = std::env::current_exe().map(|it| it.with_file_name(NAME));
+    beside.unwrap_or_else(|_| NAME.into())
+}
+
+/// Locks a mutex, also after a panic of another holder.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -17,9 +17,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::info;
 
-use crate::containers;
+use crate::host::{CONTAINERS, RECORD, TASKS, shim};
 use crate::other_nodes::OtherNodes;
-use crate::worker::{TASKS, shim};
 use model::chain;
 
 /// Where images are, in the state directory.
@@ -426,7 +425,7 @@ impl Images {
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
         let mut used = self.executor.used_images().map_err(|_| Error::Tasks)?;
-        used.extend(containers::used_images(&self.state).map_err(|_| Error::Tasks)?);
+        used.extend(of_containers(&self.state).map_err(|_| Error::Tasks)?);
         used.extend(reserved);
         Ok(used)
     }
@@ -439,6 +438,20 @@ impl Images {
         let (store, images) = (self.store()?, self.clone());
         blocking(move || store.collect(|| images.used())).await
     }
+}
+
+/// The images in the records of standalone containers.
+fn of_containers(state: &Path) -> std::io::Result<Vec<Digest>> {
+    let entries = match std::fs::read_dir(state.join(CONTAINERS)) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?.collect::<Result<Vec<_>, _>>()?,
+    };
+    let image = |entry: &std::fs::DirEntry| {
+        let text = std::fs::read(entry.path().join(RECORD)).ok()?;
+        let record: serde_json::Value = serde_json::from_slice(&text).ok()?;
+        record["Image"].as_str()?.parse().ok()
+    };
+    Ok(entries.iter().filter_map(image).collect())
 }
 
 /// A login as registries take it.

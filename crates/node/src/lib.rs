@@ -5,11 +5,16 @@
 #![forbid(unsafe_code)]
 
 pub mod agent;
+mod cleanup;
 pub mod containers;
+mod description;
 pub mod events;
 pub mod gateway;
 pub mod host;
 pub mod images;
+mod lifecycle;
 pub mod other_nodes;
 pub mod spec;
 pub mod worker;
+
+pub use cleanup::clean;

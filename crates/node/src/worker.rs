@@ -1,44 +1,45 @@
 //! Runs the tasks assigned to this node.
 //!
-//! One async task owns them all. Each has its own `life`, which receives the desired state and
+//! One async task owns them all. Each has its own life cycle, which receives the desired state and
 //! reports the status. Statuses go to the manager, and to the data plane as this node's part of the
 //! topology.
 
+mod assigned;
+mod attachments;
 mod files;
-mod image;
-mod life;
 mod part;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use control::{Assignment, Task, TaskState, TaskStatus};
-use dataplane::{Cleanup, Namespace};
+use control::{Assignment, Slot, Task, TaskState, TaskStatus};
+use dataplane::Namespace;
 use model::{Id, NAMESPACES, raw};
 use raft::NodeReport;
-use runtime::{Executor, Running, Volumes};
+use runtime::Executor;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::error;
 
 use crate::agent::{Live, State};
-use crate::containers::{self, Assigned, Attachments};
 use crate::events::Events;
+pub use crate::host::{TASKS, shim};
 use crate::images::Images;
+use crate::lifecycle::{Lifecycle, Owner, Request, Stop, Workload, driver};
+pub use assigned::Assigned;
+pub use attachments::Attachments;
 pub use files::{host_files, hostname_file, hosts_file, resolver, volumes};
-pub use image::{health, stop_signal};
-use life::Life;
 pub use part::{full_name, validated};
+use steps::TaskSteps;
 
-/// Where tasks have their directories, in the state directory.
-pub const TASKS: &str = "tasks";
-/// How many words of tasks may wait for the manager.
+/// Statuses that may wait for the worker.
 const BACKLOG: usize = 64;
 /// Interval at which all statuses are resent: a new leader may have missed them.
 const REPEAT: Duration = Duration::from_secs(5);
@@ -71,11 +72,11 @@ pub struct Host {
 pub struct Worker {
     host: Arc<Host>,
     /// Tasks left by a previous netd, until they are adopted or removed.
-    found: BTreeMap<Id, Option<Running>>,
+    found: BTreeSet<Id>,
     assignment: Arc<Assignment>,
     tasks: BTreeMap<Id, Known>,
     lives: JoinSet<()>,
-    /// Cloned for each task's `life`.
+    /// Cloned for each task's life cycle.
     statuses: mpsc::Sender<(Id, TaskStatus)>,
     said: mpsc::Sender<NodeReport>,
     part: watch::Sender<raw::Topology>,
@@ -84,7 +85,7 @@ pub struct Worker {
 /// A task that is alive, or whose end the manager has not noted yet.
 #[derive(Debug)]
 struct Known {
-    desired: watch::Sender<TaskState>,
+    request: watch::Sender<Request>,
     addresses: watch::Sender<Vec<IpAddr>>,
     status: TaskStatus,
 }
@@ -104,7 +105,7 @@ impl Worker {
         let (statuses, heard) = mpsc::channel(BACKLOG);
         let (part, parts) = watch::channel(raw::Topology::default());
         let worker = Self {
-            found: host.found()?,
+            found: found(&host.instance, &host.executor)?,
             host: Arc::new(host),
             assignment: Arc::default(),
             tasks: BTreeMap::new(),
@@ -124,18 +125,24 @@ impl Worker {
     ) {
         let mut repeat = interval(REPEAT);
         repeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut agent, mut supervision) = (self.host.agent.clone(), None);
         loop {
+            let passed = async { agent.as_mut()?.changed().await.ok() };
             tokio::select! {
                 changed = assignments.changed() => {
                     if changed.is_err() {
                         return;
                     }
+                    if supervision.is_none() {
+                        supervision = Some(self.host.assigned.supervise().await);
+                    }
                     let next = Arc::clone(&assignments.borrow_and_update());
                     self.follow(next);
                 }
+                Some(()) = passed => self.update_requests(),
                 Some((task, status)) = heard.recv() => self.note(task, status).await,
                 Some(Err(error)) = self.lives.join_next() => {
-                    error!(%error, "nobody looks after a task any more");
+                    error!(%error, "the life cycle of a task has failed");
                 }
                 _ = repeat.tick() => self.repeat().await,
             }
@@ -145,95 +152,151 @@ impl Worker {
     fn follow(&mut self, next: Arc<Assignment>) {
         // Before a task that has one starts.
         self.host.assigned.set(next.clone());
+        self.assignment = next.clone();
+        let problems = self.problems();
         for task in next.tasks() {
             match self.tasks.get(&task.id) {
-                Some(known) => {
-                    known.desired.send_replace(task.desired);
-                    let addresses = part::addresses(&next, task);
-                    known.addresses.send_replace(addresses);
-                }
-                None => self.begin(&next, task),
+                Some(known) => drop(known.addresses.send_replace(part::addresses(&next, task))),
+                None => self.begin(task, request(Some(task), problems.get(&task.id))),
             }
         }
-        self.tasks.retain(|id, known| {
-            let is_assigned = next.get::<Task>(*id).is_some();
-            if !is_assigned {
-                known.desired.send_replace(TaskState::Remove);
-            }
-            is_assigned || !known.status.state.has_ended()
-        });
-        for (task, running) in std::mem::take(&mut self.found) {
-            let host = Arc::clone(&self.host);
-            self.lives.spawn(async move {
-                if host.attachments.is_wanted(task) {
-                    // Managers do not know the place of a container any more: it gets another one.
-                    let reason = "the cluster has removed the container's place on its networks";
-                    host.attachments.refuse(task, reason.to_owned());
-                    host.attachments.released(task).await;
-                }
-                life::clear(&host, task, running).await;
-            });
+        self.tasks
+            .retain(|id, known| next.get::<Task>(*id).is_some() || !known.status.state.has_ended());
+        self.update_requests();
+        for id in std::mem::take(&mut self.found) {
+            // A standalone container in this namespace ends, and its restart gets another attachment.
+            let reason = "the cluster has removed the container's place on its networks";
+            let life = Lifecycle::discard(reason.to_owned(), Instant::now());
+            let requests = watch::channel(Request::default()).1;
+            self.lives
+                .spawn(driver::drive(life, self.steps(id), requests));
         }
-        self.assignment = next;
         self.publish();
     }
 
-    fn begin(&mut self, assignment: &Assignment, task: &Arc<Task>) {
-        let found = self.found.remove(&task.id);
-        let (desired, wish) = watch::channel(task.desired);
+    /// The reasons why the agent has left tasks out.
+    fn problems(&self) -> BTreeMap<Id, String> {
+        let agent = self.host.agent.as_ref();
+        let rejections = agent
+            .map(|it| it.borrow().rejections.clone())
+            .unwrap_or_default();
+        let tasks = rejections
+            .iter()
+            .flat_map(|it| it.tasks.iter().map(move |task| (*task, it.to_string())));
+        tasks.collect()
+    }
+
+    fn update_requests(&self) {
+        let problems = self.problems();
+        for (id, known) in &self.tasks {
+            let task = self.assignment.get::<Task>(*id).map(AsRef::as_ref);
+            let next = request(task, problems.get(id));
+            known
+                .request
+                .send_if_modified(|now| std::mem::replace(now, next) != *now);
+        }
+    }
+
+    fn begin(&mut self, task: &Arc<Task>, mut request: Request) {
+        let (host, assignment) = (&self.host, &self.assignment);
+        let has_process = task.slot.has_service();
+        let is_found = self.found.remove(&task.id);
+        let running = is_found.then(|| host.executor.find(task.id)).flatten();
+        let process = running.map(|it| driver::observe(&it, &task.spec.process));
         // Processes that netd did not start have only the namespace.
-        let goes_on = match &found {
-            Some(running) => running.is_some() || !task.slot.has_service(),
-            None => false,
-        };
-        let running = found.flatten();
+        let goes_on = process.is_some() || (is_found && !has_process);
         let mut status = if goes_on {
             task.status.clone()
         } else {
             TaskStatus::default()
         };
-        if let Some(running) = &running {
+        if let Some(process) = &process {
             // It may have gone on while no manager was reachable.
-            status.state = status.state.max(life::reached(task, running));
+            let is_serving = process
+                .as_ref()
+                .is_ok_and(|it| !it.has_check && !it.has_ended);
+            let reached = if is_serving {
+                TaskState::Running
+            } else {
+                TaskState::Starting
+            };
+            status.state = status.state.max(reached);
         }
+        if task.slot == Slot::Container && !host.attachments.is_wanted(task.id) {
+            request.stop = Some(Stop::default());
+        }
+        let network = host.namespace(task.id).path().to_owned();
+        let needs_files = has_process && process.is_none();
         let (addresses, given) = watch::channel(part::addresses(assignment, task));
-        let known = Known {
-            desired,
-            addresses,
-            status,
-        };
-        self.tasks.insert(task.id, known);
-        let life = Life {
-            host: Arc::clone(&self.host),
-            task: Arc::clone(task),
+        let steps = TaskSteps {
+            task: Some(Arc::clone(task)),
+            files: Mutex::new(needs_files.then(|| files::files(assignment, task, network))),
             addresses: given,
             endpoints: part::names(assignment, task),
-            desired: wish,
-            statuses: self.statuses.clone(),
+            ..self.steps(task.id)
         };
-        match running {
-            Some(running) => self.lives.spawn(life.resume(running)),
-            None => {
-                let network = self.host.namespace_path(task.id);
-                let has_process = task.slot.has_service();
-                let files = has_process.then(|| files::files(assignment, task, network));
-                self.lives.spawn(life.begin(files))
-            }
+        let owner = Owner::Task {
+            known: task.status.state,
         };
+        let workload = Workload { owner, has_process };
+        let life = match process {
+            Some(process) => Lifecycle::adopt(workload, request.clone(), process, Instant::now()),
+            None => Lifecycle::start(workload, request.clone(), Instant::now()),
+        };
+        let (request, requests) = watch::channel(request);
+        self.tasks.insert(
+            task.id,
+            Known {
+                request,
+                addresses,
+                status,
+            },
+        );
+        self.lives.spawn(driver::drive(life, steps, requests));
     }
 
-    /// Passes on what a task has come to.
+    /// Steps that can only remove a task.
+    fn steps(&self, id: Id) -> TaskSteps {
+        TaskSteps {
+            host: Arc::clone(&self.host),
+            id,
+            task: None,
+            files: Mutex::default(),
+            addresses: watch::channel(Vec::new()).1,
+            endpoints: Vec::new(),
+            statuses: self.statuses.clone(),
+        }
+    }
+
+    /// Passes on the status of a task.
     async fn note(&mut self, task: Id, status: TaskStatus) {
         let has_ended = status.state.has_ended();
         let before = self.tasks.get(&task).map(|it| it.status.state);
-        let events = &self.host.events;
+        let Host {
+            events,
+            assigned,
+            executor,
+            ..
+        } = &*self.host;
         if status.state == TaskState::Running && before.is_some_and(|it| it < TaskState::Running) {
-            events.task("start", &self.assignment, task, None);
-        } else if has_ended && before.is_some_and(|it| it == TaskState::Running) {
-            if status.error == life::OUT_OF_MEMORY {
-                events.task("oom", &self.assignment, task, None);
+            assigned
+                .planned(task)
+                .into_iter()
+                .for_each(|it| events.container("start", it));
+        } else if has_ended && before == Some(TaskState::Running) {
+            // A user may have removed the summary already.
+            let container = executor
+                .running(task)
+                .summary()
+                .or_else(|| assigned.planned(task));
+            if let Some(container) = container {
+                events.die(api::Container {
+                    // Tasks have negative numbers for signals, containers those of a shell.
+                    exit: status.exit.map(|it| if it < 0 { 128 - it } else { it }),
+                    out_of_memory: status.error == steps::OUT_OF_MEMORY,
+                    ..container
+                });
             }
-            events.task("die", &self.assignment, task, status.exit);
         }
         // A namespace that has outlived netd is prepared again while processes use it.
         if let Some(known) = self.tasks.get_mut(&task)
@@ -278,43 +341,14 @@ impl Worker {
     }
 }
 
-/// Stops and removes the tasks of one instance, or of all, whose netd is not running. Returns a
-/// list of them.
-///
-/// # Errors
-/// When something is left.
-pub async fn clean(wanted: &Cleanup) -> Result<Vec<String>> {
-    let mut places = Vec::new();
-    match &wanted.instance {
-        Some(instance) => places.push((instance.clone(), wanted.state.clone())),
-        None => {
-            let entries = fs::read_dir(&wanted.state).into_iter().flatten().flatten();
-            let place =
-                |entry: fs::DirEntry| Some((entry.file_name().into_string().ok()?, entry.path()));
-            places.extend(entries.filter_map(place));
-        }
+/// The desired state of a task; of one that has left the assignment with `None`.
+fn request(task: Option<&Task>, problem: Option<&String>) -> Request {
+    let desired = task.map_or(TaskState::Remove, |it| it.desired);
+    Request {
+        may_start: desired >= TaskState::Running,
+        stop: (desired >= TaskState::Shutdown).then(Stop::default),
+        problem: problem.cloned(),
     }
-    let mut told = Vec::new();
-    for (instance, state) in places {
-        let host = Host::abandoned(&instance, &state);
-        for (task, running) in host.found()? {
-            told.push(format!("task {task} of {instance}"));
-            if !wanted.dry_run {
-                host.end(task, running).await?;
-            }
-        }
-        if !wanted.dry_run {
-            host.executor.remove_ended_logs(&BTreeSet::new())?;
-        }
-        told.extend(containers::clean(&instance, &state, wanted.dry_run).await?);
-        for volume in Volumes::new(&state).mounted()? {
-            told.push(format!("the mount of volume {} of {instance}", volume.name));
-            if !wanted.dry_run {
-                mounts::detach(&volume.directory)?;
-            }
-        }
-    }
-    Ok(told)
 }
 
 /// Stops all tasks of an abandoned instance.
@@ -322,60 +356,26 @@ pub async fn clean(wanted: &Cleanup) -> Result<Vec<String>> {
 /// # Errors
 /// When something is left.
 pub async fn end_all(instance: &str, state: &Path) -> Result<()> {
-    let host = Host::abandoned(instance, state);
-    for (task, running) in host.found()? {
-        host.end(task, running).await?;
+    let executor = Executor::new(shim(), state.join(TASKS));
+    for task in found(instance, &executor)? {
+        if let Some(running) = executor.find(task) {
+            running.remove().await?;
+        }
+        namespace(instance, task).remove()?;
     }
-    host.executor.remove_ended_logs(&BTreeSet::new())?;
-    Ok(())
-}
-
-/// The program that stays with tasks: beside this one.
-pub fn shim() -> PathBuf {
-    const NAME: &str = "netd-shim";
-    let beside = std::env::current_exe().map(|it| it.with_file_name(NAME));
-    beside.unwrap_or_else(|_| NAME.into())
+    Ok(executor.remove_ended_logs(&BTreeSet::new())?)
 }
 
 impl Host {
-    /// One whose tasks are only to end.
-    fn abandoned(instance: &str, state: &Path) -> Self {
-        Self {
-            node: Id::new(0),
-            instance: instance.to_owned(),
-            executor: Executor::new(shim(), state.join(TASKS)),
-            live: None,
-            agent: None,
-            images: Images::new(state),
-            assigned: Assigned::default(),
-            attachments: Attachments::default(),
-            events: Events::default(),
-        }
-    }
-
-    async fn end(&self, task: Id, running: Option<Running>) -> Result<()> {
-        if let Some(running) = running {
-            running.remove().await?;
-        }
-        Ok(self.namespace(task).remove()?)
-    }
-
     fn namespace(&self, task: Id) -> Namespace {
         namespace(&self.instance, task)
     }
+}
 
-    fn namespace_path(&self, task: Id) -> PathBuf {
-        self.namespace(task).path().to_owned()
-    }
-
-    /// All that another netd has left: processes, and namespaces with or without one.
-    fn found(&self) -> Result<BTreeMap<Id, Option<Running>>, runtime::Error> {
-        let tasks = with_namespace(&self.instance).into_iter();
-        let mut found: BTreeMap<_, _> = tasks.map(|task| (task, None)).collect();
-        let running = self.executor.adopt()?.into_iter();
-        found.extend(running.map(|(task, running)| (task, Some(running))));
-        Ok(found)
-    }
+/// The tasks of which a previous netd has left a process or a namespace.
+pub(crate) fn found(instance: &str, executor: &Executor) -> Result<BTreeSet<Id>, runtime::Error> {
+    let running = executor.adopt()?.into_iter().map(|(task, _)| task);
+    Ok(running.chain(with_namespace(instance)).collect())
 }
 
 /// Tasks of an instance that have a network namespace.

@@ -314,7 +314,9 @@ impl Executor {
         Ok(())
     }
 
-    fn running(&self, id: Id) -> Running {
+    /// The handle of a task, whether or not it has been started.
+    #[must_use]
+    pub fn running(&self, id: Id) -> Running {
         let name = id.to_string();
         let ended = self.tasks.join(ENDED).join(&name);
         Running::new(self.shim.clone(), self.tasks.join(name), ended)

@@ -1,15 +1,14 @@
-//! Containers of this node that belong to no service.
+//! Containers of this node: standalone ones, and those of tasks.
 
 mod alter;
 mod files;
-mod tasks;
 
 use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
 
 use api::body::{Channel, Sender};
 use api::cluster::{LogEvent, LogLine, LogQuery, Reference};
-use api::{ContainerSpec, Stop, path};
+use api::{ContainerSpec, path};
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, FromRequest, Path, Query, Request, State};
 use axum::http::header::{CONNECTION, UPGRADE};
@@ -26,13 +25,11 @@ use tokio::time::sleep;
 use super::managed::read;
 use super::refusal::Refusal;
 use crate::Handle;
-use node::containers::{Container, ContainerError, health_tests};
+use node::containers::{ContainerError, Log, Scope, Stop};
 use node::images::blocking;
 
 /// Parts of a log that may wait for the client.
 const QUEUE: usize = 4;
-/// Default grace period for stopping a task.
-const GRACE: Duration = Duration::from_secs(10);
 /// Time between two looks at a log.
 const LOOK: Duration = Duration::from_millis(50);
 /// Empty lines in a log that has nothing new: only sending detects a closed connection.
@@ -99,63 +96,24 @@ async fn list(
     State(agent): State<Handle>,
     Query(query): Query<Listing>,
 ) -> Answer<Vec<api::Container>> {
-    let all = agent.containers.list();
-    let mut all: Vec<_> = all.iter().map(|it| describe(&agent, it)).collect();
-    if query.ended {
-        all.extend(blocking(move || Ok(agent.containers.task_history())).await?);
-    } else if query.tasks {
-        all.extend(agent.containers.task_containers());
-    }
-    Ok(Json(all))
+    let scope = match (query.ended, query.tasks) {
+        (true, _) => Scope::EndedTasks,
+        (false, true) => Scope::Tasks,
+        (false, false) => Scope::Standalone,
+    };
+    Ok(Json(
+        blocking(move || Ok(agent.containers.describe_all(scope))).await?,
+    ))
 }
 
 /// The name of a container, or task, that has the image with this digest.
 pub(super) fn user_of(agent: &Handle, image: &str) -> Option<String> {
-    let own = agent.containers.list().into_iter();
-    let own = own.map(|it| it.record()).map(|it| (it.name, it.image));
-    let tasks = agent.containers.task_containers().into_iter();
-    let tasks = tasks.map(|it| (it.name, it.image_digest));
-    let mut all = own.chain(tasks);
-    all.find(|(_, used)| used == image).map(|(name, _)| name)
+    let mut all = agent.containers.describe_all(Scope::Tasks).into_iter();
+    all.find(|it| it.image_digest == image).map(|it| it.name)
 }
 
 async fn show(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<api::Container> {
-    match agent.containers.find(&name) {
-        Ok(container) => Ok(Json(describe(&agent, &container))),
-        Err(ContainerError::NotFound(_)) => Ok(Json(agent.containers.task_container(&name)?.1)),
-        Err(error) => Err(error.into()),
-    }
-}
-
-fn describe(agent: &Handle, container: &Container) -> api::Container {
-    let record = container.record();
-    let phase = container.phase.borrow().clone();
-    let task = &record.spec.task;
-    let image = task.container.as_ref().map(|it| it.image.clone());
-    let process = container.process().ok();
-    let status = process.as_ref().and_then(|it| it.status().ok());
-    let tests = process.and_then(|it| it.health());
-    api::Container {
-        id: container.id.container_id(),
-        name: record.name,
-        image: image.unwrap_or_default(),
-        image_digest: record.image,
-        command: task.command.clone(),
-        created: record.created,
-        state: phase.state,
-        health: phase.health.to_owned(),
-        health_tests: tests.map(health_tests).unwrap_or_default(),
-        started: record.started,
-        finished: record.finished,
-        exit: record.exit,
-        out_of_memory: record.out_of_memory,
-        error: record.error,
-        pid: status.and_then(|it| it.pid),
-        restarts: record.restarts,
-        addresses: agent.containers.addresses(container),
-        ports: record.ports,
-        spec: record.spec,
-    }
+    Ok(Json(agent.containers.lookup(&name)?.describe()?))
 }
 
 async fn create(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
@@ -168,14 +126,16 @@ async fn create(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
 async fn start(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<api::Container> {
     let container = agent.containers.own(&name)?;
     agent.containers.run(&container).await?;
-    Ok(Json(describe(&agent, &container)))
+    Ok(Json(agent.containers.describe(&container)))
 }
 
-/// Signal and time, in milliseconds, by which a container is to end.
-fn read_stop(body: &Bytes) -> Result<(Option<Signal>, Option<u64>), Refusal> {
-    let Stop { signal, grace_ms } = read(body)?;
+fn read_stop(body: &Bytes) -> Result<Stop, Refusal> {
+    let api::Stop { signal, grace_ms } = read(body)?;
     let signal = signal.as_deref().map(str::parse::<Signal>).transpose();
-    Ok((signal.map_err(ContainerError::from)?, grace_ms))
+    Ok(Stop {
+        signal: signal.map_err(ContainerError::from)?,
+        grace: grace_ms.map(Duration::from_millis),
+    })
 }
 
 async fn stop(
@@ -183,26 +143,8 @@ async fn stop(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Answer<api::Container> {
-    let (signal, grace_ms) = read_stop(&body)?;
-    let container = match agent.containers.find(&name) {
-        Err(ContainerError::NotFound(_)) => {
-            let how = how_to_end(signal, grace_ms);
-            return Ok(Json(tasks::end(&agent, &name, how).await?));
-        }
-        found => found?,
-    };
-    let was_active = container.phase.borrow().state.is_active();
-    container.stop(signal, grace_ms).await;
-    if was_active {
-        agent.containers.emit("stop", &container);
-    }
-    Ok(Json(describe(&agent, &container)))
-}
-
-/// Stop signal and grace period, with defaults.
-fn how_to_end(signal: Option<Signal>, grace_ms: Option<u64>) -> (Signal, Duration) {
-    let grace = grace_ms.map_or(GRACE, Duration::from_millis);
-    (signal.unwrap_or(Signal::TERM), grace)
+    let stop = read_stop(&body)?;
+    Ok(Json(agent.containers.lookup(&name)?.stop(stop).await?))
 }
 
 async fn restart(
@@ -210,22 +152,8 @@ async fn restart(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Answer<api::Container> {
-    let (signal, grace_ms) = read_stop(&body)?;
-    let container = match agent.containers.find(&name) {
-        // Its service starts another one in its place.
-        Err(ContainerError::NotFound(_)) => {
-            agent.containers.task(&name)?;
-            let how = how_to_end(signal, grace_ms);
-            return Ok(Json(tasks::end(&agent, &name, how).await?));
-        }
-        found => found?,
-    };
-    agent
-        .containers
-        .restart(&container, (signal, grace_ms))
-        .await?;
-    agent.containers.emit("restart", &container);
-    Ok(Json(describe(&agent, &container)))
+    let stop = read_stop(&body)?;
+    Ok(Json(agent.containers.lookup(&name)?.restart(stop).await?))
 }
 
 #[derive(Debug, Deserialize)]
@@ -239,23 +167,7 @@ async fn signal(
     Query(query): Query<Signalling>,
 ) -> Answer<api::Container> {
     let signal = query.signal.parse().map_err(ContainerError::Signal)?;
-    let container = match agent.containers.find(&name) {
-        Err(ContainerError::NotFound(_)) => {
-            let (_, container) = agent.containers.task_container(&name)?;
-            let running = agent.containers.process(&name)?;
-            let sending = running.signal(signal).await;
-            sending.map_err(ContainerError::from)?;
-            return Ok(Json(container));
-        }
-        found => found?,
-    };
-    container.process()?;
-    // SIGKILL stops the container, which has an event of its own.
-    if signal != Signal::KILL {
-        agent.containers.emit_kill(&container, signal);
-    }
-    container.signal(signal).await?;
-    Ok(Json(describe(&agent, &container)))
+    Ok(Json(agent.containers.lookup(&name)?.signal(signal).await?))
 }
 
 fn pause(
@@ -263,17 +175,7 @@ fn pause(
     Path(name): Path<String>,
     is_paused: bool,
 ) -> Answer<api::Container> {
-    let container = match agent.containers.find(&name) {
-        Err(ContainerError::NotFound(_)) => {
-            return Ok(Json(tasks::freeze(&agent, &name, is_paused)?));
-        }
-        found => found?,
-    };
-    container.pause(is_paused)?;
-    agent
-        .containers
-        .emit(if is_paused { "pause" } else { "unpause" }, &container);
-    Ok(Json(describe(&agent, &container)))
+    Ok(Json(agent.containers.lookup(&name)?.set_paused(is_paused)?))
 }
 
 #[derive(Debug, Deserialize)]
@@ -288,22 +190,12 @@ async fn wait(
     Path(name): Path<String>,
     Query(query): Query<Waiting>,
 ) -> Answer<api::Container> {
-    let container = match agent.containers.find(&name) {
-        Err(ContainerError::NotFound(_)) => {
-            let ended = tasks::wait(&agent, &name).await?;
-            if query.removed {
-                tasks::gone(&agent, &ended.id).await;
-            }
-            return Ok(Json(ended));
-        }
-        found => found?,
-    };
-    if query.removed {
-        container.gone().await;
+    let container = agent.containers.lookup(&name)?;
+    Ok(Json(if query.removed {
+        container.removed().await?
     } else {
-        container.ended().await;
-    }
-    Ok(Json(describe(&agent, &container)))
+        container.ended().await?
+    }))
 }
 
 #[derive(Debug, Deserialize)]
@@ -317,15 +209,9 @@ async fn remove(
     Path(name): Path<String>,
     Query(query): Query<Removal>,
 ) -> Answer<Reference> {
-    let container = match agent.containers.find(&name) {
-        Err(ContainerError::NotFound(_)) => {
-            let id = tasks::remove(&agent, &name, query.force).await?;
-            return Ok(Json(Reference { id }));
-        }
-        found => found?,
-    };
-    agent.containers.remove(&container, query.force).await?;
-    let id = container.id.container_id();
+    let container = agent.containers.lookup(&name)?;
+    container.remove(query.force).await?;
+    let id = container.id();
     Ok(Json(Reference { id }))
 }
 
@@ -335,33 +221,14 @@ async fn logs(
     Query(query): Query<LogQuery>,
 ) -> Result<Response, Refusal> {
     let node = agent.state.borrow().node.to_string();
-    let (writer, reader) = match agent.containers.find(&name) {
-        Ok(container) => {
-            let reader = agent.containers.log(&container, query.tail)?;
-            let writer = Writer {
-                node,
-                name: container.record().name,
-                id: container.id.container_id(),
-                is_active: Box::new(move || container.phase.borrow().state.is_active()),
-            };
-            (writer, reader)
-        }
-        Err(ContainerError::NotFound(_)) => {
-            let (id, container) = agent.containers.task_container(&name)?;
-            let running = agent.containers.task_process(id);
-            let is_active = move || {
-                let status = running.as_ref().and_then(|it| it.status().ok());
-                status.is_some_and(|it| it.end.is_none())
-            };
-            let writer = Writer {
-                node,
-                name: container.name,
-                id: container.id,
-                is_active: Box::new(is_active),
-            };
-            (writer, agent.containers.task_log(id, query.tail)?)
-        }
-        Err(error) => return Err(error.into()),
+    let container = agent.containers.lookup(&name)?;
+    let api::Container { name, id, .. } = container.describe()?;
+    let Log { reader, is_active } = container.log(query.tail)?;
+    let writer = Writer {
+        node,
+        name,
+        id,
+        is_active,
     };
     let (chunks, body) = Channel::new(QUEUE);
     tokio::spawn(forward(writer, reader, query, chunks));
@@ -427,20 +294,9 @@ async fn attach(
     Path(name): Path<String>,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let container = match agent.containers.find(&name) {
-        Err(ContainerError::NotFound(_)) => {
-            let (_, running) = agent.containers.task(&name)?;
-            return upgrade(request, async move {
-                let (output, input) = running.attach().await.ok()??.into_split();
-                Some((input, output))
-            });
-        }
-        found => found?,
-    };
-    // From here on its start waits for this client.
-    let waiting = container.queue();
+    let connecting = agent.containers.lookup(&name)?.attach()?;
     upgrade(request, async move {
-        let (output, input) = waiting.connect().await.ok()?.into_split();
+        let (output, input) = connecting.await?.into_split();
         Some((input, output))
     })
 }
@@ -456,7 +312,7 @@ async fn exec(
     if exec.command.is_empty() {
         return Err(Refusal::Unusable("No exec command specified".to_owned()));
     }
-    let running = agent.containers.process(&name)?;
+    let running = agent.containers.lookup(&name)?.process()?;
     if running.is_frozen() {
         return Err(ContainerError::Frozen(name).into());
     }
@@ -481,7 +337,7 @@ async fn processes(
     State(agent): State<Handle>,
     Path(name): Path<String>,
 ) -> Answer<Vec<api::Process>> {
-    let running = agent.containers.process(&name)?;
+    let running = agent.containers.lookup(&name)?.process()?;
     let all = running.processes().map_err(ContainerError::from)?;
     let process = |it: runtime::Process| api::Process {
         pid: it.pid,
@@ -492,11 +348,10 @@ async fn processes(
 }
 
 async fn usage(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<api::Usage> {
-    let running = agent.containers.process(&name)?;
-    let usage = running.usage().map_err(ContainerError::from)?;
-    let container = agent.containers.find(&name);
+    let container = agent.containers.lookup(&name)?;
+    let usage = container.process()?.usage().map_err(ContainerError::from)?;
     Ok(Json(api::Usage {
-        name: container.map_or(name, |it| it.record().name),
+        name: container.name().to_owned(),
         cpu_ns: usage.cpu_ns,
         memory: usage.memory,
         memory_limit: usage.memory_limit,

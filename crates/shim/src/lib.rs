@@ -189,6 +189,18 @@ pub enum Exit {
     Failed(String),
 }
 
+impl Exit {
+    /// The exit code that a shell would report.
+    #[must_use]
+    pub const fn shell_code(&self) -> Option<i32> {
+        match self {
+            Self::Code(code) => Some(*code),
+            Self::Signal(signal) => Some(128 + *signal),
+            Self::Failed(_) => None,
+        }
+    }
+}
+
 /// A line of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry<'a> {

@@ -152,5 +152,10 @@ fn a_worker_that_restarts_without_a_manager_lists_its_containers() -> Result<()>
     shim.kill();
     let after = list(&lab)?;
     ensure!(after.is_empty(), "{after}");
+
+    // No worker cleans up after it until a manager answers.
+    let id = container["ID"].as_str().context("an ID")?;
+    lab.netctl("n2", &["container", "rm", id])?;
+    ensure!(lab.netctl("n2", &["container", "inspect", id]).is_err());
     lab.down()
 }

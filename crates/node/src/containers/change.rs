@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering;
 use api::cluster::{NetworkUse, Resources};
 use api::{Connecting, ContainerSpec, RestartPolicy};
 use model::Id;
-use runtime::Signal;
 
 use super::network::is_bridge;
 use super::record::{self, Record};
-use super::{Container, ContainerError, Containers, StartError, lock, start};
+use super::{Container, ContainerError, Containers, StartError, connection, lock};
+use crate::lifecycle::Stop;
 
 impl Containers {
     /// Gives a container another name. Networks know it by the old one until it is started again.
@@ -37,10 +37,10 @@ impl Containers {
     }
 
     /// Ends a container and starts it again, also one that is removed at its end.
-    pub async fn restart(
+    pub(super) async fn restart(
         &self,
         container: &Arc<Container>,
-        (signal, grace_ms): (Option<Signal>, Option<u64>),
+        stop: Stop,
     ) -> Result<(), ContainerError> {
         let (containers, container) = (self.clone(), container.clone());
         // It goes on when the client disconnects.
@@ -48,7 +48,7 @@ impl Containers {
             container.is_kept.store(true, Ordering::Relaxed);
             // It is still wanted if netd ends meanwhile.
             if container.phase.borrow().state.is_active() {
-                container.end(signal, grace_ms).await;
+                container.end(stop).await;
                 containers.emit("stop", &container);
             }
             container.is_kept.store(false, Ordering::Relaxed);
@@ -82,9 +82,7 @@ impl Containers {
         self.emit("update", container);
         Ok(())
     }
-}
 
-impl Containers {
     /// Gives a container other limits, at once if it runs.
     pub async fn set_limits(
         &self,
@@ -204,15 +202,15 @@ impl Containers {
             let spec = &record.spec;
             let wanted = (&*spec.task.networks, &spec.addresses);
             let former = self.addresses(container).into_iter();
-            // Its way out keeps its address.
+            // Its uplink keeps its address.
             let former = former.filter(|(network, _)| !is_bridge(network));
             let former = former.flat_map(|(_, addresses)| addresses).collect();
             let place = self.0.network.replace(who, place, wanted);
             let place = place.map_err(StartError::from)?;
             container.change(|record| record.place = Some(place));
             let moved = async {
-                start::attached(self, container, &record).await?;
-                start::detached(self, container, former).await
+                connection::attached(self, container, &record).await?;
+                connection::detached(self, container, former).await
             };
             tokio::select! {
                 moved = moved => moved?,

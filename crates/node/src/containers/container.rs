@@ -7,14 +7,17 @@ use std::sync::{Arc, Mutex};
 
 use api::ContainerState;
 use model::Id;
-use runtime::{Files, Running, Signal};
+use runtime::{Files, Running};
 use tokio::net::UnixStream;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::{ContainerError, Record, lock, record, start};
+use super::{ContainerError, Record, lock, record};
+use crate::description;
+use crate::lifecycle::driver::POLL;
+use crate::lifecycle::{Request, Stop};
 
 /// A container of this node.
 #[derive(Debug)]
@@ -23,8 +26,8 @@ pub struct Container {
     pub(super) directory: PathBuf,
     pub(super) record: Mutex<Record>,
     pub phase: watch::Sender<Phase>,
-    /// Whether it is to end while it runs.
-    pub(super) wish: watch::Sender<Wish>,
+    /// The input of its life cycle.
+    pub(super) request: watch::Sender<Request>,
     /// Number of clients that wait for its start, to be attached.
     pub(super) waiting: watch::Sender<usize>,
     /// Its process.
@@ -56,14 +59,6 @@ pub struct Phase {
     pub is_gone: bool,
 }
 
-/// Whether a container that runs is to end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wish {
-    Run,
-    /// To end, by this signal unless it is the container's own, and within so many milliseconds.
-    End(Option<Signal>, Option<u64>),
-}
-
 impl Container {
     pub(super) fn new(id: Id, directory: PathBuf, record: Record) -> Self {
         let state = match record.started {
@@ -78,7 +73,7 @@ impl Container {
                 state,
                 ..Phase::default()
             }),
-            wish: watch::Sender::new(Wish::Run),
+            request: watch::Sender::default(),
             waiting: watch::Sender::new(0),
             running: Mutex::new(None),
             is_kept: AtomicBool::new(false),
@@ -91,6 +86,22 @@ impl Container {
     /// The container's spec and status.
     pub fn record(&self) -> Record {
         lock(&self.record).clone()
+    }
+
+    /// The part of its description that is in its record.
+    pub(super) fn stored(&self) -> api::Container {
+        let record = self.record();
+        api::Container {
+            image_digest: record.image,
+            started: record.started,
+            finished: record.finished,
+            exit: record.exit,
+            out_of_memory: record.out_of_memory,
+            error: record.error,
+            restarts: record.restarts,
+            ports: record.ports,
+            ..description::created(self.id, record.name, record.created, record.spec)
+        }
     }
 
     pub(super) fn name(&self) -> String {
@@ -152,31 +163,22 @@ impl Container {
     }
 
     /// Has it end, and returns when it has. It is not started again by itself.
-    pub(super) async fn end(&self, signal: Option<Signal>, grace_ms: Option<u64>) {
+    pub(super) async fn end(&self, stop: Stop) {
         if self.phase.borrow().state == ContainerState::Paused {
             // It cannot end where it is. If it does not go on, it is killed below.
             let _ = self.pause(false);
         }
-        self.wish.send_replace(Wish::End(signal, grace_ms));
+        self.request
+            .send_modify(|request| request.stop = Some(stop));
         self.ended().await;
     }
 
     /// Stops it for a user, so that it does not restart by itself.
-    pub async fn stop(self: &Arc<Self>, signal: Option<Signal>, grace_ms: Option<u64>) {
+    pub async fn stop(self: &Arc<Self>, stop: Stop) {
         self.want(false).await;
         if self.phase.borrow().state.is_active() {
-            self.end(signal, grace_ms).await;
+            self.end(stop).await;
         }
-    }
-
-    /// Sends a signal.
-    pub async fn signal(self: &Arc<Self>, signal: Signal) -> Result<(), ContainerError> {
-        let running = self.process()?;
-        if signal == Signal::KILL {
-            self.stop(Some(signal), Some(0)).await;
-            return Ok(());
-        }
-        Ok(running.signal(signal).await?)
     }
 
     /// Stops its processes where they are, or has them go on.
@@ -244,7 +246,7 @@ impl Queued {
                 return Err(ContainerError::NotFound(container.name()));
             }
             // The shim listens before the container is marked as running here.
-            sleep(start::LOOK).await;
+            sleep(POLL).await;
         }
     }
 }

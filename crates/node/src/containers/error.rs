@@ -2,9 +2,12 @@
 
 use std::io;
 
+use dataplane::NamespaceError;
+use model::{LocalConflict, chain};
 use runtime::{FilesError, NoSignal};
 
-use super::StartError;
+use super::network::PlaceError;
+use crate::spec::BadSpec;
 
 /// Why something cannot be done with a container. The texts are Docker's where it has some.
 #[derive(Debug, thiserror::Error)]
@@ -93,6 +96,44 @@ pub enum ContainerError {
     /// It cannot be written down.
     #[error("write the container down")]
     Write(#[source] io::Error),
+}
+
+/// Why a container cannot be started.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A step of its life cycle has failed.
+    #[error("{0}")]
+    Rejected(String),
+    /// A setting is none.
+    #[error(transparent)]
+    Spec(#[from] BadSpec),
+    /// It has no network namespace.
+    #[error("{}", chain(.0))]
+    Namespace(#[from] NamespaceError),
+    /// It has no addresses or ports.
+    #[error(transparent)]
+    Place(#[from] PlaceError),
+    /// No manager has answered.
+    #[error("no manager has attached the container to its networks within 30 s")]
+    Silent,
+    /// Another container or service has its port or network.
+    #[error(transparent)]
+    Conflict(LocalConflict),
+    /// The data plane has not given it a network.
+    #[error("the network of the container is not ready: {0}")]
+    Unattached(String),
+    /// Its command cannot be run.
+    #[error("failed to create task for container: {0}")]
+    Command(String),
+    /// It was stopped before.
+    #[error("the container was stopped before it had started")]
+    Stopped,
+    /// The container whose network it has does not run.
+    #[error("cannot join network of a non running container: {0}")]
+    NoOther(String),
+    /// It runs already, but is paused.
+    #[error("cannot start a paused container, try unpause instead")]
+    Paused,
 }
 
 fn files_text(path: &str, container: &str, error: &FilesError) -> String {

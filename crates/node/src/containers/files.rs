@@ -9,8 +9,7 @@ use runtime::{Files, FilesError, Keeping, LayerReader, TaskFiles};
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
-use super::start::StartError;
-use super::{Container, ContainerError, Containers, OpenFiles, VIEW, lock, record};
+use super::{Container, ContainerError, Containers, OpenFiles, StartError, VIEW, lock, record};
 use crate::images::blocking;
 
 /// Files and directories that runtimes make in every container, for mounts.
@@ -97,18 +96,6 @@ impl Containers {
         Ok(changes.await?)
     }
 
-    /// Size of the files that a container, or that of a task, has changed.
-    pub async fn changed_bytes(&self, name: &str) -> Result<u64, ContainerError> {
-        let files = match self.find(name) {
-            Err(ContainerError::NotFound(_)) => {
-                let (id, _) = self.task_container(name)?;
-                self.task_process(id).map(|it| it.changed_files())
-            }
-            found => self.changed_files(&*found?),
-        };
-        Ok(blocking(move || Ok(files.map_or(0, |it| it.size_bytes()))).await?)
-    }
-
     /// Makes an image of a container: its own with one more layer. Of `commit`, the settings are added to the container's.
     pub async fn commit(
         &self,
@@ -149,7 +136,7 @@ impl Containers {
     }
 
     /// The files that a container has changed; `None` for one that has never been started.
-    fn changed_files(&self, container: &Container) -> Option<Files> {
+    pub(super) fn changed_files(&self, container: &Container) -> Option<Files> {
         let changes = record::changes(&container.directory);
         let files = self.0.executor.changed_files(&changes);
         changes.exists().then_some(files)

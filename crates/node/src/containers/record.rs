@@ -13,18 +13,16 @@ use images::Digest;
 use model::Id;
 use runtime::Signal;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use serde_path_to_error::Segment;
 use tracing::{error, warn};
 
+use super::connection::other;
+use super::lenient::Lenient;
 use super::network::{Identity, Place, is_bridge};
-use super::start::other;
+use crate::host::RECORD as FILE;
+use crate::lifecycle::Restart;
 
-const FILE: &str = "container.json";
-/// The same with later changes, which is not on disk for sure.
+/// The record with later changes, which is not on disk for sure.
 const STATE: &str = "state.json";
-/// Fields of later releases that are passed over.
-const MAX_UNKNOWN: usize = 100;
 const CHANGES: &str = "changes";
 /// Runtimes need some memory themselves.
 const MIN_MEMORY: u64 = 6 << 20;
@@ -91,9 +89,7 @@ impl Record {
             ports: Vec::new(),
         }
     }
-}
 
-impl Record {
     pub(super) fn identity(&self, id: Id) -> Identity<'_> {
         Identity {
             id,
@@ -108,10 +104,12 @@ impl Record {
         self.task = None;
     }
 
-    /// Whether its last end was a failure after which `on-failure` starts it again.
-    pub(super) fn may_restart(&self) -> bool {
-        let is_allowed = self.spec.max_restarts == 0 || self.restarts < self.spec.max_restarts;
-        self.exit.is_some_and(|code| code != 0) && is_allowed
+    pub(super) const fn restart(&self) -> Restart {
+        Restart {
+            policy: self.spec.restart,
+            max: self.spec.max_restarts,
+            count: self.restarts,
+        }
     }
 }
 
@@ -220,41 +218,8 @@ pub(super) fn load(directory: &Path) -> io::Result<Vec<(Id, Record)>> {
 
 /// Reads a record, without fields that only a later release knows.
 fn read(file: &Path) -> io::Result<Record> {
-    let mut value: Value = serde_json::from_slice(&fs::read(file)?)?;
-    for _ in 0..MAX_UNKNOWN {
-        let error = match serde_path_to_error::deserialize(value.clone()) {
-            Ok(record) => return Ok(record),
-            Err(error) => error,
-        };
-        let text = error.inner().to_string();
-        let unknown = text.strip_prefix("unknown field `");
-        let unknown = unknown.and_then(|text| text.split('`').next());
-        let Some(unknown) = unknown else {
-            return Err(error.into_inner().into());
-        };
-        if !remove_field(&mut value, error.path(), unknown) {
-            return Err(error.into_inner().into());
-        }
-    }
-    Err(io::ErrorKind::InvalidData.into())
-}
-
-/// Removes a field of the object that a path leads to, or in which it ends.
-fn remove_field(value: &mut Value, path: &serde_path_to_error::Path, field: &str) -> bool {
-    let mut place = value;
-    for segment in path {
-        let next = match segment {
-            Segment::Map { key } if key != field => place.get_mut(key),
-            Segment::Seq { index } => place.get_mut(index),
-            Segment::Map { .. } | Segment::Enum { .. } | Segment::Unknown => break,
-        };
-        match next {
-            Some(next) => place = next,
-            None => return false,
-        }
-    }
-    let object = place.as_object_mut();
-    object.is_some_and(|object| object.remove(field).is_some())
+    let value = serde_json::from_slice(&fs::read(file)?)?;
+    Ok(Record::deserialize(Lenient(value))?)
 }
 
 /// Writes a container down, on disk when this returns.

@@ -1,44 +1,17 @@
 //! Volumes of this node, and the containers that have them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
 
 use api::cluster::MountKind;
-use control::{Assignment, Difference, Object, Service};
 use runtime::{Volume, VolumeError, VolumeSettings};
 use tokio::task::spawn_blocking;
 
 use super::{Containers, lock};
 use crate::host::random;
-use crate::worker;
+use crate::worker::{self, Assigned};
 
 /// IDs of containers and tasks, by the names of their volumes.
 type Users = BTreeMap<String, Vec<String>>;
-
-/// The managers' assignment for this node. Clones share it.
-#[derive(Clone, Debug, Default)]
-pub struct Assigned(Arc<Mutex<Arc<Assignment>>>);
-
-impl Assigned {
-    /// Replaces what is known. A removed service stays known while its tasks end: their containers keep name and labels.
-    pub fn set(&self, mut assignment: Arc<Assignment>) {
-        let mut known = lock(&self.0);
-        let services = assignment.tasks().map(|it| it.service);
-        let removed = services.filter(|id| assignment.get::<Service>(*id).is_none());
-        let removed = removed.filter_map(|id| known.get::<Service>(id).cloned());
-        let put: Vec<_> = removed.map(Object::Service).collect();
-        if !put.is_empty() {
-            let gone = Vec::new();
-            Arc::make_mut(&mut assignment).apply(Difference { put, gone });
-        }
-        *known = assignment;
-    }
-
-    /// The newest that is known.
-    pub fn get(&self) -> Arc<Assignment> {
-        lock(&self.0).clone()
-    }
-}
 
 impl Containers {
     /// Where it is noted what managers want.

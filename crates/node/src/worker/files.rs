@@ -52,7 +52,9 @@ pub(super) fn files(
     network: PathBuf,
 ) -> Result<TaskFiles, Unfit> {
     let facts = facts(assignment, task)?;
-    stop_signal(&task.spec.process)?;
+    if let Some(signal) = &task.spec.process.stop_signal {
+        signal.parse::<Signal>()?;
+    }
     let process = process(&task.spec.process, (task, facts))?;
     // A config of the service may take its place.
     let access = process.container.as_ref().map(|it| &it.host_access);
@@ -203,12 +205,6 @@ pub fn volumes(assignment: &Assignment) -> BTreeMap<String, Vec<Id>> {
         }
     }
     volumes
-}
-
-/// The signal that asks a task to end.
-pub(super) fn stop_signal(process: &Process) -> Result<Signal, NoSignal> {
-    let named = process.stop_signal.as_deref();
-    named.map_or(Ok(Signal::TERM), str::parse)
 }
 
 fn process(process: &Process, (task, facts): (&Task, Facts<'_>)) -> Result<Process, BadTemplate> {

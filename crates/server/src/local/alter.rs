@@ -9,7 +9,7 @@ use axum::response::Response;
 use images::{ChangeKind, Name};
 use serde::Deserialize;
 
-use super::{Answer, describe, files};
+use super::{Answer, files};
 use crate::Handle;
 use crate::managed::network::emit;
 use crate::managed::read;
@@ -23,7 +23,7 @@ pub(super) async fn limit(
     let limits: Resources = read(&body)?;
     let container = agent.containers.own(&name)?;
     agent.containers.set_limits(&container, limits).await?;
-    Ok(Json(describe(&agent, &container)))
+    Ok(Json(agent.containers.describe(&container)))
 }
 
 pub(super) async fn connect(
@@ -36,7 +36,7 @@ pub(super) async fn connect(
     let network = wanted.network.clone();
     agent.containers.connect(&container, wanted).await?;
     emit(&agent, "connect", &network);
-    Ok(Json(describe(&agent, &container)))
+    Ok(Json(agent.containers.describe(&container)))
 }
 
 #[derive(Debug, Deserialize)]
@@ -53,7 +53,7 @@ pub(super) async fn disconnect(
     let network = &query.network;
     agent.containers.disconnect(&container, network).await?;
     emit(&agent, "disconnect", network);
-    Ok(Json(describe(&agent, &container)))
+    Ok(Json(agent.containers.describe(&container)))
 }
 
 pub(super) async fn changes(
@@ -77,7 +77,7 @@ pub(super) async fn size(
     State(agent): State<Handle>,
     Path(name): Path<String>,
 ) -> Answer<DiskSize> {
-    let bytes = agent.containers.changed_bytes(&name).await?;
+    let bytes = agent.containers.lookup(&name)?.changed_bytes().await?;
     Ok(Json(DiskSize { bytes }))
 }
 
@@ -121,7 +121,7 @@ pub(super) async fn rename(
 ) -> Answer<api::Container> {
     let container = agent.containers.own(&name)?;
     agent.containers.rename(&container, &query.name).await?;
-    Ok(Json(describe(&agent, &container)))
+    Ok(Json(agent.containers.describe(&container)))
 }
 
 #[derive(Debug, Deserialize)]
@@ -147,5 +147,5 @@ pub(super) async fn set_restart_policy(
         .containers
         .set_restart_policy(&container, policy)
         .await?;
-    Ok(Json(describe(&agent, &container)))
+    Ok(Json(agent.containers.describe(&container)))
 }

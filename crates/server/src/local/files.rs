@@ -8,7 +8,6 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use http_body_util::BodyExt as _;
-use model::Id;
 use runtime::FilesError;
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
@@ -26,19 +25,6 @@ const QUEUE: usize = 4;
 #[derive(Debug, Deserialize)]
 pub(super) struct Place {
     path: String,
-}
-
-/// Name and ID of a container, or of that of a task, and its files.
-async fn open(agent: &Handle, name: &str) -> Result<((String, Id), OpenFiles), Refusal> {
-    let container = match agent.containers.find(name) {
-        Err(ContainerError::NotFound(_)) => {
-            let (id, files) = agent.containers.task_files(name)?;
-            return Ok(((name.to_owned(), id), files));
-        }
-        found => found?,
-    };
-    let files = agent.containers.files(&container, true).await?;
-    Ok(((container.record().name, container.id), files))
 }
 
 fn failed(place: &Place, container: &str) -> impl Fn(FilesError) -> Refusal {
@@ -60,9 +46,10 @@ pub(super) async fn stat(
     Path(name): Path<String>,
     Query(place): Query<Place>,
 ) -> Answer<FileStat> {
-    let ((container, _), open) = open(&agent, &name).await?;
+    let container = agent.containers.lookup(&name)?;
+    let open = container.files().await?;
     let stat = open.files.stat(&place.path).await;
-    let stat = stat.map_err(failed(&place, &container))?;
+    let stat = stat.map_err(failed(&place, container.name()))?;
     Ok(Json(FileStat {
         name: stat.name.to_string_lossy().into_owned(),
         size: stat.size,
@@ -77,11 +64,12 @@ pub(super) async fn read(
     Path(name): Path<String>,
     Query(place): Query<Place>,
 ) -> Result<Response, Refusal> {
-    let ((container, _), open) = open(&agent, &name).await?;
+    let container = agent.containers.lookup(&name)?;
+    let open = container.files().await?;
     // Report a missing path before the archive begins.
     let stat = open.files.stat(&place.path).await;
-    stat.map_err(failed(&place, &container))?;
-    send(&place.path, &container, open)
+    stat.map_err(failed(&place, container.name()))?;
+    send(&place.path, container.name(), open)
 }
 
 /// Responds with an archive.
@@ -119,7 +107,8 @@ pub(super) async fn write(
     Query(place): Query<Place>,
     mut body: Body,
 ) -> Answer<Reference> {
-    let ((container, id), open) = open(&agent, &name).await?;
+    let container = agent.containers.lookup(&name)?;
+    let open = container.files().await?;
     let (mut sender, archive) = duplex(STEP);
     let receive = async move {
         while let Some(frame) = body.frame().await {
@@ -133,7 +122,9 @@ pub(super) async fn write(
         Ok(())
     };
     let (received, written) = tokio::join!(receive, open.files.unpack(&place.path, archive));
-    written.and(received).map_err(failed(&place, &container))?;
-    let id = id.container_id();
+    written
+        .and(received)
+        .map_err(failed(&place, container.name()))?;
+    let id = container.id();
     Ok(Json(Reference { id }))
 }

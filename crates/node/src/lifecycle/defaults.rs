@@ -1,12 +1,10 @@
-//! Settings of a task that its image has unless its service states them.
+//! Health check and stop signal of a workload, with the defaults of its image.
 
 use std::time::Duration;
 
 use images::{HealthCheck, ProcessDefaults};
 use model::spec::{Health, Process};
 use runtime::Signal;
-
-use super::files;
 
 /// Stands in the place of a test for none, also where the image has one.
 const NONE: &str = "NONE";
@@ -16,7 +14,7 @@ const START_INTERVAL: Duration = Duration::from_secs(5);
 const RETRIES: u32 = 3;
 
 /// How to find out whether a task works; `None` if it does as soon as it runs.
-pub fn health(stated: Option<&Health>, image: Option<&ProcessDefaults>) -> Option<Health> {
+pub(crate) fn health(stated: Option<&Health>, image: Option<&ProcessDefaults>) -> Option<Health> {
     match stated {
         Some(health) if health.test == [NONE] => None,
         // The test of the image, at other times.
@@ -67,11 +65,11 @@ fn read(check: &HealthCheck) -> Option<Health> {
 }
 
 /// The signal that asks a task to end. One that names no signal was started by another netd: this one would have refused it.
-pub fn stop_signal(process: &Process, image: Option<&ProcessDefaults>) -> Signal {
-    if process.stop_signal.is_some() {
-        return files::stop_signal(process).unwrap_or(Signal::TERM);
-    }
-    let named = image.and_then(|image| image.stop_signal.as_deref());
+pub(crate) fn stop_signal(process: &Process, image: Option<&ProcessDefaults>) -> Signal {
+    let named = process
+        .stop_signal
+        .as_deref()
+        .or_else(|| image?.stop_signal.as_deref());
     named
         .and_then(|name| name.parse().ok())
         .unwrap_or(Signal::TERM)

@@ -39,7 +39,7 @@ enum Progress {
 
 /// Why a container is on no network of the cluster.
 #[derive(Debug, thiserror::Error)]
-pub enum AttachError {
+pub(crate) enum AttachError {
     /// There is no cluster that could have the network.
     #[error("network {0} not found")]
     NoCluster(String),
@@ -55,7 +55,7 @@ impl Attachments {
     }
 
     /// Attaches a container; returns when its namespace has all addresses.
-    pub(super) async fn attach(&self, wanted: ContainerAttachment) -> Result<(), AttachError> {
+    pub(crate) async fn attach(&self, wanted: ContainerAttachment) -> Result<(), AttachError> {
         let task = wanted.task;
         if !self.0.borrow().has_cluster {
             let name = wanted.networks.into_iter().next().map(|(name, _)| name);
@@ -74,21 +74,21 @@ impl Attachments {
     }
 
     /// Notes an attachment of a container that has run since the netd before.
-    pub(super) fn restore(&self, wanted: ContainerAttachment) {
+    pub(crate) fn restore(&self, wanted: ContainerAttachment) {
         self.0.send_modify(|known| {
             known.all.insert(wanted.task, (wanted, Progress::Ready));
         });
     }
 
     /// Ends an attachment.
-    pub(super) fn release(&self, task: Id) {
+    pub(crate) fn release(&self, task: Id) {
         self.0.send_modify(|known| {
             known.all.remove(&task);
         });
     }
 
     /// Returns when a manager has ended an attachment.
-    pub(super) async fn revoked(&self, task: Id) {
+    pub(crate) async fn revoked(&self, task: Id) {
         let is_over = |progress: &Progress| matches!(progress, Progress::Over(_));
         if self.until(task, is_over).await.is_none() {
             pending::<()>().await;

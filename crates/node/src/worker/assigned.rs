@@ -1,0 +1,162 @@
+//! The managers' assignment for this node, and the containers of its tasks.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+use api::ContainerPort;
+use control::{Assignment, Difference, Network, Object, Service, Task, TaskState};
+use model::{Id, Protocol, PublishMode};
+use runtime::Running;
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard};
+
+use super::full_name;
+use crate::description;
+use crate::host::lock;
+use crate::spec::{timestamp, wire_task};
+
+/// The managers' assignment for this node. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Assigned {
+    assignment: Arc<Mutex<Arc<Assignment>>>,
+    /// Read-locked by a worker from its first assignment on.
+    supervision: Arc<RwLock<()>>,
+}
+
+impl Assigned {
+    /// Replaces the assignment. A removed service stays known while its tasks end: their containers keep name and labels.
+    pub fn set(&self, mut assignment: Arc<Assignment>) {
+        let mut known = lock(&self.assignment);
+        let services = assignment.tasks().map(|it| it.service);
+        let removed = services.filter(|id| assignment.get::<Service>(*id).is_none());
+        let removed = removed.filter_map(|id| known.get::<Service>(id).cloned());
+        let put: Vec<_> = removed.map(Object::Service).collect();
+        if !put.is_empty() {
+            let gone = Vec::new();
+            Arc::make_mut(&mut assignment).apply(Difference { put, gone });
+        }
+        *known = assignment;
+    }
+
+    /// The newest assignment. It is empty after a restart of netd, until managers answer.
+    pub fn get(&self) -> Arc<Assignment> {
+        lock(&self.assignment).clone()
+    }
+
+    /// Marks the tasks as supervised by a worker, which cleans up after them.
+    pub(super) async fn supervise(&self) -> OwnedRwLockReadGuard<()> {
+        self.supervision.clone().read_owned().await
+    }
+
+    /// Returns when no worker supervises the tasks, and keeps it so.
+    pub(crate) async fn unsupervised(&self) -> RwLockWriteGuard<'_, ()> {
+        self.supervision.write().await
+    }
+
+    /// A task's container as it is now; `None` for a command of the host. Without an assignment, the
+    /// stored description takes its place.
+    pub(crate) fn describe(&self, id: Id, running: &Running) -> Option<api::Container> {
+        if let Some(container) = self.planned(id) {
+            return Some(description::with_process(container, running));
+        }
+        let container = description::with_process(running.description()?, running);
+        // Without an assignment the worker does not watch the process.
+        let is_lost = container.state.is_active() && !running.has_shim();
+        Some(if is_lost {
+            description::ended(container, String::new())
+        } else {
+            container
+        })
+    }
+
+    /// The name `web.1.ID` of a task, unless the task is ending.
+    pub(crate) fn current_name(&self, id: Id, running: &Running) -> Option<String> {
+        let assignment = self.get();
+        match assignment.get::<Task>(id) {
+            Some(task) => {
+                (task.desired <= TaskState::Running).then(|| full_name(&assignment, task))
+            }
+            None => self
+                .describe(id, running)
+                .filter(|it| it.state.is_active())
+                .map(|it| it.name),
+        }
+    }
+
+    /// A task's container before its start; `None` for a command of the host.
+    pub(super) fn planned(&self, id: Id) -> Option<api::Container> {
+        let assignment = &*self.get();
+        let task = assignment.get::<Task>(id)?;
+        let process = &task.spec.process;
+        let container = process.container.as_deref()?;
+        let mut labels = process.labels.clone();
+        labels.extend(origin(assignment, task));
+        let spec = api::ContainerSpec {
+            task: api::cluster::TaskSpec {
+                labels,
+                networks: networks(assignment, task),
+                ..wire_task(&task.spec, |id| id.to_string())
+            },
+            open_stdin: container.has_input,
+            ..api::ContainerSpec::default()
+        };
+        let name = full_name(assignment, task);
+        Some(api::Container {
+            addresses: addresses(assignment, task),
+            ports: ports(task),
+            ..description::created(id, name, timestamp(task.meta.created), spec)
+        })
+    }
+}
+
+/// The labels by which Docker's tools find the containers of a service.
+fn origin(assignment: &Assignment, task: &Task) -> BTreeMap<String, String> {
+    let service = assignment.get::<Service>(task.service);
+    let name = service.map_or_else(String::new, |it| it.spec.name.to_string());
+    let node = task.node.map_or_else(String::new, |it| it.to_string());
+    let labels = [
+        ("node.id", node),
+        ("service.id", task.service.to_string()),
+        ("service.name", name),
+        ("task", String::new()),
+        ("task.id", task.id.to_string()),
+        ("task.name", full_name(assignment, task)),
+    ];
+    let label = |(name, value)| (format!("com.docker.swarm.{name}"), value);
+    labels.into_iter().map(label).collect()
+}
+
+/// Ports in host mode. Those of the routing mesh belong to the service.
+fn ports(task: &Task) -> Vec<ContainerPort> {
+    let ports = task.endpoint.ports.iter();
+    let ports = ports.filter(|it| it.spec.mode == PublishMode::Host);
+    let ports = ports.map(|it| ContainerPort {
+        address: None,
+        port: Some(it.port.get()),
+        target: it.spec.target.get(),
+        protocol: match it.spec.protocol {
+            Protocol::Tcp => api::Protocol::Tcp,
+            Protocol::Udp => api::Protocol::Udp,
+        },
+    });
+    ports.collect()
+}
+
+fn networks(assignment: &Assignment, task: &Task) -> Vec<api::cluster::NetworkUse> {
+    let known = task.spec.networks.iter().filter_map(|it| {
+        Some(api::cluster::NetworkUse {
+            network: assignment.get::<Network>(it.network)?.spec.name.to_string(),
+            aliases: it.aliases.iter().map(ToString::to_string).collect(),
+        })
+    });
+    known.collect()
+}
+
+fn addresses(assignment: &Assignment, task: &Task) -> BTreeMap<String, Vec<IpAddr>> {
+    let attachments = task.attachments.iter();
+    let places = attachments.filter_map(|it| {
+        let network = assignment.get::<Network>(it.network)?;
+        Some((network.spec.name.to_string(), it.addresses.clone()))
+    });
+    places.collect()
+}

@@ -1,0 +1,282 @@
+//! The steps of a task's life cycle, and its status for managers.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use control::{Slot, Task, TaskState, TaskStatus};
+use model::{BackendState, Id, spec};
+use runtime::{Executor, Exit, Root, Running, TaskFiles};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use super::Host;
+use super::files::Unfit;
+use crate::description;
+use crate::host::lock;
+use crate::lifecycle::driver::{Image, Steps, await_network};
+use crate::lifecycle::{Cause, End, Status};
+
+/// Polling interval for addresses, besides the agent's changes. Each poll takes a thread.
+const POLL: Duration = Duration::from_millis(200);
+/// Round trips that a short request takes after a node has sent it to the task: connection, request, and some more for its data.
+const ROUND_TRIPS: u32 = 4;
+/// Longest time for that.
+const MAX_REST: Duration = Duration::from_millis(500);
+
+/// The error of a task that has exceeded its memory limit.
+pub(super) const OUT_OF_MEMORY: &str = "task: out of memory";
+
+/// A task, and all that its steps depend on.
+#[derive(Debug)]
+pub(super) struct TaskSteps {
+    pub(super) host: Arc<Host>,
+    pub(super) id: Id,
+    /// `None` for remains that are not in the assignment.
+    pub(super) task: Option<Arc<Task>>,
+    /// Taken by the launch: they may be large, and hold secrets.
+    pub(super) files: Mutex<Option<Result<TaskFiles, Unfit>>>,
+    /// Addresses without which it does not start. Its networks may get other subnets meanwhile.
+    pub(super) addresses: watch::Receiver<Vec<IpAddr>>,
+    /// Names of its endpoints.
+    pub(super) endpoints: Vec<String>,
+    pub(super) statuses: mpsc::Sender<(Id, TaskStatus)>,
+}
+
+impl Steps for TaskSteps {
+    fn id(&self) -> Id {
+        self.id
+    }
+
+    fn executor(&self) -> &Executor {
+        &self.host.executor
+    }
+
+    fn spec(&self) -> spec::Process {
+        let spec = self.task.as_ref().map(|it| it.spec.process.clone());
+        spec.unwrap_or_default()
+    }
+
+    async fn admit(&self) -> Result<()> {
+        lock(&self.files).take_if(|it| it.is_err()).transpose()?;
+        Ok(())
+    }
+
+    async fn create_namespace(&self) -> Result<()> {
+        let namespace = self.host.namespace(self.id);
+        namespace.create().await?;
+        // A standalone container sets its own.
+        if !self.is_for_container() {
+            let servers = self.container().map(|it| it.dns_servers);
+            namespace.set_name_servers(&servers.unwrap_or_default())?;
+        }
+        Ok(())
+    }
+
+    async fn await_addresses(&self) -> Result<()> {
+        let namespace = self.host.namespace(self.id);
+        let addresses = || self.addresses.borrow().clone();
+        let is_connected = || {
+            let addresses = addresses();
+            let has_network = !addresses.is_empty() || self.host.live.is_none();
+            anyhow::Ok(
+                namespace.has_addresses(&addresses)?
+                    && (has_network || namespace.has_default_route()),
+            )
+        };
+        let is_connected = await_network(self.host.agent.clone(), POLL, is_connected).await?;
+        ensure!(
+            is_connected,
+            "the task has not got its addresses {:?}",
+            addresses()
+        );
+        Ok(())
+    }
+
+    async fn prepare_image(&self) -> Result<Option<Image>> {
+        let Some(container) = self.container() else {
+            return Ok(None);
+        };
+        let (root, reservation) = self.host.images.prepare(&container).await?;
+        Ok(Some((root, Some(reservation))))
+    }
+
+    async fn launch(&self, root: Option<Root>) -> Result<Running> {
+        let files = lock(&self.files)
+            .take()
+            .context("a task starts only once")??;
+        Ok(self
+            .host
+            .executor
+            .start(TaskFiles { root, ..files })
+            .await?)
+    }
+
+    async fn await_revocation(&self) {
+        if !self.is_for_container() {
+            std::future::pending::<()>().await;
+        }
+        self.host.attachments.released(self.id).await;
+    }
+
+    /// Returns when no node gives it new connections any more, as far as they have confirmed that, and short requests that were under
+    /// way have been answered.
+    async fn drain(&self) {
+        let Some(live) = &self.host.live else {
+            return;
+        };
+        let begin = Instant::now();
+        for endpoint in &self.endpoints {
+            // After an error the endpoint is gone, or the other nodes cannot be notified.
+            if let Ok(Ok(known)) = live.drain(endpoint.clone(), BackendState::Draining).await
+                && !known.missing.is_empty()
+            {
+                let missing: Vec<_> = known.missing.iter().map(ToString::to_string).collect();
+                let missing = missing.join(", ");
+                warn!(endpoint, missing, "some nodes may still pick it");
+            }
+        }
+        // The farthest node has needed so long for one question and its answer.
+        sleep(MAX_REST.min(begin.elapsed() * ROUND_TRIPS)).await;
+    }
+
+    async fn remove_network(&self) -> Result<()> {
+        Ok(self.host.namespace(self.id).remove()?)
+    }
+
+    async fn report(&self, progress: Status) {
+        let status = match progress {
+            Status::Accepted => status(TaskState::Accepted, "accepted"),
+            Status::Preparing => status(TaskState::Preparing, "preparing"),
+            Status::Ready => status(TaskState::Ready, "prepared"),
+            Status::Starting => status(TaskState::Starting, "starting"),
+            Status::Launched | Status::Adopted => return self.store_description(),
+            Status::Running { problem } => TaskStatus {
+                error: problem.unwrap_or_default(),
+                ..self.serve()
+            },
+            Status::Cleaning(end) => return self.before_cleanup(ended(end).error).await,
+            // Only after the clean-up: its addresses are free then.
+            Status::Ended(end) => ended(end),
+            Status::Health(_) | Status::Signalled(_) | Status::Restarting(_) => return,
+        };
+        if self.task.is_some() {
+            // The receiver is gone during shutdown.
+            let _ = self.statuses.send((self.id, status)).await;
+        }
+    }
+}
+
+impl TaskSteps {
+    /// Whether the task is the attachment of a standalone container.
+    fn is_for_container(&self) -> bool {
+        self.task
+            .as_ref()
+            .is_some_and(|it| it.slot == Slot::Container)
+    }
+
+    /// The settings of its container, until the launch.
+    fn container(&self) -> Option<Box<spec::Container>> {
+        let files = lock(&self.files);
+        files.as_ref()?.as_ref().ok()?.process.container.clone()
+    }
+
+    /// The next netd may have no manager.
+    fn store_description(&self) {
+        let running = self.host.executor.running(self.id);
+        if let Some(Err(error)) = self
+            .host
+            .assigned
+            .planned(self.id)
+            .map(|it| running.set_description(&it))
+        {
+            warn!(task = %self.id, %error, "the next netd needs a manager to list the container of a task");
+        }
+    }
+
+    /// Returns the status of a task that can serve.
+    fn serve(&self) -> TaskStatus {
+        let Some(running) = self.host.executor.find(self.id) else {
+            // A standalone container that waits for this attachment can start.
+            self.host.attachments.set_ready(self.id);
+            return status(TaskState::Running, "attached");
+        };
+        let now = running.status().unwrap_or_default();
+        let message = match now.unlimited.join(", ").as_str() {
+            "" => "started".to_owned(),
+            what => format!(
+                "started without its limit of {what}: this host has no control group for that"
+            ),
+        };
+        TaskStatus {
+            pid: now.pid.and_then(|pid| pid.try_into().ok()),
+            ..status(TaskState::Running, &message)
+        }
+    }
+
+    /// Waits for a standalone container in the namespace to end, or keeps the description of the task's own.
+    async fn before_cleanup(&self, error: String) {
+        let Host {
+            attachments,
+            assigned,
+            executor,
+            ..
+        } = &*self.host;
+        let revoked = "a manager has taken the container off its networks";
+        let reason = if error.is_empty() { revoked } else { &error };
+        attachments.refuse(self.id, reason.to_owned());
+        attachments.released(self.id).await;
+        if let Some((running, container)) = executor.find(self.id).zip(assigned.planned(self.id)) {
+            let summary = description::ended(description::with_process(container, &running), error);
+            if let Err(error) = running.set_summary(&summary) {
+                warn!(task = %self.id, %error, "the container of an ended task is not listed");
+            }
+        }
+    }
+}
+
+fn status(state: TaskState, message: &str) -> TaskStatus {
+    TaskStatus {
+        state,
+        message: message.to_owned(),
+        ..TaskStatus::default()
+    }
+}
+
+/// The final status of a task.
+fn ended(end: End) -> TaskStatus {
+    let with_error = |state: TaskState, error| TaskStatus {
+        error,
+        ..status(state, state.as_str())
+    };
+    let failed = |error: &str| with_error(TaskState::Failed, error.to_owned());
+    let (exit, is_oom, cause) = match end {
+        End::Cancelled => return status(TaskState::Shutdown, "shutdown"),
+        End::Rejected(error) => return with_error(TaskState::Rejected, error),
+        End::Lost => return failed("nothing is left of it on its node"),
+        End::Exited {
+            exit,
+            is_oom,
+            cause,
+        } => (exit, is_oom, cause),
+    };
+    let status = match (cause, &exit) {
+        (Cause::Stopped, _) => status(TaskState::Shutdown, "shutdown"),
+        (Cause::Unhealthy, _) => failed("unhealthy container"),
+        (Cause::Itself, Exit::Code(0)) => status(TaskState::Complete, "finished"),
+        (Cause::Itself, Exit::Failed(reason)) => failed(reason),
+        (Cause::Itself, _) if is_oom => failed(OUT_OF_MEMORY),
+        (Cause::Itself, _) => {
+            let code = exit.shell_code().unwrap_or_default();
+            failed(&format!("task: non-zero exit ({code})"))
+        }
+    };
+    let exit = match exit {
+        Exit::Code(code) => Some(code),
+        Exit::Signal(signal) => Some(-signal),
+        Exit::Failed(_) => None,
+    };
+    TaskStatus { exit, ..status }
+}
