@@ -158,8 +158,11 @@ fn volumes_keep_data_until_they_are_removed() -> Result<()> {
         netctl container rm -f box
         netctl volume create -o type=tmpfs -o device=tmpfs memory
         netctl volume create -o type=nfs memory 2>&1 | grep -o 'with other options'
+        netctl run -d --name user -v memory:/m web:1 >/dev/null
         netctl run --rm -v memory:/m web:1 sh -c 'grep " /m " /proc/mounts | cut -d" " -f1,3; echo 1 > /m/x'
         netctl run --rm -v memory:/m web:1 cat /m/x
+        netctl container rm -f user >/dev/null
+        netctl run --rm -v memory:/m web:1 ls /m
         netctl volume ls -q
         netctl volume prune 2>&1 | grep -o -- --all | head -1
         netctl volume prune --all
