@@ -86,6 +86,7 @@ fn joined(foreign: &[(String, Body)]) -> Cluster {
     let owner = |name, records| Owner {
         name,
         dead_since: None,
+        is_lost: false,
         told: None,
         records,
     };

@@ -26,6 +26,9 @@ pub struct Owner<'a> {
     pub name: &'a NodeName,
     /// Time of its death; `None` while it is alive.
     pub dead_since: Option<Instant>,
+    /// Whether it has been dead for so long that managers have replaced its tasks. Its records then yield in conflicts,
+    /// and its tasks are left out where their services have others, which resets the connections to them.
+    pub is_lost: bool,
     /// Records by key; unknown keys are ignored.
     pub records: Vec<(&'a str, &'a Arc<[u8]>)>,
     /// The previously published records, while new ones are being checked.
@@ -38,7 +41,7 @@ pub struct Cluster {
     pub topology: Topology,
     /// Refused records, in the order of the nodes' names.
     pub refusals: Vec<Refusal>,
-    /// Keys of new records that were refused and must not be published.
+    /// New objects that were refused and must not be published: see [`crate::record::object`].
     pub untold: BTreeSet<String>,
 }
 
@@ -68,6 +71,7 @@ pub fn join(owners: &[Owner<'_>], data_path_port: Port) -> Cluster {
         }
     };
     marks::mark(&mut topology, owners);
+    marks::remove_replaced(&mut topology, owners);
     refusals.sort();
     refusals.dedup();
     Cluster {

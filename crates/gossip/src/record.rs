@@ -4,8 +4,11 @@
 //! postcard; a change of it, or of a type in `model::raw`, requires another [`VERSION`].
 //!
 //! Published ports for certain clients only have a record of their own, with a key that nodes of release 0.1 do not
-//! know: those nodes do not answer such ports, instead of answering every client.
+//! know: those nodes do not answer such ports, instead of answering every client. Ports that exceed a record travel as [`spans`].
 
+mod spans;
+
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,6 +16,8 @@ use model::raw::{
     Endpoint, Field, Gateway, Ingress, Located, Network, Node, Publish, Relocate, Service, Topology,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::limits;
 
 /// Version of the encoding. Nodes with different ones refuse each other.
 pub const VERSION: u16 = 1;
@@ -50,8 +55,7 @@ const SERVICE: &str = "service/";
 /// Cuts a node's file, completed by [`model::complete`], into records.
 #[must_use]
 pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
-    let services = file.services.iter_mut();
-    let filtered: Vec<_> = services.filter_map(take_filtered).collect();
+    let services = std::mem::take(&mut file.services);
     let single = [
         file.ingress.map(Record::Ingress),
         file.gateway.map(Record::Gateway),
@@ -61,12 +65,42 @@ pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
         .flatten()
         .chain(file.nodes.into_iter().map(Record::Node))
         .chain(file.networks.into_iter().map(Record::Network))
-        .chain(file.endpoints.into_iter().map(Record::Endpoint))
-        .chain(file.services.into_iter().map(Record::Service));
+        .chain(file.endpoints.into_iter().map(Record::Endpoint));
     records
         .map(|record| (record.key(), record.encode()))
-        .chain(filtered)
+        .chain(services.into_iter().flat_map(cut_service))
         .collect()
+}
+
+/// The records of a service. Where its ports fit, they are as every release reads them.
+fn cut_service(mut service: Located<Service>) -> Vec<(String, Arc<[u8]>)> {
+    let entry = |service| {
+        let record = Record::Service(service);
+        (record.key(), record.encode())
+    };
+    let mut open = service.clone();
+    let filtered = take_filtered(&mut open);
+    let records: Vec<_> = [entry(open)].into_iter().chain(filtered).collect();
+    if records.iter().all(|(_, body)| body.len() <= limits::BODY) {
+        return records;
+    }
+    let mut ports = std::mem::take(&mut service.value.publish);
+    // In the order in which they are read from the other form: all nodes must describe a service alike.
+    ports.sort_by_key(|port| port.value.from != Field::Absent);
+    let name = service.value.name.given().map_or("", |it| &it.value);
+    let mut records = spans::cut(name, ports);
+    records.push(entry(service));
+    records
+}
+
+/// The key of the object that a record describes: that of the service, for a record of its ports.
+#[must_use]
+pub fn object(key: &str) -> Cow<'_, str> {
+    let of_spans = || Some(spans::parse_key(key)?.0);
+    match key.strip_prefix(FILTERED).or_else(of_spans) {
+        Some(service) => format!("{SERVICE}{service}").into(),
+        None => key.into(),
+    }
 }
 
 /// Moves the ports with restricted clients out of a service, into a record of their own.
@@ -92,14 +126,24 @@ pub fn read<'a>(
     records: impl IntoIterator<Item = (&'a str, &'a Arc<[u8]>)>,
 ) -> BTreeMap<&'a str, Result<Record, BadRecord>> {
     let (mut read, mut filtered) = (BTreeMap::new(), Vec::new());
+    let mut ranges = BTreeMap::new();
     for (key, body) in records {
-        if let Some(service) = key.strip_prefix(FILTERED) {
+        if let Some(place) = spans::parse_key(key) {
+            ranges.insert(place, (key, body));
+        } else if let Some(service) = key.strip_prefix(FILTERED) {
             match decode::<Filtered>(body) {
                 Ok(ports) => filtered.push((format!("{SERVICE}{service}"), ports)),
                 Err(bad) => drop(read.insert(key, Err(bad))),
             }
         } else if Record::has_key(key) {
             read.insert(key, Record::decode(body));
+        }
+    }
+    for (key, body) in ranges.into_values() {
+        if let Some(Ok(Record::Service(service))) = read.get_mut(&*object(key))
+            && let Err(bad) = spans::read(body, &mut service.value.publish)
+        {
+            read.insert(key, Err(bad));
         }
     }
     for (service, ports) in filtered {
@@ -166,24 +210,12 @@ impl Record {
         }
     }
 
-    /// The key of the second record of a service, for ports with restricted clients.
-    #[must_use]
-    pub fn rest(&self) -> Option<String> {
-        let Self::Service(service) = self else {
-            return None;
-        };
-        let mut ports = service.value.publish.iter();
-        let is_filtered = ports.any(|port| port.value.from != Field::Absent);
-        let name = service.value.name.given().filter(|_| is_filtered)?;
-        Some(format!("{FILTERED}{}", name.value))
-    }
-
     /// Whether a key is that of a record; tables have others, too.
     #[must_use]
     pub fn has_key(key: &str) -> bool {
         let kind = key.split('/').next().unwrap_or_default();
         [
-            "ingress", "gateway", "node", "network", "endpoint", "service", "source",
+            "ingress", "gateway", "node", "network", "endpoint", "service", "source", "spans",
         ]
         .contains(&kind)
     }
@@ -355,8 +387,22 @@ mod tests {
         records.extend(before);
         let file = join(&records);
         assert_eq!(file, service(vec![port(80, &["192.0.2.0/24"])]));
-        let service = Record::Service(file.services[0].clone());
-        assert_eq!(service.rest().as_deref(), Some("source/web"));
+        assert_eq!(object("source/web"), "service/web");
+    }
+
+    #[test]
+    fn any_number_of_ports_fits_into_records() {
+        let range = (10_000..20_000).map(|number| port(number, &[]));
+        let scattered = (0..9_000).map(|number| port(30_000 + 2 * number, &["192.0.2.0/24"]));
+        for (ports, is_short) in [(range.collect(), true), (scattered.collect(), false)] {
+            let file = service(ports);
+            let records = cut(file.clone());
+            let bytes: usize = records.values().map(|body| body.len()).sum();
+            assert_eq!(bytes < 200, is_short, "{bytes}");
+            assert!(records.values().all(|body| body.len() <= limits::BODY));
+            assert!(records.keys().all(|key| object(key) == "service/web"));
+            assert!(join(&records) == file);
+        }
     }
 
     proptest! {

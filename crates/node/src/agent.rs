@@ -2,6 +2,7 @@
 //! ([`DesiredState`]), its snapshots ([`State`]), and questions to it ([`Live`]).
 
 mod live;
+mod reconcile;
 mod state;
 
 use std::net::IpAddr;
@@ -15,6 +16,7 @@ pub use live::{
     Answer, Attached, Direction, DrainError, Drop, Flow, FlowState, Interface, Live,
     Load as BackendLoad, Question, Sample, TraceOrigin, Transfer, Unanswered,
 };
+pub use reconcile::complete;
 pub use state::{Applied, Audit, Load, LoadError, Obstacle, Rejection, Repair, State};
 
 /// Desired state of this node, set by the managers.

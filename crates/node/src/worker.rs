@@ -36,7 +36,7 @@ use crate::lifecycle::{Lifecycle, Owner, Request, Stop, Workload, driver};
 pub use assigned::Assigned;
 pub use attachments::Attachments;
 pub use files::{host_files, hostname_file, hosts_file, resolver, volumes};
-pub use part::{full_name, validated};
+pub use part::{full_name, part};
 use steps::TaskSteps;
 
 /// Statuses that may wait for the worker.
@@ -332,7 +332,7 @@ impl Worker {
             let known = self.tasks.get(&task);
             known.map_or(TaskState::New, |known| known.status.state)
         };
-        let part = part::part(&self.assignment, state, &self.host.instance);
+        let part = part(&self.assignment, state, &self.host.instance);
         self.part.send_if_modified(|now| {
             let is_changed = *now != part;
             *now = part;

@@ -12,6 +12,7 @@ mod isolation;
 mod keys;
 mod logs;
 mod losses;
+mod objects;
 mod registry;
 mod standalone;
 mod subnets;

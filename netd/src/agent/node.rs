@@ -5,6 +5,7 @@ mod desired_state;
 mod kernel;
 mod local;
 mod publish;
+mod rejections;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -71,6 +72,9 @@ pub(super) struct NodeAgent {
     reached: Result<(), ApplyError>,
     problems: Vec<Problem>,
     refusals: Vec<Refusal>,
+    /// Objects that the data plane has left out.
+    unapplied: BTreeMap<dataplane::Object, Problem>,
+    rejections: rejections::Rejections,
     /// Passes in a row after which replies were not allowed to go straight to clients.
     indirect: u32,
     audit: Audit,
@@ -130,6 +134,8 @@ impl NodeAgent {
             reached: Ok(()),
             problems: Vec::new(),
             refusals: Vec::new(),
+            unapplied: BTreeMap::new(),
+            rejections: rejections::Rejections::default(),
             indirect: 0,
             audit: Audit::default(),
             state: watch::Sender::new(Arc::new(state)),
@@ -237,6 +243,7 @@ impl NodeAgent {
             (Some(peers), Err(_)) => peers.failed(),
             (None, _) => {}
         }
+        self.rejections.update(self.rejected(), Instant::now());
         self.publish();
         self.next = self.deadline();
     }
@@ -355,7 +362,8 @@ impl NodeAgent {
             .map_or(self.audit_due, |end| end.min(self.audit_due));
         let now = Instant::now();
         let part_due = self.part_due.filter(|it| *it > now);
-        let due = part_due.map_or(due, |it| it.min(due));
+        let others = part_due.into_iter().chain(self.rejections.due(now));
+        let due = others.fold(due, Instant::min);
         let is_coming = self.desired_state.gossip.is_some();
         let may_fit = self.pending.is_some() || self.peers.is_some() || is_coming;
         if may_fit && !self.load.errors.is_empty() {

@@ -17,10 +17,10 @@ use std::time::Duration;
 use gossip::cluster::{self, Refusal};
 use gossip::loads::{Loads, Others};
 use gossip::record;
-use gossip::{Body, Mark};
+use gossip::{Body, Mark, limits};
 use ipnetwork::IpNetwork;
 use members::{Acknowledgement, Change, Cluster, Ended, Snapshot, WriteError};
-use model::{BackendState, HostNetworks, Place, Port, Topology, raw};
+use model::{BackendState, HostNetworks, NodeName, Place, Port, Topology, raw};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
@@ -76,6 +76,8 @@ pub(super) struct Peers {
 struct Joined {
     heard: Heard,
     records: Records,
+    /// Objects of this node that have no record.
+    refusals: Vec<Refusal>,
     /// The records that do not conflict with those of other nodes.
     publishable: Records,
     mark: Mark,
@@ -122,7 +124,7 @@ impl Peers {
     pub(super) fn assign(&mut self, mut part: raw::Topology) {
         self.assigned = Some(part.clone());
         gateway::put(&mut part, &self.gateway());
-        match Own::assigned(part, &self.place) {
+        match self.own.assigned(part, &self.place) {
             Ok(next) => {
                 self.mistakes.clear();
                 self.replace(next);
@@ -134,6 +136,11 @@ impl Peers {
     /// The error that keeps this node's own part from being applied.
     pub(super) fn mistake(&self) -> Option<&LoadError> {
         self.mistakes.first()
+    }
+
+    /// The managers' latest assignment; `None` in gossip mode.
+    pub(super) const fn assigned(&self) -> Option<&raw::Topology> {
+        self.assigned.as_ref()
     }
 
     /// Notes which addresses the host uses besides networks of the cluster.
@@ -191,14 +198,21 @@ impl Peers {
     /// # Errors
     /// When this node takes no part in gossip any more, and will not until netd is started again.
     pub(super) async fn changed(&mut self) -> Result<(), Ended> {
-        while self.joined.is_some() {
+        while let Some(joined) = &self.joined {
+            let loss = hearing::next_loss(&self.snapshots.borrow(), &self.memory, &joined.heard);
             let pending_drain = async {
                 match &mut self.pending_drain {
                     Some(pending_drain) => (&mut pending_drain.known).await,
                     None => std::future::pending().await,
                 }
             };
-            let due = self.memory.due().map(Instant::from_std);
+            let due = self
+                .memory
+                .due()
+                .into_iter()
+                .chain(loss)
+                .min()
+                .map(Instant::from_std);
             tokio::select! {
                 () = time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
                     return Ok(());
@@ -282,7 +296,9 @@ impl Peers {
     pub(super) fn join(&mut self) -> MergeOutcome {
         self.make_way();
         let snapshot = Arc::clone(&self.snapshots.borrow_and_update());
-        let (records, missing) = self.records();
+        let (mut records, missing) = self.records();
+        let mut refusals = self.own.refusals.clone();
+        refusals.extend(take_oversized(&mut records, &self.place.node));
         let mut errors = self.mistakes.clone();
         errors.extend(missing);
         self.memory.keep(&snapshot, false);
@@ -293,6 +309,7 @@ impl Peers {
         if let Some(last) = &mut self.joined
             && last.heard == heard
             && last.records == records
+            && last.refusals == refusals
         {
             last.mark = mark;
             return MergeOutcome {
@@ -306,11 +323,12 @@ impl Peers {
         self.joined = Some(Joined {
             heard,
             records,
+            refusals: refusals.clone(),
             publishable,
             mark,
         });
         MergeOutcome {
-            cluster: Some((loaded, joined.refusals)),
+            cluster: Some((loaded, [refusals, joined.refusals].concat())),
             errors,
         }
     }
@@ -323,7 +341,7 @@ impl Peers {
         let owners = hearing::owners(own, snapshot, &self.memory);
         let joined = cluster::join(&owners, self.data_path_port);
         let mut publishable = records.clone();
-        publishable.retain(|key, _| !joined.untold.contains(key));
+        publishable.retain(|key, _| !joined.untold.contains(&*record::object(key)));
         (joined, publishable)
     }
 
@@ -410,7 +428,10 @@ impl Peers {
     pub(super) async fn leave(self) -> Option<Loaded> {
         self.memory.erase();
         self.cluster.leave().await;
-        let alone = Own::assigned(raw::Topology::default(), &self.place).ok()?;
+        let alone = self
+            .own
+            .assigned(raw::Topology::default(), &self.place)
+            .ok()?;
         let topology = model::validate(&alone.present(|_, _| false).0).ok()?;
         Some(alone.within(topology))
     }
@@ -425,6 +446,21 @@ impl Peers {
             self.cluster.stop().await;
         }
     }
+}
+
+/// Removes the objects that exceed a limit of gossip: one write with them would publish nothing.
+fn take_oversized(records: &mut Records, node: &NodeName) -> Vec<Refusal> {
+    let oversized = records.extract_if(.., |_, body| body.len() > limits::BODY);
+    let refusal = |(key, body): (String, Body)| Refusal {
+        owner: node.clone(),
+        key: record::object(&key).into_owned(),
+        why: format!(
+            "its record has {} bytes: the limit of gossip is {}",
+            body.len(),
+            limits::BODY
+        ),
+    };
+    oversized.map(refusal).collect()
 }
 
 /// Publishes changes, and passes the acknowledgement to the waiting callers.

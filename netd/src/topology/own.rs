@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use gossip::cluster::Refusal;
 use ipnetwork::IpNetwork;
 use model::raw::{self, Field, Located};
 use model::{EndpointName, NAMESPACES, Place, Problem, Topology};
@@ -23,6 +24,8 @@ const ASSIGNMENT: &str = "the node's assignment";
 pub(crate) struct Own {
     file: PathBuf,
     part: raw::Topology,
+    /// Objects of an assignment that are not in `part`.
+    pub(crate) refusals: Vec<Refusal>,
 }
 
 impl Own {
@@ -53,6 +56,7 @@ impl Own {
                 return Ok(Self {
                     file: file.to_owned(),
                     part,
+                    refusals: Vec::new(),
                 });
             }
             Ok(_) => {}
@@ -62,15 +66,23 @@ impl Own {
         Err(errors)
     }
 
-    /// Uses the managers' assignment instead of a file.
+    /// The managers' next assignment, in the place of this part. Objects that are invalid fail alone.
     ///
     /// # Errors
     ///
-    /// Everything that is wrong with it.
-    pub(crate) fn assigned(part: raw::Topology, place: &Place) -> Result<Self, Vec<LoadError>> {
+    /// When the node itself or the ingress network is invalid.
+    pub(crate) fn assigned(
+        &self,
+        part: raw::Topology,
+        place: &Place,
+    ) -> Result<Self, Vec<LoadError>> {
         let file = PathBuf::from(ASSIGNMENT);
-        match node::worker::validated(part, place) {
-            Ok(part) => Ok(Self { file, part }),
+        match node::agent::complete(part, &self.part, place) {
+            Ok((part, refusals)) => Ok(Self {
+                file,
+                part,
+                refusals,
+            }),
             Err(problems) => {
                 let error = |it: &Problem| LoadError {
                     file: file.clone(),
@@ -93,6 +105,7 @@ impl Own {
         Self {
             file: file.to_owned(),
             part,
+            refusals: Vec::new(),
         }
     }
 

@@ -63,7 +63,7 @@ impl<'a> Joined<'a> {
         let claim = believed.claim();
         let others = sources.iter().filter(|it| it.claim() != claim);
         let others: Vec<_> = others.collect();
-        let why = format!("{} describes it otherwise, and is believed", believed.owner);
+        let why = format!("conflicts with the definition on {}", believed.owner);
         let doubts = others.iter().map(|it| it.refusal(why.clone()));
         self.doubts.extend(doubts);
         match &believed.record {
@@ -117,7 +117,7 @@ impl Claims<'_> {
         });
         doubts.extend(rivals.map(|(source, _)| {
             source.refusal(format!(
-                "{} describes it otherwise, and is believed: `generation` says who is right",
+                "conflicts with the definition on {}: raise `generation` to override it",
                 believed.owner
             ))
         }));

@@ -1,6 +1,6 @@
 //! Backends of dead nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use model::{BackendState, EndpointName, NodeName, Topology};
@@ -47,6 +47,44 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
         if let Some(weight) = marked.get(&key) {
             backend.state = BackendState::Unreachable;
             backend.weight = *weight;
+        }
+    }
+}
+
+/// Removes the tasks of lost nodes whose services all have a ready backend. Others stay: the node may only be cut off
+/// from gossip, and nothing could take over their connections.
+pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
+    let lost = owners.iter().filter(|it| it.is_lost);
+    let lost: BTreeSet<&NodeName> = lost.map(|it| it.name).collect();
+    if lost.is_empty() {
+        return;
+    }
+    let mut is_replaced = BTreeMap::new();
+    for service in topology.services.values() {
+        let backends = &service.endpoints;
+        let has_ready = backends.iter().any(|it| it.state == BackendState::Ready);
+        let tasks = backends
+            .iter()
+            .map(|it| &topology.endpoints[&it.endpoint].task);
+        for task in tasks.filter(|it| lost.contains(&it.node)) {
+            *is_replaced.entry(task.clone()).or_insert(true) &= has_ready;
+        }
+    }
+    is_replaced.retain(|_, it| *it);
+    let tasks = is_replaced
+        .keys()
+        .filter_map(|id| topology.tasks.remove(id));
+    let gone: BTreeSet<EndpointName> = tasks.flat_map(|it| it.endpoints).collect();
+    topology.endpoints.retain(|name, _| !gone.contains(name));
+    topology
+        .backends
+        .retain(|_, it| !gone.contains(&it.endpoint));
+    for service in topology.services.values_mut() {
+        service.endpoints.retain(|it| !gone.contains(&it.endpoint));
+        for frontend in &mut service.frontends {
+            frontend
+                .backends
+                .retain(|id| topology.backends.contains_key(id));
         }
     }
 }

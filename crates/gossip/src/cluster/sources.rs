@@ -27,6 +27,8 @@ pub(super) struct Source {
     line: usize,
     /// Whether the owner has not published it yet.
     is_new: bool,
+    /// See [`Owner::is_lost`].
+    is_lost: bool,
 }
 
 impl Sources {
@@ -45,6 +47,7 @@ impl Sources {
                 match record {
                     Ok(record) => all.push(Source {
                         is_new: told.as_ref().is_some_and(|told| is_untold(told, &record)),
+                        is_lost: owner.is_lost,
                         owner: owner.name.clone(),
                         key,
                         record,
@@ -59,8 +62,7 @@ impl Sources {
             }
         }
         all.sort_by(|a, b| {
-            let order = |it: &Source| (it.owner.clone(), it.record.line(), it.key.clone());
-            order(a).cmp(&order(b))
+            (&a.owner, a.record.line(), &a.key).cmp(&(&b.owner, b.record.line(), &b.key))
         });
         for (source, line) in all.iter_mut().zip((1..).step_by(2)) {
             source.line = line;
@@ -118,38 +120,45 @@ impl Sources {
     pub(super) fn untold(&self) -> BTreeSet<String> {
         let refused = self.all.iter().filter(|it| self.refused.contains(&it.line));
         let untold = refused.filter(|it| self.is_fresh(it));
-        let keys = untold.flat_map(|it| [Some(it.key.clone()), it.record.rest()]);
-        keys.flatten().collect()
+        untold.map(|it| it.key.clone()).collect()
     }
 
     /// The line to leave out for a problem, with its owner and the reason: the line with the problem, unless the
-    /// conflict is with a new one.
+    /// conflict is with one of a lost node, or with a new one.
     fn judge(&self, problem: &Problem) -> Option<(usize, &Source, String)> {
         let (source, told) = (self.at(problem.line)?, self.told(problem));
-        if self.is_fresh(source) {
-            return Some((problem.line, source, told));
-        }
         let text = problem.to_string();
-        let mut others = lines(&text).filter_map(|(line, _)| {
+        let others = lines(&text).filter_map(|(line, _)| {
             let line = line.parse().ok()?;
             Some((line, self.at(line)?))
         });
-        Some(match others.find(|(_, other)| self.is_fresh(other)) {
-            Some((line, other)) => {
+        let parties: Vec<_> = [(problem.line, source)].into_iter().chain(others).collect();
+        let lost = parties
+            .iter()
+            .find(|(_, it)| self.all_alike(it, |it| it.is_lost));
+        let fresh = parties.iter().find(|(_, it)| self.is_fresh(it));
+        Some(match (lost, fresh) {
+            (Some(&(line, lost)), _) => (line, lost, told),
+            (None, Some(&(line, fresh))) if line != problem.line => {
                 let why = format!(
                     "{} of {} was there before: {told}",
                     source.key, source.owner
                 );
-                (line, other, why)
+                (line, fresh, why)
             }
-            None => (problem.line, source, told),
+            (None, _) => (problem.line, source, told),
         })
     }
 
     /// Whether no node has published this description yet.
     fn is_fresh(&self, source: &Source) -> bool {
-        let is_known = |other: &Source| !other.is_new && source.is_service_like(other);
-        source.is_new && !self.all.iter().any(is_known)
+        self.all_alike(source, |it| it.is_new)
+    }
+
+    /// Whether a condition holds for a record, and for all that describe its service alike.
+    fn all_alike(&self, source: &Source, holds: fn(&Source) -> bool) -> bool {
+        let is_exception = |other: &Source| !holds(other) && source.is_service_like(other);
+        holds(source) && !self.all.iter().any(is_exception)
     }
 
     /// The record of a line.

@@ -85,6 +85,7 @@ fn owners(tables: &Tables) -> Vec<Owner<'_>> {
         .map(|(name, (records, dead_since))| Owner {
             name,
             dead_since: *dead_since,
+            is_lost: false,
             told: None,
             records: records
                 .iter()
@@ -170,6 +171,41 @@ fn who_has_told_something_does_not_lose_it_by_a_drain() {
     assert!(cluster.untold.is_empty() && !before.refusals.is_empty());
 }
 
+/// The result where n1 is lost.
+#[expect(clippy::disallowed_methods, reason = "any instant will do")]
+fn joined_without_first(mut tables: Tables) -> Cluster {
+    tables.values_mut().next().unwrap().1 = Some(Instant::now());
+    let mut owners = owners(&tables);
+    owners[0].is_lost = true;
+    join(&owners, Port::try_from(4789).unwrap())
+}
+
+#[test]
+fn the_task_of_a_lost_node_is_left_out_once_its_service_has_another() {
+    let alone = joined_without_first(tables(vec![file(1)]));
+    assert_eq!(alone.topology.endpoints.len(), 1);
+    let replaced = joined_without_first(tables(vec![file(1), file(2)]));
+    let mut without = file(1);
+    without.endpoints.clear();
+    without.services[0].value.backends.clear();
+    assert_eq!(replaced, joined(&tables(vec![without, file(2)])));
+}
+
+#[test]
+fn a_lost_node_keeps_no_port_from_another_service() {
+    let mut other = file(2);
+    other.services[0].value.name = "api".into();
+    other.services[0].value.vips = vec!["10.0.1.3".into()];
+    let cluster = joined_without_first(tables(vec![file(1), other]));
+    let names: Vec<_> = cluster
+        .topology
+        .services
+        .keys()
+        .map(|it| it.as_str())
+        .collect();
+    assert_eq!(names, ["api"]);
+}
+
 #[test]
 fn the_highest_generation_describes_a_service() {
     let mut newer = file(2);
@@ -200,8 +236,8 @@ fn nodes_that_disagree_are_told() {
     other.networks[0].value.internal = true.into();
     let told = refusals(&joined(&tables(vec![file(1), other])));
     assert_eq!(told.len(), 2, "{told:?}");
-    assert!(told[0].starts_with("n2 network/app: n1 describes it otherwise"));
-    assert!(told[1].starts_with("n2 service/web: n1 describes it otherwise"));
+    assert!(told[0].starts_with("n2 network/app: conflicts with the definition on n1"));
+    assert!(told[1].starts_with("n2 service/web: conflicts with the definition on n1"));
 }
 
 #[test]
@@ -278,6 +314,9 @@ fn the_highest_vni_of_a_network_is_believed_and_nodes_that_are_behind_stay() {
         assert_eq!((topology.nodes.len(), topology.endpoints.len()), (3, 3));
         let told = refusals(&cluster);
         assert_eq!(told.len(), 2, "{told:?}");
-        assert!(told[0].contains("describes it otherwise"), "{told:?}");
+        assert!(
+            told[0].contains("conflicts with the definition"),
+            "{told:?}"
+        );
     }
 }

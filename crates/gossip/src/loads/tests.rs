@@ -58,6 +58,7 @@ fn topology(algorithms: &[&str], backends: usize) -> Topology {
     let owner = Owner {
         name: &place.node,
         dead_since: None,
+        is_lost: false,
         told: None,
         records: records.iter().map(|(key, body)| (&**key, body)).collect(),
     };
@@ -88,6 +89,7 @@ impl Tables {
         let owners = self.0.iter().map(|(name, (records, dead_since))| Owner {
             name,
             dead_since: *dead_since,
+            is_lost: false,
             told: None,
             records: records.iter().map(|(key, body)| (&**key, body)).collect(),
         });

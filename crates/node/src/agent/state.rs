@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use dataplane::NodeRoute;
+use dataplane::{NodeRoute, ProblemCode};
 use model::{EndpointName, Id, LocalConflict, NodeName, Topology};
 
 /// The agent as of its last pass. Published through a `tokio::sync::watch`, never changed in place.
@@ -42,9 +42,11 @@ pub struct State {
 
 impl State {
     /// Whether everything that the file asks for is in place.
-    pub const fn is_ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         let is_in_place = self.applied.is_some() || self.is_idle;
-        is_in_place && self.problems.is_empty() && self.load.errors.is_empty()
+        // A map that is filling up is a warning.
+        let is_warning = |it: &Obstacle| it.code == ProblemCode::Capacity.as_str();
+        is_in_place && self.problems.iter().all(is_warning) && self.load.errors.is_empty()
     }
 }
 

@@ -1,5 +1,6 @@
 //! This node's tasks as the data plane needs them: its part of the topology.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use control::{
@@ -16,7 +17,7 @@ use super::namespace_name;
 /// A task or service on several networks appears once for each: on the first under its own name, on
 /// the others under its name and the network's, with its own name as an alias. One without networks
 /// still has egress and published ports.
-pub(crate) fn part(
+pub fn part(
     assignment: &Assignment,
     state: impl Fn(Id) -> TaskState,
     instance: &str,
@@ -36,7 +37,12 @@ pub(crate) fn part(
     let attached = tasks.iter().filter(has_namespace);
     let endpoints = attached.flat_map(|task| view.endpoints(task));
     let services = assignment.all::<Service>();
-    let services = services.flat_map(|it| view.services(it, &tasks, &state));
+    let mut running = BTreeMap::<Id, Vec<&Task>>::new();
+    for task in tasks.iter().filter(|it| state(it.id) == TaskState::Running) {
+        running.entry(task.service).or_default().push(task);
+    }
+    let services =
+        services.flat_map(|it| view.services(it, running.remove(&it.id).unwrap_or_default()));
     raw::Topology {
         ingress: ingress.map(|it| ingress_table(it).into()),
         nodes: assignment.all().map(|it| node(it).into()).collect(),
@@ -48,20 +54,6 @@ pub(crate) fn part(
         services: services.map(Into::into).collect(),
         ..raw::Topology::default()
     }
-}
-
-/// Completes a part with all that follows from the node itself, and validates it.
-///
-/// # Errors
-/// Everything that is wrong with it.
-pub fn validated(
-    mut part: raw::Topology,
-    place: &model::Place,
-) -> Result<raw::Topology, Vec<model::Problem>> {
-    // Managers assign the ingress addresses: they need no defaults.
-    let ingress = part.ingress.take();
-    let completed = model::complete(part, place).map(|part| raw::Topology { ingress, ..part });
-    completed.and_then(|part| model::validate(&part).map(|_| part))
 }
 
 /// Names of a task's endpoints, one per network.
@@ -160,17 +152,8 @@ impl View<'_> {
     }
 
     /// Without those that have no address yet, or nothing by which they are reached.
-    fn services(
-        self,
-        service: &Service,
-        tasks: &[&Task],
-        state: impl Fn(Id) -> TaskState,
-    ) -> Vec<raw::Service> {
-        let working = tasks
-            .iter()
-            .filter(|it| it.service == service.id && state(it.id) == TaskState::Running)
-            .filter(|it| !self.clashes(service, it));
-        let working: Vec<&Task> = working.copied().collect();
+    fn services(self, service: &Service, mut working: Vec<&Task>) -> Vec<raw::Service> {
+        working.retain(|it| !self.clashes(service, it));
         let homes = homes(self.assignment, &service.spec.task.networks).into_iter();
         let services = homes.filter_map(|home| self.service(service, &working, home));
         services.collect()
@@ -423,7 +406,7 @@ mod tests {
             node: "n1".parse().unwrap(),
             address: [192, 0, 2, 11].into(),
         };
-        let own = validated(part, &place).unwrap();
+        let (own, _) = crate::agent::complete(part, &raw::Topology::default(), &place).unwrap();
         model::validate(&own).unwrap()
     }
 

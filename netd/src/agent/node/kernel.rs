@@ -45,6 +45,7 @@ impl NodeAgent {
             let status = dataplane.status();
             self.applied = answer::applied(&status);
             problems.extend(status.problems);
+            self.unapplied = status.rejected;
         }
         problems.extend_from_slice(self.names.problems());
         problems.extend(self.lost_ports());

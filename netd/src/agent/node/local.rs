@@ -29,10 +29,13 @@ impl NodeAgent {
     /// Takes a topology, which is put into force by the next pass together with this node's containers.
     pub(super) fn take(&mut self, mut loaded: Loaded) {
         self.shared = Some(loaded.clone());
-        let mut topology = Topology::clone(&loaded.topology);
-        let conflicts = topology.add_local(&self.config.node, &self.local);
-        self.conflicts = Arc::new(conflicts);
-        loaded.topology = Arc::new(topology);
+        self.conflicts = Arc::default();
+        if !self.local.is_empty() {
+            let mut topology = Topology::clone(&loaded.topology);
+            let conflicts = topology.add_local(&self.config.node, &self.local);
+            self.conflicts = Arc::new(conflicts);
+            loaded.topology = Arc::new(topology);
+        }
         self.pending = Some(loaded);
     }
 

@@ -7,9 +7,10 @@ use dataplane::{Problem, Report};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
-use super::NodeAgent;
+use super::{NodeAgent, rejections};
+use crate::agent::peers::Peers;
 use crate::topology::LoadError;
-use node::agent::{Obstacle, State};
+use node::agent::{Obstacle, Rejection, State};
 
 impl NodeAgent {
     /// Logs the changes, and records the audit.
@@ -95,6 +96,25 @@ impl NodeAgent {
         failure.or(refused.map(message)).unwrap_or_default()
     }
 
+    /// Objects of the managers' assignment that are not in force.
+    pub(super) fn rejected(&self) -> Vec<Rejection> {
+        let Some(part) = self.peers.as_ref().and_then(Peers::assigned) else {
+            return Vec::new();
+        };
+        let own = self
+            .refusals
+            .iter()
+            .filter(|it| it.owner == self.config.node);
+        let own = own.map(|it| (it.key.clone(), it.why.clone()));
+        let kernel = self
+            .current
+            .iter()
+            .flat_map(|it| rejections::of_kernel(&self.unapplied, it));
+        let all = own.chain(kernel).take(rejections::MAX);
+        all.map(|(key, reason)| Rejection::of(&key, reason, part))
+            .collect()
+    }
+
     /// Publishes the agent's state.
     pub(super) fn publish(&self) {
         let obstacle = |problem: &Problem| Obstacle {
@@ -120,7 +140,7 @@ impl NodeAgent {
             conflicts: self.conflicts.clone(),
             applied: self.applied.clone(),
             problems: self.problems.iter().map(obstacle).collect(),
-            rejections: Arc::default(),
+            rejections: self.rejections.lasting(),
             audit: self.audit.clone(),
         }));
     }

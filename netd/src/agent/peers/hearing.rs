@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gossip::cluster::Owner;
 use gossip::record::Record;
@@ -13,9 +13,12 @@ use model::NodeName;
 use super::Records;
 use super::memory::Memory;
 
+/// Time after its death at which a node is lost: see [`Owner::is_lost`]. A shorter pause resets no connection.
+const LOST_AFTER: Duration = Duration::from_secs(10);
+
 /// Fingerprint of the peers' records: of each owner the last version, how many
-/// records there are, whether it lives, how many are remembered from before the start, and whether any are.
-pub(super) type Heard = BTreeMap<NodeName, (u64, usize, Option<Presence>, usize, bool)>;
+/// records there are, whether it lives, how many are remembered from before the start, whether any are, and whether it is lost.
+pub(super) type Heard = BTreeMap<NodeName, (u64, usize, Option<Presence>, usize, bool, bool)>;
 
 /// This node's desired and published records, and the records received from the others.
 pub(super) fn owners<'a>(
@@ -38,6 +41,7 @@ pub(super) fn owners<'a>(
     let owner = |(name, records): (&'a NodeName, BTreeMap<_, _>)| Owner {
         name,
         dead_since: dead_since(snapshot, name, memory).filter(|_| name != node),
+        is_lost: name != node && is_lost(snapshot, name, memory),
         told: (name == node).then_some(told),
         records: records.into_iter().collect(),
     };
@@ -51,6 +55,7 @@ pub(super) fn all_published<'a>(snapshot: &'a Snapshot, memory: &Memory) -> Vec<
         owners.push(Owner {
             name,
             dead_since: dead_since(snapshot, name, memory),
+            is_lost: false,
             told: None,
             records: table.entries().map(|(key, body, _)| (key, body)).collect(),
         });
@@ -67,19 +72,46 @@ fn dead_since(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Option<I
     }
 }
 
+/// When a dead node is lost; never in gossip mode, where nothing replaces its tasks.
+fn lost_at(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Option<Instant> {
+    let died = dead_since(snapshot, node, memory).filter(|_| memory.has_managers);
+    died.map(|it| it + LOST_AFTER)
+}
+
+fn is_lost(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> bool {
+    lost_at(snapshot, node, memory).is_some_and(|it| it <= Instant::now())
+}
+
+/// When the next node is lost that `heard` does not have as lost.
+pub(super) fn next_loss(snapshot: &Snapshot, memory: &Memory, heard: &Heard) -> Option<Instant> {
+    let others = heard
+        .iter()
+        .filter(|(name, (.., is_lost))| !is_lost && snapshot.tables.get(name).is_some());
+    others
+        .filter_map(|(name, _)| lost_at(snapshot, name, memory))
+        .min()
+}
+
 /// Records received from other nodes.
 pub(super) fn heard(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Heard {
     let remembered = |name| memory.of(name, snapshot).map_or(0, BTreeMap::len);
     let mut heard: Heard = memory
         .nodes()
-        .map(|name| (name.clone(), (0, 0, None, remembered(name), true)))
+        .map(|name| (name.clone(), (0, 0, None, remembered(name), true, false)))
         .collect();
     for (name, table) in snapshot.tables.iter() {
         let (last, count) = desired_state(table);
         let presence = snapshot.liveness.get(name).map(|it| it.presence);
         heard.insert(
             name.clone(),
-            (last, count, presence, remembered(name), memory.knows(name)),
+            (
+                last,
+                count,
+                presence,
+                remembered(name),
+                memory.knows(name),
+                is_lost(snapshot, name, memory),
+            ),
         );
     }
     heard.remove(node);

@@ -48,6 +48,8 @@ pub(super) struct Memory {
     before: BTreeMap<NodeName, (u64, Records)>,
     /// Since when this node listens.
     pub(super) started: Instant,
+    /// Whether the tasks of dead nodes get replaced.
+    pub(super) has_managers: bool,
     until: Instant,
     /// Time of the last write, and the versions written.
     written: Option<(Instant, RecordVersions)>,
@@ -78,6 +80,7 @@ impl Memory {
             file,
             before,
             started,
+            has_managers: false,
             until: started + REDISCOVERY_TIMEOUT,
             written: None,
             is_behind: false,

@@ -50,7 +50,8 @@ impl Peers {
             Some(address) => address,
             None => own_address(&gossip.seeds).await?,
         };
-        let memory = Memory::load(&config.state_dir, &config.node);
+        let mut memory = Memory::load(&config.state_dir, &config.node);
+        memory.has_managers = config.source.is_managed();
         let mut said = memory.records(&config.node);
         let place = Place {
             node: config.node.clone(),
@@ -66,10 +67,11 @@ impl Peers {
                 &mut part,
                 &gateway::choose(&own.gateway(), address, &[], host),
             );
-            if let Ok(assigned) = Own::assigned(part, &place) {
+            if let Ok(assigned) = own.assigned(part, &place) {
                 own = assigned;
                 let (part, _) = own.present(|_, endpoint| drains.names().contains(endpoint));
                 said = record::cut(part);
+                super::take_oversized(&mut said, &place.node);
             }
         }
         let listen = SocketAddr::new(address, gossip.port.get());

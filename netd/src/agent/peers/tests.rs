@@ -94,17 +94,20 @@ fn drains(peers: &Peers) -> bool {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_say_that_it_leaves_stays() {
+async fn a_service_that_is_too_large_for_gossip_fails_alone() {
     let directory = TempDir::new().unwrap();
     let mut peers = start(&directory, "1", &file(3000)).await;
+    let refusals = &peers.joined.as_ref().unwrap().refusals;
+    assert_eq!(refusals[0].key, "service/web", "{refusals:?}");
     let (told, known) = oneshot::channel();
     assert_eq!(peers.depart(told), 1, "behind two services");
     assert!(pass(&mut peers, &[]).await);
-    assert!(known.await.is_err(), "the record is too long to be told");
-    while peers.departs {
-        peers.changed().await.unwrap();
+    known.await.unwrap();
+    while !drains(&peers) {
+        peers.snapshots.changed().await.unwrap();
     }
-    assert!(pass(&mut peers, &[]).await, "it is back in service");
+    let told = published(&peers.snapshots.borrow(), &peers.place.node);
+    assert!(told.contains_key("service/api") && !told.contains_key("service/web"));
     peers.close().await;
 }
 

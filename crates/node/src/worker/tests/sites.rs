@@ -8,14 +8,15 @@ use control::ca::{CaKey, KeyId, Signer, Signing, Trust};
 use control::command::{self, CommandError};
 use control::{Cluster, Leader, Network, Origin, Transaction};
 use gossip::cluster::{Cluster as Joined, Owner, join};
-use gossip::{Rng, record};
+use gossip::{Rng, limits, record};
 use ipnetwork::IpNetwork;
 use model::spec::{ClusterSpec, Mode, NetworkSpec, NetworkUse, PublishSpec, SubnetSpec};
-use model::{HostNetworks, NodeName, Place, Protocol, PublishMode, Returns, Sources};
+use model::{
+    EndpointMode, HostNetworks, NodeName, Place, Protocol, PublishMode, Returns, Sources, raw,
+};
 
 use super::*;
 use crate::gateway;
-use crate::worker::validated;
 
 const NOW: Time = Time(1_000_000);
 
@@ -209,6 +210,64 @@ impl Sites {
             .unwrap();
     }
 
+    /// One of these sizes.
+    fn size(&mut self, sizes: &[usize]) -> usize {
+        sizes[self.chance.below(sizes.len())]
+    }
+
+    /// A name of a length at or near a limit.
+    fn long_name(&mut self, start: &str) -> String {
+        let length = self.size(&[8, 8, 30, 62, 63]);
+        format!("{start:x<length$}")
+    }
+
+    /// Asks for a service whose names, networks, aliases and ports are few, at their limits or beyond them. Returns
+    /// whether it was accepted.
+    fn create_any_service(&mut self, number: u64) -> bool {
+        let name = self.long_name(&format!("s{number}-")).parse().unwrap();
+        let mut spec = ServiceSpec::new(name, &["serve"]);
+        let replicas = self.size(&[1, 2, 5]) as u64;
+        spec.mode = Mode::Replicated { replicas };
+        let networks = self.state.all::<Network>().filter(|it| !it.spec.ingress);
+        for network in networks.map(|it| it.id).collect::<Vec<_>>() {
+            let aliases = 0..self.size(&[0, 0, 0, 1, 1, 128, 256, 257]);
+            let aliases = aliases.map(|it| self.long_name(&format!("a{it}-")).parse().unwrap());
+            let aliases = aliases.collect();
+            let uses = self
+                .chance
+                .once_in(2)
+                .then_some(NetworkUse { network, aliases });
+            spec.task.networks.extend(uses);
+        }
+        if self.chance.once_in(5) {
+            spec.endpoint.mode = EndpointMode::RoundRobin;
+        }
+        let (first, step) = (
+            self.size(&[1, 80, 4000, 4789, 30_000]),
+            self.size(&[1, 1, 3]),
+        );
+        let protocol = [Protocol::Tcp, Protocol::Udp][self.chance.below(2)];
+        let mode = [PublishMode::Ingress, PublishMode::Host][self.size(&[0, 0, 1])];
+        let prefixes = (0..self.size(&[0, 0, 0, 1, 64])).map(|it| format!("192.0.2.{}/32", 2 * it));
+        let prefixes: Vec<_> = prefixes.collect();
+        let from = Sources::read(prefixes.iter().map(String::as_str)).unwrap();
+        let port = |it: usize| i64::try_from(it).unwrap().try_into().unwrap();
+        let has_one_target = self.chance.once_in(2);
+        for offset in 0..self.size(&[0, 1, 1, 2, 100, 1500]) {
+            spec.endpoint.ports.push(PublishSpec {
+                published: Some(port(first + offset * step)),
+                target: port(if has_one_target { 80 } else { 1 + offset }),
+                protocol,
+                mode,
+                balancing: balancing(),
+                returns: Returns::Via,
+                from: from.clone(),
+            });
+        }
+        self.ask(|draft| command::create_service(draft, spec))
+            .is_ok()
+    }
+
     /// The nodes that can take part: those that joined when no network in use had their address. Others say so.
     fn working(&self) -> impl Iterator<Item = (Id, &Site)> {
         let has = |site: &Site| {
@@ -223,20 +282,28 @@ impl Sites {
     fn joined(&self) -> Joined {
         let records = self.working().map(|(id, site)| {
             let assignment = Assignment::of(&self.state, id);
-            let mut part = part::part(&assignment, |_| TaskState::Running, &name(id));
+            let mut part = part(&assignment, |_| TaskState::Running, &name(id));
             gateway::put(&mut part, &site.gateway);
             let node: NodeName = name(id).parse().unwrap();
             let place = Place {
                 node: node.clone(),
                 address: site.address,
             };
-            let own = validated(part, &place).unwrap();
-            (node, record::cut(own))
+            let completed = crate::agent::complete(part, &raw::Topology::default(), &place);
+            let (own, refusals) = completed.unwrap();
+            assert_eq!(refusals, []);
+            let records = record::cut(own);
+            let fits = |(key, body): (&String, &Arc<[u8]>)| {
+                key.len() <= limits::KEY && body.len() <= limits::BODY
+            };
+            assert!(records.iter().all(fits));
+            (node, records)
         });
         let records: BTreeMap<_, _> = records.collect();
         let owners = records.iter().map(|(name, records)| Owner {
             name,
             dead_since: None,
+            is_lost: false,
             told: None,
             records: records
                 .iter()
@@ -254,6 +321,22 @@ impl Sites {
         let tasks = self.state.all::<Task>();
         let tasks = tasks.filter(|it| it.node.is_some_and(|node| working.contains(&node)));
         assert_eq!(joined.topology.tasks.len(), tasks.count());
+        for service in self.state.all::<Service>() {
+            let name = service.spec.name.to_string().parse().unwrap();
+            let ports = joined
+                .topology
+                .services
+                .get(&name)
+                .map(|it| it.published.len());
+            let mut nodes = self
+                .state
+                .all::<Task>()
+                .filter(|it| it.service == service.id)
+                .filter_map(|it| it.node);
+            if nodes.any(|it| working.contains(&it)) {
+                assert_eq!(ports.unwrap_or(0), service.endpoint.ports.len(), "{name}");
+            }
+        }
         let networks = self.state.all::<Network>();
         let lacking: Vec<_> = networks.filter(|it| it.subnets.is_empty()).collect();
         assert!(lacking.is_empty(), "{lacking:?}");
@@ -282,4 +365,29 @@ fn nodes_of_any_site_work_together_unless_a_network_in_use_has_their_address() {
             sites.check();
         }
     }
+}
+
+#[test]
+fn whatever_managers_accept_every_node_applies_and_publishes() {
+    let (mut accepted, mut refused) = (0, 0);
+    for seed in 0..25 {
+        println!("seed {seed}");
+        let mut sites = Sites::create(seed);
+        for number in 0..4 {
+            sites.step(number);
+            sites.create_network(10 + number);
+        }
+        for number in 20..25 {
+            *if sites.create_any_service(number) {
+                &mut accepted
+            } else {
+                &mut refused
+            } += 1;
+        }
+        sites.check();
+    }
+    assert!(
+        accepted > 30 && refused > 10,
+        "{accepted} accepted, {refused} refused"
+    );
 }

@@ -1,0 +1,107 @@
+//! Objects of this node that failed alone: refused records, and objects that the kernel lacks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dataplane::{Object, Problem};
+use model::{TaskId, Topology};
+use node::agent::Rejection;
+use tokio::time::Instant;
+use tracing::warn;
+
+/// Time for a conflict to pass: other nodes withdraw their records a moment after managers have
+/// given a port or an address to another object.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Most rejections that are listed: a full map may reject thousands of objects for one reason.
+pub(super) const MAX: usize = 256;
+
+/// The objects that the data plane has left out, as keys of records, each with its reason.
+pub(super) fn of_kernel<'a>(
+    unapplied: &'a BTreeMap<Object, Problem>,
+    topology: &'a Topology,
+) -> impl Iterator<Item = (String, String)> + 'a {
+    let key = |object: &Object| {
+        Some(match object {
+            Object::Node(address) => format!("node/{address}"),
+            Object::Address(_, address) => format!("address/{address}"),
+            Object::Endpoint(name) => format!("endpoint/{name}"),
+            Object::Network(net) => {
+                let mut networks = topology.networks.iter();
+                let found = networks.find(|(_, it)| it.vni.get() == net.0);
+                found.map_or("ingress".to_owned(), |(name, _)| format!("network/{name}"))
+            }
+            Object::Task(path) => {
+                let is_it = |(id, _): &(&TaskId, _)| id.namespace == *path;
+                let (_, task) = topology.tasks.iter().find(is_it)?;
+                format!("endpoint/{}", task.endpoints.first()?)
+            }
+            Object::Service(id) => {
+                let mut services = topology.services.iter();
+                format!("service/{}", services.find(|(_, it)| it.id.get() == *id)?.0)
+            }
+        })
+    };
+    unapplied
+        .iter()
+        .filter_map(move |(object, problem)| Some((key(object)?, problem.message.clone())))
+}
+
+/// Rejections with the time since when they last.
+#[derive(Debug, Default)]
+pub(super) struct Rejections {
+    since: BTreeMap<String, Instant>,
+    lasting: Arc<Vec<Rejection>>,
+}
+
+impl Rejections {
+    /// Takes the rejections of a pass, and logs those that have just outlasted [`GRACE`].
+    pub(super) fn update(&mut self, mut all: Vec<Rejection>, now: Instant) {
+        all.dedup_by(|a, b| a.object == b.object);
+        let since = |it: &Rejection| self.since.get(&it.object).copied().unwrap_or(now);
+        self.since = all
+            .iter()
+            .map(|it| (it.object.clone(), since(it)))
+            .collect();
+        all.retain(|it| self.since[&it.object] + GRACE <= now);
+        if all != *self.lasting {
+            for new in all.iter().filter(|it| !self.lasting.contains(it)) {
+                warn!(object = new.object, "rejected on this node: {}", new.reason);
+            }
+            self.lasting = Arc::new(all);
+        }
+    }
+
+    /// Those that have outlasted [`GRACE`].
+    pub(super) fn lasting(&self) -> Arc<Vec<Rejection>> {
+        self.lasting.clone()
+    }
+
+    /// When the next one will have.
+    pub(super) fn due(&self, now: Instant) -> Option<Instant> {
+        let ends = self.since.values().map(|since| *since + GRACE);
+        ends.filter(|end| *end > now).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_rejection_that_lasts_is_reported() {
+        let [web, db] = ["service web", "service db"].map(|object| Rejection {
+            object: object.to_owned(),
+            tasks: Vec::new(),
+            reason: "the port is taken".to_owned(),
+        });
+        let (mut rejections, start) = (Rejections::default(), Instant::now());
+        rejections.update(vec![web.clone(), db.clone()], start);
+        rejections.update(vec![web.clone()], start + GRACE / 2);
+        assert_eq!(*rejections.lasting(), []);
+        assert_eq!(rejections.due(start), Some(start + GRACE));
+        rejections.update(vec![web.clone(), db], start + GRACE);
+        assert_eq!(*rejections.lasting(), [web]);
+    }
+}
