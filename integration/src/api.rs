@@ -1,6 +1,6 @@
 //! Client for netd's local API on its unix socket.
 
-use std::io::BufReader;
+use std::io::{BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(5);
 /// # Errors
 /// When the connection fails, or the response is not 200 with a JSON body.
 pub fn get(socket: &Path, path: &str) -> Result<Value> {
-    call(socket, "GET", path)
+    call(socket, "GET", path, "")
 }
 
 /// Sends a POST request, for example to `endpoints/web-1/drain`.
@@ -26,17 +26,26 @@ pub fn get(socket: &Path, path: &str) -> Result<Value> {
 /// # Errors
 /// As [`get`].
 pub fn post(socket: &Path, path: &str) -> Result<Value> {
-    call(socket, "POST", path)
+    call(socket, "POST", path, "")
 }
 
-fn call(socket: &Path, method: &str, path: &str) -> Result<Value> {
+/// Sends a POST request with the specification of an object, for example to `services`.
+///
+/// # Errors
+/// As [`get`].
+pub fn create(socket: &Path, path: &str, spec: &Value) -> Result<Value> {
+    call(socket, "POST", path, &spec.to_string())
+}
+
+fn call(socket: &Path, method: &str, path: &str, body: &str) -> Result<Value> {
     let asked = || format!("ask {} for {path}", socket.display());
     let mut stream = UnixStream::connect(socket).with_context(asked)?;
     let limit = wait::scaled(LIMIT);
     stream.set_read_timeout(Some(limit)).with_context(asked)?;
     let target = format!("/netd/v1/{path}");
-    http::write_request(&mut stream, method, &target, "Connection: close\r\n")
-        .with_context(asked)?;
+    let headers = format!("Connection: close\r\nContent-Length: {}\r\n", body.len());
+    http::write_request(&mut stream, method, &target, &headers).with_context(asked)?;
+    stream.write_all(body.as_bytes()).with_context(asked)?;
     let answer = http::read_response(&mut BufReader::new(stream)).with_context(asked)?;
     if answer.status != 200 {
         bail!(

@@ -24,6 +24,7 @@ mod report;
 mod restart;
 mod rounds;
 mod routed;
+mod scale;
 mod traffic;
 mod vip;
 
@@ -99,6 +100,8 @@ pub enum Measurement {
     ManagerMemory,
     /// A manager with 10,000 services and 50,000 tasks starts, until it answers.
     ManagerRestart,
+    /// 2,000 published services of ten replicas, through managers, until a kernel has them.
+    ClusterScale,
     /// Containers that start in a second on one node.
     Containers,
     /// A container that does nothing and is removed, against dockerd.
@@ -154,6 +157,7 @@ pub fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>> {
         Measurement::Converge10k => managers::converge(effort),
         Measurement::ManagerMemory => managers::memory(),
         Measurement::ManagerRestart => managers::restart(effort),
+        Measurement::ClusterScale => scale::run(effort),
         Measurement::Containers => containers::starts(effort),
         Measurement::Run => containers::run(effort),
         Measurement::Pull => containers::pull(effort),

@@ -276,6 +276,7 @@ const LAYERS: &[Layer] = &[
             "netd-gossip",
             "netd-members",
             "netd-model",
+            "netd-node",
             "netd-raft",
             "netd-rpc",
             "netd-tests",

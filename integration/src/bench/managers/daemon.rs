@@ -120,7 +120,7 @@ fn apply(state: &mut State, index: &mut u64, draft: Draft) -> Result<()> {
 }
 
 /// In MB.
-fn resident(pid: i32) -> Result<f64> {
+pub(in super::super) fn resident(pid: i32) -> Result<f64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).context("read its status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|line| line.trim().strip_suffix("kB"));
