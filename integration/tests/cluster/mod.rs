@@ -6,6 +6,7 @@ mod containers;
 mod encrypted;
 mod endurance;
 mod faults;
+mod hiccups;
 mod host;
 mod images;
 mod isolation;
