@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::SystemTime;
 
-use api::{Client, ClientError, Member, Trace, TraceQuestion, Verdict};
+use api::DataKind::{Config, Secret};
+use api::{Client, ClientError, Member, NodeApi as _, Trace, TraceQuestion, Verdict};
 use clap::CommandFactory;
 use clap_complete::Shell;
 
@@ -205,7 +206,7 @@ async fn list(
             let rows = mutation::tasks(client, of).await?;
             show(rows, |row| filter.takes(row), style, out)
         }
-        List::Secrets => show(client.secrets().await?, |_| true, style, out),
+        List::Secrets => show(client.list_data(Secret).await?, |_| true, style, out),
         List::Containers(filter) => {
             let all = if filter.tasks {
                 client.container_history().await?
@@ -219,7 +220,7 @@ async fn list(
         List::Usage(names) => show(container::usage(client, names).await?, |_| true, style, out),
         List::Volumes => show(client.volumes().await?, |_| true, style, out),
         List::Images => show(client.images().await?, |_| true, style, out),
-        List::Configs => show(client.configs().await?, |_| true, style, out),
+        List::Configs => show(client.list_data(Config).await?, |_| true, style, out),
     }
 }
 
@@ -300,7 +301,7 @@ async fn inspect_all(
             found.show(format, task::describe, out)
         }
         Named::Secret => {
-            let found = each(names, |name| client.secret(name)).await?;
+            let found = each(names, |name| client.data(Secret, name)).await?;
             found.show(format, data::describe, out)
         }
         Named::Volume => {
@@ -316,7 +317,7 @@ async fn inspect_all(
             found.show(format, crate::noun::container::describe, out)
         }
         Named::Config => {
-            let found = each(names, |name| client.config(name)).await?;
+            let found = each(names, |name| client.data(Config, name)).await?;
             found.show(format, data::describe, out)
         }
     }

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
-use api::{Client, ClientError, DropCount, Flow, FlowState, Timestamp};
+use api::{Client, ClientError, DropCount, Flow, FlowState, NodeApi as _, Timestamp};
 use serde::Serialize;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 

@@ -115,7 +115,7 @@ pub(crate) struct DockerCluster {
     /// With the directory of the certificates.
     pub(crate) remote: Option<(SocketAddr, PathBuf)>,
     /// `docker_cluster_strategy`: which node gets a new container.
-    pub(crate) strategy: docker::Strategy,
+    pub(crate) strategy: server::Strategy,
 }
 
 /// Source of a node's own topology and of that of the other nodes.
@@ -451,15 +451,15 @@ impl Given {
         })
     }
 
-    fn docker_strategy(&mut self) -> docker::Strategy {
+    fn docker_strategy(&mut self) -> server::Strategy {
         let text = self.text("docker_cluster_strategy");
         match text.map(|text| text.parse()) {
-            None => docker::Strategy::default(),
+            None => server::Strategy::default(),
             Some(Ok(strategy)) => strategy,
             Some(Err(())) => {
                 let expected = "`spread`, `binpack` or `random` is needed";
                 self.wrong("docker_cluster_strategy", expected);
-                docker::Strategy::default()
+                server::Strategy::default()
             }
         }
     }

@@ -1,45 +1,30 @@
-//! The client of one netd: a method for each question, over HTTP/1 on its unix socket.
+//! The client of one netd: [`crate::NodeApi`] over HTTP/1 on its unix socket.
 //!
 //! A request opens a connection, has a limit of time and is not repeated; what can go wrong is one
 //! enum, so that `netctl` can tell an operator what to do. What an answer means is not looked at
 //! here.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::{Body, Bytes, Incoming};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
-use hyper::header::HOST;
-use hyper::http::request;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::header::{CONNECTION, HOST, UPGRADE};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 
 use crate::{
-    DropCount, Endpoint, ErrorBody, Finding, Flow, Network, NetworkDetail, Port, ProbeSent,
-    Sighting, Status, Trace, TraceQuestion, Vip, Watched, path,
+    Archive, ClientError, ErrorBody, Feed, Feeder, Reason, Streams, archive, path, streams,
 };
+use call::Call;
 
-mod cluster;
-mod containers;
-mod direct;
-mod events;
-mod images;
-mod lines;
-mod logs;
-mod managed;
-mod volumes;
-
-pub use containers::{InputStream, Output, OutputStream};
-pub use direct::{Direct, Pending};
-pub use events::Events;
-pub use images::PullEvents;
-pub use logs::Logs;
+mod call;
 
 /// Most bytes of an answer of another node: the containers of one that has 10,000.
 const MAX_FOREIGN: usize = 64 << 20;
@@ -51,7 +36,6 @@ pub struct Client {
     socket: PathBuf,
     timeout: Duration,
     is_content: bool,
-    direct: Option<Arc<dyn Direct>>,
     dial: Option<Dial>,
 }
 
@@ -68,58 +52,6 @@ impl std::fmt::Debug for Dial {
     }
 }
 
-/// Why there is no answer. Requests only read, but for those about a probe, which ends by itself, and
-/// those that change what other nodes do: without an answer, they may have done so or not.
-#[derive(Debug, thiserror::Error)]
-pub enum ClientError {
-    /// There is no socket of that name.
-    #[error("no socket at {}", socket.display())]
-    SocketMissing {
-        /// The path.
-        socket: PathBuf,
-    },
-    /// The socket belongs to somebody else.
-    #[error("permission denied on {}", socket.display())]
-    PermissionDenied {
-        /// The path.
-        socket: PathBuf,
-    },
-    /// The socket is there, but nobody listens, or the listener hung up.
-    #[error("netd does not answer on {}", socket.display())]
-    NotAnswering {
-        /// The path.
-        socket: PathBuf,
-        /// What the connection ended with.
-        #[source]
-        source: Box<dyn std::error::Error + Send + Sync>,
-    },
-    /// The connection stands, but no answer came in time.
-    #[error("no answer on {} within {after:?}", socket.display())]
-    TimedOut {
-        /// The path.
-        socket: PathBuf,
-        /// How long was waited.
-        after: Duration,
-    },
-    /// netd has answered that it will not, or that there is no such thing.
-    #[error("{message}")]
-    Refused {
-        /// The HTTP status.
-        status: u16,
-        /// netd's own words.
-        message: String,
-    },
-    /// The answer is not what this version expects.
-    #[error("answer to {request} not understood")]
-    Malformed {
-        /// The path that was asked for.
-        request: String,
-        /// Where the answer differs.
-        #[source]
-        source: serde_json::Error,
-    },
-}
-
 impl Client {
     /// A client of the netd that listens on `socket`. Nothing is sent before the first request.
     #[must_use]
@@ -128,7 +60,6 @@ impl Client {
             socket: socket.into(),
             timeout: Duration::from_secs(10),
             is_content: false,
-            direct: None,
             dial: None,
         }
     }
@@ -143,13 +74,6 @@ impl Client {
             dial: Some(Dial(Arc::new(dial))),
             ..Self::new(name)
         }
-    }
-
-    /// The same client for netd itself. The socket remains for streams.
-    #[must_use]
-    pub fn with_direct(mut self, direct: impl Direct + 'static) -> Self {
-        self.direct = Some(Arc::new(direct));
-        self
     }
 
     /// The same client with another limit for each request; 10 s if never called.
@@ -173,239 +97,137 @@ impl Client {
         &self.socket
     }
 
-    /// What the node is doing.
+    /// Writes an archive that this client receives.
     ///
     /// # Errors
-    /// See [`ClientError`].
-    pub async fn status(&self) -> Result<Status, ClientError> {
-        self.get(path::STATUS).await
-    }
-
-    /// Every network.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn networks(&self) -> Result<Vec<Network>, ClientError> {
-        self.get(path::NETWORKS).await
-    }
-
-    /// One network, by name, id or the beginning of its id.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn network(&self, name: &str) -> Result<NetworkDetail, ClientError> {
-        self.get(&path::of(path::NETWORKS, name)).await
-    }
-
-    /// Every endpoint of the cluster.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn endpoints(&self) -> Result<Vec<Endpoint>, ClientError> {
-        self.get(path::ENDPOINTS).await
-    }
-
-    /// One endpoint, by name, id or the beginning of its id.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn endpoint(&self, name: &str) -> Result<Endpoint, ClientError> {
-        self.get(&path::of(path::ENDPOINTS, name)).await
-    }
-
-    /// The VIP of every service.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn vips(&self) -> Result<Vec<Vip>, ClientError> {
-        self.get(path::VIPS).await
-    }
-
-    /// The VIP of one service, by the service's name, id or the beginning of its id.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn vip(&self, service: &str) -> Result<Vip, ClientError> {
-        self.get(&path::of(path::VIPS, service)).await
-    }
-
-    /// Every published port.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn ports(&self) -> Result<Vec<Port>, ClientError> {
-        self.get(path::PORTS).await
-    }
-
-    /// Every live flow of the node.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn flows(&self) -> Result<Vec<Flow>, ClientError> {
-        self.get(path::FLOWS).await
-    }
-
-    /// Every reason for which packets are dropped, those that never occurred included.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn drops(&self) -> Result<Vec<DropCount>, ClientError> {
-        self.get(path::DROPS).await
-    }
-
-    /// What there is to be said about the node's host.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn doctor(&self) -> Result<Vec<Finding>, ClientError> {
-        self.get(path::DOCTOR).await
-    }
-
-    /// What would become of a packet.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn trace(&self, question: &TraceQuestion) -> Result<Trace, ClientError> {
-        self.get(&asked(path::TRACE, question, None)).await
-    }
-
-    /// Has the node's programs note what they do with a probe that is about to be sent. They stop a few
-    /// seconds after `timeout`, or when asked by [`Self::collect`].
-    ///
-    /// # Errors
-    /// See [`ClientError`]; status 409 when another probe is watched.
-    pub async fn watch(
+    /// When the archive is cut off, or cannot be written.
+    pub async fn write_archive(
         &self,
-        question: &TraceQuestion,
-        timeout: Duration,
-    ) -> Result<Watched, ClientError> {
-        let path = asked(path::PROBE_WATCH, question, Some(timeout));
-        self.ask((Method::POST, &path), Bytes::new(), self.timeout)
-            .await
+        mut archive: Archive,
+        file: &mut impl Write,
+    ) -> Result<(), ClientError> {
+        let written = async {
+            while let Some(frame) = archive.frame().await {
+                file.write_all(&frame?.into_data().unwrap_or_default())?;
+            }
+            file.flush()
+        };
+        written.await.map_err(|error| self.hung_up(error))
     }
 
-    /// Sends a probe from where its source is, which must be this node, and waits for the answer.
-    ///
-    /// # Errors
-    /// See [`ClientError`]; status 409 when the source's port is taken.
-    pub async fn send(
+    async fn json<T: DeserializeOwned>(&self, call: Call) -> Result<T, ClientError> {
+        let (request, limit) = (call.uri.clone(), call.timeout);
+        let answer = async { self.read(self.open(call, StatusCode::OK).await?).await };
+        parse(&request, &self.within(limit, answer).await?)
+    }
+
+    async fn lines<T>(&self, call: Call) -> Result<Feed<T>, ClientError>
+    where
+        T: DeserializeOwned + Send + 'static,
+    {
+        let (client, request) = (self.clone(), call.uri.clone());
+        let mut body = self.download(call).await?;
+        let (Feeder(batches), feed) = Feed::new(1);
+        tokio::spawn(async move {
+            let mut rest = Vec::new();
+            loop {
+                let part = tokio::select! {
+                    part = body.frame() => part,
+                    () = batches.closed() => return,
+                };
+                let batch = match part {
+                    Some(Ok(part)) => {
+                        rest.extend(part.into_data().unwrap_or_default());
+                        let end = rest.iter().rposition(|it| *it == b'\n');
+                        let whole: Vec<_> = rest.drain(..end.map_or(0, |it| it + 1)).collect();
+                        let lines = whole.split(|it| *it == b'\n').filter(|it| !it.is_empty());
+                        lines.map(|line| parse(&request, line)).collect()
+                    }
+                    Some(Err(error)) => Err(client.hung_up(error)),
+                    None => return,
+                };
+                let is_last = batch.is_err();
+                if batches.send(batch).await.is_err() || is_last {
+                    return;
+                }
+            }
+        });
+        Ok(feed)
+    }
+
+    async fn download(&self, call: Call) -> Result<Archive, ClientError> {
+        let answer = self.within(call.timeout, self.open(call, StatusCode::OK));
+        Ok(archive(answer.await?.into_body()))
+    }
+
+    async fn upgrade(&self, call: Call) -> Result<Streams, ClientError> {
+        let limit = call.timeout;
+        let answer = self.within(limit, self.open(call, StatusCode::SWITCHING_PROTOCOLS));
+        let upgraded = hyper::upgrade::on(answer.await?).await;
+        let upgraded = upgraded.map_err(|error| self.hung_up(error))?;
+        Ok(streams(TokioIo::new(upgraded), &self.socket))
+    }
+
+    async fn within<T>(
         &self,
-        question: &TraceQuestion,
-        timeout: Duration,
-    ) -> Result<ProbeSent, ClientError> {
-        let path = asked(path::PROBE_SEND, question, Some(timeout));
-        self.ask((Method::POST, &path), Bytes::new(), self.timeout + timeout)
-            .await
-    }
-
-    /// What the programs have noted, in order.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn collect(&self) -> Result<Vec<Sighting>, ClientError> {
-        self.ask(
-            (Method::POST, path::PROBE_COLLECT),
-            Bytes::new(),
-            self.timeout,
-        )
-        .await
-    }
-
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        self.ask((Method::GET, path), Bytes::new(), self.timeout)
-            .await
-    }
-
-    async fn ask<T: DeserializeOwned>(
-        &self,
-        (method, path): (Method, &str),
-        body: Bytes,
-        after: Duration,
+        limit: Option<Duration>,
+        answer: impl Future<Output = Result<T, ClientError>>,
     ) -> Result<T, ClientError> {
-        let answer = tokio::time::timeout(after, self.exchange((method, path), body));
-        let (status, body) = answer.await.map_err(|_elapsed| ClientError::TimedOut {
+        let Some(after) = limit else {
+            return answer.await;
+        };
+        let answer = tokio::time::timeout(after, answer).await;
+        answer.map_err(|_elapsed| ClientError::TimedOut {
             socket: self.socket.clone(),
             after,
-        })??;
-        if status != StatusCode::OK {
-            return Err(refusal(status, &body));
-        }
-        serde_json::from_slice(&body).map_err(|source| ClientError::Malformed {
-            request: path.to_owned(),
-            source,
-        })
+        })?
     }
 
-    async fn exchange(
+    /// Sends a request, and returns the beginning of an answer with the expected status.
+    async fn open(
         &self,
-        question: (Method, &str),
-        body: Bytes,
-    ) -> Result<(StatusCode, Bytes), ClientError> {
-        if let Some(direct) = &self.direct {
-            let request = self.head(question).body(body);
-            let request = request.map_err(|error| self.hung_up(error.into()))?;
-            return direct.answer(request).await;
-        }
-        let stream = self.connect().await?;
-        self.request(stream, question, body)
-            .await
-            .map_err(|error| self.hung_up(error))
-    }
-
-    async fn connect(&self) -> Result<UnixStream, ClientError> {
+        call: Call,
+        expected: StatusCode,
+    ) -> Result<Response<Incoming>, ClientError> {
         let connected = match &self.dial {
             Some(Dial(dial)) => dial().await,
             None => UnixStream::connect(&self.socket).await,
         };
-        connected.map_err(|error| self.unreachable(error))
-    }
-
-    async fn request(
-        &self,
-        stream: UnixStream,
-        (method, uri): (Method, &str),
-        body: Bytes,
-    ) -> Result<(StatusCode, Bytes), Box<dyn std::error::Error + Send + Sync>> {
-        let answer = self.answer(stream, (method, uri), Full::new(body)).await?;
-        let status = answer.status();
-        // Other nodes are not trusted as this one is.
-        let limit = if self.dial.is_some() {
-            MAX_FOREIGN
-        } else {
-            usize::MAX
-        };
-        let body = Limited::new(answer.into_body(), limit);
-        Ok((status, body.collect().await?.to_bytes()))
-    }
-
-    /// The beginning of an answer.
-    async fn answer<B>(
-        &self,
-        stream: UnixStream,
-        question: (Method, &str),
-        body: B,
-    ) -> Result<Response<Incoming>, Box<dyn std::error::Error + Send + Sync>>
-    where
-        B: Body<Data = Bytes> + Send + Unpin + 'static,
-        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-    {
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        let stream = connected.map_err(|error| self.unreachable(error))?;
+        let greeted = http1::handshake(TokioIo::new(stream)).await;
+        let (mut sender, connection) = greeted.map_err(|error| self.hung_up(error))?;
         // Ends by itself as soon as the answer is read and the sender dropped.
-        tokio::spawn(connection);
-        let request = self.head(question).body(body)?;
-        Ok(sender.send_request(request).await?)
+        tokio::spawn(connection.with_upgrades());
+        let mut head = Request::builder().method(call.method).uri(call.uri);
+        head = head.header(HOST, "netd");
+        if self.is_content {
+            head = head.header(path::STALE, "yes");
+        }
+        if expected == StatusCode::SWITCHING_PROTOCOLS {
+            head = head.header(CONNECTION, "Upgrade");
+            head = head.header(UPGRADE, path::STREAM);
+        }
+        let request = head.body(call.body).map_err(|error| self.hung_up(error))?;
+        let answer = sender.send_request(request).await;
+        let answer = answer.map_err(|error| self.hung_up(error))?;
+        let status = answer.status();
+        if status == expected {
+            return Ok(answer);
+        }
+        let body = serde_json::from_slice::<ErrorBody>(&self.read(answer).await?);
+        let message = body.map_or_else(|_| format!("netd answered {status}"), |it| it.message);
+        Err(ClientError::Refused {
+            status: status.as_u16(),
+            reason: Reason::of(&message),
+            message,
+        })
     }
 
-    fn head(&self, (method, uri): (Method, &str)) -> request::Builder {
-        let request = Request::builder()
-            .method(method)
-            .uri(uri)
-            .header(HOST, "netd");
-        if self.is_content {
-            request.header(path::STALE, "yes")
-        } else {
-            request
-        }
+    async fn read(&self, answer: Response<Incoming>) -> Result<Bytes, ClientError> {
+        // Other nodes are not trusted as this one is.
+        let limit = self.dial.as_ref().map_or(usize::MAX, |_| MAX_FOREIGN);
+        let body = Limited::new(answer.into_body(), limit).collect().await;
+        Ok(body.map_err(|error| self.hung_up(error))?.to_bytes())
     }
 
     fn unreachable(&self, error: io::Error) -> ClientError {
@@ -415,49 +237,20 @@ impl Client {
         } else if error.kind() == io::ErrorKind::PermissionDenied {
             ClientError::PermissionDenied { socket }
         } else {
-            self.hung_up(error.into())
+            self.hung_up(error)
         }
     }
 
-    fn hung_up(&self, source: Box<dyn std::error::Error + Send + Sync>) -> ClientError {
-        ClientError::NotAnswering {
-            socket: self.socket.clone(),
-            source,
-        }
+    fn hung_up(&self, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ClientError {
+        ClientError::hung_up(&self.socket, source)
     }
 }
 
-/// A path with a question.
-fn asked(path: &str, question: &TraceQuestion, timeout: Option<Duration>) -> String {
-    let (port, vni, backend) = (
-        question.source_port.to_string(),
-        question.vni.to_string(),
-        question.backend.to_string(),
-    );
-    let milliseconds = timeout.map(|it| it.as_millis().to_string());
-    let mut parameters: Vec<(&str, &str)> = vec![
-        ("source", &question.source),
-        ("destination", &question.destination),
-        ("protocol", &question.protocol),
-        ("source_port", &port),
-        ("network", &question.network),
-        ("from", &question.from),
-        ("vni", &vni),
-        ("backend", &backend),
-    ];
-    parameters.extend(milliseconds.as_deref().map(|it| ("milliseconds", it)));
-    path::with(path, &parameters)
-}
-
-fn refusal(status: StatusCode, body: &[u8]) -> ClientError {
-    let message = serde_json::from_slice::<ErrorBody>(body).map_or_else(
-        |_| format!("netd answered {status}"),
-        |answer| answer.message,
-    );
-    ClientError::Refused {
-        status: status.as_u16(),
-        message,
-    }
+fn parse<T: DeserializeOwned>(request: &str, text: &[u8]) -> Result<T, ClientError> {
+    serde_json::from_slice(text).map_err(|source| ClientError::Malformed {
+        request: request.to_owned(),
+        source,
+    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! netd's local API: what travels over its unix socket, and the client that netctl and tests use.
+//! netd's local API: its operations ([`NodeApi`]), the values that travel over its unix socket, and its client.
 //!
 //! Every noun has one file with its wire type. Keys are PascalCase, as in the Docker Engine API, so
 //! that Go templates (`{{.Name}}`) fit; every key is always present, absent values are `null` or
@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+mod archive;
 pub mod body;
 #[macro_use]
 pub mod cluster;
@@ -20,27 +21,29 @@ mod encryption;
 mod endpoint;
 mod error;
 mod event;
+mod feed;
 mod flow;
 mod image;
 mod key;
 mod local;
 mod member;
 mod network;
+pub mod operations;
 pub mod path;
 mod port;
 mod probe;
 mod protocol;
+mod resource;
 mod size;
 mod status;
+mod streams;
 mod timestamp;
 mod trace;
 mod vip;
 mod volume;
 
-pub use client::{
-    Client, ClientError, Dialing, Direct, Events, InputStream, Logs, Output, OutputStream, Pending,
-    PullEvents,
-};
+pub use archive::{Archive, archive, read_archive};
+pub use client::{Client, Dialing};
 pub use convergence::{Convergence, Holder};
 pub use detach::{BadDetachKeys, DetachKeys};
 pub use dns::{DnsAnswer, DnsCounts, DnsQuestion, DnsRecord, DnsStatus};
@@ -48,8 +51,9 @@ pub use doctor::{Finding, Verdict};
 pub use drop::{DropCount, DropSample};
 pub use encryption::{EncryptedPeer, Encryption};
 pub use endpoint::{Acknowledged, Endpoint, EndpointState};
-pub use error::ErrorBody;
+pub use error::{ClientError, ErrorBody, Reason};
 pub use event::Event;
+pub use feed::{Feed, Feeder};
 pub use flow::{Flow, FlowState, Transfer};
 pub use image::{
     BlobProgress, Image, ImageOutline, ImagePull, ImageStep, ImageTag, Pruned, PullEvent,
@@ -63,14 +67,17 @@ pub use local::{
 };
 pub use member::{Departure, Member, MemberState};
 pub use network::{Network, NetworkDetail, NetworkSettings};
+pub use operations::{NodeApi, Pending, SharedApi};
 pub use port::{Port, PortMode};
 pub use probe::{Probe, ProbeAnswer, ProbeSent, ProbeWait, Sighting, SightingKind, Watched};
 pub use protocol::Protocol;
+pub use resource::{DataKind, Resource};
 pub use size::{SizeError, parse_size};
 pub use status::{
     Audit, Counts, NodeState, Problem, Program, Repair, Status, Topology, TopologyError, Underlay,
     Vtep,
 };
+pub use streams::{Frames, InputStream, Output, OutputStream, Streams, streams};
 pub use timestamp::Timestamp;
 pub use trace::{Hop, Next, Step, Trace, TraceQuestion, TraceVerdict};
 pub use vip::{Backend, BackendState, PublishedPort, Vip, VipPort};

@@ -1,9 +1,9 @@
 //! Files of containers: `docker cp`.
 
-use api::{FileStat, path};
+use api::FileStat;
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -64,12 +64,7 @@ pub(crate) async fn read(
 ) -> Result<Response> {
     let place = place(&parameters)?;
     let stat = engine.client.stat_file(&name, place).await?;
-    let path = path::of(path::CONTAINERS, &name) + path::FILES;
-    let path = path::with(&path, &[("path", place)]);
-    let archive = engine
-        .client
-        .open((Method::GET, &path), Body::empty())
-        .await?;
+    let archive = engine.client.read_files(&name, place).await?;
     let kind = [("content-type", "application/x-tar")];
     Ok((header(&stat), kind, Body::new(archive)).into_response())
 }
@@ -80,11 +75,8 @@ pub(crate) async fn write(
     parameters: Parameters,
     archive: Body,
 ) -> Result<StatusCode> {
-    let path = path::of(path::CONTAINERS, &name) + path::FILES;
-    let path = path::with(&path, &[("path", place(&parameters)?)]);
-    let answer = engine.client.open((Method::POST, &path), archive).await?;
-    // It names the container.
-    drop(answer);
+    let (place, archive) = (place(&parameters)?, api::archive(archive));
+    engine.client.write_files(&name, place, archive).await?;
     Ok(StatusCode::OK)
 }
 

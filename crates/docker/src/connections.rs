@@ -42,7 +42,7 @@ where
         let (routes, requests) = (routes.clone(), unanswered.clone());
         let service = service_fn(move |request: Request<Incoming>| {
             // A wait for the end of a container is as endless as a stream.
-            let is_finite = !request.uri().path().ends_with(api::path::WAIT);
+            let is_finite = !request.uri().path().ends_with("/wait");
             let held = is_finite.then(|| requests.subscribe());
             let answer = routes.clone().oneshot(request);
             async move {
@@ -127,7 +127,9 @@ mod tests {
     async fn idle_and_slow_clients_are_disconnected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("socket");
-        let routes = crate::router(api::Client::new(directory.path().join("none")));
+        let routes = crate::router(std::sync::Arc::new(api::Client::new(
+            directory.path().join("none"),
+        )));
         tokio::spawn(serve(
             UnixListener::bind(&path).unwrap(),
             routes,

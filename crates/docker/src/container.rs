@@ -13,11 +13,10 @@ use api::body::Channel;
 use api::cluster::MountKind;
 use api::{
     ClientError, Commit, Container, ContainerSpec, ContainerState, FileChangeKind, Stop, Usage,
-    path,
 };
 use axum::body::Body as ResponseBody;
 use axum::extract::{Path, Request, State};
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
@@ -25,7 +24,8 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 pub(crate) use describe::summary;
-pub(crate) use list::{list, unreachable};
+pub(crate) use list::list;
+pub use list::unreachable;
 pub(crate) use objects::Objects;
 pub(crate) use request::{Create, EndpointSettings};
 use update::Update;
@@ -45,7 +45,7 @@ const LOOK: Duration = Duration::from_millis(20);
 const SAMPLE: Duration = Duration::from_secs(1);
 
 /// Whether it is the container of a task that has ended, of which only description and log are left.
-pub(crate) fn is_ended_task(it: &Container) -> bool {
+pub fn is_ended_task(it: &Container) -> bool {
     is_task(it) && it.state == ContainerState::Exited
 }
 
@@ -238,10 +238,10 @@ pub(crate) async fn update(
     let policy = wanted.policy()?;
     let container = engine.client.container(&name).await?;
     if let Some(limits) = wanted.limits(&container.spec.task.resources) {
-        engine.client.limit_container(&name, limits).await?;
+        engine.client.limit_container(&name, &limits).await?;
     }
-    if let Some(policy) = policy {
-        engine.client.set_restart_policy(&name, policy).await?;
+    if let Some((policy, max)) = policy {
+        engine.client.set_restart_policy(&name, policy, max).await?;
     }
     Ok(Json(json!({"Warnings": []})))
 }
@@ -266,9 +266,7 @@ pub(crate) async fn export(
     State(engine): State<Engine>,
     Path(name): Path<String>,
 ) -> Result<Response> {
-    let path = path::of(path::CONTAINERS, &name) + path::EXPORT;
-    let request = (Method::GET, path.as_str());
-    let archive = engine.client.open(request, ResponseBody::empty()).await?;
+    let archive = engine.client.export_container(&name).await?;
     let kind = [("content-type", "application/x-tar")];
     Ok((kind, ResponseBody::new(archive)).into_response())
 }
@@ -277,7 +275,7 @@ pub(crate) async fn pause(
     State(engine): State<Engine>,
     Path(name): Path<String>,
 ) -> Result<StatusCode> {
-    engine.client.pause_container(&name, true).await?;
+    engine.client.pause_container(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -285,7 +283,7 @@ pub(crate) async fn unpause(
     State(engine): State<Engine>,
     Path(name): Path<String>,
 ) -> Result<StatusCode> {
-    engine.client.pause_container(&name, false).await?;
+    engine.client.resume_container(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

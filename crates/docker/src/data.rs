@@ -1,7 +1,7 @@
 //! Secrets and configs.
 
 use api::cluster::{Change, Contents, Data, DataSpec};
-use api::path;
+use api::{DataKind, Resource};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -51,23 +51,9 @@ impl Spec {
     }
 }
 
-/// The collection of a kind of object.
-type Collection = &'static str;
-
-async fn all(engine: &Engine, collection: Collection) -> Result<Vec<Data>> {
-    Ok(match collection {
-        path::SECRETS => engine.client.secrets().await?,
-        _ => engine.client.configs().await?,
-    })
-}
-
-async fn list(
-    engine: &Engine,
-    collection: Collection,
-    parameters: Parameters,
-) -> Result<Json<Value>> {
+async fn list(engine: &Engine, kind: DataKind, parameters: Parameters) -> Result<Json<Value>> {
     let filters = parameters.filters(&["id", "label", "name", "names"])?;
-    let all = all(engine, collection).await?.into_iter();
+    let all = engine.client.list_data(kind).await?.into_iter();
     let all = all.filter(|it| {
         filters.any("id", |id| it.id.starts_with(id))
             && filters.any("name", |name| it.name.starts_with(name))
@@ -77,22 +63,15 @@ async fn list(
     Ok(Json(all.map(|it| describe(&it)).collect()))
 }
 
-async fn show(engine: &Engine, collection: Collection, name: &str) -> Result<Json<Value>> {
-    let found = match collection {
-        path::SECRETS => engine.client.secret(name).await?,
-        _ => engine.client.config(name).await?,
-    };
+async fn show(engine: &Engine, kind: DataKind, name: &str) -> Result<Json<Value>> {
+    let found = engine.client.data(kind, name).await?;
     Ok(Json(describe(&found)))
 }
 
-async fn create(
-    engine: &Engine,
-    collection: Collection,
-    spec: Spec,
-) -> Result<(StatusCode, Json<Value>)> {
+async fn create(engine: &Engine, kind: DataKind, spec: Spec) -> Result<(StatusCode, Json<Value>)> {
     let created = engine
         .client
-        .create_data(collection, &spec.wire()?)
+        .create_data(kind, &spec.wire()?)
         .await
         .map_err(Error::of_managers)?;
     Ok((StatusCode::CREATED, Json(json!({"ID": created.id}))))
@@ -100,7 +79,8 @@ async fn create(
 
 async fn update(
     engine: &Engine,
-    (collection, name): (Collection, &str),
+    kind: DataKind,
+    name: &str,
     parameters: Parameters,
     spec: Spec,
 ) -> Result<StatusCode> {
@@ -110,16 +90,16 @@ async fn update(
     let change = Change { version, spec };
     engine
         .client
-        .update_data((collection, name), &change)
+        .update_data(kind, name, &change)
         .await
         .map_err(Error::of_managers)?;
     Ok(StatusCode::OK)
 }
 
-async fn remove(engine: &Engine, collection: Collection, name: &str) -> Result<StatusCode> {
+async fn remove(engine: &Engine, kind: DataKind, name: &str) -> Result<StatusCode> {
     engine
         .client
-        .remove(collection, name)
+        .remove(Resource::Data(kind), name)
         .await
         .map_err(Error::of_managers)?;
     Ok(StatusCode::NO_CONTENT)
@@ -144,26 +124,26 @@ fn describe(it: &Data) -> Value {
 
 /// The same handlers for both kinds.
 macro_rules! handlers {
-    ($collection:path: $list:ident $show:ident $create:ident $update:ident $remove:ident) => {
+    ($kind:path: $list:ident $show:ident $create:ident $update:ident $remove:ident) => {
         pub(crate) async fn $list(
             State(engine): State<Engine>,
             parameters: Parameters,
         ) -> Result<Json<Value>> {
-            list(&engine, $collection, parameters).await
+            list(&engine, $kind, parameters).await
         }
 
         pub(crate) async fn $show(
             State(engine): State<Engine>,
             Path(name): Path<String>,
         ) -> Result<Json<Value>> {
-            show(&engine, $collection, &name).await
+            show(&engine, $kind, &name).await
         }
 
         pub(crate) async fn $create(
             State(engine): State<Engine>,
             Body(spec): Body<Spec>,
         ) -> Result<(StatusCode, Json<Value>)> {
-            create(&engine, $collection, spec).await
+            create(&engine, $kind, spec).await
         }
 
         pub(crate) async fn $update(
@@ -172,17 +152,17 @@ macro_rules! handlers {
             parameters: Parameters,
             Body(spec): Body<Spec>,
         ) -> Result<StatusCode> {
-            update(&engine, ($collection, &name), parameters, spec).await
+            update(&engine, $kind, &name, parameters, spec).await
         }
 
         pub(crate) async fn $remove(
             State(engine): State<Engine>,
             Path(name): Path<String>,
         ) -> Result<StatusCode> {
-            remove(&engine, $collection, &name).await
+            remove(&engine, $kind, &name).await
         }
     };
 }
 
-handlers!(path::SECRETS: secrets secret create_secret update_secret remove_secret);
-handlers!(path::CONFIGS: configs config create_config update_config remove_config);
+handlers!(DataKind::Secret: secrets secret create_secret update_secret remove_secret);
+handlers!(DataKind::Config: configs config create_config update_config remove_config);

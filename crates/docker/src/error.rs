@@ -1,6 +1,6 @@
 //! Errors in Docker's form. Clients look for some of the texts.
 
-use api::{ClientError, ErrorBody};
+use api::{ClientError, ErrorBody, Reason};
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -14,31 +14,37 @@ const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be us
 /// A refused request.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(crate) struct Error {
+pub struct Error {
     status: StatusCode,
     message: String,
 }
 
-pub(crate) type Result<T> = std::result::Result<T, Error>;
+pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
+    pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { status, message }
     }
 
     /// The request has an invalid value.
-    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+    pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
-    pub(crate) fn not_found(message: impl Into<String>) -> Self {
+    pub fn not_found(message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
     /// netd has no such function; the text says what to do instead.
     pub(crate) fn unsupported(message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, message)
+    }
+
+    /// Docker's clients know it with the prefix of gRPC.
+    pub(crate) fn out_of_sequence() -> Self {
+        let message = "rpc error: code = Unknown desc = update out of sequence";
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
 
     /// An error of a start that is the client's, if the container has no such program.
@@ -69,30 +75,31 @@ impl Error {
         error
     }
 
-    pub(crate) const fn status(&self) -> StatusCode {
+    pub const fn status(&self) -> StatusCode {
         self.status
     }
 }
 
 impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
-        let ClientError::Refused { status, message } = error else {
+        let ClientError::Refused {
+            status,
+            reason,
+            message,
+        } = error
+        else {
             return Self::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
         };
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        if message.starts_with("This node is not a swarm manager. Use") {
-            return Self::new(StatusCode::SERVICE_UNAVAILABLE, NO_CLUSTER);
+        match reason {
+            Reason::NoCluster => Self::new(StatusCode::SERVICE_UNAVAILABLE, NO_CLUSTER),
+            Reason::NoManager => Self::new(StatusCode::SERVICE_UNAVAILABLE, WORKER),
+            Reason::OutOfSequence => Self::out_of_sequence(),
+            Reason::Other => {
+                let own = "`netctl cluster leave`";
+                Self::new(status, message.replace(own, "\"docker swarm leave\""))
+            }
         }
-        if message.starts_with("This node is not a swarm manager.") {
-            return Self::new(StatusCode::SERVICE_UNAVAILABLE, WORKER);
-        }
-        if message.ends_with("update out of sequence") {
-            // Docker's clients know it with what gRPC has put before it.
-            let message = "rpc error: code = Unknown desc = update out of sequence";
-            return Self::new(StatusCode::INTERNAL_SERVER_ERROR, message);
-        }
-        let own = "`netctl cluster leave`";
-        Self::new(status, message.replace(own, "\"docker swarm leave\""))
     }
 }
 
@@ -109,15 +116,19 @@ mod tests {
 
     #[test]
     fn texts_are_those_that_clients_look_for() {
-        let refused = |status, message: &str| {
-            let message = message.to_owned();
-            Error::from(ClientError::Refused { status, message })
+        let refused = |status, reason| {
+            let message = "no".to_owned();
+            Error::from(ClientError::Refused {
+                status,
+                reason,
+                message,
+            })
         };
-        let stale = refused(409, "update out of sequence");
+        let stale = refused(409, Reason::OutOfSequence);
         assert_eq!(stale.status(), StatusCode::INTERNAL_SERVER_ERROR);
         assert!(stale.to_string().starts_with("rpc error: code = Unknown"));
-        let own = "This node is not a swarm manager. Use `netctl cluster init`";
+        let own = Reason::NoCluster;
         assert!(refused(503, own).to_string().contains("docker swarm init"));
-        assert_eq!(refused(404, "no").status(), StatusCode::NOT_FOUND);
+        assert_eq!(refused(404, Reason::Other).status(), StatusCode::NOT_FOUND);
     }
 }

@@ -17,7 +17,7 @@ use crate::query::{Filters, Parameters, time};
 use crate::server::Engine;
 
 /// Events that may wait for the client.
-pub(crate) const QUEUE: usize = 64;
+pub const QUEUE: usize = 64;
 
 const FILTERS: [&str; 15] = [
     "config",
@@ -94,7 +94,8 @@ fn describe(event: &Event) -> Value {
 }
 
 /// The events that a client wants.
-pub(crate) struct Wanted {
+#[derive(Debug)]
+pub struct Wanted {
     filters: Filters,
     since: Option<SystemTime>,
     until: Option<SystemTime>,
@@ -125,7 +126,7 @@ pub(crate) async fn stream(
 }
 
 impl Wanted {
-    pub(crate) fn new(parameters: &Parameters) -> Result<Self> {
+    pub fn new(parameters: &Parameters) -> Result<Self> {
         let moment = |name: &str| parameters.get(name).map(time).transpose();
         Ok(Self {
             filters: parameters.filters(&FILTERS)?,
@@ -134,12 +135,12 @@ impl Wanted {
         })
     }
 
-    pub(crate) fn since(&self) -> Option<Timestamp> {
+    pub fn since(&self) -> Option<Timestamp> {
         self.since.map(Into::into)
     }
 
     /// Tells the client those of these events.
-    pub(crate) fn answer(self, mut events: mpsc::Receiver<Event>) -> Response {
+    pub fn answer(self, mut events: mpsc::Receiver<Event>) -> Response {
         let Self { filters, until, .. } = self;
         let (mut parts, body) = Channel::<Bytes>::new(QUEUE);
         tokio::spawn(async move {

@@ -5,16 +5,14 @@ mod describe;
 use std::collections::BTreeSet;
 
 use api::body::{Channel, Sender};
-use api::{Image, ImagePull, Pruned, PullEvent, PullEvents, path};
+use api::{Feed, Image, ImagePull, ImageTag, Pruned, PullEvent};
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
@@ -151,10 +149,10 @@ pub(crate) async fn change(
     if let Some(name) = path.strip_suffix("/tag") {
         let repository = parameters.get("repo").unwrap_or_default();
         let tag = parameters.get("tag").unwrap_or("latest");
-        engine
-            .client
-            .tag_image(name, &format!("{repository}:{tag}"))
-            .await?;
+        let tag = ImageTag {
+            name: format!("{repository}:{tag}"),
+        };
+        engine.client.tag_image(name, &tag).await?;
         return Ok(StatusCode::CREATED.into_response());
     }
     if let Some(name) = path.strip_suffix("/push") {
@@ -233,34 +231,17 @@ pub(crate) async fn save(State(engine): State<Engine>, parameters: Parameters) -
 }
 
 async fn archive(engine: &Engine, names: &[String]) -> Result<Response> {
-    let names: Vec<_> = names.iter().map(|name| ("name", name.as_str())).collect();
-    let path = path::with(path::IMAGE_ARCHIVE, &names);
-    let archive = engine
-        .client
-        .open((Method::GET, &path), Body::empty())
-        .await?;
+    let archive = engine.client.save_images(names).await?;
     let kind = [("content-type", "application/x-tar")];
     Ok((kind, Body::new(archive)).into_response())
 }
 
 pub(crate) async fn load(State(engine): State<Engine>, archive: Body) -> Result<Response> {
-    let loaded = engine
-        .client
-        .open((Method::POST, path::IMAGE_ARCHIVE), archive)
-        .await?;
-    let images: Vec<Image> = read(loaded).await?;
+    let images = engine.client.load_images(api::archive(archive)).await?;
     let names = images.into_iter().flat_map(|it| it.names);
     let lines = names.map(|name| line(&json!({"stream": format!("Loaded image: {name}\n")})));
     let text: Vec<Bytes> = lines.collect();
     Ok((JSON, text.concat()).into_response())
-}
-
-/// Reads an answer of netd.
-async fn read<T: DeserializeOwned>(answer: Incoming) -> Result<T> {
-    let failed = |error: String| Error::new(StatusCode::INTERNAL_SERVER_ERROR, error);
-    let text = answer.collect().await;
-    let text = text.map_err(|error| failed(error.to_string()))?.to_bytes();
-    serde_json::from_slice(&text).map_err(|error| failed(error.to_string()))
 }
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
@@ -290,12 +271,8 @@ async fn import(engine: &Engine, parameters: &Parameters, archive: Body) -> Resu
     let name = parameters
         .get("repo")
         .map(|it| it.to_owned() + &tag.unwrap_or_default());
-    let changes = parameters.all("changes");
-    let changes = changes.iter().map(|it| ("change", it.as_str()));
-    let name = name.as_deref().map(|it| ("name", it));
-    let query: Vec<_> = name.into_iter().chain(changes).collect();
-    let path = path::with(path::IMAGE_IMPORT, &query);
-    let image: Image = read(engine.client.open((Method::POST, &path), archive).await?).await?;
+    let (changes, archive) = (parameters.all("changes"), api::archive(archive));
+    let image = engine.client.import_image(name, &changes, archive).await?;
     Ok((JSON, line(&json!({"status": image.id}))).into_response())
 }
 
@@ -390,7 +367,7 @@ async fn push(engine: &Engine, name: String, headers: &HeaderMap) -> Result<Resp
 
 /// Sends the progress of a transfer in Docker's words for a layer that is under way, and for one that is there.
 fn tell(
-    mut events: PullEvents,
+    mut events: Feed<PullEvent>,
     (going, gone): (&'static str, &'static str),
     last: impl FnOnce(&Image) -> Vec<Value> + Send + 'static,
 ) -> Response {

@@ -32,7 +32,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
 }
 
 /// Receives the body of a request, within the limits for its size and time.
-pub(crate) async fn receive(request: Request) -> Result<Bytes, Error> {
+pub async fn receive(request: Request) -> Result<Bytes, Error> {
     let body = timeout(TIMEOUT, Bytes::from_request(request, &())).await;
     let body =
         body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "the request is incomplete"))?;
@@ -40,7 +40,7 @@ pub(crate) async fn receive(request: Request) -> Result<Bytes, Error> {
 }
 
 /// Reads a value.
-pub(crate) fn read<T: DeserializeOwned>(text: &[u8]) -> Result<T, Error> {
+pub fn read<T: DeserializeOwned>(text: &[u8]) -> Result<T, Error> {
     T::deserialize(Lenient(parse(text)?)).map_err(invalid)
 }
 

@@ -1,10 +1,10 @@
 //! The Docker Engine API, for docker's command line and the tools that know it.
 //!
 //! ```text
-//! docker ── HTTP ──► router() ── api::Client ──► netd's own API
+//! docker ── HTTP ──► router() ── api::NodeApi ──► this node, or another one
 //! ```
 //!
-//! Requests of Docker's clients become requests to netd's own API, so that both show the same objects. Docker's formats are in
+//! Requests of Docker's clients become calls of netd's own API, so that both show the same objects. Docker's formats are in
 //! `spec` and in the module of each kind of object, the leniency of Go's JSON in `json`. Only sizes of terminals and processes
 //! started by `docker exec` are kept here.
 #![forbid(unsafe_code)]
@@ -13,7 +13,6 @@
 
 mod archive;
 mod attributes;
-mod cluster;
 mod connections;
 mod container;
 mod data;
@@ -39,7 +38,14 @@ mod usage;
 mod version;
 mod volume;
 
-pub use cluster::{Strategy, cluster_router};
 pub use connections::serve;
 pub use server::{Routes, is_short, router};
 pub use tls::{TlsError, TlsServer};
+
+// For routers in front of this one, such as that of a whole cluster.
+pub use container::{is_ended_task, unreachable};
+pub use error::{Error, Result};
+pub use events::{QUEUE as EVENT_QUEUE, Wanted as WantedEvents};
+pub use json::{read, receive};
+pub use query::Parameters;
+pub use server::{strip_version, with_headers};

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use api::body::Channel;
 use api::cluster::{LogEvent, LogLine, LogQuery, TaskSpec};
-use api::{Client, Logs, Timestamp};
+use api::{Feed, SharedApi, Timestamp};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -124,18 +124,18 @@ pub(crate) async fn of_container(
 ) -> Result<Response> {
     let container = engine.client.container(&name).await?;
     let options = Options::read(&parameters, &container.spec.task)?;
-    let logs = engine.client.container_logs(&name, options.query).await?;
+    let logs = engine.client.container_logs(&name, &options.query).await?;
     Ok(send(logs, options, None))
 }
 
 /// A container's log so far, for a client that attaches.
 pub(crate) async fn so_far(
-    client: &Client,
+    client: &SharedApi,
     container: &api::Container,
     parameters: &Parameters,
 ) -> Result<Body> {
     let options = Options::read(parameters, &container.spec.task)?;
-    let logs = client.container_logs(&container.id, options.query).await?;
+    let logs = client.container_logs(&container.id, &options.query).await?;
     Ok(send(logs, options, None).into_body())
 }
 
@@ -148,7 +148,7 @@ pub(crate) async fn of_service(
     let options = Options::read(&parameters, &service.spec.task)?;
     let logs = engine
         .client
-        .service_logs(&service.id, options.query)
+        .service_logs(&service.id, &options.query)
         .await?;
     let details = Details::new(&engine.client, &options);
     Ok(send(logs, options, details))
@@ -163,20 +163,20 @@ pub(crate) async fn of_task(
     let service = engine.client.service(&task.service_id).await;
     let spec = service.map(|it| it.spec.task).unwrap_or_default();
     let options = Options::read(&parameters, &spec)?;
-    let logs = engine.client.task_logs(&task.id, options.query).await?;
+    let logs = engine.client.task_logs(&task.id, &options.query).await?;
     let details = Details::new(&engine.client, &options);
     Ok(send(logs, options, details))
 }
 
 /// Identifiers in front of lines, which clients read.
 struct Details {
-    client: Client,
+    client: SharedApi,
     /// By task.
     known: BTreeMap<String, String>,
 }
 
 impl Details {
-    fn new(client: &Client, options: &Options) -> Option<Self> {
+    fn new(client: &SharedApi, options: &Options) -> Option<Self> {
         options.attributes.is_some().then(|| Self {
             client: client.clone(),
             known: BTreeMap::new(),
@@ -207,7 +207,7 @@ impl Details {
 }
 
 /// Sends lines until the log ends or the client disconnects.
-fn send(mut logs: Logs, options: Options, mut details: Option<Details>) -> Response {
+fn send(mut logs: Feed<LogEvent>, options: Options, mut details: Option<Details>) -> Response {
     let kind = [("content-type", content_type(options.has_terminal))];
     let (mut parts, body) = Channel::<Bytes>::new(QUEUE);
     tokio::spawn(async move {

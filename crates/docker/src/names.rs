@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use api::Client;
+use api::SharedApi;
 use api::cluster::References;
 use ipnetwork::IpNetwork;
 
@@ -13,7 +13,7 @@ use crate::error::Result;
 pub(crate) struct Names(References);
 
 impl Names {
-    pub(crate) async fn read(client: &Client) -> Result<Self> {
+    pub(crate) async fn read(client: &SharedApi) -> Result<Self> {
         Ok(Self(client.references().await?))
     }
 

@@ -3,7 +3,7 @@
 mod members;
 
 use api::cluster::{NetworkSpec, SubnetSpec};
-use api::{ClientError, Connecting, Network, path};
+use api::{ClientError, Connecting, Network, Resource};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -328,7 +328,7 @@ pub(crate) async fn remove(
         return Err(Error::new(StatusCode::FORBIDDEN, text));
     }
     let found = engine.client.network(&name).await?.network;
-    engine.client.remove(path::NETWORKS, &found.id).await?;
+    engine.client.remove(Resource::Network, &found.id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -347,7 +347,7 @@ pub(crate) async fn prune(
             // One that is used again, or that only managers can remove, stays.
             if engine
                 .client
-                .remove(path::NETWORKS, &network.name)
+                .remove(Resource::Network, &network.name)
                 .await
                 .is_ok()
             {

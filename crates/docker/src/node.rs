@@ -1,7 +1,7 @@
 //! Nodes of the cluster.
 
+use api::Resource;
 use api::cluster::{self as wire, Change, NodeSpec};
-use api::path;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -89,7 +89,7 @@ pub(crate) async fn remove(
     let removed = if parameters.is_set("force") {
         engine.client.force_remove_node(&name).await
     } else {
-        engine.client.remove(path::NODES, &name).await
+        engine.client.remove(Resource::Node, &name).await
     };
     removed.map_err(Error::of_managers)?;
     Ok(StatusCode::OK)

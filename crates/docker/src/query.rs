@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 
 /// Parameters in their order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Parameters(Vec<(String, String)>);
+pub struct Parameters(Vec<(String, String)>);
 
 impl<S: Send + Sync> FromRequestParts<S> for Parameters {
     type Rejection = Error;
@@ -26,13 +26,13 @@ impl<S: Send + Sync> FromRequestParts<S> for Parameters {
 
 impl Parameters {
     /// Those of an address; none if they cannot be read.
-    pub(crate) fn of_uri(uri: &Uri) -> Self {
+    pub fn of_uri(uri: &Uri) -> Self {
         let all = Query::try_from_uri(uri);
         Self(all.map(|Query(all)| all).unwrap_or_default())
     }
 
     /// An address with these parameters.
-    pub(crate) fn uri(&self, path: &str) -> Result<Uri> {
+    pub fn uri(&self, path: &str) -> Result<Uri> {
         let all = self.0.iter();
         let all: Vec<_> = all
             .map(|(name, value)| (name.as_str(), value.as_str()))
@@ -42,13 +42,13 @@ impl Parameters {
     }
 
     /// Replaces a parameter.
-    pub(crate) fn set(&mut self, name: &str, value: &str) {
+    pub fn set(&mut self, name: &str, value: &str) {
         self.0.retain(|(key, _)| key != name);
         self.0.push((name.to_owned(), value.to_owned()));
     }
 
     /// Takes the first value of a filter that begins with `prefix`, without that, and leaves the others.
-    pub(crate) fn take_filter(&mut self, name: &str, prefix: &str) -> Option<String> {
+    pub fn take_filter(&mut self, name: &str, prefix: &str) -> Option<String> {
         let mut all: BTreeMap<String, Value> = serde_json::from_str(self.get("filters")?).ok()?;
         let mut values = match all.remove(name)? {
             Value::Array(all) => all,
@@ -74,7 +74,7 @@ impl Parameters {
     }
 
     /// The first value; `None` if it is empty.
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    pub fn get(&self, name: &str) -> Option<&str> {
         let value = self.0.iter().find(|(key, _)| key == name);
         value
             .map(|(_, value)| value.as_str())
@@ -87,12 +87,12 @@ impl Parameters {
     }
 
     /// Anything that is not a word for no.
-    pub(crate) fn is_set(&self, name: &str) -> bool {
+    pub fn is_set(&self, name: &str) -> bool {
         let value = self.get(name).unwrap_or_default().trim().to_lowercase();
         !["", "0", "no", "false", "none"].contains(&value.as_str())
     }
 
-    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>> {
+    pub fn number(&self, name: &str) -> Result<Option<u64>> {
         let number = self.get(name).map(str::parse).transpose();
         number.map_err(|_| Error::invalid(format!("{name} is not a number")))
     }

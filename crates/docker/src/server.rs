@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
-use api::Client;
+use api::SharedApi;
 use axum::Router;
 use axum::body::HttpBody as _;
 use axum::extract::{DefaultBodyLimit, Request};
@@ -34,13 +34,13 @@ pub(crate) const RELEASE: &str = "28.2.2";
 #[derive(Clone, Debug)]
 pub(crate) struct Engine {
     /// Asks netd.
-    pub(crate) client: Client,
+    pub(crate) client: SharedApi,
     pub(crate) execs: Arc<Execs>,
     pub(crate) terminals: Arc<Terminals>,
 }
 
 /// Answers Docker's clients for the netd that `client` asks.
-pub fn router(client: Client) -> Router {
+pub fn router(client: SharedApi) -> Router {
     Router::new().fallback_service(Routes::new(client))
 }
 
@@ -51,7 +51,7 @@ pub struct Routes(Router);
 impl Routes {
     /// Answers for the netd that `client` asks.
     #[must_use]
-    pub fn new(client: Client) -> Self {
+    pub fn new(client: SharedApi) -> Self {
         let engine = Engine {
             client,
             execs: Arc::default(),
@@ -251,7 +251,7 @@ pub fn is_short(request: &Request) -> bool {
 }
 
 /// Takes `/v1.41` from the beginning of a path.
-pub(crate) fn strip_version(uri: &Uri) -> Result<(Version, Uri)> {
+pub fn strip_version(uri: &Uri) -> Result<(Version, Uri)> {
     let text = uri.path_and_query().map_or("/", PathAndQuery::as_str);
     let parts = text
         .strip_prefix("/v")
@@ -283,7 +283,7 @@ pub(crate) fn strip_version(uri: &Uri) -> Result<(Version, Uri)> {
     Ok((Version(version), uri))
 }
 
-pub(crate) fn with_headers(mut response: Response) -> Response {
+pub fn with_headers(mut response: Response) -> Response {
     static HEADERS: LazyLock<HeaderMap> = LazyLock::new(|| {
         let all = [
             ("api-version", format!("{}.{}", NEWEST.0, NEWEST.1)),

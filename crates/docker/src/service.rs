@@ -1,7 +1,7 @@
 //! Services.
 
 use api::cluster::{self as wire, Change};
-use api::{PortMode, Timestamp, path};
+use api::{PortMode, Resource, Timestamp};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -176,8 +176,7 @@ pub(crate) async fn update(
     let answer = Json(json!({"Warnings": []}));
     if parameters.get("rollback") == Some("previous") {
         if engine.client.service(&name).await?.version != version {
-            let text = "rpc error: code = Unknown desc = update out of sequence";
-            return Err(Error::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+            return Err(Error::out_of_sequence());
         }
         engine
             .client
@@ -203,7 +202,7 @@ pub(crate) async fn remove(
 ) -> Result<StatusCode> {
     engine
         .client
-        .remove(path::SERVICES, &name)
+        .remove(Resource::Service, &name)
         .await
         .map_err(Error::of_managers)?;
     Ok(StatusCode::OK)

@@ -1,6 +1,6 @@
 //! The cluster as a whole.
 
-use api::Client;
+use api::SharedApi;
 use api::cluster::{
     Change, Cluster, ClusterSpec, Founding, Joining, NodePlace, Role, Succession, UnlockKey,
 };
@@ -205,7 +205,11 @@ pub(crate) async fn leave(
     parameters: Parameters,
 ) -> Result<StatusCode> {
     let force = parameters.is_set("force");
-    engine.client.leave_cluster(force).await?;
+    if force {
+        engine.client.force_leave_cluster().await?;
+    } else {
+        engine.client.leave_cluster().await?;
+    }
     Ok(StatusCode::OK)
 }
 
@@ -270,7 +274,7 @@ pub(crate) async fn unlock_key(State(engine): State<Engine>) -> Result<Json<Valu
 }
 
 /// The CA of the cluster. Clients compare that of a node with the cluster's.
-pub(crate) async fn tls_info(client: &Client) -> Result<Value> {
+pub(crate) async fn tls_info(client: &SharedApi) -> Result<Value> {
     let authority = client.authority().await?;
     Ok(json!({
         "TrustRoot": authority.certificate,

@@ -11,7 +11,7 @@ use crate::stream::content_type;
 
 /// Version of the API that the client speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Version(pub(crate) (u32, u32));
+pub struct Version(pub(crate) (u32, u32));
 
 /// Fields of requests, with the minor version that has added them.
 const ADDED: [(u32, &str); 7] = [

@@ -1,6 +1,4 @@
 use api::{DnsAnswer, DnsCounts, DnsQuestion, DnsRecord, DnsStatus};
-use axum::Json;
-use axum::extract::{Query, State};
 use dns::question::TextAnswer;
 
 use super::endpoint;
@@ -11,23 +9,20 @@ use dns::server::Unresolved;
 /// The type of record that is asked for unless another is named.
 const USUAL: &str = "A";
 
-pub(super) async fn counts(State(agent): State<Handle>) -> Json<DnsCounts> {
+pub(crate) async fn counts(agent: &Handle) -> Result<DnsCounts, Refusal> {
     let counts = agent.names.counts();
     let refused = counts.refused.into_iter();
-    Json(DnsCounts {
+    Ok(DnsCounts {
         answered: counts.answered,
         forwarded: counts.forwarded,
         refused: refused.map(|(it, count)| (it.to_owned(), count)).collect(),
     })
 }
 
-pub(super) async fn show(
-    State(agent): State<Handle>,
-    Query(question): Query<DnsQuestion>,
-) -> Result<Json<DnsAnswer>, Refusal> {
+pub(crate) async fn show(agent: &Handle, question: &DnsQuestion) -> Result<DnsAnswer, Refusal> {
     let from = match &question.from[..] {
         "" => String::new(),
-        wanted => endpoint::named(&agent, wanted).await?.name,
+        wanted => endpoint::named(agent, wanted).await?.name,
     };
     let kind = match &question.r#type[..] {
         "" => USUAL,
@@ -44,13 +39,13 @@ pub(super) async fn show(
             name: from.clone(),
         },
     })?;
-    Ok(Json(DnsAnswer {
+    Ok(DnsAnswer {
         status: told.as_ref().map_or(DnsStatus::Forwarded, status),
         records: told.map(records).unwrap_or_default(),
-        name: question.name,
+        name: question.name.clone(),
         r#type: kind.to_owned(),
         from,
-    }))
+    })
 }
 
 const fn status(told: &TextAnswer) -> DnsStatus {

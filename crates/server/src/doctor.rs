@@ -1,6 +1,4 @@
 use api::{Finding, Verdict};
-use axum::Json;
-use axum::extract::State;
 use model::{Carrier, Node, NodeName};
 
 use super::names::Names;
@@ -10,7 +8,7 @@ use crate::Handle;
 use node::agent::{self, Unanswered};
 
 /// Checks take as long as other nodes are waited for: they run beside everything else.
-pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Finding>>, Refusal> {
+pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
     let state = agent.state.borrow().clone();
     let subject = agent.live.subject().await?;
     let checks = tokio::task::spawn_blocking({
@@ -19,13 +17,13 @@ pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Finding
     });
     let (found, containers) = checks.await.map_err(|_| Unanswered::Stopping)?;
     let names = Names::new(state.topology.as_deref());
-    let membership = status::membership(&agent);
+    let membership = status::membership(agent);
     let findings = own(&state)
         .into_iter()
         .chain(membership.map(|it| failed(&it.code, "", it.message, it.needed)))
         .chain([containers])
         .chain(carriers(&state))
-        .chain(encryption::check(&agent))
+        .chain(encryption::check(agent))
         .chain(found.into_iter().map(|it| finding(&names, it)));
     let numbered = findings
         .zip(1..)
@@ -33,7 +31,7 @@ pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Finding
             id: number.to_string(),
             ..finding
         });
-    Ok(Json(numbered.collect()))
+    Ok(numbered.collect())
 }
 
 fn finding(names: &Names<'_>, found: dataplane::Finding) -> Finding {
@@ -57,7 +55,7 @@ fn finding(names: &Names<'_>, found: dataplane::Finding) -> Finding {
 /// Findings from the agent's state: its file, and the problems of its last pass.
 fn own(state: &agent::State) -> Vec<Finding> {
     // The checks test these themselves, with fresher results.
-    const CHECKED: [&str; 3] = ["foreign-firewall", "port-taken", "feature"];
+    const CHECKED: [&str; 4] = ["capacity", "foreign-firewall", "port-taken", "feature"];
     let problems = state.problems.iter();
     let problems = problems.filter(|it| !CHECKED.contains(&it.code.as_str()));
     let mut findings: Vec<Finding> = problems

@@ -1,19 +1,17 @@
 use std::net::SocketAddr;
 
 use api::{DropCount, DropSample};
-use axum::Json;
-use axum::extract::State;
 
 use super::names::{Names, protocol};
 use super::refusal::Refusal;
 use crate::Handle;
 use node::agent;
 
-pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<DropCount>>, Refusal> {
+pub(crate) async fn list(agent: &Handle) -> Result<Vec<DropCount>, Refusal> {
     let drops = agent.live.drops().await?;
     let topology = agent.state.borrow().topology.clone();
     let names = Names::new(topology.as_deref());
-    Ok(Json(drops.iter().map(|drop| count(&names, drop)).collect()))
+    Ok(drops.iter().map(|drop| count(&names, drop)).collect())
 }
 
 fn count(names: &Names<'_>, drop: &agent::Drop) -> DropCount {

@@ -1,8 +1,6 @@
 use std::collections::BTreeMap;
 
 use api::{BackendState, Endpoint};
-use axum::Json;
-use axum::extract::{Path, State};
 use model::EndpointName;
 
 use super::digest::digest;
@@ -11,17 +9,6 @@ use super::refusal::Refusal;
 use super::snapshot::{Snapshot, backend_state, values};
 use crate::Handle;
 use node::agent::Attached;
-
-pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Endpoint>>, Refusal> {
-    endpoints(&agent).await.map(Json)
-}
-
-pub(super) async fn show(
-    State(agent): State<Handle>,
-    Path(name): Path<String>,
-) -> Result<Json<Endpoint>, Refusal> {
-    named(&agent, &name).await.map(Json)
-}
 
 /// Finds the endpoint that a request names.
 pub(super) async fn named(agent: &Handle, wanted: &str) -> Result<Endpoint, Refusal> {
@@ -40,7 +27,7 @@ impl Named for Endpoint {
     }
 }
 
-async fn endpoints(agent: &Handle) -> Result<Vec<Endpoint>, Refusal> {
+pub(crate) async fn endpoints(agent: &Handle) -> Result<Vec<Endpoint>, Refusal> {
     let snapshot = Snapshot::of(agent)?;
     // Without data plane no endpoint has an interface; the rest is as true as ever.
     let attached = agent.live.attached().await.unwrap_or_default();

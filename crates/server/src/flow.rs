@@ -2,8 +2,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::{Flow, FlowState, Transfer};
-use axum::Json;
-use axum::extract::State;
 
 use super::digest::digest;
 use super::names::{Names, protocol};
@@ -11,12 +9,12 @@ use super::refusal::Refusal;
 use crate::Handle;
 use node::agent::{self, Direction};
 
-pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Flow>>, Refusal> {
+pub(crate) async fn list(agent: &Handle) -> Result<Vec<Flow>, Refusal> {
     let mut flows = agent.live.flows().await?;
     flows.sort_by_key(|flow| (flow.net, flow.protocol, flow.client, flow.frontend));
     let topology = agent.state.borrow().topology.clone();
     let names = Names::new(topology.as_deref());
-    Ok(Json(flows.iter().map(|it| flow(&names, it)).collect()))
+    Ok(flows.iter().map(|it| flow(&names, it)).collect())
 }
 
 fn flow(names: &Names<'_>, flow: &agent::Flow) -> Flow {

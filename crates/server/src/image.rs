@@ -6,24 +6,20 @@ use std::io::{self, Read, Write};
 use api::body::Channel;
 use api::cluster::Reference;
 use api::{
-    BlobProgress, ErrorBody, Image, ImageOutline, ImagePull, ImageStep, ImageTag, Pruned,
-    PullEvent, RegistryCheck,
+    Archive, BlobProgress, ErrorBody, Feed, Image, ImageOutline, ImagePull, ImageStep, ImageTag,
+    Pruned, PullEvent, RegistryCheck,
 };
-use axum::Json;
-use axum::body::{Body, Bytes};
-use axum::extract::{Path, Query, State};
-use axum::response::Response;
 use http_body_util::BodyExt as _;
+use hyper::body::Bytes;
 use images::{Credentials, Digest, Name, ProcessDefaults};
-use serde::Deserialize;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-use super::managed::read;
 use super::refusal::Refusal;
 use crate::Handle;
 use model::chain;
+use node::containers::Scope;
 use node::images::blocking;
 
 /// Parts of a stream that may wait.
@@ -31,10 +27,9 @@ const QUEUE: usize = 16;
 /// Events that may wait for a client.
 const EVENTS: usize = 1024;
 
-type Answer<T> = Result<Json<T>, Refusal>;
-
-pub(super) async fn list(State(agent): State<Handle>) -> Answer<Vec<Image>> {
-    let all = blocking(move || all(&agent)).await?;
+pub(crate) async fn list(agent: &Handle) -> Result<Vec<Image>, Refusal> {
+    let node = agent.clone();
+    let all = blocking(move || all(&node)).await?;
     let shared = shared_blobs(&all);
     let mut images: BTreeMap<String, Image> = BTreeMap::new();
     for (name, found) in all {
@@ -54,7 +49,7 @@ pub(super) async fn list(State(agent): State<Handle>) -> Answer<Vec<Image>> {
     }
     let mut images: Vec<_> = images.into_values().collect();
     images.sort_by(|one, other| one.names.cmp(&other.names));
-    Ok(Json(images))
+    Ok(images)
 }
 
 /// Blobs of layers that belong to more than one image.
@@ -68,10 +63,6 @@ fn shared_blobs(all: &[(Option<Name>, images::Image)]) -> BTreeSet<Digest> {
         }
     }
     shared
-}
-
-pub(super) async fn show(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<Image> {
-    Ok(Json(find(&agent, name).await?))
 }
 
 /// All images, with those of containers that have lost their names. This blocks.
@@ -92,8 +83,9 @@ fn one(agent: &Handle, text: &str) -> Result<images::Image, images::Error> {
     }
 }
 
-async fn find(agent: &Handle, name: String) -> Result<Image, Refusal> {
+pub(crate) async fn find(agent: &Handle, name: &str) -> Result<Image, Refusal> {
     let (store, agent) = (agent.images.store()?, agent.clone());
+    let name = name.to_owned();
     let found = blocking(move || {
         let found = one(&agent, &name)?;
         let names = store.list()?.into_iter();
@@ -104,32 +96,34 @@ async fn find(agent: &Handle, name: String) -> Result<Image, Refusal> {
     Ok(found.await?)
 }
 
-pub(super) async fn pull(State(agent): State<Handle>, body: Bytes) -> Result<Response, Refusal> {
-    transfer(agent, &body, Direction::Pull)
+pub(crate) async fn pull(agent: &Handle, wanted: &ImagePull) -> Result<Feed<PullEvent>, Refusal> {
+    transfer(agent.clone(), wanted.clone(), Direction::Pull)
 }
 
-pub(super) async fn push(State(agent): State<Handle>, body: Bytes) -> Result<Response, Refusal> {
-    transfer(agent, &body, Direction::Push)
+pub(crate) async fn push(agent: &Handle, wanted: &ImagePull) -> Result<Feed<PullEvent>, Refusal> {
+    transfer(agent.clone(), wanted.clone(), Direction::Push)
 }
 
-pub(super) async fn check_login(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
-    let RegistryCheck { registry, login } = read(&body)?;
+pub(crate) async fn check_login(
+    agent: &Handle,
+    check: &RegistryCheck,
+) -> Result<Reference, Refusal> {
+    let RegistryCheck { registry, login } = check.clone();
     let login = Credentials {
         user: login.user,
         password: login.password,
     };
     agent.images.check_login(&registry, &login).await?;
-    Ok(Json(Reference { id: registry }))
+    Ok(Reference { id: registry })
 }
 
-pub(super) async fn digest(State(agent): State<Handle>, body: Bytes) -> Answer<ImageOutline> {
-    let wanted: ImagePull = read(&body)?;
-    let login = credentials(&wanted);
+pub(crate) async fn digest(agent: &Handle, wanted: &ImagePull) -> Result<ImageOutline, Refusal> {
+    let login = credentials(wanted);
     let parse = |text: &str| text.parse::<Name>().map_err(images::Error::from);
     let name = parse(&wanted.name)?;
     let pinned = agent.images.pin(&wanted.name, login.as_ref()).await?;
     let digest = parse(&pinned)?.digest();
-    let digest = digest.ok_or(images::Error::NotFound(wanted.name))?;
+    let digest = digest.ok_or_else(|| images::Error::NotFound(wanted.name.clone()))?;
     let outline = agent.images.outline((&name, &digest), login.as_ref());
     let outline = outline.await?.map(|it| ImageOutline {
         id: String::new(),
@@ -137,10 +131,10 @@ pub(super) async fn digest(State(agent): State<Handle>, body: Bytes) -> Answer<I
         size: it.size,
         platforms: it.platforms.iter().map(ToString::to_string).collect(),
     });
-    Ok(Json(ImageOutline {
+    Ok(ImageOutline {
         id: digest.to_string(),
         ..outline.unwrap_or_default()
-    }))
+    })
 }
 
 fn credentials(wanted: &ImagePull) -> Option<Credentials> {
@@ -157,12 +151,14 @@ enum Direction {
 }
 
 /// Pulls or pushes an image; the response is its progress.
-fn transfer(agent: Handle, body: &Bytes, direction: Direction) -> Result<Response, Refusal> {
-    let wanted: ImagePull = read(body)?;
+fn transfer(
+    agent: Handle,
+    wanted: ImagePull,
+    direction: Direction,
+) -> Result<Feed<PullEvent>, Refusal> {
     let name: Name = wanted.name.parse().map_err(images::Error::from)?;
     let credentials = credentials(&wanted);
-    let (mut parts, body) = Channel::<Bytes>::new(QUEUE);
-    let (events, mut queue) = mpsc::channel(EVENTS);
+    let (events, feed) = Feed::new(EVENTS);
     tokio::spawn(async move {
         let progress = |now: images::Progress| {
             let event = PullEvent::Progress(BlobProgress {
@@ -171,7 +167,7 @@ fn transfer(agent: Handle, body: &Bytes, direction: Direction) -> Result<Respons
                 total: now.total,
             });
             // A slow client sees fewer steps.
-            let _ = events.try_send(event);
+            events.offer(event);
         };
         let done = async {
             let (images, credentials) = (&agent.images, credentials.as_ref());
@@ -204,19 +200,9 @@ fn transfer(agent: Handle, body: &Bytes, direction: Direction) -> Result<Respons
             }),
         };
         // The client may have gone; the image stays.
-        let _ = events.send(last).await;
+        let _ = events.send(vec![last]).await;
     });
-    tokio::spawn(async move {
-        while let Some(event) = queue.recv().await {
-            // An event always has a JSON form.
-            let mut line = serde_json::to_vec(&event).unwrap_or_default();
-            line.push(b'\n');
-            if parts.send_data(line.into()).await.is_err() {
-                return;
-            }
-        }
-    });
-    Ok(Response::new(Body::new(body)))
+    Ok(feed)
 }
 
 /// Reads the body of a request on another thread.
@@ -241,7 +227,7 @@ impl Read for BodyReader {
 
 /// Gives the body of a request to `work` on another thread.
 async fn receive<T: Send + 'static>(
-    mut body: Body,
+    mut body: Archive,
     work: impl FnOnce(BodyReader) -> Result<T, images::Error> + Send + 'static,
 ) -> Result<T, Refusal> {
     let (sender, parts) = mpsc::channel(QUEUE);
@@ -254,7 +240,7 @@ async fn receive<T: Send + 'static>(
         let part = frame.map(|frame| frame.into_data().unwrap_or_default());
         // When the work has ended, the client still sends: it reads the answer only after that.
         let is_over = part.is_err();
-        let _ = sender.send(part.map_err(io::Error::other)).await;
+        let _ = sender.send(part).await;
         if is_over {
             break;
         }
@@ -264,15 +250,15 @@ async fn receive<T: Send + 'static>(
     Ok(done.map_err(|error| Refusal::Failed(error.to_string()))??)
 }
 
-pub(super) async fn load(State(agent): State<Handle>, body: Body) -> Answer<Vec<Image>> {
+pub(crate) async fn load(agent: &Handle, body: Archive) -> Result<Vec<Image>, Refusal> {
     let store = agent.images.store()?;
     let loaded = receive(body, move |archive| store.load(archive)).await?;
     let images = loaded
         .into_iter()
         .map(|(name, it)| image(it, vec![name.short()]));
     let images: Vec<_> = images.collect();
-    images.iter().for_each(|it| emit(&agent, "load", it));
-    Ok(Json(images))
+    images.iter().for_each(|it| emit(agent, "load", it));
+    Ok(images)
 }
 
 /// Notes what has happened to an image.
@@ -283,14 +269,15 @@ fn emit(agent: &Handle, action: &str, image: &Image) {
 }
 
 /// The name and the settings of an image that is to be made of an archive.
-fn read_import(query: Vec<(String, String)>) -> Result<(Option<Name>, ProcessDefaults), Refusal> {
-    let (mut name, mut defaults) = (None, ProcessDefaults::default());
-    for (key, value) in query {
-        match key.as_str() {
-            "name" => name = Some(value.parse::<Name>().map_err(images::Error::from)?),
-            "change" => defaults.follow(&value)?,
-            _ => {}
-        }
+fn read_import(
+    name: Option<&str>,
+    changes: &[String],
+) -> Result<(Option<Name>, ProcessDefaults), Refusal> {
+    let name = name.map(str::parse::<Name>).transpose();
+    let name = name.map_err(images::Error::from)?;
+    let mut defaults = ProcessDefaults::default();
+    for change in changes {
+        defaults.follow(change)?;
     }
     if name.as_ref().is_some_and(|it| it.digest().is_some()) {
         let text = "a new image is named without a digest";
@@ -299,13 +286,14 @@ fn read_import(query: Vec<(String, String)>) -> Result<(Option<Name>, ProcessDef
     Ok((name, defaults))
 }
 
-pub(super) async fn import(
-    State(agent): State<Handle>,
-    Query(query): Query<Vec<(String, String)>>,
-    body: Body,
-) -> Answer<Image> {
+pub(crate) async fn import(
+    agent: &Handle,
+    name: Option<String>,
+    changes: &[String],
+    body: Archive,
+) -> Result<Image, Refusal> {
     let store = agent.images.store()?;
-    let (name, defaults) = match read_import(query) {
+    let (name, defaults) = match read_import(name.as_deref(), changes) {
         Ok(wanted) => wanted,
         Err(refusal) => {
             // The client reads the answer when it has sent the archive.
@@ -319,8 +307,8 @@ pub(super) async fn import(
     let importing = receive(body, move |archive| store.import(name, &defaults, archive));
     let (name, found) = importing.await?;
     let made = image(found, vec![name.short()]);
-    emit(&agent, "import", &made);
-    Ok(Json(made))
+    emit(agent, "import", &made);
+    Ok(made)
 }
 
 /// Sends what is written to it as the body of a response.
@@ -342,16 +330,9 @@ impl Write for BodyWriter {
     }
 }
 
-pub(super) async fn save(
-    State(agent): State<Handle>,
-    Query(query): Query<Vec<(String, String)>>,
-) -> Result<Response, Refusal> {
+pub(crate) async fn save(agent: &Handle, names: &[String]) -> Result<Archive, Refusal> {
     let store = agent.images.store()?;
-    let names = query
-        .into_iter()
-        .filter(|(key, _)| key == "name")
-        .map(|(_, name)| name);
-    let names: Vec<_> = names.collect();
+    let (node, names) = (agent.clone(), names.to_vec());
     if names.is_empty() {
         return Err(Refusal::Unusable(
             "name is missing: the image to save".to_owned(),
@@ -362,7 +343,7 @@ pub(super) async fn save(
             let is_name = |it: &Name| it.digest().is_none();
             let named = name.parse().ok().filter(is_name);
             let named = named.filter(|it| store.resolve(it).is_ok_and(|it| it.is_some()));
-            Ok((named, one(&agent, name)?))
+            Ok((named, one(&node, name)?))
         };
         let images = names
             .iter()
@@ -380,38 +361,33 @@ pub(super) async fn save(
             tracing::warn!(error = chain(&error), "an archive of images is incomplete");
         }
     });
-    Ok(Response::new(Body::new(body)))
+    Ok(body.boxed_unsync())
 }
 
-pub(super) async fn tag(
-    State(agent): State<Handle>,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> Answer<Image> {
-    let ImageTag { name: new } = read(&body)?;
-    let new: Name = new.parse().map_err(images::Error::from)?;
+pub(crate) async fn tag(agent: &Handle, name: &str, tag: &ImageTag) -> Result<Image, Refusal> {
+    let new: Name = tag.name.parse().map_err(images::Error::from)?;
     if new.digest().is_some() {
         let text = "refusing to create a tag with a digest reference";
         return Err(Refusal::Unusable(text.to_owned()));
     }
     let store = agent.images.store()?;
-    let (node, old, short) = (agent.clone(), name.clone(), new.short());
+    let (node, old, short) = (agent.clone(), name.to_owned(), new.short());
     blocking(move || store.tag(&new, &one(&node, &old)?.digest)).await?;
-    let found = find(&agent, name).await?;
+    let found = find(agent, name).await?;
     let events = agent.containers.events();
     events.object("image", "tag", (&found.id, &short));
-    Ok(Json(found))
+    Ok(found)
 }
 
-#[derive(Debug, Deserialize)]
-pub(super) struct Removal {
-    #[serde(default)]
-    force: bool,
+/// The name of a container, or task, that has the image with this digest.
+fn user_of(agent: &Handle, image: &str) -> Option<String> {
+    let mut all = agent.containers.describe_all(Scope::Tasks).into_iter();
+    all.find(|it| it.image_digest == image).map(|it| it.name)
 }
 
 /// Refuses to remove an image that is still needed under this name.
 async fn check_removal(agent: &Handle, name: &str) -> Result<(), Refusal> {
-    let found = find(agent, name.to_owned()).await?;
+    let found = find(agent, name).await?;
     let is_name = found.names.iter().any(|it| {
         let wanted = name.parse::<Name>();
         wanted.is_ok_and(|wanted| wanted.short() == *it)
@@ -425,7 +401,7 @@ async fn check_removal(agent: &Handle, name: &str) -> Result<(), Refusal> {
         );
         return Err(Refusal::InUse(text));
     }
-    let Some(user) = super::local::user_of(agent, &found.digest) else {
+    let Some(user) = user_of(agent, &found.digest) else {
         return Ok(());
     };
     let what = if is_name {
@@ -438,53 +414,41 @@ async fn check_removal(agent: &Handle, name: &str) -> Result<(), Refusal> {
     Err(Refusal::InUse(text))
 }
 
-pub(super) async fn remove(
-    State(agent): State<Handle>,
-    Path(name): Path<String>,
-    Query(removal): Query<Removal>,
-) -> Answer<Pruned> {
-    if !removal.force {
-        check_removal(&agent, &name).await?;
+pub(crate) async fn remove(agent: &Handle, name: &str, force: bool) -> Result<Pruned, Refusal> {
+    if !force {
+        check_removal(agent, name).await?;
     }
     let store = agent.images.store()?;
-    let removed = name.clone();
+    let removed = name.to_owned();
     let removing = blocking(move || {
-        if let Ok(name) = name.parse::<Name>()
-            && store.untag(&name).is_ok()
+        let name = removed.as_str();
+        if let Ok(parsed) = name.parse::<Name>()
+            && store.untag(&parsed).is_ok()
         {
             return Ok(());
         }
         // An ID stands for the image with all its names.
-        let image = store.find(&name)?;
-        for (name, other) in store.list()? {
+        let image = store.find(name)?;
+        for (each, other) in store.list()? {
             if other.id == image.id {
-                store.untag(&name)?;
+                store.untag(&each)?;
             }
         }
         Ok(())
     });
     removing.await?;
     let events = agent.containers.events();
-    events.object("image", "untag", (&removed, &removed));
+    events.object("image", "untag", (name, name));
     let freed = match agent.images.collect().await {
         // The next removal takes the files.
         Err(images::Error::Busy) => 0,
         freed => freed?,
     };
-    Ok(Json(Pruned { freed }))
+    Ok(Pruned { freed })
 }
 
-#[derive(Debug, Deserialize)]
-pub(super) struct Prune {
-    #[serde(default)]
-    all: bool,
-}
-
-pub(super) async fn prune(
-    State(agent): State<Handle>,
-    Query(query): Query<Prune>,
-) -> Answer<Pruned> {
-    if query.all {
+pub(crate) async fn prune(agent: &Handle, all: bool) -> Result<Pruned, Refusal> {
+    if all {
         let (store, used) = (agent.images.store()?, agent.images.used()?);
         let removing = blocking(move || {
             let all = store.list()?.into_iter();
@@ -494,7 +458,7 @@ pub(super) async fn prune(
         removing.await?;
     }
     let freed = agent.images.collect().await?;
-    Ok(Json(Pruned { freed }))
+    Ok(Pruned { freed })
 }
 
 pub(super) fn image(image: images::Image, names: Vec<String>) -> Image {

@@ -3,8 +3,6 @@ use std::time::{Duration, Instant, SystemTime};
 use api::{
     Acknowledged, Convergence, Departure, EndpointState, Holder, KeyRotation, Member, MemberState,
 };
-use axum::Json;
-use axum::extract::{Path, State};
 use members::{Acknowledgement, Cluster, RotateError};
 use model::{BackendState, NodeName};
 
@@ -15,8 +13,8 @@ use crate::Handle;
 use model::chain;
 use node::agent::DrainError;
 
-pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Member>>, Refusal> {
-    let members = cluster(&agent)?.members().await;
+pub(crate) async fn list(agent: &Handle) -> Result<Vec<Member>, Refusal> {
+    let members = cluster(agent)?.members().await;
     let state = agent.state.borrow().clone();
     let refusals = |name: &NodeName| {
         let of = state
@@ -26,7 +24,7 @@ pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Member>
         of.map(|refusal| format!("{}: {}", refusal.key, refusal.why))
             .collect()
     };
-    let encryption = encryption::encryption(&agent).unwrap_or_default();
+    let encryption = encryption::encryption(agent).unwrap_or_default();
     let peer = |name: &NodeName| {
         let mut peers = encryption.peers.iter();
         peers.find(|it| it.node == name.as_str())
@@ -51,13 +49,11 @@ pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Member>
         local: it.name == state.node,
         refusals: refusals(&it.name),
     };
-    Ok(Json(members.iter().map(member).collect()))
+    Ok(members.iter().map(member).collect())
 }
 
-pub(super) async fn convergence(
-    State(agent): State<Handle>,
-) -> Result<Json<Vec<Convergence>>, Refusal> {
-    let cluster = cluster(&agent)?;
+pub(crate) async fn convergence(agent: &Handle) -> Result<Vec<Convergence>, Refusal> {
+    let cluster = cluster(agent)?;
     let owners = cluster.convergence().await;
     let members = cluster.members().await;
     let own = agent.state.borrow().node.clone();
@@ -65,9 +61,7 @@ pub(super) async fn convergence(
         it.name != own && matches!(it.state, members::State::Alive | members::State::Suspect)
     };
     let there: Vec<&NodeName> = members.iter().filter(is_there).map(|it| &it.name).collect();
-    Ok(Json(
-        owners.iter().map(|it| converged(it, &there)).collect(),
-    ))
+    Ok(owners.iter().map(|it| converged(it, &there)).collect())
 }
 
 /// Convergence of one owner's records. The engine lists only members that differ.
@@ -100,29 +94,23 @@ fn converged(owner: &gossip::OwnerState, members: &[&NodeName]) -> Convergence {
     }
 }
 
-pub(super) async fn drain(
-    State(agent): State<Handle>,
-    Path(endpoint): Path<String>,
-) -> Result<Json<Acknowledged>, Refusal> {
-    change(&agent, endpoint, EndpointState::Draining).await
+pub(crate) async fn drain(agent: &Handle, endpoint: &str) -> Result<Acknowledged, Refusal> {
+    change(agent, endpoint, EndpointState::Draining).await
 }
 
-pub(super) async fn ready(
-    State(agent): State<Handle>,
-    Path(endpoint): Path<String>,
-) -> Result<Json<Acknowledged>, Refusal> {
-    change(&agent, endpoint, EndpointState::Ready).await
+pub(crate) async fn ready(agent: &Handle, endpoint: &str) -> Result<Acknowledged, Refusal> {
+    change(agent, endpoint, EndpointState::Ready).await
 }
 
 async fn change(
     agent: &Handle,
-    wanted: String,
+    wanted: &str,
     state: EndpointState,
-) -> Result<Json<Acknowledged>, Refusal> {
-    let (endpoint, elsewhere) = match endpoint::named(agent, &wanted).await {
+) -> Result<Acknowledged, Refusal> {
+    let (endpoint, elsewhere) = match endpoint::named(agent, wanted).await {
         Ok(it) => (it.name, (!it.local).then_some(it.node)),
         // One whose namespace is not there is in no topology.
-        Err(Refusal::NotFound { .. }) => (wanted, None),
+        Err(Refusal::NotFound { .. }) => (wanted.to_owned(), None),
         Err(refusal) => return Err(refusal),
     };
     let backend = match state {
@@ -136,49 +124,49 @@ async fn change(
         )),
         (error, _) => error.into(),
     })?;
-    Ok(Json(Acknowledged {
+    Ok(Acknowledged {
         endpoint,
         state,
         members: with_own(known.members),
         missing: names(&known.missing),
         after_ms: milliseconds(known.after),
-    }))
+    })
 }
 
-pub(super) async fn rotate(State(agent): State<Handle>) -> Result<Json<KeyRotation>, Refusal> {
+pub(crate) async fn rotate(agent: &Handle) -> Result<KeyRotation, Refusal> {
     let begin = Instant::now();
-    let cluster = cluster(&agent)?;
+    let cluster = cluster(agent)?;
     let rotated = cluster.rotate_key().await;
     if let (Err(RotateError::Managed), Some(membership)) = (&rotated, &agent.membership) {
         membership.rotate_keys().await?;
         let others = cluster.members().await.into_iter();
-        return Ok(Json(KeyRotation {
+        return Ok(KeyRotation {
             members: others
                 .filter(|it| it.state == members::State::Alive)
                 .count() as u64,
             missing: Vec::new(),
             after_ms: milliseconds(begin.elapsed()),
-        }));
+        });
     }
     let rotation = rotated.map_err(|error| Refusal::Failed(chain(&error)))?;
-    Ok(Json(KeyRotation {
+    Ok(KeyRotation {
         members: with_own(rotation.members),
         missing: names(&rotation.missing),
         after_ms: milliseconds(begin.elapsed()),
-    }))
+    })
 }
 
-pub(super) async fn leave(State(agent): State<Handle>) -> Result<Json<Departure>, Refusal> {
-    cluster(&agent)?;
+pub(crate) async fn leave(agent: &Handle) -> Result<Departure, Refusal> {
+    cluster(agent)?;
     if agent.membership.is_some() {
         let text = "managers keep this node: have it leave by `netctl cluster leave`";
         return Err(Refusal::Unusable(text.to_owned()));
     }
     // Continues if the client disconnects: a partial leave would leave the node without any work.
-    let leaving = tokio::spawn(async move { depart(&agent).await });
+    let node = agent.clone();
+    let leaving = tokio::spawn(async move { depart(&node).await });
     let left = leaving.await;
     left.map_err(|error| Refusal::Failed(error.to_string()))?
-        .map(Json)
 }
 
 async fn depart(agent: &Handle) -> Result<Departure, Refusal> {

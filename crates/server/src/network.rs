@@ -2,8 +2,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::{Network, NetworkDetail, NetworkSettings};
-use axum::Json;
-use axum::extract::{Path, State};
 use dataplane::{EncryptedTraffic, NetId};
 use model::NetworkName;
 
@@ -13,43 +11,41 @@ use super::managed;
 use super::refusal::Refusal;
 use super::snapshot::{INGRESS, Snapshot, values};
 use crate::Handle;
+use crate::this_node::manager;
 use node::agent::Applied;
 use node::containers::{Container, StoredNetwork, is_local};
 
-pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Network>>, Refusal> {
-    let mut all = match managed::manager(&agent) {
+pub(crate) async fn list(agent: &Handle) -> Result<Vec<Network>, Refusal> {
+    let mut all = match manager(agent) {
         Ok(manager) => {
-            let mut all = managed::network::list(manager).await?.0;
-            all.iter_mut().for_each(|it| add_mtu(it, &agent));
+            let mut all = managed::network::list(manager).await?;
+            all.iter_mut().for_each(|it| add_mtu(it, agent));
             all
         }
-        Err(_) => shared(&agent)?.into_iter().map(|it| it.network).collect(),
+        Err(_) => shared(agent)?.into_iter().map(|it| it.network).collect(),
     };
-    all.extend(local(&agent).into_iter().map(|it| it.network));
-    Ok(Json(all))
+    all.extend(local(agent).into_iter().map(|it| it.network));
+    Ok(all)
 }
 
-pub(super) async fn show(
-    State(agent): State<Handle>,
-    Path(name): Path<String>,
-) -> Result<Json<NetworkDetail>, Refusal> {
-    let own = local(&agent).into_iter().find(|it| it.network.name == name);
+pub(crate) async fn show(agent: &Handle, name: &str) -> Result<NetworkDetail, Refusal> {
+    let own = local(agent).into_iter().find(|it| it.network.name == name);
     if let Some(own) = own {
-        return Ok(Json(own));
+        return Ok(own);
     }
-    if let Ok(manager) = managed::manager(&agent) {
-        let mut shown = managed::network::show(manager, &name).await?;
-        add_mtu(&mut shown.network, &agent);
-        add_encryption(&mut shown, &agent);
+    if let Ok(manager) = manager(agent) {
+        let mut shown = managed::network::show(manager, name).await?;
+        add_mtu(&mut shown.network, agent);
+        add_encryption(&mut shown, agent);
         return Ok(shown);
     }
-    let all = shared(&agent)?;
-    let mut shown = find(all.clone(), &name).or_else(|refusal| {
-        let by_cluster = find(all.into_iter().map(ByCluster).collect(), &name);
+    let all = shared(agent)?;
+    let mut shown = find(all.clone(), name).or_else(|refusal| {
+        let by_cluster = find(all.into_iter().map(ByCluster).collect(), name);
         by_cluster.map(|it| it.0).map_err(|_| refusal)
     })?;
-    add_encryption(&mut shown, &agent);
-    Ok(Json(shown))
+    add_encryption(&mut shown, agent);
+    Ok(shown)
 }
 
 /// Adds what this node does for the encryption of a network.

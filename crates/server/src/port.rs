@@ -1,8 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Port, PortMode};
-use axum::Json;
-use axum::extract::State;
 use model::{
     FrontendKind, Protocol, PublishMode, Published, Scope, Service, ServiceName, Topology,
 };
@@ -12,8 +10,8 @@ use super::snapshot::{Snapshot, wire_protocol};
 use crate::Handle;
 use node::agent::{Flow, FlowState};
 
-pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Port>>, Refusal> {
-    let snapshot = Snapshot::of(&agent)?;
+pub(crate) async fn list(agent: &Handle) -> Result<Vec<Port>, Refusal> {
+    let snapshot = Snapshot::of(agent)?;
     let topology = &snapshot.topology;
     let flows = agent.live.flows().await.ok();
     let active = flows.map(|flows| active(topology, &flows));
@@ -58,7 +56,7 @@ pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Port>>,
         }
     }
     ports.sort_by_key(|port| (port.port, port.protocol));
-    Ok(Json(ports))
+    Ok(ports)
 }
 
 /// A port that is answered at some places only may be another service's elsewhere.

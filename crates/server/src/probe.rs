@@ -3,9 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api::{ProbeAnswer, ProbeSent, ProbeWait, Sighting, SightingKind, TraceQuestion, Watched};
-use axum::Json;
-use axum::extract::{Query, State};
+use api::{ProbeAnswer, ProbeSent, Sighting, SightingKind, TraceQuestion, Watched};
 use dataplane::probe::{Answer, Dial, DialError, DialResult, PacketRole, ProbeFilter};
 use dataplane::trace::Packet;
 
@@ -21,8 +19,7 @@ const MARGIN: Duration = Duration::from_secs(3);
 /// The longest wait for an answer.
 const LONGEST: Duration = Duration::from_secs(30);
 
-fn time(wait: ProbeWait) -> Result<Duration, Refusal> {
-    let time = Duration::from_millis(wait.milliseconds);
+fn checked(time: Duration) -> Result<Duration, Refusal> {
     if time.is_zero() || time > LONGEST {
         let most = LONGEST.as_secs();
         let text = format!("a probe is waited for at least a millisecond, at most {most} seconds");
@@ -31,13 +28,13 @@ fn time(wait: ProbeWait) -> Result<Duration, Refusal> {
     Ok(time)
 }
 
-pub(super) async fn watch(
-    State(agent): State<Handle>,
-    Query(question): Query<TraceQuestion>,
-    Query(wait): Query<ProbeWait>,
-) -> Result<Json<Watched>, Refusal> {
-    let snapshot = Snapshot::of(&agent)?;
-    let ends = ends(&snapshot, &question)?;
+pub(crate) async fn watch(
+    agent: &Handle,
+    question: &TraceQuestion,
+    timeout: Duration,
+) -> Result<Watched, Refusal> {
+    let snapshot = Snapshot::of(agent)?;
+    let ends = ends(&snapshot, question)?;
     let client = ProbeFilter {
         protocol: ends.protocol,
         addresses: ends.own,
@@ -45,24 +42,24 @@ pub(super) async fn watch(
         dialled: ends.target,
     };
     let node = snapshot.state.node.to_string();
-    if !agent.live.watch(client, time(wait)? + MARGIN).await? {
+    if !agent.live.watch(client, checked(timeout)? + MARGIN).await? {
         return Err(Refusal::Busy(format!(
             "node {node} watches another probe: try again in a few seconds"
         )));
     }
-    Ok(Json(Watched {
+    Ok(Watched {
         node,
         source: ends.node.to_string(),
-    }))
+    })
 }
 
-pub(super) async fn send(
-    State(agent): State<Handle>,
-    Query(question): Query<TraceQuestion>,
-    Query(wait): Query<ProbeWait>,
-) -> Result<Json<ProbeSent>, Refusal> {
-    let snapshot = Snapshot::of(&agent)?;
-    let ends = ends(&snapshot, &question)?;
+pub(crate) async fn send(
+    agent: &Handle,
+    question: &TraceQuestion,
+    timeout: Duration,
+) -> Result<ProbeSent, Refusal> {
+    let snapshot = Snapshot::of(agent)?;
+    let ends = ends(&snapshot, question)?;
     if ends.node != snapshot.state.node {
         return Err(Refusal::Unusable(format!(
             "{} is on node {}, not on {}",
@@ -75,14 +72,14 @@ pub(super) async fn send(
         source: ends.own.map(|[own, _]| own),
         port: ends.port,
         destination: ends.target,
-        timeout: time(wait)?,
+        timeout: checked(timeout)?,
     };
     let sending = tokio::task::spawn_blocking(move || dataplane::probe::send(&dial));
     let sent = sending
         .await
         .map_err(|error| Refusal::Failed(format!("send a probe: {error}")))?
         .map_err(unsent)?;
-    Ok(Json(wire_probe(&ends, &sent)))
+    Ok(wire_probe(&ends, &sent))
 }
 
 fn unsent(error: DialError) -> Refusal {
@@ -125,13 +122,13 @@ fn wire_probe(ends: &Ends, sent: &DialResult) -> ProbeSent {
     }
 }
 
-pub(super) async fn collect(State(agent): State<Handle>) -> Result<Json<Vec<Sighting>>, Refusal> {
-    let snapshot = Snapshot::of(&agent)?;
+pub(crate) async fn collect(agent: &Handle) -> Result<Vec<Sighting>, Refusal> {
+    let snapshot = Snapshot::of(agent)?;
     let formatter = PathFormatter::new(&snapshot);
     let node = snapshot.state.node.to_string();
     let seen = agent.live.sightings().await?;
     let convert = |seen: &dataplane::probe::TraceEvent| wire_event(&formatter, node.clone(), seen);
-    Ok(Json(seen.iter().map(convert).collect()))
+    Ok(seen.iter().map(convert).collect())
 }
 
 fn wire_event(

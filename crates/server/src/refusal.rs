@@ -1,9 +1,7 @@
 //! Why a request has no answer. The words are Docker's where Docker has any.
 
-use api::{ErrorBody, path};
-use axum::Json;
-use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use api::{ClientError, Reason};
+use axum::http::StatusCode;
 use control::FindError;
 use control::command::{CommandError, CommandErrorKind};
 use raft::{NotDone, Unavailable};
@@ -96,18 +94,15 @@ pub(super) enum Refusal {
     /// Something else needs the object.
     #[error("{0}")]
     InUse(String),
-    /// The API has no such path.
-    #[error("page not found")]
-    NoPage,
     /// The path is asked by another method.
     #[error("method not allowed: only {0} is")]
-    NoMethod(&'static str),
+    NoMethod(String),
 }
 
 impl Refusal {
     pub(super) const fn status(&self) -> StatusCode {
         match self {
-            Self::NotFound { .. } | Self::NoPage => StatusCode::NOT_FOUND,
+            Self::NotFound { .. } => StatusCode::NOT_FOUND,
             Self::InUse(_) => StatusCode::CONFLICT,
             Self::Ambiguous { .. } | Self::Unusable(_) => StatusCode::BAD_REQUEST,
             Self::NoTopology(_) | Self::Unanswered(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -235,70 +230,23 @@ impl From<Unavailable> for Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
-    fn into_response(self) -> Response {
-        let message = self.to_string();
-        (self.status(), Json(ErrorBody { message })).into_response()
+impl From<Refusal> for ClientError {
+    fn from(refusal: Refusal) -> Self {
+        let is_outdated = matches!(&refusal, Refusal::NotDone(NotDone::Refused(error))
+            if matches!(error.kind(), CommandErrorKind::OutOfSequence));
+        let reason = if is_outdated {
+            Reason::OutOfSequence
+        } else if matches!(refusal, Refusal::NoCluster) {
+            Reason::NoCluster
+        } else if matches!(refusal, Refusal::NoManager) {
+            Reason::NoManager
+        } else {
+            Reason::Other
+        };
+        Self::Refused {
+            status: refusal.status().as_u16(),
+            reason,
+            message: refusal.to_string(),
+        }
     }
-}
-
-pub(super) async fn no_page() -> Refusal {
-    Refusal::NoPage
-}
-
-pub(super) async fn no_method(uri: Uri) -> Refusal {
-    let posted = [
-        path::IMAGE_IMPORT,
-        path::IMAGE_PRUNE,
-        path::REGISTRY_LOGIN,
-        path::PROBE_WATCH,
-        path::PROBE_SEND,
-        path::PROBE_COLLECT,
-        path::KEYS_ROTATE,
-        path::LEAVE,
-        path::CLUSTER_INIT,
-        path::CLUSTER_JOIN,
-        path::CLUSTER_LEAVE,
-        path::CLUSTER_FORCE_LEAVE,
-        path::ATTACHMENTS,
-        path::CLUSTER_RESTORE,
-        path::CLUSTER_UNLOCK,
-        path::ROTATE_UNLOCK_KEY,
-        path::ROTATE_WORKER,
-        path::ROTATE_MANAGER,
-    ];
-    let asked = uri.path();
-    let orders = [
-        path::DRAIN,
-        path::READY,
-        path::UPDATE,
-        path::SCALE,
-        path::ROLLBACK,
-        path::REMOVE,
-        path::FORCE_REMOVE,
-        path::TAG,
-        path::START,
-        path::STOP,
-        path::SIGNAL,
-        path::ATTACH,
-        path::EXEC,
-        path::PAUSE,
-        path::RESUME,
-    ];
-    let both = [
-        path::NETWORKS,
-        path::SERVICES,
-        path::SECRETS,
-        path::CONFIGS,
-        path::IMAGES,
-        path::IMAGE_ARCHIVE,
-        path::CONTAINERS,
-    ];
-    Refusal::NoMethod(if both.contains(&asked) {
-        "GET or POST"
-    } else if posted.contains(&asked) || orders.iter().any(|order| asked.ends_with(order)) {
-        "POST"
-    } else {
-        "GET"
-    })
 }

@@ -5,13 +5,14 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use axum::Router;
 use tokio::net::UnixListener;
 use tokio::runtime;
 
-use super::{direct, router};
-use crate::Handle;
+use crate::ThisNode;
+use crate::routes::router;
 use clients::{Clients, Landmark};
 use dispatch::Dispatch;
 pub(super) use thread::run_on;
@@ -125,11 +126,11 @@ impl Server {
     }
 
     /// Answers until `shutdown` is ready, then finishes what is under way and removes the socket.
-    pub async fn serve(self, agent: Handle, shutdown: impl Future<Output = ()> + Send + 'static) {
-        // Docker's requests become requests to netd's own API.
-        let docker = docker::Routes::new(direct::client(&self.file.path, agent.clone()));
+    pub async fn serve(self, node: ThisNode, shutdown: impl Future<Output = ()> + Send + 'static) {
+        // Docker's requests become calls of netd's own API.
+        let docker = docker::Routes::new(Arc::new(node.clone()));
         // With a state, axum prepares all routes now instead of for each request.
-        let routes = router(agent).fallback_service(docker.clone());
+        let routes = router(&node).fallback_service(docker.clone());
         self.run(routes.with_state(()), Some(docker), shutdown)
             .await;
     }
@@ -262,7 +263,7 @@ mod tests {
         // The handler blocks the only thread of this runtime until the ping is answered.
         let path = socket.clone();
         let routes = Router::new().fallback(async move || ask(&path, "/_ping"));
-        let short = docker::Routes::new(api::Client::new(dir.path().join("none")));
+        let short = docker::Routes::new(Arc::new(api::Client::new(dir.path().join("none"))));
         let server = Server::bind(&socket).unwrap();
         tokio::spawn(server.serve_docker(routes, Some(short)));
         let answer = tokio::task::spawn_blocking(move || ask(&socket, "/services"));

@@ -2,17 +2,16 @@ use api::{
     Audit, Counts, NodeState, Problem, Program, Repair, Status, Topology, TopologyError, Underlay,
     Vtep,
 };
-use axum::Json;
-use axum::extract::State;
 
 use super::encryption;
-use crate::Handle;
-use crate::readings::{Kernel, Readings};
+use crate::readings::Kernel;
+use crate::refusal::Refusal;
+use crate::{Handle, ThisNode};
 use node::agent::{self, Attached, Unanswered};
 
 /// Always returns a status: values that the kernel does not provide are omitted, and listed.
-pub(super) async fn show(State(agent): State<Handle>, readings: Readings) -> Json<Status> {
-    let kernel = readings.latest().await;
+pub(crate) async fn show(agent: &ThisNode) -> Result<Status, Refusal> {
+    let kernel = agent.readings.latest().await;
     let state = agent.state.borrow().clone();
     let (kernel, silence) = match kernel {
         Ok(kernel) => (kernel, None),
@@ -23,10 +22,10 @@ pub(super) async fn show(State(agent): State<Handle>, readings: Readings) -> Jso
         None => Some("nothing is in force yet".to_owned()),
     };
     let ready = state.is_ready() && silence.is_none();
-    Json(Status {
+    Ok(Status {
         node: state.node.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        mode: mode(&agent).to_owned(),
+        mode: mode(agent).to_owned(),
         state: if ready {
             NodeState::Ready
         } else {
@@ -42,13 +41,13 @@ pub(super) async fn show(State(agent): State<Handle>, readings: Readings) -> Jso
         carrier: kind(device.as_ref()),
         carrier_reason: device,
         vteps: vteps(&state),
-        encryption: encryption::encryption(&agent),
+        encryption: encryption::encryption(agent),
         programs: programs(&kernel.attached),
         topology: topology(&state.load),
         problems: problems(&state, silence)
             .into_iter()
             .chain(rejections(&state))
-            .chain(membership(&agent))
+            .chain(membership(agent))
             .collect(),
         audit: audit(&state.audit),
         counts: counts(&state, &kernel),

@@ -2,6 +2,7 @@
 
 mod managed;
 mod node;
+mod routes;
 mod status;
 
 use std::collections::BTreeSet;
@@ -9,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{BackendState, ClientError, FlowState, NodeState};
+use api::{BackendState, ClientError, FlowState, NodeApi as _, NodeState};
 
 use node::{Kernel, Node, ip};
 

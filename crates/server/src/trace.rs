@@ -1,8 +1,6 @@
 use std::net::{IpAddr, SocketAddr};
 
 use api::{Hop, Next, Step, Trace, TraceQuestion, TraceVerdict};
-use axum::Json;
-use axum::extract::{Query, State};
 use dataplane::NetId;
 use dataplane::trace::{Outcome, Packet, PacketPath};
 
@@ -15,27 +13,27 @@ use node::agent::TraceOrigin;
 
 pub(super) mod start;
 
-pub(super) async fn show(
-    State(agent): State<Handle>,
-    Query(question): Query<TraceQuestion>,
-) -> Result<Json<Trace>, Refusal> {
-    let snapshot = Snapshot::of(&agent)?;
+pub(crate) async fn show(agent: &Handle, question: &TraceQuestion) -> Result<Trace, Refusal> {
+    let snapshot = Snapshot::of(agent)?;
     let start = if question.from.is_empty() {
-        first(&snapshot, &question)?
+        first(&snapshot, question)?
     } else {
-        arriving(&question)?
+        arriving(question)?
     };
     let name = format!("{} -> {}", question.source, question.destination);
     let (place, packet) = match start {
         Start::Here(place, packet) => (place, packet),
         Start::Elsewhere(node) => {
-            return Ok(Json(Trace {
+            return Ok(Trace {
                 id: name.clone(),
                 name,
                 hops: Vec::new(),
-                next: Some(Next { node, question }),
+                next: Some(Next {
+                    node,
+                    question: question.clone(),
+                }),
                 probe: None,
-            }));
+            });
         }
     };
     let path = agent.live.trace(place, packet).await?;
@@ -43,13 +41,13 @@ pub(super) async fn show(
     let mut hops = vec![formatter.hop(&path, packet)];
     let next = formatter.next(&path);
     hops.extend(next.as_ref().map(|next| formatter.guess(&path, next)));
-    Ok(Json(Trace {
+    Ok(Trace {
         id: shown(&packet),
         name,
         hops,
         next,
         probe: None,
-    }))
+    })
 }
 
 /// A packet that another node has sent on.

@@ -2,8 +2,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use api::{Backend, PublishedPort, Vip, VipPort};
-use axum::Json;
-use axum::extract::{Path, State};
 use model::{BackendId, FrontendKind, Service, ServiceName, Topology};
 
 use super::lookup::{Named, find};
@@ -17,15 +15,8 @@ use node::agent::BackendLoad;
 /// Connections of the backends; `None` when the kernel could not be asked.
 type Loads = Option<BTreeMap<u32, BackendLoad>>;
 
-pub(super) async fn list(State(agent): State<Handle>) -> Result<Json<Vec<Vip>>, Refusal> {
-    vips(&agent).await.map(Json)
-}
-
-pub(super) async fn show(
-    State(agent): State<Handle>,
-    Path(name): Path<String>,
-) -> Result<Json<Vip>, Refusal> {
-    find(vips(&agent).await?, &name).map(Json)
+pub(crate) async fn show(agent: &Handle, name: &str) -> Result<Vip, Refusal> {
+    find(vips(agent).await?, name)
 }
 
 impl Named for Vip {
@@ -40,7 +31,7 @@ impl Named for Vip {
     }
 }
 
-async fn vips(agent: &Handle) -> Result<Vec<Vip>, Refusal> {
+pub(crate) async fn vips(agent: &Handle) -> Result<Vec<Vip>, Refusal> {
     let snapshot = Snapshot::of(agent)?;
     let loads = agent.live.loads().await.ok();
     let services = snapshot.topology.services.iter();

@@ -2,65 +2,49 @@
 
 use std::path::PathBuf;
 
-use api::{DiskSize, VolumeSpec, path};
-use axum::body::Bytes;
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use api::{DiskSize, VolumeSpec};
 use runtime::{Volume, VolumeSettings, size_bytes};
 
-use super::managed::read;
 use super::refusal::Refusal;
 use crate::Handle;
 use node::images::blocking;
 
-type Answer<T> = Result<Json<T>, Refusal>;
-
-pub(super) fn router() -> Router<Handle> {
-    let of = |order: &str| format!("{}/{{name}}{order}", path::VOLUMES);
-    Router::new()
-        .route(path::VOLUMES, get(list).post(create))
-        .route(&of(""), get(show))
-        .route(&of(path::SIZE), get(size))
-        .route(&of(path::REMOVE), post(remove))
-}
-
-async fn list(State(agent): State<Handle>) -> Answer<Vec<api::Volume>> {
+pub(crate) async fn list(agent: &Handle) -> Result<Vec<api::Volume>, Refusal> {
     let all = agent.containers.volumes().await?;
-    Ok(Json(all.into_iter().map(describe).collect()))
+    Ok(all.into_iter().map(describe).collect())
 }
 
-async fn show(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<api::Volume> {
-    Ok(Json(describe(agent.containers.volume(name).await?)))
+pub(crate) async fn show(agent: &Handle, name: &str) -> Result<api::Volume, Refusal> {
+    Ok(describe(agent.containers.volume(name.to_owned()).await?))
 }
 
-async fn size(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<DiskSize> {
-    let volume = describe(agent.containers.volume(name).await?);
+pub(crate) async fn size(agent: &Handle, name: &str) -> Result<DiskSize, Refusal> {
+    let volume = describe(agent.containers.volume(name.to_owned()).await?);
     if !volume.options.is_empty() {
         let text = format!("volume {} is a mount, which is not measured", volume.name);
         return Err(Refusal::Unusable(text));
     }
     let bytes = blocking(move || Ok(size_bytes(volume.mountpoint.as_ref()))).await?;
-    Ok(Json(DiskSize { bytes }))
+    Ok(DiskSize { bytes })
 }
 
-async fn create(State(agent): State<Handle>, body: Bytes) -> Answer<api::Volume> {
+pub(crate) async fn create(agent: &Handle, spec: &VolumeSpec) -> Result<api::Volume, Refusal> {
     let VolumeSpec {
         name,
         options,
         labels,
-    } = read(&body)?;
+    } = spec.clone();
     let settings = VolumeSettings { options, labels };
     let created = agent.containers.create_volume(name, settings).await?;
     let created = describe(created);
-    emit(&agent, "create", &created.name);
-    Ok(Json(created))
+    emit(agent, "create", &created.name);
+    Ok(created)
 }
 
-async fn remove(State(agent): State<Handle>, Path(name): Path<String>) -> Answer<api::Volume> {
-    let removed = agent.containers.remove_volume(name).await?;
-    emit(&agent, "destroy", &removed.name);
-    Ok(Json(describe((removed, Vec::new()))))
+pub(crate) async fn remove(agent: &Handle, name: &str) -> Result<api::Volume, Refusal> {
+    let removed = agent.containers.remove_volume(name.to_owned()).await?;
+    emit(agent, "destroy", &removed.name);
+    Ok(describe((removed, Vec::new())))
 }
 
 /// Notes what has happened to a volume.

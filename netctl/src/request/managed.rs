@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::cluster::{
     Attaching, Labels, LogQuery, NetworkChange, NetworkSpec, Role, ServiceSpec, SubnetSpec,
 };
-use api::{Connecting, path};
+use api::{Connecting, DataKind, Resource};
 
 use super::{List, Named, Question, named};
 use crate::args::managed::{
@@ -41,8 +41,8 @@ pub(crate) enum Mutation {
     },
     /// Make a secret or config of a file.
     CreateData {
-        /// The path of all of its kind.
-        collection: &'static str,
+        /// Which of the two.
+        collection: DataKind,
         /// Its name.
         name: String,
         /// Notes about it.
@@ -76,7 +76,7 @@ pub(crate) enum Mutation {
         wait: Wait,
     },
     /// Remove objects of the kind that has this path.
-    Remove(&'static str, Vec<String>),
+    Remove(Resource, Vec<String>),
     /// Remove nodes that may come back.
     ForceRemoveNodes(Vec<String>),
 }
@@ -143,9 +143,9 @@ pub(super) fn networks(verb: NetworkVerb) -> Result<Question, TemplateError> {
             name,
         })),
         NetworkVerb::Detach(of) => {
-            Question::Mutation(Mutation::Remove(path::ATTACHMENTS, of.names))
+            Question::Mutation(Mutation::Remove(Resource::Attachment, of.names))
         }
-        NetworkVerb::Rm(of) => Question::Mutation(Mutation::Remove(path::NETWORKS, of.names)),
+        NetworkVerb::Rm(of) => Question::Mutation(Mutation::Remove(Resource::Network, of.names)),
     })
 }
 
@@ -161,7 +161,7 @@ pub(super) fn nodes(verb: NodeVerb) -> Result<Question, TemplateError> {
         NodeVerb::Update(change) => Mutation::UpdateNodes(change),
         NodeVerb::Promote(of) => Mutation::UpdateNodes(role(of.names, Role::Manager)),
         NodeVerb::Demote(of) => Mutation::UpdateNodes(role(of.names, Role::Worker)),
-        NodeVerb::Rm { of, force: false } => Mutation::Remove(path::NODES, of.names),
+        NodeVerb::Rm { of, force: false } => Mutation::Remove(Resource::Node, of.names),
         NodeVerb::Rm { of, force: true } => Mutation::ForceRemoveNodes(of.names),
     }))
 }
@@ -233,21 +233,21 @@ pub(super) fn services(verb: ServiceVerb) -> Result<Question, TemplateError> {
             name,
             wait: detach.into(),
         },
-        ServiceVerb::Rm(of) => Mutation::Remove(path::SERVICES, of.names),
+        ServiceVerb::Rm(of) => Mutation::Remove(Resource::Service, of.names),
     }))
 }
 
 pub(super) fn secrets(verb: DataVerb) -> Result<Question, TemplateError> {
-    data(verb, path::SECRETS, (Named::Secret, || List::Secrets))
+    data(verb, DataKind::Secret, (Named::Secret, || List::Secrets))
 }
 
 pub(super) fn configs(verb: DataVerb) -> Result<Question, TemplateError> {
-    data(verb, path::CONFIGS, (Named::Config, || List::Configs))
+    data(verb, DataKind::Config, (Named::Config, || List::Configs))
 }
 
 fn data(
     verb: DataVerb,
-    collection: &'static str,
+    collection: DataKind,
     (kind, list): (Named, fn() -> List),
 ) -> Result<Question, TemplateError> {
     Ok(Question::Mutation(match verb {
@@ -264,7 +264,7 @@ fn data(
             file,
             template,
         },
-        DataVerb::Rm(of) => Mutation::Remove(collection, of.names),
+        DataVerb::Rm(of) => Mutation::Remove(Resource::Data(collection), of.names),
     }))
 }
 

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use api::Client;
+use api::{Client, NodeApi as _};
 
 use crate::failure::Failure;
 use crate::noun::{endpoint, key, member};

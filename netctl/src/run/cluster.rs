@@ -5,11 +5,11 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use api::Client;
 use api::cluster::{
     Backup, Change, ClusterSpec, Contents, JoinTokens, Membership, Reference, Restoring, Role,
     Succession, UnlockKey,
 };
+use api::{Client, NodeApi as _};
 
 use super::mutation::{TRIES, read, say};
 use super::progress;
@@ -46,10 +46,7 @@ pub(super) async fn execute(
             let role = client.membership().await?.role.as_str();
             vec![format!("This node has joined the cluster as a {role}.")]
         }
-        ClusterRequest::Leave(force) => {
-            client.leave_cluster(force).await?;
-            vec!["This node has left the cluster.".to_owned()]
-        }
+        ClusterRequest::Leave(force) => leave(client, force).await?,
         ClusterRequest::Inspect(format) => {
             let membership = client.membership().await?;
             return Ok(single(&membership, &format, cluster::describe, out)?);
@@ -118,6 +115,15 @@ pub(super) async fn execute(
         }
     };
     say(&lines, out)
+}
+
+async fn leave(client: &Client, force: bool) -> Result<Vec<String>, Failure> {
+    if force {
+        client.force_leave_cluster().await?;
+    } else {
+        client.leave_cluster().await?;
+    }
+    Ok(vec!["This node has left the cluster.".to_owned()])
 }
 
 /// Managers change the cluster, too, and each change makes another version.

@@ -3,7 +3,9 @@
 use std::io::{self, IsTerminal as _, Write};
 use std::time::Duration;
 
-use api::{Client, ClientError, Container, ContainerSpec, ImagePull, RestartPolicy, Stop};
+use api::{
+    Client, ClientError, Container, ContainerSpec, ImagePull, NodeApi as _, RestartPolicy, Stop,
+};
 
 use tokio::time::{Instant, sleep};
 
@@ -67,11 +69,11 @@ pub(super) async fn execute(
             each(&names.names, kill).await?.report(out)
         }
         ContainerVerb::Pause(it) => {
-            let pause = async |name: &str| named(name, client.pause_container(name, true).await);
+            let pause = async |name: &str| named(name, client.pause_container(name).await);
             each(&it.names, pause).await?.report(out)
         }
         ContainerVerb::Unpause(it) => {
-            let resume = async |name: &str| named(name, client.pause_container(name, false).await);
+            let resume = async |name: &str| named(name, client.resume_container(name).await);
             each(&it.names, resume).await?.report(out)
         }
         ContainerVerb::Cp { from, to } => copy::copy(client, &from, &to, out).await,
@@ -125,7 +127,8 @@ async fn alter(client: &Client, verb: AlterVerb, out: &mut impl Write) -> Result
         AlterVerb::Export(it) => {
             let name = it.name;
             image::write_archive(it.output, out, async |mut to| {
-                client.export_container(&name, &mut to).await
+                let archive = client.export_container(&name).await?;
+                client.write_archive(archive, &mut to).await
             })
             .await
         }
@@ -142,10 +145,10 @@ async fn alter(client: &Client, verb: AlterVerb, out: &mut impl Write) -> Result
             let update = async |name: &str| {
                 let container = client.container(name).await?;
                 if let Some(limits) = it.limits(container.spec.task.resources) {
-                    client.limit_container(name, limits).await?;
+                    client.limit_container(name, &limits).await?;
                 }
-                if let Some(policy) = it.restart {
-                    client.set_restart_policy(name, policy).await?;
+                if let Some((policy, max)) = it.restart {
+                    client.set_restart_policy(name, policy, max).await?;
                 }
                 Ok(name.to_owned())
             };

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, PipeReader, PipeWriter, Write};
 use std::path::{Component, Path, PathBuf};
 
-use api::{Client, ClientError};
+use api::{Client, ClientError, NodeApi as _, read_archive};
 use tar::{Archive, Builder};
 use tokio::task::spawn_blocking;
 
@@ -45,13 +45,16 @@ pub(super) async fn copy(
 ) -> Result<(), Failure> {
     match (Place::read(from), Place::read(to)) {
         (Place::Container(name, path), Place::Stream) => {
-            Ok(client.read_files(name, path, out).await?)
+            let archive = client.read_files(name, path).await?;
+            Ok(client.write_archive(archive, out).await?)
         }
         (Place::Container(name, path), Place::Here(target)) => {
             fetch(client, (name, path), target).await
         }
         (Place::Stream, Place::Container(name, path)) => {
-            client.write_files(name, path, io::stdin()).await?;
+            client
+                .write_files(name, path, read_archive(io::stdin()))
+                .await?;
             Ok(())
         }
         (Place::Here(source), Place::Container(name, path)) => {
@@ -85,7 +88,10 @@ async fn fetch(client: &Client, (name, path): (&str, &str), target: &Path) -> Re
         let directory = directory.clone();
         move || extract(reader, &directory, (new.as_deref(), is_root))
     });
-    let read = client.read_files(name, path, &mut writer).await;
+    let read = match client.read_files(name, path).await {
+        Ok(archive) => client.write_archive(archive, &mut writer).await,
+        Err(error) => Err(error),
+    };
     drop(writer);
     let extracted = extracting.await.map_err(io::Error::other);
     let failed = |source| Failure::File {
@@ -196,7 +202,9 @@ async fn send(client: &Client, source: &Path, (name, path): (&str, &str)) -> Res
         let source = source.to_owned();
         move || pack(&source, &new, writer)
     });
-    let sent = client.write_files(name, &directory, reader).await;
+    let sent = client
+        .write_files(name, &directory, read_archive(reader))
+        .await;
     let packed = packing.await.map_err(io::Error::other).and_then(|it| it);
     match packed {
         // The node has refused the archive, and says why.

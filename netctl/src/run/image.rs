@@ -4,7 +4,9 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::PathBuf;
 
-use api::{Client, ClientError, Image, ImagePull, PullEvent, PullEvents};
+use api::{
+    Client, ClientError, Feed, Image, ImagePull, ImageTag, NodeApi as _, PullEvent, read_archive,
+};
 
 use super::mutation::{read, say};
 use super::{each, login};
@@ -32,7 +34,9 @@ pub(super) async fn execute(
             say(&[image.digest], out)
         }
         ImageVerb::Load { file, input } => {
-            let images = client.load_images(archive(file.or(input))?).await?;
+            let images = client
+                .load_images(read_archive(archive(file.or(input))?))
+                .await?;
             let names: Vec<_> = images.into_iter().flat_map(|it| it.names).collect();
             say(&names, out)
         }
@@ -41,19 +45,21 @@ pub(super) async fn execute(
             name,
             changes,
         } => {
-            let archive = archive(Some(file))?;
-            let imported = client.import_image(name.as_deref(), &changes, archive);
+            let archive = read_archive(archive(Some(file))?);
+            let imported = client.import_image(name, &changes, archive);
             say(&imported.await?.names, out)
         }
         ImageVerb::Save { output, images } => {
             write_archive(output, out, async |mut to| {
-                client.save_images(&images, &mut to).await
+                let archive = client.save_images(&images).await?;
+                client.write_archive(archive, &mut to).await
             })
             .await
         }
         ImageVerb::Tag { image, name } => {
-            client.tag_image(&image, &name).await?;
-            say(&[name], out)
+            let tag = ImageTag { name };
+            client.tag_image(&image, &tag).await?;
+            say(&[tag.name], out)
         }
         ImageVerb::Rm { images, force } => {
             let remove = async |name: &str| {
@@ -142,7 +148,7 @@ pub(super) async fn pull_image(client: &Client, pull: &ImagePull) -> Result<Imag
 }
 
 /// Shows the progress of a transfer on a terminal.
-async fn follow(mut events: PullEvents, name: &str) -> Result<Image, Failure> {
+async fn follow(mut events: Feed<PullEvent>, name: &str) -> Result<Image, Failure> {
     let mut blobs = std::collections::BTreeMap::new();
     let mut stderr = io::stderr();
     let is_terminal = stderr.is_terminal();

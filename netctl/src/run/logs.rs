@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
-use api::Client;
 use api::cluster::{LogEvent, LogQuery};
+use api::{Client, NodeApi as _};
 
 use crate::failure::Failure;
 use crate::noun::log;
@@ -19,9 +19,9 @@ pub(super) async fn show(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let (mut logs, is_service) = match of {
-        LogsOf::Service(name) => (client.service_logs(&name, query).await?, true),
-        LogsOf::Task(name) => (client.task_logs(&name, query).await?, false),
-        LogsOf::Container(name) => (client.container_logs(&name, query).await?, false),
+        LogsOf::Service(name) => (client.service_logs(&name, &query).await?, true),
+        LogsOf::Task(name) => (client.task_logs(&name, &query).await?, false),
+        LogsOf::Container(name) => (client.container_logs(&name, &query).await?, false),
     };
     let mut listing = Listing::new(&style.list);
     let mut is_complete = true;

@@ -5,9 +5,10 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use api::cluster::{
-    Attaching, Change, Contents, DataSpec, NodeSpec, Reference, RegistryLogin, ServiceSpec, Task,
+    Attaching, Change, Contents, DataSpec, NodeSpec, Reference, RegistryLogin, Scale, ServiceSpec,
+    Task,
 };
-use api::{Client, ClientError};
+use api::{Client, ClientError, NodeApi as _};
 
 use super::progress::Goal;
 use super::{Found, each, login, progress};
@@ -88,7 +89,7 @@ pub(super) async fn execute(
             let scale = async |name: &str| {
                 let wanted = scales.iter().rfind(|it| it.name == name);
                 let replicas = wanted.map_or(0, |it| it.value);
-                let scaled = client.scale(name, replicas).await;
+                let scaled = client.scale(name, &Scale { replicas }).await;
                 done(scaled, &format!("{name} scaled to {replicas}"))
             };
             each(&names, scale).await?.report(out)?;

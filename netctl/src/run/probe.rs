@@ -4,8 +4,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use api::{
-    Client, ClientError, Hop, Probe, ProbeAnswer, ProbeSent, Sighting, SightingKind, Trace,
-    TraceQuestion,
+    Client, ClientError, Hop, NodeApi as _, Probe, ProbeAnswer, ProbeSent, Sighting, SightingKind,
+    Trace, TraceQuestion,
 };
 
 use super::follow;

@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use api::cluster::{Authority, Mode, NetworkChange, RestartCondition, Rotation, Service, Task};
-use api::{Client, ClientError};
+use api::{Client, ClientError, NodeApi as _};
 use tokio::time::{self, Instant};
 
 use crate::failure::Failure;

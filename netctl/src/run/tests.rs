@@ -301,21 +301,21 @@ fn body(path: &str) -> Option<String> {
     never.reason = "no-port".to_owned();
     never.count = 0;
     Some(match path {
-        api::path::STATUS => json(&Status::example()),
-        api::path::NETWORKS => json(&[Network::example()]),
-        api::path::ENDPOINTS => json(&[Endpoint::example()]),
-        api::path::VIPS => json(&[Vip::example()]),
-        api::path::PORTS => json(&[Port::example()]),
-        api::path::FLOWS => json(&[Flow::example()]),
-        api::path::DOCTOR => json(&[Finding::example()]),
-        api::path::DROPS => json(&[DropCount::example(), never]),
-        api::path::NODES => json(&[Node::example()]),
-        tasks if tasks.split('?').next() == Some(api::path::TASKS) => json(&[Task {
+        "/netd/v1/status" => json(&Status::example()),
+        "/netd/v1/networks" => json(&[Network::example()]),
+        "/netd/v1/endpoints" => json(&[Endpoint::example()]),
+        "/netd/v1/vips" => json(&[Vip::example()]),
+        "/netd/v1/ports" => json(&[Port::example()]),
+        "/netd/v1/flows" => json(&[Flow::example()]),
+        "/netd/v1/doctor" => json(&[Finding::example()]),
+        "/netd/v1/drops" => json(&[DropCount::example(), never]),
+        "/netd/v1/nodes" => json(&[Node::example()]),
+        tasks if tasks.split('?').next() == Some("/netd/v1/tasks") => json(&[Task {
             service_id: Service::example().id,
             ..Task::example()
         }]),
-        api::path::SERVICES => json(&[Service::example()]),
-        api::path::SECRETS | api::path::CONFIGS => json(&[Data::example()]),
+        "/netd/v1/services" => json(&[Service::example()]),
+        "/netd/v1/secrets" | "/netd/v1/configs" => json(&[Data::example()]),
         "/netd/v1/nodes/n1" => json(&Node::example()),
         "/netd/v1/nodes/n2" => json(&Node {
             id: "another".to_owned(),
@@ -325,13 +325,13 @@ fn body(path: &str) -> Option<String> {
         "/netd/v1/networks/app" => json(&NetworkDetail::example()),
         "/netd/v1/endpoints/web-1" => json(&Endpoint::example()),
         "/netd/v1/vips/web" => json(&Vip::example()),
-        api::path::MEMBERS => json(&[Member::example()]),
-        api::path::CONVERGENCE => json(&[Convergence::example()]),
-        api::path::KEYS_ROTATE => json(&KeyRotation {
+        "/netd/v1/members" => json(&[Member::example()]),
+        "/netd/v1/convergence" => json(&[Convergence::example()]),
+        "/netd/v1/keys/rotate" => json(&KeyRotation {
             missing: Vec::new(),
             ..KeyRotation::example()
         }),
-        api::path::LEAVE => json(&Departure {
+        "/netd/v1/leave" => json(&Departure {
             missing: Vec::new(),
             ..Departure::example()
         }),
@@ -345,9 +345,9 @@ fn body(path: &str) -> Option<String> {
             ..Acknowledged::example()
         }),
         "/netd/v1/endpoints/slow/drain" => json(&Acknowledged::example()),
-        api::path::DNS_COUNTS => json(&DnsCounts::example()),
-        "/netd/v1/dns?name=web&type=A&from=probe" => json(&DnsAnswer::example()),
-        "/netd/v1/dns?name=nope&type=A&from=" => json(&DnsAnswer {
+        "/netd/v1/dns/counts" => json(&DnsCounts::example()),
+        "/netd/v1/dns?from=probe&name=web&type=A" => json(&DnsAnswer::example()),
+        "/netd/v1/dns?from=&name=nope&type=A" => json(&DnsAnswer {
             status: DnsStatus::NxDomain,
             records: Vec::new(),
             ..DnsAnswer::example()

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use api::Client;
+use api::{Client, NodeApi as _};
 
 use super::each;
 use super::mutation::say;

@@ -1,16 +1,17 @@
 //! Where Docker's clients are answered besides the socket of the local API.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use api::Client;
+use api::{Client, SharedApi};
 use axum::Router;
-use docker::{Routes, TlsServer, cluster_router, router};
+use docker::{Routes, TlsServer, router};
 
 use super::driver::succeed;
 use crate::config::{Config, DockerCluster};
 use node::other_nodes::OtherNodes;
-use server::Server;
+use server::{Server, Strategy, ThisNode, cluster_router};
 
 /// Sockets and ports, from before anything else starts.
 #[derive(Debug)]
@@ -19,7 +20,7 @@ pub(super) struct Listeners {
     node: Endpoints,
     /// For the whole cluster.
     cluster: Endpoints,
-    strategy: docker::Strategy,
+    strategy: Strategy,
 }
 
 #[derive(Debug)]
@@ -52,17 +53,18 @@ impl Listeners {
     }
 
     /// Answers, by the local API that `here` asks, until this process ends.
-    pub(super) fn serve(self, here: &Client, others: &OtherNodes) {
+    pub(super) fn serve(self, here: ThisNode, others: &OtherNodes) {
+        let here: SharedApi = Arc::new(here);
         let short = self.node.socket.as_ref().map(|_| Routes::new(here.clone()));
         self.node.serve(short, || router(here.clone()));
         self.cluster.serve(None, || {
             let others = others.clone();
-            let reach = move |node: &str| {
+            let reach = move |node: &str| -> SharedApi {
                 let (others, node) = (others.clone(), node.to_owned());
-                Client::with_dial(format!("node {node}"), move || {
+                Arc::new(Client::with_dial(format!("node {node}"), move || {
                     let (others, node) = (others.clone(), node.clone());
                     Box::pin(async move { others.connect(&node).await })
-                })
+                }))
             };
             cluster_router(here.clone(), reach, self.strategy)
         });

@@ -107,9 +107,10 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         containers,
         runtime: tokio::runtime::Handle::current(),
     });
-    docker.serve(&server::client(server.socket(), handle.clone()), &others);
+    let this_node = server::ThisNode::new(handle);
+    docker.serve(this_node.clone(), &others);
     // Whichever way the sender goes, serving is over.
-    let mut serving = tokio::spawn(server.serve(handle, async { drop(stopped.await) }));
+    let mut serving = tokio::spawn(server.serve(this_node, async { drop(stopped.await) }));
     supervisor::ready(&agent.states().borrow());
 
     let outcome = tokio::select! {

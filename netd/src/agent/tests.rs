@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::NodeApi as _;
 use clap::Parser as _;
 use tempfile::TempDir;
 

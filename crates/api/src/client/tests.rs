@@ -4,7 +4,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
 
-use crate::{DnsQuestion, DnsStatus, EndpointState};
+use crate::{DnsQuestion, DnsStatus, EndpointState, NodeApi as _};
 
 #[tokio::test]
 async fn a_missing_socket_is_named() {
@@ -115,7 +115,7 @@ async fn a_name_is_asked_for_as_it_is() {
     assert_eq!(told.status, DnsStatus::NxDomain);
     let request = request.await.unwrap();
     assert!(
-        request.starts_with("GET /netd/v1/dns?name=a%26b&type=&from= HTTP"),
+        request.starts_with("GET /netd/v1/dns?from=&name=a%26b&type= HTTP"),
         "{request}"
     );
 }

@@ -143,7 +143,7 @@ fn is_named(pattern: &Regex, name: &str) -> bool {
 }
 
 /// An entry of `docker ps` for a container whose node is down.
-pub(crate) fn unreachable(it: &Container) -> Value {
+pub fn unreachable(it: &Container) -> Value {
     let mut entry = summary(it, &Objects::default());
     entry["State"] = json!("dead");
     entry["Status"] = json!("Host Down");

@@ -38,7 +38,7 @@ const PAGE: &str = include_str!("../../../../docs/docker.md");
 
 #[tokio::test]
 async fn the_page_names_the_calls_that_are_not_answered() {
-    let routes = router(Client::new("/nowhere/netd.sock"));
+    let routes = router(Arc::new(api::Client::new("/nowhere/netd.sock")));
     let mut refused = Vec::new();
     for call in CALLS.lines() {
         let (method, path) = call.split_once(' ').unwrap();

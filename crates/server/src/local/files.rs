@@ -1,18 +1,13 @@
 //! Files of containers, as tar archives.
 
-use api::FileStat;
 use api::body::Channel;
 use api::cluster::Reference;
-use axum::Json;
-use axum::body::{Body, Bytes};
-use axum::extract::{Path, Query, State};
-use axum::response::Response;
+use api::{Archive, FileStat};
 use http_body_util::BodyExt as _;
+use hyper::body::Bytes;
 use runtime::FilesError;
-use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
-use super::Answer;
 use crate::Handle;
 use crate::refusal::Refusal;
 use node::containers::{ContainerError, OpenFiles};
@@ -22,13 +17,8 @@ const STEP: usize = 64 << 10;
 /// Parts that may wait for the client.
 const QUEUE: usize = 4;
 
-#[derive(Debug, Deserialize)]
-pub(super) struct Place {
-    path: String,
-}
-
-fn failed(place: &Place, container: &str) -> impl Fn(FilesError) -> Refusal {
-    let (path, container) = (place.path.clone(), container.to_owned());
+fn failed(path: &str, container: &str) -> impl Fn(FilesError) -> Refusal {
+    let (path, container) = (path.to_owned(), container.to_owned());
     move |error| {
         let path = path.clone();
         let container = container.clone();
@@ -41,42 +31,33 @@ fn failed(place: &Place, container: &str) -> impl Fn(FilesError) -> Refusal {
     }
 }
 
-pub(super) async fn stat(
-    State(agent): State<Handle>,
-    Path(name): Path<String>,
-    Query(place): Query<Place>,
-) -> Answer<FileStat> {
-    let container = agent.containers.lookup(&name)?;
+pub(crate) async fn stat(agent: &Handle, name: &str, path: &str) -> Result<FileStat, Refusal> {
+    let container = agent.containers.lookup(name)?;
     let open = container.files().await?;
-    let stat = open.files.stat(&place.path).await;
-    let stat = stat.map_err(failed(&place, container.name()))?;
-    Ok(Json(FileStat {
+    let stat = open.files.stat(path).await;
+    let stat = stat.map_err(failed(path, container.name()))?;
+    Ok(FileStat {
         name: stat.name.to_string_lossy().into_owned(),
         size: stat.size,
         mode: stat.mode,
         modified: stat.modified.into(),
         target: stat.target.to_string_lossy().into_owned(),
-    }))
+    })
 }
 
-pub(super) async fn read(
-    State(agent): State<Handle>,
-    Path(name): Path<String>,
-    Query(place): Query<Place>,
-) -> Result<Response, Refusal> {
-    let container = agent.containers.lookup(&name)?;
+pub(crate) async fn read(agent: &Handle, name: &str, path: &str) -> Result<Archive, Refusal> {
+    let container = agent.containers.lookup(name)?;
     let open = container.files().await?;
     // Report a missing path before the archive begins.
-    let stat = open.files.stat(&place.path).await;
-    stat.map_err(failed(&place, container.name()))?;
-    send(&place.path, container.name(), open)
+    let stat = open.files.stat(path).await;
+    stat.map_err(failed(path, container.name()))?;
+    send(path, container.name(), open)
 }
 
-/// Responds with an archive.
-pub(super) fn send(path: &str, container: &str, open: OpenFiles) -> Result<Response, Refusal> {
+/// Packs an archive.
+pub(super) fn send(path: &str, container: &str, open: OpenFiles) -> Result<Archive, Refusal> {
     let packing = open.files.pack(path);
-    let path = path.to_owned();
-    let mut packing = packing.map_err(failed(&Place { path }, container))?;
+    let mut packing = packing.map_err(failed(path, container))?;
     let (mut parts, body) = Channel::<Bytes, std::io::Error>::new(QUEUE);
     tokio::spawn(async move {
         // Files that are mounted stay until the archive is complete.
@@ -98,16 +79,16 @@ pub(super) fn send(path: &str, container: &str, open: OpenFiles) -> Result<Respo
             parts.abort(std::io::Error::other("the archive is not complete"));
         }
     });
-    Ok(Response::new(Body::new(body)))
+    Ok(body.boxed_unsync())
 }
 
-pub(super) async fn write(
-    State(agent): State<Handle>,
-    Path(name): Path<String>,
-    Query(place): Query<Place>,
-    mut body: Body,
-) -> Answer<Reference> {
-    let container = agent.containers.lookup(&name)?;
+pub(crate) async fn write(
+    agent: &Handle,
+    name: &str,
+    path: &str,
+    mut body: Archive,
+) -> Result<Reference, Refusal> {
+    let container = agent.containers.lookup(name)?;
     let open = container.files().await?;
     let (mut sender, archive) = duplex(STEP);
     let receive = async move {
@@ -121,10 +102,10 @@ pub(super) async fn write(
         }
         Ok(())
     };
-    let (received, written) = tokio::join!(receive, open.files.unpack(&place.path, archive));
+    let (received, written) = tokio::join!(receive, open.files.unpack(path, archive));
     written
         .and(received)
-        .map_err(failed(&place, container.name()))?;
+        .map_err(failed(path, container.name()))?;
     let id = container.id();
-    Ok(Json(Reference { id }))
+    Ok(Reference { id })
 }

@@ -6,11 +6,6 @@ use api::cluster::{
     Authority, Backup, Change, Cluster, ClusterSpec, Contents, Founding, JoinTokens, Joining,
     NodePlace, OldNode, Reference, Restoring, Rotation, Succession, UnlockKey,
 };
-use api::path;
-use axum::body::Bytes;
-use axum::extract::{DefaultBodyLimit, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use control::ca::{JoinSecret, JoinToken, Signing};
 use control::command;
 use model::spec::{self, Role};
@@ -18,8 +13,9 @@ use model::{Id, Port, ProblemKind};
 use raft::Manager;
 
 use super::spec::Same as _;
-use super::{Answer, OnManager, backup, read, reference, timestamp};
+use super::{backup, reference, timestamp};
 use crate::Handle;
+use crate::ThisNode;
 use crate::refusal::Refusal;
 use membership::{self as cluster, Membership, MembershipError, RequestedAddresses};
 use model::chain;
@@ -28,37 +24,8 @@ use node::host::now;
 /// How long a node's manager and its gossip may take to begin after it has entered a cluster.
 const LONGEST_START: Duration = Duration::from_secs(10);
 
-pub(super) fn router() -> Router<Handle> {
-    Router::new()
-        .route(path::CLUSTER, get(show))
-        .route(path::CLUSTER_INIT, post(found))
-        .route(path::CLUSTER_JOIN, post(join))
-        .route(path::CLUSTER_BACKUP, get(back_up))
-        .route(
-            path::CLUSTER_RESTORE,
-            post(restore).layer(DefaultBodyLimit::disable()),
-        )
-        .route(path::CLUSTER_UNLOCK, post(unlock))
-        .route(path::CLUSTER_UNLOCK_KEY, get(show_unlock_key))
-        .route(path::ROTATE_UNLOCK_KEY, post(rotate_unlock_key))
-        .route(path::CLUSTER_LEAVE, post(|agent| leave(agent, false)))
-        .route(path::CLUSTER_FORCE_LEAVE, post(|agent| leave(agent, true)))
-        .route(path::CLUSTER_UPDATE, post(update))
-        .route(path::CLUSTER_CA, get(show_authority))
-        .route(path::ROTATE_CA, post(replace_authority))
-        .route(path::CLUSTER_TOKENS, get(show_tokens))
-        .route(
-            path::ROTATE_WORKER,
-            post(|manager| rotate(manager, Role::Worker)),
-        )
-        .route(
-            path::ROTATE_MANAGER,
-            post(|manager| rotate(manager, Role::Manager)),
-        )
-}
-
-async fn show(State(agent): State<Handle>) -> Answer<api::cluster::Membership> {
-    let membership = membership(&agent)?;
+pub(crate) async fn show(agent: &Handle) -> Result<api::cluster::Membership, Refusal> {
+    let membership = membership(agent)?;
     let Some(facts) = membership.status() else {
         let problem = membership.problem();
         let state = if problem.is_some() {
@@ -66,11 +33,11 @@ async fn show(State(agent): State<Handle>) -> Answer<api::cluster::Membership> {
         } else {
             "inactive"
         };
-        return Ok(Json(api::cluster::Membership {
+        return Ok(api::cluster::Membership {
             state: state.to_owned(),
             error: problem.unwrap_or_default(),
             ..api::cluster::Membership::default()
-        }));
+        });
     };
     let manager = agent.manager.borrow().clone();
     let state = match (facts.is_locked, facts.is_active) {
@@ -79,7 +46,7 @@ async fn show(State(agent): State<Handle>) -> Answer<api::cluster::Membership> {
         (false, true) => "active",
         (false, false) => "pending",
     };
-    Ok(Json(api::cluster::Membership {
+    Ok(api::cluster::Membership {
         node_id: facts.node.to_string(),
         cluster_id: facts.cluster.to_string(),
         state: state.to_owned(),
@@ -88,69 +55,66 @@ async fn show(State(agent): State<Handle>) -> Answer<api::cluster::Membership> {
         refused_messages: rpc::refused_messages(),
         managers: facts.managers,
         cluster: manager.and_then(|it| cluster(&it)),
-    }))
+    })
 }
 
-async fn found(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
-    let wanted: Founding = read(&body)?;
+pub(crate) async fn found(agent: &Handle, wanted: &Founding) -> Result<Reference, Refusal> {
     let founding = cluster::InitRequest {
         address: place(&wanted.place)?,
-        spec: changed(spec::ClusterSpec::default(), wanted.spec)?,
+        spec: changed(spec::ClusterSpec::default(), wanted.spec.clone())?,
         availability: wanted.availability.same(),
         force_new_cluster: wanted.force_new_cluster,
     };
-    let node = membership(&agent)?.init(founding).await?;
-    Ok(entered(&agent, node).await)
+    let node = membership(agent)?.init(founding).await?;
+    Ok(entered(agent, node).await)
 }
 
-async fn join(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
-    let wanted: Joining = read(&body)?;
+pub(crate) async fn join(agent: &Handle, wanted: &Joining) -> Result<Reference, Refusal> {
     if wanted.token.is_empty() {
         return Err(Refusal::Unusable("join token is necessary".to_owned()));
     }
     let token = wanted.token.parse::<JoinToken>();
     let token = token.map_err(|error| Refusal::Unusable(error.to_string()))?;
     let joining = cluster::JoinRequest {
-        managers: wanted.managers,
+        managers: wanted.managers.clone(),
         token,
         address: place(&wanted.place)?,
         availability: wanted.availability.same(),
     };
-    let node = membership(&agent)?.join(joining).await?;
-    Ok(entered(&agent, node).await)
+    let node = membership(agent)?.join(joining).await?;
+    Ok(entered(agent, node).await)
 }
 
-async fn back_up(OnManager(manager): OnManager) -> Answer<Backup> {
+pub(crate) async fn back_up(agent: &ThisNode) -> Result<Backup, Refusal> {
+    let manager = agent.manager()?;
     let backup = manager.back_up().await?;
     let written = tokio::task::spawn_blocking(move || backup::write(&backup)).await;
     let written = written.map_err(|error| Refusal::Failed(error.to_string()))?;
     let data = written.map_err(|error| Refusal::Failed(error.to_string()))?;
     let data = Contents(data);
-    Ok(Json(Backup { data }))
+    Ok(Backup { data })
 }
 
-async fn restore(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
-    let wanted: Restoring = read(&body)?;
+pub(crate) async fn restore(agent: &Handle, wanted: &Restoring) -> Result<Reference, Refusal> {
     let before = backup::read(&wanted.data.0);
     let restoring = cluster::RestoreRequest {
         address: place(&wanted.place)?,
         before: before.map_err(|error| Refusal::Unusable(error.to_string()))?,
     };
-    let node = membership(&agent)?.restore(restoring).await?;
-    Ok(entered(&agent, node).await)
+    let node = membership(agent)?.restore(restoring).await?;
+    Ok(entered(agent, node).await)
 }
 
-async fn unlock(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
-    let wanted: UnlockKey = read(&body)?;
+pub(crate) async fn unlock(agent: &Handle, wanted: &UnlockKey) -> Result<Reference, Refusal> {
     let key = wanted.key.parse();
     let key = key.map_err(|_| MembershipError::WrongKey)?;
-    let node = membership(&agent)?.unlock(key).await?;
-    Ok(entered(&agent, node).await)
+    let node = membership(agent)?.unlock(key).await?;
+    Ok(entered(agent, node).await)
 }
 
 /// Answers once the parts of netd that the next command may ask know that the node is in a cluster, and a manager
 /// has its vote.
-async fn entered(agent: &Handle, node: Id) -> Json<Reference> {
+async fn entered(agent: &Handle, node: Id) -> Reference {
     let (mut manager, mut members) = (agent.manager.clone(), agent.cluster.clone());
     let known = async {
         let _ = members.wait_for(Option::is_some).await;
@@ -168,25 +132,34 @@ async fn entered(agent: &Handle, node: Id) -> Json<Reference> {
     reference(node)
 }
 
-async fn show_unlock_key(OnManager(manager): OnManager) -> Answer<UnlockKey> {
+pub(crate) async fn show_unlock_key(agent: &ThisNode) -> Result<UnlockKey, Refusal> {
+    let manager = agent.manager()?;
     let state = manager.latest().await?;
     let trust = &state.cluster().ok_or(Refusal::NoCluster)?.trust;
     let key = trust.unlock.as_ref().map(ToString::to_string);
     let key = key.unwrap_or_default();
-    Ok(Json(UnlockKey { key }))
+    Ok(UnlockKey { key })
 }
 
-async fn rotate_unlock_key(OnManager(manager): OnManager) -> Answer<UnlockKey> {
+pub(crate) async fn rotate_unlock_key(agent: &ThisNode) -> Result<UnlockKey, Refusal> {
+    let manager = agent.manager()?;
     manager.command(command::rotate_unlock_key).await?;
-    show_unlock_key(OnManager(manager)).await
+    show_unlock_key(agent).await
 }
 
-async fn leave(State(agent): State<Handle>, force: bool) -> Answer<Reference> {
-    Ok(reference(membership(&agent)?.leave(force).await?))
+pub(crate) async fn leave(agent: &Handle) -> Result<Reference, Refusal> {
+    Ok(reference(membership(agent)?.leave(false).await?))
 }
 
-async fn update(OnManager(manager): OnManager, body: Bytes) -> Answer<Reference> {
-    let change: Change<ClusterSpec> = read(&body)?;
+pub(crate) async fn force_leave(agent: &Handle) -> Result<Reference, Refusal> {
+    Ok(reference(membership(agent)?.leave(true).await?))
+}
+
+pub(crate) async fn update(
+    agent: &ThisNode,
+    change: &Change<ClusterSpec>,
+) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
     // The log refuses a change of an old version, which saves two round trips. A request that changes nothing never gets there.
     let is_change = |it: &control::Cluster| {
         let wanted = changed(it.spec.clone(), change.spec.clone());
@@ -197,14 +170,15 @@ async fn update(OnManager(manager): OnManager, body: Bytes) -> Answer<Reference>
         state = manager.latest().await?;
     }
     let cluster = state.cluster().ok_or(Refusal::NoCluster)?;
-    let wanted = changed(cluster.spec.clone(), change.spec)?;
+    let wanted = changed(cluster.spec.clone(), change.spec.clone())?;
     let updating =
         manager.command(|draft| command::update_cluster(draft, change.version, wanted.clone()));
     updating.await?;
     Ok(reference(cluster.id))
 }
 
-async fn show_authority(OnManager(manager): OnManager) -> Answer<Authority> {
+pub(crate) async fn show_authority(agent: &ThisNode) -> Result<Authority, Refusal> {
+    let manager = agent.manager()?;
     let state = manager.latest().await?;
     let trust = &state.cluster().ok_or(Refusal::NoCluster)?.trust;
     let rotation = trust.next.as_ref().map(|next| {
@@ -216,20 +190,19 @@ async fn show_authority(OnManager(manager): OnManager) -> Answer<Authority> {
         }
     });
     let (subject, public_key) = rpc::subject(&trust.authority.certificate);
-    Ok(Json(Authority {
+    Ok(Authority {
         certificate: rpc::pem(&trust.authority.certificate),
         subject: Contents(subject),
         public_key: Contents(public_key),
         rotation,
-    }))
+    })
 }
 
-async fn replace_authority(OnManager(manager): OnManager, body: Bytes) -> Answer<Authority> {
-    let wanted: Succession = if body.is_empty() {
-        Succession::default()
-    } else {
-        read(&body)?
-    };
+pub(crate) async fn replace_authority(
+    agent: &ThisNode,
+    wanted: &Succession,
+) -> Result<Authority, Refusal> {
+    let manager = agent.manager()?;
     let unusable = |error: &dyn ToString| Refusal::Unusable(error.to_string());
     let state = manager.latest().await?;
     let present = &state.cluster().ok_or(Refusal::NoCluster)?.trust.authority;
@@ -253,31 +226,31 @@ async fn replace_authority(OnManager(manager): OnManager, body: Bytes) -> Answer
     };
     let replacing = manager.command(|draft| command::replace_ca(draft, signer.clone()));
     replacing.await?;
-    show_authority(OnManager(manager)).await
+    show_authority(agent).await
 }
 
-async fn show_tokens(OnManager(manager): OnManager) -> Answer<JoinTokens> {
-    tokens(&manager).await
-}
-
-async fn rotate(OnManager(manager): OnManager, role: Role) -> Answer<JoinTokens> {
-    let rotating = manager.command(|draft| command::rotate_secret(draft, role));
+pub(crate) async fn rotate(
+    agent: &ThisNode,
+    role: api::cluster::Role,
+) -> Result<JoinTokens, Refusal> {
+    let manager = agent.manager()?;
+    let rotating = manager.command(|draft| command::rotate_secret(draft, role.same()));
     rotating.await?;
-    tokens(&manager).await
+    join_tokens(agent).await
 }
 
-async fn tokens(manager: &Manager) -> Answer<JoinTokens> {
-    let state = manager.latest().await?;
+pub(crate) async fn join_tokens(agent: &ThisNode) -> Result<JoinTokens, Refusal> {
+    let state = agent.manager()?.latest().await?;
     let trust = &state.cluster().ok_or(Refusal::NoCluster)?.trust;
     let digest = rpc::digest(&trust.authority.certificate);
     let token = |secret: &JoinSecret| {
         let secret = secret.clone();
         JoinToken { digest, secret }.to_string()
     };
-    Ok(Json(JoinTokens {
+    Ok(JoinTokens {
         worker: token(&trust.secrets.worker),
         manager: token(&trust.secrets.manager),
-    }))
+    })
 }
 
 fn membership(agent: &Handle) -> Result<&Membership, Refusal> {

@@ -1,68 +1,67 @@
 //! Secrets and configs.
 
+use api::DataKind;
 use api::cluster::{Change, Contents, Data, DataSpec, Reference};
-use api::path;
-use axum::body::Bytes;
-use axum::extract::Path;
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use control::command;
-use control::{Config, Meta, Secret, Stored};
+use control::{Config, Meta, Secret};
 use model::spec::{ConfigSpec, Labels, SecretSpec};
 
-use super::{Answer, OnManager, read, reference, remove, timestamp};
-use crate::Handle;
+use super::{reference, timestamp};
+use crate::ThisNode;
+use crate::refusal::Refusal;
 
-pub(super) fn router() -> Router<Handle> {
-    let one = |collection: &str| format!("{collection}/{{name}}");
-    let update = |collection: &str| format!("{collection}/{{name}}{}", path::UPDATE);
-    let removal = |collection: &str| format!("{collection}/{{name}}{}", path::REMOVE);
-    Router::new()
-        .route(
-            path::SECRETS,
-            get(|manager| list(manager, secret)).post(create_secret),
-        )
-        .route(
-            &one(path::SECRETS),
-            get(|manager, name| show(manager, name, secret)),
-        )
-        .route(&update(path::SECRETS), post(update_secret))
-        .route(&update(path::CONFIGS), post(update_config))
-        .route(
-            &removal(path::SECRETS),
-            post(|manager, name| remove::<Secret>(manager, name, command::remove_secret)),
-        )
-        .route(
-            path::CONFIGS,
-            get(|manager| list(manager, config)).post(create_config),
-        )
-        .route(
-            &one(path::CONFIGS),
-            get(|manager, name| show(manager, name, config)),
-        )
-        .route(
-            &removal(path::CONFIGS),
-            post(|manager, name| remove::<Config>(manager, name, command::remove_config)),
-        )
-}
-
-async fn list<T: Stored + 'static>(
-    OnManager(manager): OnManager,
-    wire: fn(&T) -> Data,
-) -> Answer<Vec<Data>> {
-    let state = manager.latest().await?;
-    let mut all: Vec<_> = state.all::<T>().map(|it| wire(it)).collect();
+pub(crate) async fn list(agent: &ThisNode, kind: DataKind) -> Result<Vec<Data>, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    let mut all: Vec<_> = match kind {
+        DataKind::Secret => state.all().map(|it| secret(it)).collect(),
+        DataKind::Config => state.all().map(|it| config(it)).collect(),
+    };
     all.sort_by(|first, second| first.name.cmp(&second.name));
-    Ok(Json(all))
+    Ok(all)
 }
 
-async fn show<T: Stored>(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-    wire: fn(&T) -> Data,
-) -> Answer<Data> {
-    let found = manager.latest().await?.find::<T>(&name)?;
-    Ok(Json(wire(&found)))
+pub(crate) async fn show(agent: &ThisNode, kind: DataKind, name: &str) -> Result<Data, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    Ok(match kind {
+        DataKind::Secret => secret(&*state.find(name)?),
+        DataKind::Config => config(&*state.find(name)?),
+    })
+}
+
+pub(crate) async fn create(
+    agent: &ThisNode,
+    kind: DataKind,
+    spec: &DataSpec,
+) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
+    let creating = manager.command(|draft| match kind {
+        DataKind::Secret => command::create_secret(draft, secret_spec(spec.clone())),
+        DataKind::Config => command::create_config(draft, config_spec(spec.clone())),
+    });
+    Ok(reference(creating.await?))
+}
+
+pub(crate) async fn update(
+    agent: &ThisNode,
+    kind: DataKind,
+    name: &str,
+    change: &Change<DataSpec>,
+) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
+    let updating = manager.command(|draft| {
+        let Change { version, spec } = change.clone();
+        match kind {
+            DataKind::Secret => {
+                let id = draft.find::<Secret>(name)?.id;
+                command::update_secret(draft, id, version, secret_spec(spec)).map(|()| id)
+            }
+            DataKind::Config => {
+                let id = draft.find::<Config>(name)?.id;
+                command::update_config(draft, id, version, config_spec(spec)).map(|()| id)
+            }
+        }
+    });
+    Ok(reference(updating.await?))
 }
 
 fn secret_spec(spec: DataSpec) -> SecretSpec {
@@ -81,48 +80,6 @@ fn config_spec(spec: DataSpec) -> ConfigSpec {
         data: spec.data.0,
         is_template: spec.template,
     }
-}
-
-async fn update_secret(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> Answer<Reference> {
-    let change: Change<DataSpec> = read(&body)?;
-    let spec = secret_spec(change.spec);
-    let updating = manager.command(|draft| {
-        let id = draft.find::<Secret>(&name)?.id;
-        command::update_secret(draft, id, change.version, spec.clone())?;
-        Ok(id)
-    });
-    Ok(reference(updating.await?))
-}
-
-async fn update_config(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> Answer<Reference> {
-    let change: Change<DataSpec> = read(&body)?;
-    let spec = config_spec(change.spec);
-    let updating = manager.command(|draft| {
-        let id = draft.find::<Config>(&name)?.id;
-        command::update_config(draft, id, change.version, spec.clone())?;
-        Ok(id)
-    });
-    Ok(reference(updating.await?))
-}
-
-async fn create_secret(OnManager(manager): OnManager, body: Bytes) -> Answer<Reference> {
-    let spec = secret_spec(read(&body)?);
-    let creating = manager.command(|draft| command::create_secret(draft, spec.clone()));
-    Ok(reference(creating.await?))
-}
-
-async fn create_config(OnManager(manager): OnManager, body: Bytes) -> Answer<Reference> {
-    let spec = config_spec(read(&body)?);
-    let creating = manager.command(|draft| command::create_config(draft, spec.clone()));
-    Ok(reference(creating.await?))
 }
 
 fn secret(it: &Secret) -> Data {

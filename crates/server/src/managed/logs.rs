@@ -1,33 +1,45 @@
-//! Logs of services and tasks, as a stream of JSON lines.
+//! Logs of services and tasks.
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use api::ErrorBody;
-use api::body::{Channel, Sender};
 use api::cluster::{LogEvent, LogLine, LogQuery};
-use axum::body::{Body, Bytes};
-use axum::extract::{Path, Query, State};
-use axum::response::Response;
+use api::{ErrorBody, Feed, Feeder};
 use control::Stored;
 use model::Id;
 use raft::Manager;
 use rpc::{LogSource, MessageReceiver};
 
-use super::{OnManager, Refusal, task};
-use crate::Handle;
+use super::{Refusal, task};
+use crate::ThisNode;
 
-/// Chunks of the response that may wait for the client.
+/// Batches of lines that may wait for the client.
 const QUEUE: usize = 4;
 
-/// Responds with the logs of the object that `name` refers to.
-pub(super) async fn show<T: Stored>(
+pub(crate) async fn of_service(
+    agent: &ThisNode,
+    name: &str,
+    query: &LogQuery,
+) -> Result<Feed<LogEvent>, Refusal> {
+    follow::<control::Service>(LogSource::Service, agent, name, query).await
+}
+
+pub(crate) async fn of_task(
+    agent: &ThisNode,
+    name: &str,
+    query: &LogQuery,
+) -> Result<Feed<LogEvent>, Refusal> {
+    follow::<control::Task>(LogSource::Task, agent, name, query).await
+}
+
+/// The logs of the object that `name` refers to.
+async fn follow<T: Stored>(
     source: fn(Id) -> LogSource,
-    State(agent): State<Handle>,
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-    Query(query): Query<LogQuery>,
-) -> Result<Response, Refusal> {
-    let object = manager.latest().await?.find::<T>(&name)?;
+    agent: &ThisNode,
+    name: &str,
+    query: &LogQuery,
+) -> Result<Feed<LogEvent>, Refusal> {
+    let manager = agent.manager()?;
+    let object = manager.latest().await?.find::<T>(name)?;
     let since = query.since.map(|it| it.0.duration_since(UNIX_EPOCH));
     let since = since.and_then(Result::ok).unwrap_or_default();
     let query = rpc::LogQuery {
@@ -43,16 +55,16 @@ pub(super) async fn show<T: Stored>(
             "the leader does not answer the query for logs: {error}"
         ))
     })?;
-    let (chunks, body) = Channel::new(QUEUE);
-    tokio::spawn(forward(manager, events, chunks));
-    Ok(Response::new(Body::new(body)))
+    let (feeder, feed) = Feed::new(QUEUE);
+    tokio::spawn(forward(manager, events, feeder));
+    Ok(feed)
 }
 
 /// Forwards events until the stream ends or the client disconnects.
 async fn forward(
     manager: Manager,
     mut events: MessageReceiver<rpc::LogEvent>,
-    mut chunks: Sender<Bytes>,
+    feeder: Feeder<LogEvent>,
 ) {
     loop {
         let (events, is_last) = match events.next().await {
@@ -67,24 +79,10 @@ async fn forward(
                 (vec![missing(&manager, None, &reason)], true)
             }
         };
-        if !send(&mut chunks, &events).await || is_last {
+        if feeder.send(events).await.is_err() || is_last {
             return;
         }
     }
-}
-
-/// Sends events, or an empty line as a keepalive: only sending detects a closed connection. Returns whether it is open.
-async fn send(chunks: &mut Sender<Bytes>, events: &[LogEvent]) -> bool {
-    let mut text = Vec::new();
-    for event in events {
-        // Strings always have a JSON form, and memory can always be written.
-        let _ = serde_json::to_writer(&mut text, event);
-        text.push(b'\n');
-    }
-    if text.is_empty() {
-        text.push(b'\n');
-    }
-    chunks.send_data(text.into()).await.is_ok()
 }
 
 fn lines_of(manager: &Manager, lines: Vec<rpc::LogLine>) -> Vec<LogEvent> {

@@ -1,51 +1,49 @@
 use api::cluster::{Attaching, NetworkChange, NetworkSpec, Reference};
 use api::{Network, NetworkDetail, NetworkSettings};
-use axum::Json;
-use axum::body::Bytes;
-use axum::extract::{Path, State};
 use control::command;
 use raft::Manager;
 
-use super::{Answer, OnManager, manager, read, reference, spec, task, timestamp};
+use super::{reference, spec, task, timestamp};
 use crate::Handle;
+use crate::ThisNode;
 use crate::refusal::Refusal;
+use crate::this_node::manager;
 
-pub(crate) async fn list(manager: Manager) -> Answer<Vec<Network>> {
+pub(crate) async fn list(manager: Manager) -> Result<Vec<Network>, Refusal> {
     let state = manager.latest().await?;
     let networks = state.all::<control::Network>();
     let mut networks: Vec<_> = networks.map(|it| network(&state, it).network).collect();
     networks.sort_by(|first, second| first.name.cmp(&second.name));
-    Ok(Json(networks))
+    Ok(networks)
 }
 
-pub(crate) async fn show(manager: Manager, name: &str) -> Answer<NetworkDetail> {
+pub(crate) async fn show(manager: Manager, name: &str) -> Result<NetworkDetail, Refusal> {
     let state = manager.latest().await?;
     let found = state.find::<control::Network>(name)?;
-    Ok(Json(network(&state, &found)))
+    Ok(network(&state, &found))
 }
 
 /// Makes a network of the cluster, or of this node.
-pub(crate) async fn create(State(agent): State<Handle>, body: Bytes) -> Answer<Reference> {
-    let wanted: NetworkSpec = read(&body)?;
+pub(crate) async fn create(agent: &Handle, wanted: &NetworkSpec) -> Result<Reference, Refusal> {
     let is_taken = if wanted.local {
-        manager(&agent).is_ok_and(|it| it.state().named::<control::Network>(&wanted.name).is_some())
+        manager(agent).is_ok_and(|it| it.state().named::<control::Network>(&wanted.name).is_some())
     } else {
         agent.containers.networks().contains_key(&wanted.name)
     };
     if is_taken {
-        let (kind, name) = (control::Kind::Network, wanted.name);
+        let (kind, name) = (control::Kind::Network, wanted.name.clone());
         return Err(
             raft::NotDone::Refused(control::Refusal::NameTaken { kind, name }.into()).into(),
         );
     }
     if wanted.local {
         let id = wanted.name.clone();
-        agent.containers.create_network(wanted).await?;
-        emit(&agent, "create", &id);
-        return Ok(Json(Reference { id }));
+        agent.containers.create_network(wanted.clone()).await?;
+        emit(agent, "create", &id);
+        return Ok(Reference { id });
     }
-    let manager = manager(&agent)?;
-    let wanted = spec::network(wanted)?;
+    let manager = manager(agent)?;
+    let wanted = spec::network(wanted.clone())?;
     let creating = manager.command(|draft| command::create_network(draft, wanted.clone()));
     Ok(reference(creating.await?))
 }
@@ -56,30 +54,17 @@ pub(crate) fn emit(agent: &Handle, action: &str, name: &str) {
     events.object("network", action, (name, name));
 }
 
-/// Removes a network of this node, or of the cluster.
-pub(super) async fn remove(
-    State(agent): State<Handle>,
-    Path(name): Path<String>,
-) -> Answer<Reference> {
-    if agent.containers.remove_network(&name)? {
-        emit(&agent, "destroy", &name);
-        return Ok(Json(Reference { id: name }));
-    }
-    let manager = OnManager(manager(&agent)?);
-    super::remove::<control::Network>(manager, Path(name), command::remove_network).await
-}
-
 /// Gives a network other subnets, or switches its encryption.
-pub(super) async fn update(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> Answer<Reference> {
-    let change: NetworkChange = read(&body)?;
+pub(crate) async fn update(
+    agent: &ThisNode,
+    name: &str,
+    change: &NetworkChange,
+) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
     let subnets = change.subnets.iter().map(|it| spec::subnet(*it));
     let subnets: Vec<_> = subnets.collect();
     let updating = manager.command(|draft| {
-        let id = draft.find::<control::Network>(&name)?.id;
+        let id = draft.find::<control::Network>(name)?.id;
         if !subnets.is_empty() {
             command::renumber_network(draft, id, &subnets)?;
         }
@@ -92,12 +77,8 @@ pub(super) async fn update(
 }
 
 /// Gives a node a place on a network; without a node this one.
-pub(super) async fn attach(
-    State(agent): State<Handle>,
-    OnManager(manager): OnManager,
-    body: Bytes,
-) -> Answer<Reference> {
-    let wanted: Attaching = read(&body)?;
+pub(crate) async fn attach(agent: &ThisNode, wanted: &Attaching) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
     let facts = agent.membership.as_ref().and_then(|it| it.status());
     let own = facts.ok_or(Refusal::NoCluster)?.node;
     let attaching = manager.command(|draft| {
@@ -109,14 +90,6 @@ pub(super) async fn attach(
         command::attach(draft, node, network, &wanted.name)
     });
     Ok(reference(attaching.await?))
-}
-
-pub(super) async fn detach(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-) -> Answer<Reference> {
-    let detaching = manager.command(|draft| command::detach(draft, &name));
-    Ok(reference(detaching.await?))
 }
 
 fn network(state: &control::State, network: &control::Network) -> NetworkDetail {

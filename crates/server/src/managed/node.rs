@@ -2,9 +2,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::cluster::{Change, Node, NodeSpec, Reference};
-use axum::Json;
-use axum::body::Bytes;
-use axum::extract::{Path, State};
 use control::command::{self, Removal};
 use control::{NodeState, Reachability};
 use model::Id;
@@ -13,37 +10,39 @@ use raft::Manager;
 use tokio::time::sleep;
 
 use super::spec::{self, Same as _};
-use super::{Answer, OnManager, read, reference, timestamp};
-use crate::Handle;
+use super::{reference, take, timestamp};
+use crate::ThisNode;
+use crate::refusal::Refusal;
 
 /// Longest wait for a node to take another role.
 const ROLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Node>> {
+pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Node>, Refusal> {
+    let manager = agent.manager()?;
     let state = manager.latest().await?;
     let members = LogMembers::of(&manager);
     let nodes = state.all::<control::Node>();
     let mut nodes: Vec<_> = nodes.map(|it| node(&state, it, &members)).collect();
     nodes.sort_by(|first, second| first.name.cmp(&second.name));
-    Ok(Json(nodes))
+    Ok(nodes)
 }
 
-pub(super) async fn show(OnManager(manager): OnManager, Path(name): Path<String>) -> Answer<Node> {
+pub(crate) async fn show(agent: &ThisNode, name: &str) -> Result<Node, Refusal> {
+    let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let found = state.find::<control::Node>(&name)?;
-    Ok(Json(node(&state, &found, &LogMembers::of(&manager))))
+    let found = state.find::<control::Node>(name)?;
+    Ok(node(&state, &found, &LogMembers::of(&manager)))
 }
 
-pub(super) async fn update(
-    State(agent): State<Handle>,
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> Answer<Reference> {
-    let change: Change<NodeSpec> = read(&body)?;
-    let wanted = spec::node(change.spec);
+pub(crate) async fn update(
+    agent: &ThisNode,
+    name: &str,
+    change: &Change<NodeSpec>,
+) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
+    let wanted = spec::node(change.spec.clone());
     let updating = manager.command(|draft| {
-        let node = draft.find::<control::Node>(&name)?;
+        let node = draft.find::<control::Node>(name)?;
         command::update_node(draft, node.id, change.version, wanted.clone())?;
         Ok((node.id, node.spec.role))
     });
@@ -74,26 +73,10 @@ async fn wait_for_role(manager: &Manager, id: Id) {
     }
 }
 
-pub(super) async fn remove(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-) -> Answer<Reference> {
-    take_out(manager, &name, Removal::Down).await
-}
-
-pub(super) async fn force_remove(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-) -> Answer<Reference> {
-    take_out(manager, &name, Removal::Forced).await
-}
-
-async fn take_out(manager: Manager, name: &str, removal: Removal) -> Answer<Reference> {
-    let removing = manager.command(|draft| {
-        let id = draft.find::<control::Node>(name)?.id;
-        command::remove_node(draft, id, removal)?;
-        Ok(id)
-    });
+pub(crate) async fn force_remove(agent: &ThisNode, name: &str) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
+    let remove = |draft: &mut _, id| command::remove_node(draft, id, Removal::Forced);
+    let removing = manager.command(|draft| take::<control::Node>(draft, name, remove));
     Ok(reference(removing.await?))
 }
 

@@ -1,45 +1,31 @@
 use api::cluster::{
     Change, Reference, Scale, Service, ServicePort, ServiceSpec, ServiceVip, UpdateStatus,
 };
-use axum::Json;
-use axum::body::Bytes;
-use axum::extract::{self, Path};
 use control::command::{self, Rollback};
 use control::{State, TaskState, UpdateState};
 use formats::Format;
 use model::spec::{Capabilities, Container, Mode};
-use raft::Manager;
 
 use super::spec::{self, Same as _};
-use super::{Answer, BadSpec, OnManager, own_ports, read, reference, timestamp};
+use super::{BadSpec, own_ports, reference, timestamp};
 use crate::Handle;
+use crate::ThisNode;
 use crate::refusal::Refusal;
 use crate::server::run_on;
 
 /// First format in which mounts have labels for their volumes.
 const VOLUME_LABELS_SINCE: Format = Format::new(7);
 
-pub(super) async fn list(OnManager(manager): OnManager) -> Answer<Vec<Service>> {
-    Ok(Json(all(&manager).await?))
-}
-
-pub(crate) async fn all(manager: &Manager) -> Result<Vec<Service>, Refusal> {
-    let state = manager.latest().await?;
+pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Service>, Refusal> {
+    let state = agent.manager()?.latest().await?;
     let mut services: Vec<_> = state.all::<control::Service>().collect();
     services.sort_by(|first, second| first.spec.name.cmp(&second.spec.name));
     let services = services.into_iter();
     Ok(services.map(|it| service(&state, it)).collect())
 }
 
-pub(super) async fn show(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-) -> Answer<Service> {
-    one(&manager, &name).await.map(Json)
-}
-
-pub(crate) async fn one(manager: &Manager, name: &str) -> Result<Service, Refusal> {
-    let state = manager.latest().await?;
+pub(crate) async fn show(agent: &ThisNode, name: &str) -> Result<Service, Refusal> {
+    let state = agent.manager()?.latest().await?;
     let found = state.find::<control::Service>(name)?;
     Ok(service(&state, &found))
 }
@@ -112,19 +98,8 @@ fn keep_login(wanted: &mut model::spec::ServiceSpec, now: &model::spec::ServiceS
     }
 }
 
-pub(super) async fn create(
-    extract::State(agent): extract::State<Handle>,
-    OnManager(manager): OnManager,
-    body: Bytes,
-) -> Answer<Reference> {
-    add(&agent, &manager, &read(&body)?).await.map(Json)
-}
-
-pub(crate) async fn add(
-    agent: &Handle,
-    manager: &Manager,
-    wanted: &ServiceSpec,
-) -> Result<Reference, Refusal> {
+pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
     let task = &wanted.task;
     // The log itself refuses a name that is taken.
     let needs_others =
@@ -139,24 +114,15 @@ pub(crate) async fn add(
     drop(state);
     pin(agent, &mut wanted).await?;
     let creating = manager.command(|draft| command::create_service(draft, wanted.clone()));
-    Ok(reference(creating.await?).0)
+    Ok(reference(creating.await?))
 }
 
-pub(super) async fn update(
-    extract::State(agent): extract::State<Handle>,
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> Answer<Reference> {
-    let wanted = read(&body)?;
-    change(&agent, &manager, (&name, &wanted)).await.map(Json)
-}
-
-pub(crate) async fn change(
-    agent: &Handle,
-    manager: &Manager,
-    (name, change): (&str, &Change<ServiceSpec>),
+pub(crate) async fn update(
+    agent: &ThisNode,
+    name: &str,
+    change: &Change<ServiceSpec>,
 ) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
     let state = manager.latest().await?;
     let found = state.find::<control::Service>(name)?;
     let id = found.id;
@@ -180,17 +146,17 @@ pub(crate) async fn change(
         command::update_service(draft, id, version, spec, Rollback::None)
     });
     updating.await?;
-    Ok(reference(id).0)
+    Ok(reference(id))
 }
 
-pub(super) async fn scale(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> Answer<Reference> {
-    let Scale { replicas } = read(&body)?;
+pub(crate) async fn scale(
+    agent: &ThisNode,
+    name: &str,
+    scale: &Scale,
+) -> Result<Reference, Refusal> {
+    let (manager, replicas) = (agent.manager()?, scale.replicas);
     let state = manager.latest().await?;
-    let found = state.find::<control::Service>(&name)?;
+    let found = state.find::<control::Service>(name)?;
     let mode = match found.spec.mode {
         Mode::Replicated { .. } => Mode::Replicated { replicas },
         Mode::ReplicatedJob { concurrent, .. } => Mode::ReplicatedJob {
@@ -212,12 +178,10 @@ pub(super) async fn scale(
     Ok(reference(found.id))
 }
 
-pub(super) async fn roll_back(
-    OnManager(manager): OnManager,
-    Path(name): Path<String>,
-) -> Answer<Reference> {
+pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Reference, Refusal> {
+    let manager = agent.manager()?;
     let going_back = manager.command(|draft| {
-        let now = draft.find::<control::Service>(&name)?;
+        let now = draft.find::<control::Service>(name)?;
         let (id, version) = (now.id, now.meta.version);
         command::update_service(draft, id, version, now.spec.clone(), Rollback::Previous)?;
         Ok(id)

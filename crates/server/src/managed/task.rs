@@ -1,43 +1,34 @@
 use std::sync::Arc;
 
 use api::cluster::{Task, TaskNetwork};
-use axum::Json;
-use axum::extract::{Path, Query};
 use control::{Attachment, Slot, State};
 use model::PublishMode;
-use serde::Deserialize;
 
-use super::{Answer, OnManager, spec, timestamp};
+use super::{spec, timestamp};
+use crate::ThisNode;
 use crate::refusal::Refusal;
 
-#[derive(Debug, Deserialize)]
-pub(super) struct Listing {
-    /// ID of the only service whose tasks are wanted.
-    service: Option<String>,
-}
-
-pub(super) async fn list(
-    OnManager(manager): OnManager,
-    Query(query): Query<Listing>,
-) -> Answer<Vec<Task>> {
+pub(crate) async fn list(agent: &ThisNode, service: Option<String>) -> Result<Vec<Task>, Refusal> {
+    let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let mut tasks: Vec<_> = match query.service.map(|id| id.parse()) {
+    let mut tasks: Vec<_> = match service.map(|id| id.parse()) {
         None => state.all::<control::Task>().collect(),
         Some(Ok(id)) => state.tasks_of(id).collect(),
         Some(Err(_)) => return Err(Refusal::Unusable("`service` is no ID".to_owned())),
     };
     // Within a slot the newest is the first.
     tasks.sort_by_key(|it| (it.service, it.slot, std::cmp::Reverse(it.meta.created)));
-    Ok(Json(tasks.iter().map(|it| task(&state, it)).collect()))
+    Ok(tasks.iter().map(|it| task(&state, it)).collect())
 }
 
-pub(super) async fn show(OnManager(manager): OnManager, Path(name): Path<String>) -> Answer<Task> {
+pub(crate) async fn show(agent: &ThisNode, name: &str) -> Result<Task, Refusal> {
+    let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let found = match named(&state, &name).or_else(|| newest(&state, &name)) {
+    let found = match named(&state, name).or_else(|| newest(&state, name)) {
         Some(found) => found.clone(),
-        None => state.find::<control::Task>(&name)?,
+        None => state.find::<control::Task>(name)?,
     };
-    Ok(Json(task(&state, &found)))
+    Ok(task(&state, &found))
 }
 
 /// The task with this full name: `web.1.ID`.

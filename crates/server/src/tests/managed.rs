@@ -1,11 +1,11 @@
 //! Tests of the manager API against a real single-node cluster.
 
-use api::ClientError;
+use api::DataKind::{Config, Secret};
 use api::cluster::{
     Availability, Change, Contents, DataSpec, DataUse, Mode, NetworkSpec, NetworkUse, Publish,
-    ServiceSpec, TaskSpec,
+    Scale, ServiceSpec, TaskSpec,
 };
-use api::{PortMode, Protocol, path};
+use api::{ClientError, NodeApi as _, PortMode, Protocol, Resource};
 use control::{Description, Time};
 use model::spec::{NodeSpec, Role};
 use model::{HostNetworks, Id};
@@ -121,13 +121,13 @@ async fn a_service_is_made_scaled_and_removed() {
         "back"
     );
 
-    client.scale("web", 3).await.unwrap();
+    client.scale("web", &Scale { replicas: 3 }).await.unwrap();
     cluster.until(|| assigned(3)).await;
     client.roll_back("web").await.unwrap();
     let mode = client.service("web").await.unwrap().spec.mode;
     assert_eq!(mode, Mode::Replicated { replicas: 2 });
 
-    client.remove(path::SERVICES, "web").await.unwrap();
+    client.remove(Resource::Service, "web").await.unwrap();
     assert!(client.services().await.unwrap().is_empty());
 }
 
@@ -142,10 +142,13 @@ async fn a_spec_that_was_read_changes_nothing() {
         data: Contents(vec![0, 255]),
         template: false,
     };
-    client.create_data(path::SECRETS, &data).await.unwrap();
-    client.create_data(path::CONFIGS, &data).await.unwrap();
-    assert_eq!(client.secret("key").await.unwrap().data, None);
-    assert_eq!(client.config("key").await.unwrap().data, Some(data.data));
+    client.create_data(Secret, &data).await.unwrap();
+    client.create_data(Config, &data).await.unwrap();
+    assert_eq!(client.data(Secret, "key").await.unwrap().data, None);
+    assert_eq!(
+        client.data(Config, "key").await.unwrap().data,
+        Some(data.data)
+    );
 
     let mut spec = web();
     spec.ports.push(Publish {
@@ -190,7 +193,10 @@ async fn a_spec_that_was_read_changes_nothing() {
         }
     }
     assert_eq!(kept().spec, before);
-    let error = client.remove(path::SECRETS, "key").await.unwrap_err();
+    let error = client
+        .remove(Resource::Data(Secret), "key")
+        .await
+        .unwrap_err();
     assert_eq!(status(&error), 400);
     assert!(
         error
@@ -214,7 +220,10 @@ async fn networks_are_the_clusters_where_there_is_a_manager() {
     cluster.until(subnets).await;
     let network = client.network("back").await.unwrap().network;
     assert_eq!((&network.id, network.gateways.len()), (&made.id, 1));
-    client.remove(path::NETWORKS, &made.id[..20]).await.unwrap();
+    client
+        .remove(Resource::Network, &made.id[..20])
+        .await
+        .unwrap();
     assert_eq!(names().await, ["ingress"]);
 }
 
@@ -240,7 +249,7 @@ async fn a_node_is_changed_and_removed() {
     let nodes = client.nodes().await.unwrap();
     assert_eq!(nodes[0].spec.availability, Availability::Drain);
 
-    let error = client.remove(path::NODES, "n1").await.unwrap_err();
+    let error = client.remove(Resource::Node, "n1").await.unwrap_err();
     assert!(
         error
             .to_string()
@@ -277,7 +286,15 @@ async fn a_refusal_has_swarms_status() {
     spec = web();
     spec.mode = Mode::Global;
     client.create_service(&spec).await.unwrap();
-    assert_eq!(status(&client.scale("web", 2).await.unwrap_err()), 400);
+    assert_eq!(
+        status(
+            &client
+                .scale("web", &Scale { replicas: 2 })
+                .await
+                .unwrap_err()
+        ),
+        400
+    );
 }
 
 #[tokio::test]

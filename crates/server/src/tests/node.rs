@@ -164,7 +164,7 @@ impl Node {
             let stopped = async {
                 let _ = stopped.await;
             };
-            server.serve(agent, stopped).await;
+            server.serve(crate::ThisNode::new(agent), stopped).await;
         });
         Self {
             dir,

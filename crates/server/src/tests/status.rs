@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ::node::agent::Rejection;
-use api::Verdict;
+use api::{NodeApi as _, Verdict};
 
 use super::node::{Kernel, Node};
 

@@ -43,10 +43,10 @@ async fn what_is_refused_does_not_keep_the_rest() {
 /// Managers do whatever they are told, but there is no service `mail`.
 pub(super) fn answer(path: &str) -> Option<String> {
     let nouns = [
-        api::path::NODES,
-        api::path::SERVICES,
-        api::path::NETWORKS,
-        api::path::SECRETS,
+        "/netd/v1/nodes",
+        "/netd/v1/services",
+        "/netd/v1/networks",
+        "/netd/v1/secrets",
     ];
     let is_known = nouns.iter().any(|noun| path.starts_with(noun)) && !path.contains("mail");
     let id = "fresh".to_owned();

@@ -17,21 +17,18 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::cluster::Node;
-use api::{Client, Container};
+use api::{Container, SharedApi};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use docker::{Error, Parameters, Result, read, receive, router, strip_version, with_headers};
 use serde_json::Value;
 use tokio::task::JoinSet;
 use tower::ServiceExt as _;
 
-use crate::error::{Error, Result};
-use crate::json::{read, receive};
-use crate::query::Parameters;
-use crate::server::{router, strip_version, with_headers};
 use places::Place;
 
 pub use placement::Strategy;
@@ -42,7 +39,7 @@ const EXECS: usize = 1000;
 /// Answers requests for one node.
 #[derive(Clone, Debug)]
 struct Engine {
-    client: Client,
+    client: SharedApi,
     routes: Router,
 }
 
@@ -53,7 +50,7 @@ struct Cluster(Arc<Shared>);
 struct Shared {
     here: Engine,
     /// Makes the client of a node, by its identifier.
-    reach: Box<dyn Fn(&str) -> Client + Send + Sync>,
+    reach: Box<dyn Fn(&str) -> SharedApi + Send + Sync>,
     strategy: Strategy,
     /// Held while a container is given a node and a name.
     placing: tokio::sync::Mutex<()>,
@@ -73,8 +70,8 @@ struct State {
 /// Answers Docker's clients for the whole cluster. `here` asks this node, which has to be a manager, and `reach` any other one by its
 /// identifier.
 pub fn cluster_router(
-    here: Client,
-    reach: impl Fn(&str) -> Client + Send + Sync + 'static,
+    here: SharedApi,
+    reach: impl Fn(&str) -> SharedApi + Send + Sync + 'static,
     strategy: Strategy,
 ) -> Router {
     let cluster = Cluster(Arc::new(Shared {
@@ -238,7 +235,7 @@ impl Cluster {
             && parameters.get("filters").is_none_or(|it| it == "{}");
         if is_whole {
             for (node, containers) in places.lost.iter().filter(|(it, _)| is_meant(it)) {
-                let entry = |it| merge::entry(crate::container::unreachable(it), node);
+                let entry = |it| merge::entry(docker::unreachable(it), node);
                 all.extend(containers.iter().map(|it| (Some(it.created), entry(it))));
             }
         }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use api::cluster::Node;
 use api::{Container, Timestamp};
 use axum::http::StatusCode;
+use docker::{Error, Result};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Cluster, Engine};
-use crate::error::{Error, Result};
 
 /// Time for a node to answer.
 pub(super) const ANSWERING: Duration = Duration::from_secs(3);

@@ -6,11 +6,9 @@ use std::fmt;
 
 use api::cluster::{Labels, Node};
 use api::{Container, ContainerPort, ContainerState, Image};
+use docker::{Error, Result, is_ended_task};
 use regex::Regex;
 use serde_json::Value;
-
-use crate::container::is_ended_task;
-use crate::error::{Error, Result};
 
 /// Labels of a container with its conditions, each a JSON list.
 const CONSTRAINTS: &str = "com.docker.swarm.constraints";

@@ -1,21 +1,19 @@
 //! Events of all nodes, as they come.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use api::{Event, Timestamp};
 use axum::extract::Request;
 use axum::response::Response;
+use docker::{EVENT_QUEUE, Parameters, Result, WantedEvents, with_headers};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::places::ANSWERING;
 use super::{Cluster, merge};
-use crate::error::Result;
-use crate::events::{QUEUE, Wanted};
-use crate::query::Parameters;
-use crate::server::with_headers;
 
 /// Time between two looks for nodes that have come, or whose connection has broken off.
 const LOOK: Duration = Duration::from_secs(1);
@@ -33,8 +31,8 @@ struct Followed {
 
 impl Cluster {
     pub(super) async fn events(&self, request: Request) -> Result<Response> {
-        let wanted = Wanted::new(&Parameters::of_uri(request.uri()))?;
-        let (events, queue) = mpsc::channel(QUEUE);
+        let wanted = WantedEvents::new(&Parameters::of_uri(request.uri()))?;
+        let (events, queue) = mpsc::channel(EVENT_QUEUE);
         let since = wanted.since();
         let mut followed = Followed {
             nodes: BTreeMap::new(),
@@ -82,7 +80,7 @@ impl Cluster {
             };
             let opened = timeout(ANSWERING, engine.client.events(last)).await;
             if let Ok(Ok(stream)) = opened {
-                let is_here = engine.client.socket() == self.0.here.client.socket();
+                let is_here = Arc::ptr_eq(&engine.client, &self.0.here.client);
                 followed.nodes.insert(node.id.clone(), None);
                 let node = (node.id, node.name, is_here);
                 followers.spawn(forward(stream, node, last, events.clone()));
@@ -93,7 +91,7 @@ impl Cluster {
 
 /// Sends a node's events until its connection ends. Managers know the same events of the cluster: those of this node are enough.
 async fn forward(
-    mut stream: api::Events,
+    mut stream: api::Feed<Event>,
     (id, name, is_here): (String, String, bool),
     mut last: Option<Timestamp>,
     events: mpsc::Sender<Event>,

@@ -3,19 +3,18 @@
 use std::collections::BTreeSet;
 
 use api::cluster::Availability;
-use api::{Client, ImagePull, PullEvent};
+use api::{ImagePull, PullEvent, SharedApi};
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
+use docker::{Result, read};
 use serde_json::Value;
 
 use super::placement::{Candidate, Needs};
 use super::places::Place;
 use super::{Cluster, Engine, broken, parameter, pass, read_body};
-use crate::error::Result;
-use crate::json::read;
 
 impl Cluster {
     /// Creates a container on the node that suits it best.
@@ -129,7 +128,7 @@ impl Cluster {
 }
 
 /// Copies an image from another node, if one has it.
-async fn copy_image(client: &Client, name: String) {
+async fn copy_image(client: &SharedApi, name: String) {
     let pull = ImagePull {
         name,
         is_copy: true,

@@ -1,0 +1,330 @@
+//! The operations of a node, in one table. [`NodeApi`], its HTTP client and netd's routes all follow from it.
+//!
+//! A row is a method of the trait, then its route below [`crate::path::PREFIX`], then how long a client waits:
+//!
+//! ```text
+//! fn NAME[case: TYPE = VALUES](PLACE argument: TYPE, …) -> FORM TYPE = METHOD "ROUTE" LIMIT;
+//! ```
+//!
+//! | place | the argument is |
+//! |---|---|
+//! | `[case]` | `{case}` in the route, which exists for each of the values |
+//! | `path` | `{name}` in the route |
+//! | `json`, `json_or_none`, `large_json` | the body; it may be empty; it may have any size |
+//! | `upload` | the body, as a stream of bytes |
+//! | `query` | the query, a parameter for each field |
+//! | `param`, `text`, `option`, `list` | a parameter of that name: required; required text; optional; repeated |
+//! | `millis` | the parameter `milliseconds` |
+//!
+//! | form | the response is |
+//! |---|---|
+//! | `json` | one value |
+//! | `lines` | a value on each line; empty lines keep the connection alive |
+//! | `download` | a tar archive |
+//! | `upgrade` | a connection with the protocol [`crate::path::STREAM`] |
+//!
+//! A `name` is a name, an ID, or the beginning of an ID. The types of the table are exported here for its other users.
+
+use std::pin::Pin;
+use std::sync::Arc;
+pub use std::time::Duration;
+
+pub use crate::cluster::{
+    Attaching, Authority, Backup, Change, ClusterSpec, Data, DataSpec, Founding, JoinTokens,
+    Joining, LogEvent, LogQuery, Membership, NetworkChange, NetworkSpec, Node, NodeSpec, Reference,
+    References, Resources, Restoring, Role, Scale, Service, ServiceSpec, Succession, Task,
+    UnlockKey,
+};
+pub use crate::{
+    Acknowledged, Archive, Commit, Connecting, Container, ContainerSpec, Convergence, DataKind,
+    Departure, DiskSize, DnsAnswer, DnsCounts, DnsQuestion, DropCount, Endpoint, Event, Exec, Feed,
+    FileChange, FileStat, Finding, Flow, Image, ImageOutline, ImagePull, ImageTag, KeyRotation,
+    Member, Network, NetworkDetail, Port, ProbeSent, Process, Pruned, PullEvent, RegistryCheck,
+    Resource, RestartPolicy, Sighting, Status, Stop, Streams, Timestamp, Trace, TraceQuestion,
+    Usage, Vip, Volume, VolumeSpec, Watched,
+};
+
+/// The result of an operation.
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, crate::ClientError>> + Send + 'a>>;
+
+/// The API of this node or of another one.
+pub type SharedApi = Arc<dyn NodeApi>;
+
+/// Calls the macro `$with` with all rows.
+#[macro_export]
+macro_rules! operations {
+    ($with:ident) => { $with! {
+        /// What the node is doing. It does not wait for a reconciliation.
+        fn status() -> json Status = GET "/status" Usual;
+        /// Checks the node's host, which takes about a second.
+        fn doctor() -> json Vec<Finding> = GET "/doctor" Usual;
+        /// Events from now on, or since a moment, as far as the node remembers them.
+        fn events(option since: Option<Timestamp>) -> lines Feed<Event> = GET "/events" Never;
+
+        /// Every endpoint of the cluster.
+        fn endpoints() -> json Vec<Endpoint> = GET "/endpoints" Usual;
+        /// One endpoint.
+        fn endpoint(path name: &'a str) -> json Endpoint = GET "/endpoints/{name}" Usual;
+        /// Has all nodes give an endpoint of this node no new flows.
+        fn drain(path name: &'a str) -> json Acknowledged = POST "/endpoints/{name}/drain" Confirmed;
+        /// Has all nodes give it new flows again.
+        fn ready(path name: &'a str) -> json Acknowledged = POST "/endpoints/{name}/ready" Confirmed;
+        /// The VIP of every service.
+        fn vips() -> json Vec<Vip> = GET "/vips" Usual;
+        /// The VIP of one service.
+        fn vip(path name: &'a str) -> json Vip = GET "/vips/{name}" Usual;
+        /// Every published port.
+        fn ports() -> json Vec<Port> = GET "/ports" Usual;
+        /// Every live flow of the node.
+        fn flows() -> json Vec<Flow> = GET "/flows" Usual;
+        /// Every drop reason, also those that never occurred.
+        fn drops() -> json Vec<DropCount> = GET "/drops" Usual;
+        /// Resolves a name as a task would.
+        fn dns(query question: &'a DnsQuestion) -> json DnsAnswer = GET "/dns" Usual;
+        /// Counters of the DNS queries of this node's tasks.
+        fn dns_counts() -> json DnsCounts = GET "/dns/counts" Usual;
+        /// Predicts the path of a packet.
+        fn trace(query question: &'a TraceQuestion) -> json Trace = GET "/trace" Usual;
+        /// Records a probe until a few seconds after `timeout`, or until it is collected; 409 while another one is watched.
+        fn watch(query question: &'a TraceQuestion, millis timeout: Duration) -> json Watched = POST "/probe/watch" Usual;
+        /// Sends a probe from a source on this node, and waits for the answer; 409 if the source's port is taken.
+        fn send(query question: &'a TraceQuestion, millis timeout: Duration) -> json ProbeSent = POST "/probe/send" Usual;
+        /// Ends the recording, and returns it in order.
+        fn collect() -> json Vec<Sighting> = POST "/probe/collect" Usual;
+
+        /// Every node that this one has heard of. This and the next three are refused with 409 in static mode.
+        fn members() -> json Vec<Member> = GET "/members" Usual;
+        /// For each node, the members that have its newest records.
+        fn convergence() -> json Vec<Convergence> = GET "/convergence" Usual;
+        /// Gives all members a new gossip key.
+        fn rotate_key() -> json KeyRotation = POST "/keys/rotate" Confirmed;
+        /// Leaves a gossip cluster. netd ends after its answer.
+        fn leave() -> json Departure = POST "/leave" Confirmed;
+
+        /// The node's place in its cluster. Everything below `/cluster` is refused with 503 on a node with a topology file.
+        fn membership() -> json Membership = GET "/cluster" Usual;
+        /// Creates a cluster of this node; returns the node.
+        fn found(json founding: &'a Founding) -> json Reference = POST "/cluster/init" Slow;
+        /// Joins a cluster, and waits for the first assignment.
+        fn join(json joining: &'a Joining) -> json Reference = POST "/cluster/join" Slow;
+        /// Creates a cluster of this node from a backup.
+        fn restore(large_json restoring: &'a Restoring) -> json Reference = POST "/cluster/restore" Slow;
+        /// Unlocks a manager; 401 for a wrong key, 409 if it is not locked.
+        fn unlock(json key: &'a UnlockKey) -> json Reference = POST "/cluster/unlock" Usual;
+        /// Ends the node's tasks, and leaves the cluster.
+        fn leave_cluster() -> json Reference = POST "/cluster/leave" Slow;
+        /// The same even if the cluster loses a manager.
+        fn force_leave_cluster() -> json Reference = POST "/cluster/leave/force" Slow;
+
+        /// Gives the cluster another spec. From here to the networks, nodes that are no managers refuse with 503.
+        fn update_cluster(json change: &'a Change<ClusterSpec>) -> json Reference = POST "/cluster/update" Usual;
+        /// The whole state of the managers.
+        fn back_up() -> json Backup = GET "/cluster/backup" Slow;
+        /// The key that managers need after a restart.
+        fn unlock_key() -> json UnlockKey = GET "/cluster/unlock-key" Usual;
+        /// Replaces that key; 400 without autolock.
+        fn rotate_unlock_key() -> json UnlockKey = POST "/cluster/unlock-key/rotate" Usual;
+        /// The CA of the cluster.
+        fn authority() -> json Authority = GET "/cluster/ca" Usual;
+        /// Replaces the CA as soon as all nodes have certificates of the new one.
+        fn replace_authority(json_or_none by: &'a Succession) -> json Authority = POST "/cluster/ca/rotate" Usual;
+        /// The join tokens.
+        fn join_tokens() -> json JoinTokens = GET "/cluster/tokens" Usual;
+        /// Replaces the join token of a role.
+        fn rotate_token[role: Role = [Role::Worker, Role::Manager]]() -> json JoinTokens = POST "/cluster/tokens/{case}/rotate" Usual;
+        /// Removes an object of the cluster, or a network of this node.
+        fn remove[resource: Resource = Resource::ALL](path name: &'a str) -> json Reference = POST "/{case}/{name}/remove" Usual;
+        /// All nodes.
+        fn nodes() -> json Vec<Node> = GET "/nodes" Usual;
+        /// One node.
+        fn node(path name: &'a str) -> json Node = GET "/nodes/{name}" Usual;
+        /// Gives a node another spec.
+        fn update_node(path name: &'a str, json change: &'a Change<NodeSpec>) -> json Reference = POST "/nodes/{name}/update" Usual;
+        /// Removes a node, though it may come back.
+        fn force_remove_node(path name: &'a str) -> json Reference = POST "/nodes/{name}/remove/force" Usual;
+        /// All services.
+        fn services() -> json Vec<Service> = GET "/services" Usual;
+        /// One service.
+        fn service(path name: &'a str) -> json Service = GET "/services/{name}" Usual;
+        /// Creates a service. The manager may wait for the registry of its image.
+        fn create_service(json spec: &'a ServiceSpec) -> json Reference = POST "/services" Slow;
+        /// Gives a service another spec; [`crate::Reason::OutOfSequence`] if it has changed meanwhile, as for all objects.
+        fn update_service(path name: &'a str, json change: &'a Change<ServiceSpec>) -> json Reference = POST "/services/{name}/update" Slow;
+        /// Gives a service more or fewer tasks.
+        fn scale(path name: &'a str, json scale: &'a Scale) -> json Reference = POST "/services/{name}/scale" Usual;
+        /// Gives a service its previous spec.
+        fn roll_back(path name: &'a str) -> json Reference = POST "/services/{name}/rollback" Usual;
+        /// Logs of a service.
+        fn service_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/services/{name}/logs" Usual;
+        /// Names and IDs of the objects that services refer to.
+        fn references() -> json References = GET "/references" Usual;
+        /// All tasks, or those of the service with this ID.
+        fn list_tasks(option service: Option<String>) -> json Vec<Task> = GET "/tasks" Usual;
+        /// One task.
+        fn task(path name: &'a str) -> json Task = GET "/tasks/{name}" Usual;
+        /// Logs of a task.
+        fn task_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/tasks/{name}/logs" Usual;
+        /// All secrets or configs.
+        fn list_data[kind: DataKind = DataKind::ALL]() -> json Vec<Data> = GET "/{case}" Usual;
+        /// One of them.
+        fn data[kind: DataKind = DataKind::ALL](path name: &'a str) -> json Data = GET "/{case}/{name}" Usual;
+        /// Creates one.
+        fn create_data[kind: DataKind = DataKind::ALL](json spec: &'a DataSpec) -> json Reference = POST "/{case}" Usual;
+        /// Gives one other labels; nothing else may change.
+        fn update_data[kind: DataKind = DataKind::ALL](path name: &'a str, json change: &'a Change<DataSpec>) -> json Reference
+            = POST "/{case}/{name}/update" Usual;
+        /// Gives a node an address on a network; returns the task that stands for it.
+        fn attach(json attaching: &'a Attaching) -> json Reference = POST "/attachments" Usual;
+        /// Gives a network other subnets, or switches its encryption.
+        fn update_network(path name: &'a str, json change: &'a NetworkChange) -> json Reference = POST "/networks/{name}/update" Usual;
+
+        /// Every network: on a manager those of the cluster, and those of the node.
+        fn networks() -> json Vec<Network> = GET "/networks" Usual;
+        /// One network.
+        fn network(path name: &'a str) -> json NetworkDetail = GET "/networks/{name}" Usual;
+        /// Creates a network of the cluster, or of this node.
+        fn create_network(json spec: &'a NetworkSpec) -> json Reference = POST "/networks" Usual;
+
+        /// All images.
+        fn images() -> json Vec<Image> = GET "/images" Usual;
+        /// One image, also by its digest.
+        fn image(path name: &'a str) -> json Image = GET "/images/{name}" Usual;
+        /// Pulls an image from its registry.
+        fn pull_image(json pull: &'a ImagePull) -> lines Feed<PullEvent> = POST "/images" Never;
+        /// Uploads an image to its registry.
+        fn push_image(json push: &'a ImagePull) -> lines Feed<PullEvent> = POST "/image-push" Never;
+        /// The digest that a service with this image would get.
+        fn image_digest(json image: &'a ImagePull) -> json ImageOutline = POST "/image-digest" Long;
+        /// Asks a registry whether it accepts a login; 401 if not.
+        fn check_login(json check: &'a RegistryCheck) -> json Reference = POST "/registry-login" Long;
+        /// An archive of the images with these names.
+        fn save_images(list name: &'a [String]) -> download Archive = GET "/image-archive" Never;
+        /// Adds the images of an archive.
+        fn load_images(upload archive: Archive) -> json Vec<Image> = POST "/image-archive" Never;
+        /// Makes an image of the files of a root directory, and of instructions of a Dockerfile.
+        fn import_image(option name: Option<String>, list change: &'a [String], upload archive: Archive) -> json Image
+            = POST "/image-import" Never;
+        /// Gives an image another name.
+        fn tag_image(path name: &'a str, json tag: &'a ImageTag) -> json Image = POST "/images/{name}/tag" Usual;
+        /// Removes a name, or all names of an ID; 409 without `force` for several names, or for the last one of an image in use.
+        fn remove_image(path name: &'a str, option force: bool) -> json Pruned = POST "/images/{name}/remove" Usual;
+        /// Removes files that no image needs; with `all` also images that no task uses.
+        fn prune_images(option all: bool) -> json Pruned = POST "/image-prune" Usual;
+
+        /// All volumes.
+        fn volumes() -> json Vec<Volume> = GET "/volumes" Usual;
+        /// One volume.
+        fn volume(path name: &'a str) -> json Volume = GET "/volumes/{name}" Usual;
+        /// Size of its files; 400 for a volume that is a mount.
+        fn volume_size(path name: &'a str) -> json DiskSize = GET "/volumes/{name}/size" Long;
+        /// Creates a volume, unless there is one of the same name and settings.
+        fn create_volume(json spec: &'a VolumeSpec) -> json Volume = POST "/volumes" Long;
+        /// Removes a volume with its files; 409 if a container has it.
+        fn remove_volume(path name: &'a str) -> json Volume = POST "/volumes/{name}/remove" Long;
+
+        /// Standalone containers; with `tasks` also those of tasks, with `ended` even of ended ones.
+        fn list_containers(option tasks: bool, option ended: bool) -> json Vec<Container> = GET "/containers" Usual;
+        /// One container, also of a task.
+        fn container(path name: &'a str) -> json Container = GET "/containers/{name}" Usual;
+        /// Creates a container, which does not run yet; 404 if the node does not have the image.
+        fn create_container(json spec: &'a ContainerSpec) -> json Reference = POST "/containers" Long;
+        /// Starts a container, unless it runs.
+        fn start_container(path name: &'a str) -> json Container = POST "/containers/{name}/start" Long;
+        /// Stops it, and returns when it has ended.
+        fn stop_container(path name: &'a str, json stop: &'a Stop) -> json Container = POST "/containers/{name}/stop" Long;
+        /// Stops it, and starts it again.
+        fn restart_container(path name: &'a str, json stop: &'a Stop) -> json Container = POST "/containers/{name}/restart" Long;
+        /// Sends it a signal; 409 if it does not run.
+        fn signal_container(path name: &'a str, text signal: &'a str) -> json Container = POST "/containers/{name}/signal" Long;
+        /// Freezes its processes; 409 if it does not run.
+        fn pause_container(path name: &'a str) -> json Container = POST "/containers/{name}/pause" Long;
+        /// Thaws them.
+        fn resume_container(path name: &'a str) -> json Container = POST "/containers/{name}/resume" Long;
+        /// Waits until it has ended, or until it has been removed.
+        fn wait_for_container(path name: &'a str, option removed: bool) -> json Container = GET "/containers/{name}/wait" Never;
+        /// Removes it; 409 without `force` if it runs.
+        fn remove_container(path name: &'a str, option force: bool) -> json Reference = POST "/containers/{name}/remove" Long;
+        /// Gives it another name; 409 if that is taken.
+        fn rename_container(path old: &'a str, text name: &'a str) -> json Container = POST "/containers/{name}/rename" Long;
+        /// Gives it another restart policy.
+        fn set_restart_policy(path name: &'a str, param restart: RestartPolicy, option max_restarts: u64) -> json Container
+            = POST "/containers/{name}/restart-policy" Long;
+        /// Gives it other limits. Reservations are ignored.
+        fn limit_container(path name: &'a str, json limits: &'a Resources) -> json Container = POST "/containers/{name}/limits" Long;
+        /// Connects it to one more network; 409 for a network of the cluster while it runs.
+        fn connect_container(path name: &'a str, json wanted: &'a Connecting) -> json Container = POST "/containers/{name}/connect" Long;
+        /// Disconnects it from a network; likewise.
+        fn disconnect_container(path name: &'a str, text network: &'a str) -> json Container = POST "/containers/{name}/disconnect" Long;
+        /// The files that it has changed.
+        fn container_changes(path name: &'a str) -> json Vec<FileChange> = GET "/containers/{name}/changes" Usual;
+        /// Their size.
+        fn container_size(path name: &'a str) -> json DiskSize = GET "/containers/{name}/size" Long;
+        /// An archive of its files, without its mounts.
+        fn export_container(path name: &'a str) -> download Archive = GET "/containers/{name}/export" Never;
+        /// Makes an image of it.
+        fn commit_container(path name: &'a str, json commit: &'a Commit) -> json Image = POST "/containers/{name}/commit" Long;
+        /// Describes a file or directory in it; 404 if there is none.
+        fn stat_file(path name: &'a str, text path: &'a str) -> json FileStat = GET "/containers/{name}/file" Usual;
+        /// An archive of that file or directory.
+        fn read_files(path name: &'a str, text path: &'a str) -> download Archive = GET "/containers/{name}/files" Never;
+        /// Extracts an archive into a directory of it.
+        fn write_files(path name: &'a str, text path: &'a str, upload archive: Archive) -> json Reference
+            = POST "/containers/{name}/files" Never;
+        /// Its log.
+        fn container_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/containers/{name}/logs" Usual;
+        /// Connects to its input and output. A later start waits for this connection, so that no output is missed.
+        fn attach_container(path name: &'a str) -> upgrade Streams = POST "/containers/{name}/attach" Usual;
+        /// Starts a further process in it, or beside a task of the node.
+        fn exec(path name: &'a str, json exec: &'a Exec) -> upgrade Streams = POST "/containers/{name}/exec" Usual;
+        /// Its processes, or those of a task of the node.
+        fn processes(path name: &'a str) -> json Vec<Process> = GET "/containers/{name}/processes" Usual;
+        /// The resources that it uses; likewise.
+        fn usage(path name: &'a str) -> json Usage = GET "/containers/{name}/usage" Usual;
+    } };
+}
+
+macro_rules! declare {
+    ($($(#[$doc:meta])* fn $name:ident $([$case:ident: $of:ty = $all:expr])? ($($place:ident $argument:ident: $type:ty),*)
+        -> $form:ident $output:ty = $method:ident $route:literal $limit:ident;)*) => {
+        /// Everything that a node can be asked: by [`crate::Client`] over HTTP, or inside netd by plain calls.
+        pub trait NodeApi: std::fmt::Debug + Send + Sync {
+            $(
+                $(#[$doc])*
+                #[doc = concat!("\n\n`", stringify!($method), " /netd/v1", $route, "`")]
+                fn $name<'a>(&'a self, $($case: $of,)? $($argument: $type),*) -> Pending<'a, $output>;
+            )*
+
+            /// All tasks.
+            fn tasks(&self) -> Pending<'_, Vec<Task>> {
+                self.list_tasks(None)
+            }
+
+            /// The tasks of the service with this ID.
+            fn tasks_of<'a>(&'a self, service: &'a str) -> Pending<'a, Vec<Task>> {
+                Box::pin(async move {
+                    let mut tasks = self.list_tasks(Some(service.to_owned())).await?;
+                    // Releases before 0.7 answer with all tasks.
+                    tasks.retain(|it| it.service_id == service);
+                    Ok(tasks)
+                })
+            }
+
+            /// All standalone containers.
+            fn containers(&self) -> Pending<'_, Vec<Container>> {
+                self.list_containers(false, false)
+            }
+
+            /// The same with those of tasks that run on the node.
+            fn all_containers(&self) -> Pending<'_, Vec<Container>> {
+                self.list_containers(true, false)
+            }
+
+            /// The same with those of ended tasks, which releases before 0.7 do not keep.
+            fn container_history(&self) -> Pending<'_, Vec<Container>> {
+                self.list_containers(true, true)
+            }
+        }
+    };
+}
+
+operations!(declare);

@@ -1,0 +1,74 @@
+//! [`NodeApi`] for this node: each operation is the function that is imported here under its name.
+
+use api::operations::*;
+
+use crate::ThisNode;
+use crate::dns::{counts as dns_counts, show as dns};
+use crate::doctor::list as doctor;
+use crate::drops::list as drops;
+use crate::endpoint::{endpoints, named as endpoint};
+use crate::events::stream as events;
+use crate::flow::list as flows;
+use crate::image::{
+    check_login, digest as image_digest, find as image, import as import_image, list as images,
+    load as load_images, prune as prune_images, pull as pull_image, push as push_image,
+    remove as remove_image, save as save_images, tag as tag_image,
+};
+use crate::local::alter::{
+    changes as container_changes, commit as commit_container, connect as connect_container,
+    disconnect as disconnect_container, export as export_container, limit as limit_container,
+    rename as rename_container, set_restart_policy, size as container_size,
+};
+use crate::local::files::{read as read_files, stat as stat_file, write as write_files};
+use crate::local::{
+    attach as attach_container, create as create_container, exec, list as list_containers,
+    logs as container_logs, pause as pause_container, processes, remove as remove_container,
+    restart as restart_container, resume as resume_container, show as container,
+    signal as signal_container, start as start_container, stop as stop_container, usage,
+    wait as wait_for_container,
+};
+use crate::managed::cluster::{
+    back_up, force_leave as force_leave_cluster, found, join, join_tokens, leave as leave_cluster,
+    replace_authority, restore, rotate as rotate_token, rotate_unlock_key, show as membership,
+    show_authority as authority, show_unlock_key as unlock_key, unlock, update as update_cluster,
+};
+use crate::managed::data::{
+    create as create_data, list as list_data, show as data, update as update_data,
+};
+use crate::managed::logs::{of_service as service_logs, of_task as task_logs};
+use crate::managed::network::{attach, create as create_network, update as update_network};
+use crate::managed::node::{
+    force_remove as force_remove_node, list as nodes, show as node, update as update_node,
+};
+use crate::managed::service::{
+    create as create_service, list as services, roll_back, scale, show as service,
+    update as update_service,
+};
+use crate::managed::task::{list as list_tasks, show as task};
+use crate::managed::{references, remove};
+use crate::member::{convergence, drain, leave, list as members, ready, rotate as rotate_key};
+use crate::network::{list as networks, show as network};
+use crate::port::list as ports;
+use crate::probe::{collect, send, watch};
+use crate::status::show as status;
+use crate::trace::show as trace;
+use crate::vip::{show as vip, vips};
+use crate::volume::{
+    create as create_volume, list as volumes, remove as remove_volume, show as volume,
+    size as volume_size,
+};
+
+macro_rules! answer {
+    ($($(#[$doc:meta])* fn $name:ident $([$case:ident: $of:ty = $all:expr])? ($($place:ident $argument:ident: $type:ty),*)
+        -> $form:ident $output:ty = $method:ident $route:literal $limit:ident;)*) => {
+        impl NodeApi for ThisNode {$(
+            fn $name<'a>(&'a self, $($case: $of,)? $($argument: $type),*) -> Pending<'a, $output> {
+                // By its full path: an argument may have its name.
+                let handler = self::$name;
+                Box::pin(async move { Ok(handler(self, $($case,)? $($argument),*).await?) })
+            }
+        )*}
+    };
+}
+
+api::operations!(answer);
