@@ -113,7 +113,13 @@ fn node(state: &control::State, node: &control::Node, members: &LogMembers) -> N
     let problem = problem
         .map(|it| format!("cannot encrypt: {it}"))
         .unwrap_or_default();
-    let messages = [node.advice(state), node.status.message.clone(), problem].into_iter();
+    let messages = [
+        node.advice(state),
+        node.status.message.clone(),
+        what.rejections().to_owned(),
+        problem,
+    ]
+    .into_iter();
     let messages: Vec<_> = messages.filter(|it| !it.is_empty()).collect();
     let host = what.host_networks().unwrap_or_default();
     let state = match node.status.state {

@@ -192,7 +192,7 @@ pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Reference,
 fn service(state: &State, service: &control::Service) -> Service {
     let wanted: Vec<_> = state
         .tasks_of(service.id)
-        .filter(|it| it.is_wanted())
+        .filter(|it| it.is_wanted() && !state.is_stranded(it))
         .collect();
     let running = wanted
         .iter()
