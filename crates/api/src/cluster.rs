@@ -47,6 +47,7 @@ mod membership;
 mod mount;
 mod network;
 mod node;
+mod security;
 mod service;
 mod spec;
 mod task;
@@ -61,6 +62,7 @@ pub use membership::{
 pub use mount::{Mount, MountError, MountKind};
 pub use network::{Attaching, NetworkChange, NetworkSpec, SubnetSpec};
 pub use node::{Availability, Node, NodeSpec, Role};
+pub use security::SecurityOption;
 pub use service::{Scale, Service, ServicePort, ServiceVip, UpdateStatus};
 pub use spec::{
     DataUse, EndpointMode, FailureAction, Health, Mode, NetworkUse, Placement, Publish, Resources,

@@ -257,21 +257,9 @@ impl Create {
             ..Container::default()
         };
         for option in &host.security_opt {
-            match option.replace(':', "=").as_str() {
-                "seccomp=unconfined" => container.unfiltered = true,
-                "seccomp=builtin" | "no-new-privileges=false" | "label=disable" => {}
-                "no-new-privileges" | "no-new-privileges=true" => {
-                    container.no_new_privileges = true;
-                }
-                stated if stated.starts_with("apparmor=") => {
-                    option["apparmor=".len()..].clone_into(&mut container.apparmor);
-                }
-                _ => {
-                    return Err(Error::unsupported(format!(
-                        "netd has no security option {option}"
-                    )));
-                }
-            }
+            let unknown = |_| Error::unsupported(format!("netd has no security option {option}"));
+            let option: api::cluster::SecurityOption = option.parse().map_err(unknown)?;
+            option.apply(&mut container);
         }
         Ok(container)
     }

@@ -2,7 +2,9 @@
 
 use std::net::IpAddr;
 
-use api::cluster::{Container, Device, ExtraHost, Mount, MountKind, TaskSpec, Ulimit};
+use api::cluster::{
+    Container, Device, ExtraHost, Mount, MountKind, SecurityOption, TaskSpec, Ulimit,
+};
 use api::parse_size;
 
 use clap::ValueEnum;
@@ -71,7 +73,7 @@ pub(in crate::args) struct ContainerLists {
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     device: Vec<Device>,
     /// Security option: no-new-privileges, apparmor=PROFILE, or seccomp=unconfined for all system calls that the capabilities allow
-    #[arg(long, value_name = "OPTION", value_parser = security_option)]
+    #[arg(long, value_name = "OPTION")]
     security_opt: Vec<SecurityOption>,
     /// PID namespace: host shares the host's [default: private]
     #[arg(long, value_name = "MODE")]
@@ -85,25 +87,6 @@ pub(in crate::args) struct ContainerLists {
     /// OOM score adjustment, -1000 to 1000; higher is killed first
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     oom_score_adj: Option<i32>,
-}
-
-/// Options of `--security-opt` that mean something here.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum SecurityOption {
-    NoNewPrivileges,
-    Unfiltered,
-    AppArmor(String),
-}
-
-fn security_option(text: &str) -> Result<SecurityOption, &'static str> {
-    match text.split_once('=').unwrap_or((text, "")) {
-        ("no-new-privileges", "" | "true") => Ok(SecurityOption::NoNewPrivileges),
-        ("seccomp", "unconfined") => Ok(SecurityOption::Unfiltered),
-        ("apparmor", profile) if !profile.is_empty() => {
-            Ok(SecurityOption::AppArmor(profile.to_owned()))
-        }
-        _ => Err("expected no-new-privileges, seccomp=unconfined or apparmor=PROFILE"),
-    }
 }
 
 /// Namespace mode for `--pid` and `--ipc`.
@@ -137,12 +120,7 @@ impl ContainerArgs {
 
 impl ContainerLists {
     pub(in crate::args) fn apply(self, task: &mut TaskSpec) {
-        let apparmor = self.security_opt.iter().find_map(|it| match it {
-            SecurityOption::AppArmor(profile) => Some(profile.clone()),
-            SecurityOption::NoNewPrivileges | SecurityOption::Unfiltered => None,
-        });
-        let lists = Container {
-            apparmor: apparmor.unwrap_or_default(),
+        let mut lists = Container {
             mounts: self.mount,
             groups: self.group,
             hosts: self.host,
@@ -169,12 +147,13 @@ impl ContainerLists {
             devices: self.device,
             host_processes: self.pid.is_some(),
             host_ipc: self.ipc.is_some(),
-            unfiltered: self.security_opt.contains(&SecurityOption::Unfiltered),
-            no_new_privileges: self.security_opt.contains(&SecurityOption::NoNewPrivileges),
             shm_size: self.shm_size.unwrap_or_default(),
             oom_score: self.oom_score_adj.unwrap_or_default(),
             ..Container::default()
         };
+        for option in self.security_opt {
+            option.apply(&mut lists);
+        }
         if lists == Container::default() {
             return;
         }
