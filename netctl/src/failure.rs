@@ -22,7 +22,7 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Output(#[from] OutputError),
     /// Some of several objects were refused; each was named already.
-    #[error("some were not shown")]
+    #[error("some objects were not shown")]
     Incomplete,
     /// Checks of the host fail; each was named already.
     #[error("something fails")]
@@ -50,7 +50,7 @@ pub(crate) enum Failure {
     #[error("{0}")]
     Over(String),
     /// A trace begins on a node whose netd cannot be asked.
-    #[error("the packet begins on node {0}: name the socket of its netd, too, by another --socket")]
+    #[error("the packet begins on node {0}: add its socket with another --socket")]
     Elsewhere(String),
     /// A filter names drop reasons that netd does not have.
     #[error("no such drop reason: {}; `netctl drop ls --all` lists them", .0.join(", "))]
@@ -135,8 +135,7 @@ impl Failure {
 fn hint(error: &ClientError) -> &'static str {
     match error {
         ClientError::SocketMissing { .. } | ClientError::NotAnswering { .. } => {
-            "\nIs netd running? It is started by `netd`, or with a file by `netd --join ADDRESS` or `netd \
-             --static FILE`; another socket is named by --socket or NETCTL_SOCKET."
+            "\nIs netd running? Start it with `systemctl start netd`, or select another socket with --socket or NETCTL_SOCKET."
         }
         ClientError::PermissionDenied { .. } => {
             "\nThe socket belongs to root: run netctl as root, or as a member of its group."
@@ -162,7 +161,10 @@ mod tests {
             message.starts_with("no socket at /run/netd/netd.sock\n"),
             "{message}"
         );
-        assert!(message.contains("--static FILE`; another"), "{message}");
+        assert!(
+            message.contains("`systemctl start netd`, or select another"),
+            "{message}"
+        );
     }
 
     #[test]

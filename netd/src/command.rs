@@ -98,7 +98,7 @@ fn check_own(check: &Check) -> Result<String> {
     let node = check
         .node
         .clone()
-        .context("--node is needed: whose file is it?")?;
+        .context("--node is required to check a node's own file")?;
     // The daemon tolerates a missing file; an explicit check does not.
     if let Err(error) = fs::metadata(&check.topology) {
         bail!("{}: {error}", check.topology.display());

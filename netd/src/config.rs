@@ -365,7 +365,7 @@ impl Given {
         let host = host.nodename().to_string_lossy();
         let refused = |error| {
             let text =
-                format!("the host's name `{host}` cannot be the node's, say --node: {error}");
+                format!("the host's name `{host}` is not a valid node name, set --node: {error}");
             self.errors.push(text);
         };
         host.parse().map_err(refused).ok()

@@ -85,7 +85,7 @@ impl NodeContext {
     pub(super) fn rotate_tunnel_key(&self) {
         match self.tunnel_key.rotate() {
             Ok(()) => self.update(|it| it.tunnel_keys += 1),
-            Err(error) => warn!(%error, "the key of the tunnel stays"),
+            Err(error) => warn!(%error, "cannot rotate the tunnel key"),
         }
     }
 

@@ -24,7 +24,7 @@ pub enum MembershipError {
     Locked,
     /// The membership on disk is unusable.
     #[error(
-        "The membership of this node in its swarm cannot be resumed: {0}. Mend that and restart netd, or remove the \
+        "The membership of this node in its swarm cannot be resumed: {0}. Fix that and restart netd, or remove the \
          membership with `netctl cluster leave --force`."
     )]
     Failed(String),

@@ -33,7 +33,7 @@ pub(super) async fn run(log: Log, manager: Manager) {
                     debug!(
                         ?step,
                         error = format!("{error:#}"),
-                        "the members of the log do not change yet"
+                        "cannot change the Raft membership yet"
                     );
                     sleep(RETRY).await;
                 }
@@ -43,7 +43,7 @@ pub(super) async fn run(log: Log, manager: Manager) {
 }
 
 async fn apply(log: &Log, manager: &Manager, step: Step) -> anyhow::Result<()> {
-    info!(?step, "changing the members of the log");
+    info!(?step, "changing the Raft membership");
     match step {
         Step::SetRole(node, role) => {
             let setting =

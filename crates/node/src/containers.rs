@@ -113,7 +113,7 @@ impl Containers {
         }
         let networks = Networks::load(directory.join(NETWORKS));
         for id in running.keys() {
-            warn!(%id, "a container runs on, but what it is to be cannot be read");
+            warn!(%id, "cannot read the spec of a running container");
         }
         let network = Network::new(instance.to_owned(), networks);
         let containers = Self(Arc::new(Shared {
@@ -349,7 +349,7 @@ impl Containers {
             let error = format!("{error:#}");
             warn!(
                 container = container.name(),
-                error, "something is left of a container"
+                error, "cannot remove all resources of a container"
             );
         }
         lock(&self.0.all).remove(&container.id);

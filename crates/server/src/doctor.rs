@@ -71,7 +71,7 @@ fn own(state: &agent::State) -> Vec<Finding> {
         .extend(status::rejections(state).map(|it| failed(&it.code, "", it.message, it.needed)));
     let file = state.load.file.display().to_string();
     findings.extend(state.load.errors.iter().map(|error| {
-        let advice = "correct the file; what was in force before stays so";
+        let advice = "correct the file; the last valid topology stays applied";
         failed("topology", &file, error.to_string(), advice.to_owned())
     }));
     if findings.is_empty() {
@@ -136,7 +136,7 @@ fn carriers(state: &agent::State) -> Vec<Finding> {
             Some(reason) => (
                 Verdict::Warn,
                 format!("by the VXLAN device, at a higher cost: {reason}"),
-                "remove the cause, or say `carrier = \"device\"` for this node",
+                "remove the cause, or set `carrier = \"device\"` for this node",
             ),
         };
         Some(Finding {

@@ -159,7 +159,7 @@ pub(crate) async fn rotate(agent: &Handle) -> Result<KeyRotation, Refusal> {
 pub(crate) async fn leave(agent: &Handle) -> Result<Departure, Refusal> {
     cluster(agent)?;
     if agent.membership.is_some() {
-        let text = "managers keep this node: have it leave by `netctl cluster leave`";
+        let text = "this node is in cluster mode: use `netctl cluster leave`";
         return Err(Refusal::Unusable(text.to_owned()));
     }
     // Continues if the client disconnects: a partial leave would leave the node without any work.

@@ -22,7 +22,7 @@ const LONGEST: Duration = Duration::from_secs(30);
 fn checked(time: Duration) -> Result<Duration, Refusal> {
     if time.is_zero() || time > LONGEST {
         let most = LONGEST.as_secs();
-        let text = format!("a probe is waited for at least a millisecond, at most {most} seconds");
+        let text = format!("the probe timeout must be between 1 ms and {most} seconds");
         return Err(Refusal::Unusable(text));
     }
     Ok(time)
@@ -44,7 +44,7 @@ pub(crate) async fn watch(
     let node = snapshot.state.node.to_string();
     if !agent.live.watch(client, checked(timeout)? + MARGIN).await? {
         return Err(Refusal::Busy(format!(
-            "node {node} watches another probe: try again in a few seconds"
+            "node {node} is tracing another probe: try again in a few seconds"
         )));
     }
     Ok(Watched {

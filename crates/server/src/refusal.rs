@@ -44,7 +44,7 @@ pub(super) enum Refusal {
     #[error("{}", chain(.0))]
     Undrained(#[from] DrainError),
     /// There is no gossip that it could be about.
-    #[error("one file names all nodes here: there are no members")]
+    #[error("this node is in static mode: there are no members")]
     NoMembers,
     /// The node waits for a cluster.
     #[error(

@@ -53,7 +53,7 @@ pub enum BindError {
         socket: PathBuf,
     },
     /// Something else is there, and it is not netd's to remove.
-    #[error("{} is there and is no socket", socket.display())]
+    #[error("{} exists and is not a socket", socket.display())]
     NoSocket {
         /// The path.
         socket: PathBuf,

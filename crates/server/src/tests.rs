@@ -501,7 +501,7 @@ async fn what_cannot_be_traced_is_refused_with_the_reason() {
         (
             "198.18.1.100",
             "[fd18::1]:80",
-            "198.18.1.100 and fd18::1 are of two families",
+            "198.18.1.100 and fd18::1 have different address families",
         ),
     ] {
         let refusal = node.client.trace(&ask(source, destination)).await;

@@ -159,7 +159,7 @@ pub(crate) struct Common {
     /// Validity period of node certificates, such as 720h; at least 1h [default: 2160h]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub(crate) cert_expiry: Option<u64>,
-    /// Time between two heartbeats of a node [default: 5s]
+    /// Heartbeat period of nodes; above 5s, a silent node is down only after three periods [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = millis)]
     pub(crate) dispatcher_heartbeat: Option<u64>,
     /// Encrypt the managers' state on disk, and require the unlock key after a restart

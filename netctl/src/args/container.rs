@@ -428,7 +428,7 @@ fn restart(text: &str) -> Result<(RestartPolicy, u64), String> {
     Ok((
         policy.map_err(|error| error.to_string())?,
         most.parse()
-            .map_err(|_| format!("{most} is no number of restarts"))?,
+            .map_err(|_| format!("{most} is not a valid number of restarts"))?,
     ))
 }
 

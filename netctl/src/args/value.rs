@@ -78,7 +78,7 @@ pub(crate) fn seconds(text: &str) -> Result<u64, String> {
 /// A number of processors, in billionths: `0.5`.
 pub(crate) fn nano_cpus(text: &str) -> Result<u64, String> {
     let (whole, part) = text.split_once('.').unwrap_or((text, ""));
-    let expected = || "expected a number of processors such as 0.5".to_owned();
+    let expected = || "expected a number of CPUs such as 0.5".to_owned();
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let is_empty = whole.is_empty() && part.is_empty();
     if is_empty || part.len() > 9 || !is_number(whole) || !is_number(part) {
@@ -231,7 +231,7 @@ pub(crate) fn signing_server(text: &str) -> Result<String, String> {
         match part.split_once('=') {
             Some(("protocol", "cfssl")) => {}
             Some(("url", value)) => url = Some(value.to_owned()),
-            _ => return Err(format!("{part}: protocol=cfssl and url=URL are known")),
+            _ => return Err(format!("{part}: expected protocol=cfssl or url=URL")),
         }
     }
     url.ok_or_else(|| "the external-ca option needs a url= parameter".to_owned())

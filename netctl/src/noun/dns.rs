@@ -94,7 +94,7 @@ pub(crate) fn describe(answer: &DnsAnswer) -> Vec<String> {
         DnsStatus::ServFail => " (not a cluster name, and forwarding is not allowed)".to_owned(),
         DnsStatus::Refused => " (unsupported query)".to_owned(),
         DnsStatus::Forwarded => {
-            " (no name of the cluster's: the node's own resolvers would be asked)".to_owned()
+            " (not a cluster name: it would be forwarded to the node's resolvers)".to_owned()
         }
     };
     let mut lines = vec![format!(";; status: {}{meaning}", answer.status.as_str())];

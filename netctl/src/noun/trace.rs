@@ -125,7 +125,7 @@ fn describe_probe(probe: &Probe, is_explained: bool) -> Vec<String> {
     lines.extend(align(&rows));
     for node in &probe.unwatched {
         lines.push(format!(
-            "  what {node} did is not known: name that node's netd by another --socket"
+            "  what {node} did is not known: add that node's socket with another --socket"
         ));
     }
     lines.push(format!("  => {} after {} us", sent.message, sent.after_us));
@@ -185,7 +185,7 @@ fn describe_hop(hop: &Hop) -> Vec<String> {
     let sure = if hop.verified {
         ""
     } else {
-        " (not verified: name that node's netd by another --socket)"
+        " (not verified: add that node's socket with another --socket)"
     };
     let mut lines = vec![format!(
         "{}: {} gets {}{sure}",

@@ -70,7 +70,7 @@ pub(super) async fn execute(
         }
         ImageVerb::Prune { all } => {
             let freed = client.prune_images(all).await?.freed;
-            let text = format!("{} are free again", cell::bytes(freed));
+            let text = format!("{} reclaimed", cell::bytes(freed));
             out.write_all(text.as_bytes()).map_err(OutputError::Write)?;
             say(&[String::new()], out)
         }

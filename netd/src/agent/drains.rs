@@ -23,7 +23,7 @@ impl Drains {
             Ok(text) => text.lines().map(str::to_owned).collect(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeSet::new(),
             Err(error) => {
-                tracing::error!(file = %file.display(), %error, "endpoints that drain are not known");
+                tracing::error!(file = %file.display(), %error, "cannot read the list of draining endpoints");
                 BTreeSet::new()
             }
         };

@@ -125,12 +125,12 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let outcome = match outcome {
         Ok(ended) => {
             let wound_up = wind_up(agent, inputs, serving).await;
-            ended.context("hear other nodes").and(wound_up)
+            ended.context("run gossip").and(wound_up)
         }
-        Err(Ok(())) => bail!("the local API has ended by itself"),
+        Err(Ok(())) => bail!("the local API stopped unexpectedly"),
         Err(Err(error)) => Err(error).context("serve the local API"),
     };
-    info!("netd ends, what it has set up stays");
+    info!("netd exits; the data plane keeps running");
     outcome
 }
 
@@ -260,7 +260,7 @@ async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members
             () = inputs.end.notified() => return Ok(()),
             _ = watchdog.tick() => supervisor::alive(),
             _ = inputs.hangup.recv() => {
-                info!("reading the topology and auditing the kernel, as the signal asks");
+                info!("SIGHUP: reloading the topology and auditing the kernel");
                 supervisor::reloading();
                 agent.reload_and_audit().await;
                 supervisor::ready(&agent.states().borrow());

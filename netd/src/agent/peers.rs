@@ -188,7 +188,7 @@ impl Peers {
 
     fn take(&mut self, next: Own) {
         if let Err(error) = self.drains.keep(|endpoint| next.has(endpoint)) {
-            warn!(%error, "endpoints that have gone are still noted as draining");
+            warn!(%error, "cannot remove deleted endpoints from the list of draining ones");
         }
         self.own = next;
     }

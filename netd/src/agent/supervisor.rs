@@ -42,7 +42,7 @@ pub(super) fn alive() {
 
 fn send_state(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        warn!(%error, "the service manager does not listen");
+        warn!(%error, "cannot notify the service manager");
     }
 }
 

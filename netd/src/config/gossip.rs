@@ -40,7 +40,7 @@ impl Given {
         if let Some(topology) = self.text("static") {
             let keys = GOSSIP_ONLY.iter().chain(&ADDRESSES);
             for key in keys.chain(&["label", "tunnel_port"]) {
-                self.wrong(key, "means nothing beside `static`, which names all nodes");
+                self.wrong(key, "cannot be used with `static`");
             }
             return (topology.into(), Some(Source::File));
         }
@@ -48,14 +48,8 @@ impl Given {
         if !GOSSIP_ONLY.iter().any(|key| self.values.contains_key(key)) && !has_file() {
             return (ASSIGNMENT.into(), self.managed().map(Source::Managers));
         }
-        self.wrong(
-            "label",
-            "is told to managers: a node with a file of its own has none",
-        );
-        self.wrong(
-            "tunnel_port",
-            "is for networks that managers encrypt: a node with a file of its own has none",
-        );
+        self.wrong("label", "needs cluster mode");
+        self.wrong("tunnel_port", "needs cluster mode");
         let file = self.text("local").unwrap_or_else(|| LOCAL.to_owned());
         let port = self.port("gossip_port", 1, PORT);
         let seeds = self.seeds();
@@ -89,7 +83,7 @@ impl Given {
         };
         let labels: Labels = words.map(label).collect();
         if labels.keys().any(String::is_empty) {
-            self.wrong("label", "notes are needed, as in `rack=1,disk=ssd`");
+            self.wrong("label", "labels are needed, as in `rack=1,disk=ssd`");
         }
         Some(Managed {
             address,

@@ -183,7 +183,7 @@ fn a_file_for_all_leaves_nothing_to_be_found() {
     let given = typed("--node n2 --static t.toml").over(written(file));
     let told = given.config().unwrap_err().to_string();
     assert_eq!(told.lines().count(), 2, "{told}");
-    assert!(told.contains("netd.toml:1: `192.0.2.1`: means nothing beside `static`"));
+    assert!(told.contains("netd.toml:1: `192.0.2.1`: cannot be used with `static`"));
     for (bad, why) in [
         ("join = 'a b'", "a seed is"),
         ("discovery = 'file:'", "`dns:NAME`"),

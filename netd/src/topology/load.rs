@@ -124,7 +124,7 @@ pub(crate) fn unfit(loaded: &Loaded, node: &NodeName) -> Vec<LoadError> {
     if !loaded.topology.nodes.contains_key(node) {
         return vec![error(
             0,
-            format!("there is no node `{node}`, which this one is to be"),
+            format!("there is no node `{node}`, which is this node's name"),
         )];
     }
     let here = loaded
@@ -242,7 +242,7 @@ mod tests {
         let told = unfit(&loaded, &"n7".parse().unwrap());
         assert_eq!(
             told[0].to_string(),
-            "t.toml: there is no node `n7`, which this one is to be"
+            "t.toml: there is no node `n7`, which is this node's name"
         );
     }
 }

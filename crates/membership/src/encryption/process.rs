@@ -49,7 +49,7 @@ impl TunnelProcess {
         if let Ok(status) = blocking(move || client.status()).await {
             return Ok(Some(status));
         }
-        info!("the process that encrypts packets between nodes starts");
+        info!("starting the tunnel process");
         let client = self.client.clone();
         self.spawn(client.listen()?)?;
         blocking(move || wait(&client, START, |_| true)).await?;
@@ -71,11 +71,11 @@ impl TunnelProcess {
         settings.replaces = Some(status.replaced());
         match self.replace(settings).await {
             Ok(next) => {
-                info!("the process that encrypts packets was replaced by that of this release");
+                info!("upgraded the tunnel process");
                 next
             }
             Err(error) => {
-                warn!(%error, "the process that encrypts packets stays at its release");
+                warn!(%error, "cannot upgrade the tunnel process");
                 status
             }
         }
@@ -139,7 +139,7 @@ impl TunnelProcess {
             drop(running);
         });
         if let Err(error) = waiting {
-            warn!(%error, "the end of the process that encrypts packets is noticed late");
+            warn!(%error, "cannot watch the tunnel process; its exit will be noticed late");
             // Takes note that nobody waits.
             let _ = ended.try_recv();
         }

@@ -40,10 +40,12 @@ pub enum DrainError {
         node: NodeName,
     },
     /// One file describes all nodes.
-    #[error("this node's topology file says what drains: `state = \"draining\"` in `backends`")]
+    #[error(
+        "in static mode, drain a backend in the topology file: `state = \"draining\"` in `backends`"
+    )]
     Static,
     /// The change would be lost on restart.
-    #[error("write down which endpoints drain")]
+    #[error("save the list of draining endpoints")]
     Unwritten(#[from] std::io::Error),
 }
 
@@ -178,7 +180,7 @@ impl Live {
 }
 
 fn unapplied() -> Unanswered {
-    Unanswered::Dataplane("it was noted, but not applied".to_owned())
+    Unanswered::Dataplane("the change was saved, but not applied".to_owned())
 }
 
 /// A flow.

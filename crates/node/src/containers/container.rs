@@ -145,7 +145,7 @@ impl Container {
             record.is_wanted = is_wanted;
         }
         if let Err(error) = self.save().await {
-            warn!(container = self.name(), %error, "the next netd may do something else with a container");
+            warn!(container = self.name(), %error, "cannot save the state of a container; it may be wrong after a restart");
         }
     }
 

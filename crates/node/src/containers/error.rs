@@ -94,7 +94,7 @@ pub enum ContainerError {
     #[error(transparent)]
     Runtime(#[from] runtime::Error),
     /// It cannot be written down.
-    #[error("write the container down")]
+    #[error("save the container")]
     Write(#[source] io::Error),
 }
 

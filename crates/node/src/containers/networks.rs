@@ -83,7 +83,7 @@ pub enum NetworkError {
     #[error("error while removing network: network {0} has active endpoints")]
     InUse(String),
     /// It cannot be written down.
-    #[error("write the network down")]
+    #[error("save the network")]
     Write(#[from] io::Error),
 }
 
@@ -164,7 +164,7 @@ impl Networks {
             Ok(all) => all,
             Err(error) => {
                 if error.kind() != io::ErrorKind::NotFound {
-                    error!(file = %file.display(), %error, "networks of this node are not known");
+                    error!(file = %file.display(), %error, "cannot read this node's networks");
                 }
                 BTreeMap::new()
             }

@@ -200,7 +200,7 @@ pub(super) fn load(directory: &Path) -> io::Result<Vec<(Id, Record)>> {
         if path.extension().is_some_and(|it| it == REMOVED) {
             if let Err(error) = remove_rest(&path) {
                 let error = format!("{error:#}");
-                warn!(file = %path.display(), error, "something is left of a container");
+                warn!(file = %path.display(), error, "cannot remove all resources of a container");
             }
             continue;
         }

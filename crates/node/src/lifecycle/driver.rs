@@ -175,7 +175,7 @@ async fn run(step: Step, steps: &impl Steps, image: &Mutex<Option<Image>>) -> Re
         Step::Drain => steps.drain().await,
         Step::Clean => {
             let log = |error: &anyhow::Error| {
-                warn!(id = %steps.id(), error = chain(&**error), "something is left of a task or container");
+                warn!(id = %steps.id(), error = chain(&**error), "cannot remove all resources of a task or container");
             };
             clean(steps).await.inspect_err(log)?;
             return Ok(Input::Cleaned(steps.restart()));

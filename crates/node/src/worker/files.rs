@@ -32,7 +32,7 @@ pub(super) enum Unfit {
         name: String,
     },
     /// The data of a secret or config is a template that cannot be filled in. The error names no data.
-    #[error("the template {name} is no text, or refers to something that the task does not have")]
+    #[error("the template {name} is not text, or refers to a value that the task does not have")]
     Template {
         /// Its name.
         name: String,

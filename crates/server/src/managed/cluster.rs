@@ -207,7 +207,7 @@ pub(crate) async fn replace_authority(
     let state = manager.latest().await?;
     let present = &state.cluster().ok_or(Refusal::NoCluster)?.trust.authority;
     let Signing::Key(key) = &present.signing else {
-        let text = "the present authority signs elsewhere, and cannot vouch for another";
+        let text = "the current CA is external, and cannot cross-sign a new CA";
         return Err(Refusal::Unusable(text.to_owned()));
     };
     let present = rpc::RootCa::restore(present.certificate.clone(), key.0.clone());

@@ -14,7 +14,7 @@ pub(crate) async fn list(agent: &ThisNode, service: Option<String>) -> Result<Ve
     let mut tasks: Vec<_> = match service.map(|id| id.parse()) {
         None => state.all::<control::Task>().collect(),
         Some(Ok(id)) => state.tasks_of(id).collect(),
-        Some(Err(_)) => return Err(Refusal::Unusable("`service` is no ID".to_owned())),
+        Some(Err(_)) => return Err(Refusal::Unusable("`service` is not a valid ID".to_owned())),
     };
     // Within a slot the newest is the first.
     tasks.sort_by_key(|it| (it.service, it.slot, std::cmp::Reverse(it.meta.created)));

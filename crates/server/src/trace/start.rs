@@ -56,7 +56,7 @@ pub(crate) fn ends(snapshot: &Snapshot, question: &TraceQuestion) -> Result<Ends
     let (node, namespace, own) = match source {
         Source::Outside(own) => {
             return Err(Refusal::Unusable(format!(
-                "no probe can be sent from {own}: it is no task's and no node's here"
+                "no probe can be sent from {own}: it is not the address of a local task or of this node"
             )));
         }
         Source::Node(name, _) => (name.clone(), None, None),
@@ -157,13 +157,15 @@ fn by_node(
         }
         Some((there, _)) => Ok(Start::Elsewhere(there.to_string())),
         None => Err(Refusal::Unusable(format!(
-            "{target} is the underlay address of no node: where it leads is not known"
+            "{target} is not the underlay address of any node: its route is unknown"
         ))),
     }
 }
 
 fn families(own: IpAddr, target: IpAddr) -> Refusal {
-    Refusal::Unusable(format!("{own} and {target} are of two families"))
+    Refusal::Unusable(format!(
+        "{own} and {target} have different address families"
+    ))
 }
 
 fn source<'a>(topology: &'a Topology, question: &TraceQuestion) -> Result<Source<'a>, Refusal> {
@@ -191,7 +193,7 @@ fn source<'a>(topology: &'a Topology, question: &TraceQuestion) -> Result<Source
     match (having.next(), having.next()) {
         (Some((name, endpoint)), None) => Ok(Source::Task(name, endpoint)),
         (Some((_, one)), Some((_, other))) => Err(Refusal::Unusable(format!(
-            "{address} is in {} and in {}: say which with --network",
+            "{address} is in {} and in {}: select one with --network",
             home(one),
             home(other)
         ))),
@@ -313,7 +315,7 @@ fn leave(
     };
     near.or_else(gateway).ok_or_else(|| {
         Refusal::Unusable(format!(
-            "{name} has no route to {target}: it is in none of its networks, and it has no way out"
+            "{name} has no route to {target}: it is in none of its networks, and it has no gateway"
         ))
     })
 }

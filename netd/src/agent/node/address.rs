@@ -36,7 +36,7 @@ impl NodeAgent {
         let mut moved = match Peers::start(&self.config, gossip).await {
             Ok(moved) => moved,
             Err(error) => {
-                warn!(%address, error = chain(&*error), "the other nodes cannot be heard by the new address yet");
+                warn!(%address, error = chain(&*error), "cannot start gossip on the new address yet");
                 self.next = Instant::now() + RETRY;
                 return false;
             }

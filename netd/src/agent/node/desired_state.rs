@@ -96,8 +96,7 @@ impl NodeAgent {
                         self.part_due = None;
                     }
                     Err(error) => {
-                        let message =
-                            format!("the other nodes cannot be heard: {}", chain(&*error));
+                        let message = format!("cannot start gossip: {}", chain(&*error));
                         return self.refuse(vec![LoadError {
                             file: self.config.topology.clone(),
                             line: 0,

@@ -42,10 +42,10 @@ impl NodeAgent {
         match (errors.len(), self.current.is_some()) {
             (0, _) => {}
             (errors, _) if self.peers.is_some() => {
-                error!(errors, "this node's file is not in force as a whole");
+                error!(errors, "this node's file is only partly applied");
             }
-            (errors, true) => error!(errors, "topology file not taken, the running state stays"),
-            (errors, false) => error!(errors, "topology file not taken, nothing is in force yet"),
+            (errors, true) => error!(errors, "topology file rejected; keeping the current state"),
+            (errors, false) => error!(errors, "topology file rejected; no topology is applied yet"),
         }
         self.load.errors = errors;
     }

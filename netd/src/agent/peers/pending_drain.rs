@@ -30,19 +30,19 @@ impl PendingDrain {
         let endpoints = names.join(", ");
         match known {
             Some(known) if known.missing.is_empty() => {
-                info!(endpoints, after = ?known.after, "all nodes know that they are gone");
+                info!(endpoints, after = ?known.after, "all nodes have confirmed the drain");
             }
             Some(known) => {
                 let missing: Vec<_> = known.missing.iter().map(ToString::to_string).collect();
                 warn!(
                     endpoints,
                     missing = missing.join(", "),
-                    "some nodes may still pick them"
+                    "some nodes may still select the drained backends"
                 );
             }
             None => warn!(
                 endpoints,
-                "it is not known whether other nodes still pick them"
+                "other nodes may still select the drained backends"
             ),
         }
     }

@@ -167,7 +167,7 @@ fn keys(file: &Path, seeds: &Discovery) -> Result<KeyRing> {
     }
     if !is_first {
         bail!(
-            "there is no {}: copy it from a node of the cluster, whose first one has made it",
+            "there is no {}: copy it from another node of the cluster",
             file.display()
         );
     }
