@@ -10,7 +10,7 @@ pub enum SizeError {
     #[error("expected one of the units b, k, m, g and t")]
     Unit,
     /// It exceeds 2⁶⁴ − 1.
-    #[error("that is more than there is")]
+    #[error("the size is too large")]
     TooLarge,
 }
 

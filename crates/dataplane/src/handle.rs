@@ -384,7 +384,7 @@ impl Dataplane {
                 .maps
                 .remove_stale_flows(bpf::now_ns())
                 .map_err(problem)?;
-            tracing::debug!(swept, "flows that led nowhere");
+            tracing::debug!(swept, "removed flows without a backend");
             self.startup_finished = true;
         }
         Ok(())

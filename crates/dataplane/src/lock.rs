@@ -26,7 +26,7 @@ impl Lock {
     /// Locks an instance; `directory` is [`DIRECTORY`].
     pub(crate) fn instance(directory: &Path, instance: &str) -> Result<Self, Problem> {
         let path = directory.join(format!("{instance}{SUFFIX}"));
-        let what = format!("another process drives the instance {instance}");
+        let what = format!("another process runs the instance {instance}");
         loop {
             make(directory, &path)?;
             let file = File::create(&path).map_err(|source| unusable(&path, &source))?;
@@ -125,7 +125,7 @@ mod tests {
         let lock = Lock::instance(&directory, "a").unwrap();
         let busy = Lock::instance(&directory, "a").unwrap_err();
         assert_eq!(busy.code, ProblemCode::Busy);
-        let reported = "another process drives the instance a: stop it first";
+        let reported = "another process runs the instance a: stop it first";
         assert_eq!(busy.to_string(), reported);
         let other = Lock::instance(&directory, "b").unwrap();
         assert_eq!(instances(&directory), ["a", "b"].map(str::to_owned).into());

@@ -128,7 +128,7 @@ impl PortConflict {
         } = self.bound;
         let port = name(protocol, port);
         let process = self.process.as_ref().map_or_else(
-            || "a process that cannot be seen from here".to_owned(),
+            || "a process in another PID namespace".to_owned(),
             |it| format!("{} (pid {})", it.name, it.pid),
         );
         let at = match address {

@@ -67,8 +67,7 @@ impl Problem {
             others.join(" and "),
             abi::LAYOUT
         );
-        let needed = "the netd that has made them; or --replace-layout, which starts with empty \
-                      tables and loses the connections in the old ones";
+        let needed = "the previous release of netd; or --replace-layout, which starts with empty maps and loses existing connections";
         Self::new(ProblemCode::Layout, message, needed)
     }
 

@@ -33,7 +33,7 @@ impl Dataplane {
             BTreeSet::new()
         };
         if let Err(error) = self.close_sockets_in(&gone, namespaces) {
-            tracing::warn!(%error, "sockets of what is gone cannot be looked for");
+            tracing::warn!(%error, "cannot list sockets of removed backends");
         }
     }
 
@@ -98,8 +98,8 @@ fn removed_endpoints(changes: &[Change]) -> BTreeSet<EndpointKey> {
 fn log_closed(ended: io::Result<usize>, place: &str) {
     match ended {
         Ok(0) => {}
-        Ok(count) => tracing::debug!(count, place, "sockets of gone backends ended"),
-        Err(error) => tracing::warn!(%error, place, "sockets of gone backends cannot be ended"),
+        Ok(count) => tracing::debug!(count, place, "closed sockets of removed backends"),
+        Err(error) => tracing::warn!(%error, place, "cannot close sockets of removed backends"),
     }
 }
 

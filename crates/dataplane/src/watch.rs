@@ -141,7 +141,7 @@ fn log_error(snapshot: Result<Snapshot, NetlinkError>) -> Option<Snapshot> {
     snapshot
         .inspect_err(|error| {
             let problem = Problem::from_error(ProblemCode::Refused, error);
-            tracing::warn!(%problem, "news of the node's interfaces are lost");
+            tracing::warn!(%problem, "lost netlink events of the node's interfaces");
         })
         .ok()
 }

@@ -170,7 +170,9 @@ impl ServiceSpec {
         let affinity = self.labels.get(AFFINITY).map(|text| {
             let seconds = text.parse();
             seconds.map_err(|_| {
-                Error::invalid(format!("label {AFFINITY}: {text} is no number of seconds"))
+                Error::invalid(format!(
+                    "label {AFFINITY}: {text} is not a number of seconds"
+                ))
             })
         });
         let ports = endpoint.ports.iter().map(PortConfig::wire);

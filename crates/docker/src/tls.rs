@@ -126,7 +126,7 @@ async fn accept(
                 // The server has ended.
                 Ok(Ok(stream)) => drop(accepted.send((stream, from)).await),
                 Ok(Err(error)) => debug!(%from, %error, "a client of Docker was refused"),
-                Err(_) => debug!(%from, "a client of Docker is silent"),
+                Err(_) => debug!(%from, "a Docker client timed out"),
             }
         }));
     }

@@ -129,7 +129,7 @@ impl Loads {
                     refusals.push(Refusal {
                         owner: owner.name.clone(),
                         key: (*key).to_owned(),
-                        why: "it does not say what backends have to do".to_owned(),
+                        why: "invalid record of backend loads".to_owned(),
                     });
                 }
             }

@@ -17,7 +17,7 @@ pub struct Digest(String);
 
 /// Not a SHA-256 digest. Other algorithms are not supported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no SHA-256 digest")]
+#[error("`{0}` is not a SHA-256 digest")]
 pub struct BadDigest(pub String);
 
 impl Digest {

@@ -47,7 +47,7 @@ pub enum Error {
         limit: u64,
     },
     /// A manifest, index or configuration cannot be read.
-    #[error("{what} is not as the OCI image specification says")]
+    #[error("{what} does not conform to the OCI image specification")]
     Document {
         /// The document.
         what: String,
@@ -74,7 +74,7 @@ pub enum Error {
     #[error("{0}")]
     Layers(&'static str),
     /// Unused files are removed later.
-    #[error("images are being added to this node: try again when they are there")]
+    #[error("images are being pulled or loaded on this node: try again later")]
     Busy,
     /// The images in use are not known.
     #[error("the tasks of this node cannot be listed")]

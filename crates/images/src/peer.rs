@@ -45,7 +45,7 @@ impl Store {
             store.add_name(&name, &digest, true)?;
             store.image(&digest)
         });
-        let panicked = |_| Err(Error::Layers("the work on an image has panicked"));
+        let panicked = |_| Err(Error::Layers("image operation panicked"));
         finished.await.unwrap_or_else(panicked)
     }
 
@@ -113,7 +113,7 @@ impl Store {
             }
             writer.finish().map(|_| true)
         });
-        let panicked = |_| Err(Error::Layers("the work on an image has panicked"));
+        let panicked = |_| Err(Error::Layers("image operation panicked"));
         match writing.await.unwrap_or_else(panicked) {
             // Other nodes may have another answer, and the registry has.
             Err(Error::WrongDigest { .. } | Error::TooLarge { .. }) => Ok(false),

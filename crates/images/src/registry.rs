@@ -529,7 +529,7 @@ impl Request<'_> {
         if *attempt >= ATTEMPTS || !is_transient(&error) {
             return Err(self.error(error));
         }
-        debug!(image = self.name.short(), %error, "the registry is asked again");
+        debug!(image = self.name.short(), %error, "retrying the registry");
         let told = self.retry_after(&error, resource).await?;
         sleep(told.max(PAUSE * (1 << (*attempt - 1)))).await;
         *attempt += 1;
@@ -564,7 +564,7 @@ fn is_transient(error: &OciDistributionError) -> bool {
 }
 
 pub(crate) fn panicked<T>(_: JoinError) -> Result<T, Error> {
-    Err(Error::Layers("the work on an image has panicked"))
+    Err(Error::Layers("image operation panicked"))
 }
 
 #[cfg(test)]

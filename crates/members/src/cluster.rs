@@ -25,7 +25,7 @@ const SURVEY: Duration = Duration::from_millis(300);
 
 /// The node has left gossip, or was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node takes no part in gossip any more")]
+#[error("gossip has stopped on this node")]
 pub struct Ended;
 
 /// A write was refused and has changed nothing.

@@ -60,7 +60,7 @@ pub enum RotateError {
     #[error("the gossip keys are managed by the cluster")]
     Managed,
     /// This node has ended.
-    #[error("this node takes no part in gossip any more")]
+    #[error("gossip has stopped on this node")]
     Ended,
 }
 

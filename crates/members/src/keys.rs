@@ -77,7 +77,7 @@ pub enum KeyRingError {
     #[error("write gossip keys to {}", file.display())]
     Write { file: PathBuf, source: io::Error },
     /// A line is neither a key nor a comment.
-    #[error("line {line} of {} is no gossip key: 32 bytes in base64 are", file.display())]
+    #[error("line {line} of {} is not a gossip key: expected 32 bytes in base64", file.display())]
     NoKey {
         file: PathBuf,
         /// Line number, from 1.

@@ -89,7 +89,7 @@ pub(crate) async fn last_call(
             return;
         }
         if let Err(error) = membership.join(address).await {
-            tracing::debug!(%error, "tell a member that it was given up");
+            tracing::debug!(%error, "notify a member that it was declared dead");
         }
         sleep(SETTLE).await;
     }

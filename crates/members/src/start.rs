@@ -185,7 +185,7 @@ impl Node {
         // Write the records first, so that no member sees an empty table.
         let records = self.settings.records.clone();
         if let Err(error) = gossip.write(records, self.started) {
-            tracing::warn!(%error, "this node's former records are not told");
+            tracing::warn!(%error, "cannot announce this node's former records");
         }
         gossip
     }
@@ -266,7 +266,11 @@ fn check(settings: &Settings) -> Result<(), StartError> {
             settings.cluster.len(),
             metadata::MAX_CLUSTER,
         ),
-        ("the node's note", settings.note.len(), metadata::MAX_NOTE),
+        (
+            "the node's metadata",
+            settings.note.len(),
+            metadata::MAX_NOTE,
+        ),
     ];
     for (what, length, most) in lengths {
         if length > most {

@@ -56,7 +56,7 @@ pub enum ProblemKind {
         first: usize,
     },
     /// A network with the name by which listings know the ingress network.
-    #[error("`{name}` is what the network of published ports is called: take another name")]
+    #[error("`{name}` is reserved for the ingress network: take another name")]
     ReservedName { name: NetworkName },
     /// A reference to something that is not in the file.
     #[error("there is no {noun} `{name}`")]
@@ -120,14 +120,14 @@ pub enum ProblemKind {
     #[error("a second node (the first is on line {first}): this file is that of one node alone")]
     SecondNode { first: usize },
     /// What a node that finds others is told otherwise.
-    #[error("where nodes find each other `{key}` is a setting of netd: `{flag}`")]
+    #[error("in gossip mode `{key}` is a setting of netd: `{flag}`")]
     IsSetting {
         key: &'static str,
         flag: &'static str,
     },
     /// An address that nodes which find each other cannot decide each for itself.
     #[error(
-        "{noun} has no `{key}` in every subnet of its network: nodes that find each other do not make them up"
+        "{noun} has no `{key}` in every subnet of its network: gossip mode does not allocate addresses"
     )]
     AddressNeeded {
         noun: &'static str,
@@ -135,7 +135,7 @@ pub enum ProblemKind {
     },
     /// A subnet without a part for each node.
     #[error(
-        "{subnet} is too small to have a part for each node: an ingress network of nodes that find each other has at most 21 bits of prefix, or 117 with IPv6"
+        "{subnet} is too small to have a part for each node: in gossip mode the ingress network has at most 21 bits of prefix, or 117 with IPv6"
     )]
     TooSmallToShare { subnet: IpNetwork },
     /// Nodes with addresses of both families.
@@ -257,10 +257,10 @@ pub enum ProblemKind {
         first: usize,
     },
     /// A string that names no way to publish.
-    #[error("`{text}` is not a way to publish a port: use ingress or host")]
+    #[error("`{text}` is not a publish mode: use ingress or host")]
     UnknownMode { text: String },
     /// A string that names no way of replies.
-    #[error("`{text}` is not a way for replies: use via or dsr")]
+    #[error("`{text}` is not a return mode: use via or dsr")]
     UnknownReturn { text: String },
     /// A list that would leave a published port nowhere.
     #[error("`{key}` is empty: leave it out for all of them")]
@@ -272,7 +272,7 @@ pub enum ProblemKind {
     #[error("no client could connect: `from` has no {family} prefix")]
     NoClient { family: Family },
     /// An address on which no client can reach a node.
-    #[error("{address} is no address that a client can dial")]
+    #[error("{address} is not an address that clients can connect to")]
     UndialledAddress { address: IpAddr },
     /// Two services that publish the same port at the same place.
     #[error("port {port}/{protocol} is already published by service `{service}` on line {first}")]

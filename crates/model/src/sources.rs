@@ -22,7 +22,7 @@ pub enum BadSources {
         text: String,
     },
     /// A prefix with bits set behind its length.
-    #[error("`{given}` has bits set behind its prefix: {network} is the whole of it")]
+    #[error("`{given}` has host bits set: the prefix is {network}")]
     HostBits {
         /// As it was given.
         given: IpNetwork,
@@ -151,7 +151,7 @@ mod tests {
             assert!(refusal(text).contains("is not a prefix"), "{text}");
         }
         let text = refusal("192.0.2.1/24");
-        assert!(text.ends_with("192.0.2.0/24 is the whole of it"), "{text}");
+        assert!(text.ends_with("the prefix is 192.0.2.0/24"), "{text}");
         assert!(refusal("2001:db8::1/32").contains("2001:db8::/32 is the whole"));
         assert!(refusal("::ffff:192.0.2.0/120").contains("are IPv4 addresses"));
     }

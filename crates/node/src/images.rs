@@ -467,5 +467,5 @@ pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     let done = spawn_blocking(work).await;
-    done.unwrap_or(Err(Error::Layers("the work on an image has panicked")))
+    done.unwrap_or(Err(Error::Layers("image operation panicked")))
 }

@@ -30,7 +30,7 @@ pub enum ChangeError {
     #[error("another change of the managers is under way")]
     Busy,
     /// The last voter cannot be removed.
-    #[error("the last manager cannot go")]
+    #[error("the last manager cannot be removed")]
     Last,
     /// The learner has not caught up with the log. As a voter it could cost the quorum.
     #[error("manager {0} does not have the log yet")]

@@ -64,7 +64,7 @@ pub enum BadContainer {
     #[error("the image has no directory at {0}: such an image could write to the host")]
     Disguised(&'static str),
     /// A volume or a symbolic link of the image would put a mount on the runtime's own files.
-    #[error("the image leads the mount {0} to {path}: such an image could write to the host", path = .1.display())]
+    #[error("the image redirects the mount {0} to {path}: such an image could write to the host", path = .1.display())]
     Covered(String, PathBuf),
     /// The user or group is not in the image.
     #[error("unable to find {noun} {name}: no matching entries in {file}")]

@@ -345,7 +345,7 @@ impl Executor {
         let mut reason = String::new();
         if let Some(mut stderr) = shim.stderr.take() {
             let read = stderr.read_to_string(&mut reason).await;
-            read.map_err(to("hear from the shim"))?;
+            read.map_err(to("read from the shim"))?;
         }
         if reason.is_empty() {
             return Ok(());

@@ -92,7 +92,7 @@ impl HealthCheck {
         };
         running
             .set_health(&log)
-            .map_err(to("note the health of the task"))?;
+            .map_err(to("save the task's health status"))?;
         Ok(Self {
             running,
             started,

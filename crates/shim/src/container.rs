@@ -214,15 +214,14 @@ impl Runtime {
 
     /// Starts the created container.
     fn begin(&self, pid_file: &Path, status: &mut Status) -> Result<(Pid, OwnedFd)> {
-        let pid = fs::read_to_string(pid_file).context("read the container's process number")?;
+        let pid = fs::read_to_string(pid_file).context("read the container's PID")?;
         let pid = Pid::from_raw(pid.trim().parse()?);
         status.groups = cgroup::of(pid.as_raw(), &self.id).context("find the control groups")?;
         if self.memory_bytes > 0 {
             // Not by the specification: runtimes refuse that on kernels without swap accounting.
             cgroup::limit_swap(&status.groups, self.memory_bytes);
         }
-        let number =
-            rustix::process::Pid::from_raw(pid.as_raw()).context("read the process number")?;
+        let number = rustix::process::Pid::from_raw(pid.as_raw()).context("read the PID")?;
         let process = pidfd_open(number, PidfdFlags::empty()).context("find the container")?;
         self.run(self.command("start").arg(&self.id).stderr(Stdio::null()))?;
         status.pid = Some(pid.as_raw());
@@ -398,7 +397,7 @@ fn start_exec<T>(
         let _ = fs::remove_file(file);
     }
     let started = started?;
-    let pid = pid.context("read the process number")?.trim().parse()?;
+    let pid = pid.context("read the PID")?.trim().parse()?;
     let pid = Pid::from_raw(pid);
     Ok((Detached { pid }, started))
 }

@@ -106,7 +106,7 @@ fn furnish(task: &Task) -> Result<()> {
         .context("make namespaces")?;
     // What the host mounts later is seen here, not the other way round.
     let inherit = MsFlags::MS_REC | MsFlags::MS_SLAVE;
-    mount(NO_TYPE, "/", NO_TYPE, inherit, NO_TYPE).context("part from the host's mounts")?;
+    mount(NO_TYPE, "/", NO_TYPE, inherit, NO_TYPE).context("unshare the host's mounts")?;
     let bare = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), "/proc", Some("proc"), bare, NO_TYPE).context("mount /proc")?;
     if let Some(hostname) = &task.hostname {

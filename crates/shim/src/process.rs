@@ -29,7 +29,7 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn start(directory: &Path, status: &mut Status) -> Result<(Self, Files)> {
-        unshare(CloneFlags::CLONE_NEWPID).context("make a process namespace")?;
+        unshare(CloneFlags::CLONE_NEWPID).context("create a PID namespace")?;
         let (channel, other) = UnixStream::pair()?;
         let mut init = again("init", directory)
             .stdin(Stdio::from(OwnedFd::from(other)))

@@ -36,7 +36,7 @@ pub(crate) fn become_command(settings: &str, other: &[&str]) -> Error {
             // Docker's command line has the image in the place of the command.
             let is_image = error.kind() == io::ErrorKind::NotFound && name.contains(':');
             let hint = if is_image {
-                ", which is no command: --image runs an image"
+                ", which is not a command: --image runs an image"
             } else {
                 ""
             };
@@ -62,7 +62,7 @@ fn prepare(settings: &Path, other: &[&str]) -> Result<Command> {
     let _ = fs::write("/proc/self/oom_score_adj", "0");
     let identity = Identity::find(task.user.as_deref().unwrap_or("0"))?;
     if let Some(allowed) = task.capabilities {
-        limit(allowed).context("give up capabilities")?;
+        limit(allowed).context("drop capabilities")?;
     }
     identity.assume().context("change the user")?;
     if !other.is_empty() {

@@ -39,7 +39,7 @@ impl Setup {
             task: task.clone(),
             groups: groups.iter().map(path).collect(),
         };
-        let file = memfd_create("task", MemfdFlags::empty()).context("make a file in memory")?;
+        let file = memfd_create("task", MemfdFlags::empty()).context("create a memfd")?;
         let mut file = File::from(inherited(file)?);
         file.write_all(&serde_json::to_vec(&contents)?)?;
         file.rewind()?;

@@ -97,7 +97,7 @@ fn clients_of_published_ports_are_prefixes() {
     assert_eq!(some.ingress_from.to_string(), "192.0.2.0/24,2001:db8::/32");
     assert!(config("").unwrap().ingress_from.is_empty());
     for (bad, why) in [
-        ("192.0.2.1/24", "192.0.2.0/24 is the whole of it"),
+        ("192.0.2.1/24", "the prefix is 192.0.2.0/24"),
         ("office", "is not a prefix"),
         ("", "a prefix is needed"),
     ] {

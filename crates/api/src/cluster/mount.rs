@@ -54,7 +54,7 @@ pub enum MountError {
     #[error("expected SOURCE:TARGET or SOURCE:TARGET:ro")]
     Form,
     /// The path in the container is relative.
-    #[error("{0} is no absolute path in the container")]
+    #[error("{0} is not an absolute path in the container")]
     Target(String),
     /// There is no such option for this kind of mount, or its value is wrong.
     #[error("unknown option {0}")]

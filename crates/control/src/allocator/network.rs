@@ -142,7 +142,7 @@ impl Allocator {
         let mut networks = state.all::<Network>();
         let other = networks.find(|it| it.subnets.iter().any(overlaps));
         let other = other.map_or_else(
-            || "a range that is kept for something else".to_owned(),
+            || "a reserved range".to_owned(),
             |other| format!("network {}", other.spec.name),
         );
         let name = &network.spec.name;
@@ -180,8 +180,7 @@ impl Allocator {
             space,
             reason: format!(
                 "could not find an available, non-overlapping {family} address pool among the defaults to assign \
-                 to network {}: networks and nodes use all of them. Give the network a subnet (`--subnet`), or make \
-                 the cluster with addresses that are left to it (`netctl cluster init --default-addr-pool`)",
+                 to network {}: networks and nodes use all of them. Give the network a subnet (`--subnet`), or create the cluster with a free range (`netctl cluster init --default-addr-pool`)",
                 network.spec.name
             ),
         })

@@ -110,7 +110,9 @@ pub enum CommandError {
     )]
     SubnetTaken { subnet: IpNetwork, network: String },
     /// Tasks have their gateway addresses in this range.
-    #[error("subnet {subnet} overlaps {kept}, which tasks need for their ways out: choose another")]
+    #[error(
+        "subnet {subnet} overlaps {kept}, which is reserved for the tasks' gateways: choose another"
+    )]
     SubnetKept { subnet: IpNetwork, kept: IpNetwork },
     /// The host of a node uses addresses of the subnet.
     #[error(
@@ -124,8 +126,7 @@ pub enum CommandError {
     },
     /// The pools have no free subnet for the first network.
     #[error(
-        "this host uses addresses of all pools that networks get their subnets from ({pools}): name addresses that are \
-         left to the cluster with --default-addr-pool"
+        "this host uses addresses of all pools that networks get their subnets from ({pools}): set a free range with --default-addr-pool"
     )]
     PoolsUsed { pools: String },
     /// The addresses in use would not fit into the new subnet.
@@ -144,11 +145,11 @@ pub enum CommandError {
     FixedVni { name: String },
     /// The cluster's setting prevails.
     #[error(
-        "network {name} stays encrypted with all others: `netctl cluster update --encrypted=false` before"
+        "network {name} is encrypted cluster-wide: run `netctl cluster update --encrypted=false` first"
     )]
     ClusterEncrypts { name: String },
     /// The node would lose the network.
-    #[error("node {node} runs the first release of netd, which cannot follow: upgrade it before")]
+    #[error("node {node} runs netd 0.1, which cannot change subnets: upgrade it first")]
     FirstRelease { node: String },
 
     /// The network is for tasks of services only.

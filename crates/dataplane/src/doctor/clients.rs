@@ -26,7 +26,7 @@ pub(super) fn check(input: &CheckInput) -> Vec<Finding> {
             "a rule refuses {port}, but clients reach the published port: the programs on uplinks see packets \
              before nftables does"
         );
-        let advice = "say who may connect by `from` of the port, or by ingress_from of the node";
+        let advice = "restrict clients with the port's `from`, or the node's ingress_from";
         Finding::warn(CHECK, &chain, message, advice)
     }));
     if input.publishes {

@@ -19,7 +19,7 @@ pub(super) fn kernel(_: &CheckInput) -> Vec<Finding> {
     for (path, what, needed) in [
         (
             "/sys/kernel/btf/vmlinux",
-            "the kernel does not describe its types (BTF)",
+            "the kernel has no BTF",
             "a kernel with CONFIG_DEBUG_INFO_BTF",
         ),
         (
@@ -63,7 +63,7 @@ pub(super) fn mounts(input: &CheckInput) -> Vec<Finding> {
         None => Finding::warn(
             "cgroup2",
             "",
-            "no cgroup2 file system is mounted: connections cannot be translated when they are made",
+            "no cgroup2 file system is mounted: VIPs cannot be translated at connect()",
             "mount -t cgroup2 none /sys/fs/cgroup",
         ),
     };
@@ -79,7 +79,7 @@ pub(super) fn jit(_: &CheckInput) -> Vec<Finding> {
         findings.push(Finding::warn(
             "bpf-jit",
             "",
-            "the kernel interprets programs instead of compiling them",
+            "the BPF JIT compiler is off",
             "sysctl net.core.bpf_jit_enable=1",
         ));
     }
@@ -92,7 +92,7 @@ pub(super) fn jit(_: &CheckInput) -> Vec<Finding> {
         ));
     }
     if findings.is_empty() {
-        findings.push(Finding::ok("bpf-jit", "", "programs are compiled"));
+        findings.push(Finding::ok("bpf-jit", "", "the BPF JIT compiler is on"));
     }
     findings
 }
@@ -155,8 +155,7 @@ pub(super) fn rp_filter(input: &CheckInput) -> Vec<Finding> {
             1 if several => Finding::warn(
                 "rp-filter",
                 link,
-                "sources are filtered strictly: what comes in by one uplink and is answered by \
-                 another is dropped",
+                "strict reverse-path filtering drops traffic that is routed asymmetrically between uplinks",
                 format!("sysctl net.ipv4.conf.{link}.rp_filter=2 (and conf.all not 1)"),
             ),
             1 => Finding::ok("rp-filter", link, "strict; there is one uplink only"),
@@ -174,12 +173,12 @@ pub(super) fn reserved_ports(input: &CheckInput) -> Vec<Finding> {
     missing.retain(|port| !reserved.contains(port));
     let name = RESERVED_PORTS.replace('/', ".");
     vec![match missing.first() {
-        None => Finding::ok("reserved-ports", &name, "every port of netd's is in it"),
+        None => Finding::ok("reserved-ports", &name, "all of netd's ports are reserved"),
         Some(first) => Finding::warn(
             "reserved-ports",
             &name,
             format!(
-                "{} ports of netd's are not in it, {first} for one: the kernel may give them to \
+                "{} of netd's ports are not reserved, such as {first}: the kernel may give them to \
                  outgoing connections",
                 missing.len()
             ),

@@ -14,12 +14,9 @@ const LEAST_MTU: u32 = 1280;
 const FEATURES: [(&str, &str); 3] = [
     (
         "tx-udp_tnl-segmentation",
-        "segments of tunnelled TCP are cut by the processor",
+        "no segmentation offload for tunnelled TCP",
     ),
-    (
-        "rx-gro",
-        "received segments are not put together before the programs see them",
-    ),
+    ("rx-gro", "generic receive offload (GRO) is off"),
     (
         "tx-scatter-gather",
         "packets are copied before they are sent",
@@ -82,14 +79,14 @@ pub(super) fn offloads(input: &CheckInput) -> Vec<Finding> {
                 let applied = CHECKSUMS.iter().any(|name| features.contains_key(*name));
                 let sums = |name: &&str| features.get(*name) == Some(&true);
                 if applied && !CHECKSUMS.iter().any(sums) {
-                    off.push((CHECKSUMS[0], "checksums are computed by the processor"));
+                    off.push((CHECKSUMS[0], "no checksum offload"));
                 }
                 judge_offloads(link, &off)
             }
             Err(error) => Finding::warn(
                 "offloads",
                 link,
-                format!("what the interface does by itself cannot be asked: {error}"),
+                format!("cannot read the interface's offloads: {error}"),
                 "look with `ethtool -k`",
             ),
         })
@@ -98,7 +95,7 @@ pub(super) fn offloads(input: &CheckInput) -> Vec<Finding> {
 
 fn judge_offloads(link: &str, off: &[(&str, &str)]) -> Finding {
     if off.is_empty() {
-        let message = "segmentation and checksums of tunnelled packets are left to the interface";
+        let message = "segmentation and checksums of tunnelled packets are offloaded";
         return Finding::ok("offloads", link, message);
     }
     let messages: Vec<&str> = off.iter().map(|(_, message)| *message).collect();
@@ -125,7 +122,7 @@ pub(super) fn reach(input: &CheckInput) -> Vec<Finding> {
         Err(error) => vec![Finding::warn(
             "underlay",
             "",
-            format!("other nodes cannot be asked for an echo: {error}"),
+            format!("cannot send echo requests to other nodes: {error}"),
             "CAP_NET_RAW for netd",
         )],
     }

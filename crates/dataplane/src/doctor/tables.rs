@@ -15,13 +15,12 @@ use crate::tables::{FrontendKey, MapUsage, TableLocation, Tables};
 const WHEN_FULL: [(&str, &str, &str); 11] = [
     (
         "flows",
-        "what is established stays; new flows stay among the openings, where still newer ones may \
-         push them out",
+        "established flows stay; new flows remain in the map of half-open flows, where newer ones may evict them",
         "a larger --flow-capacity; an existing table keeps its size until `netd cleanup`",
     ),
     (
         "embryos",
-        "the oldest opening makes room for a new one; what is established is elsewhere",
+        "the oldest half-open flow is evicted; established flows are not affected",
         "",
     ),
     ("endpoints", REFUSED, SMALLER),

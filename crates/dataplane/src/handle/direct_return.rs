@@ -27,7 +27,7 @@ impl Dataplane {
         let answers = match asked {
             Ok(Ok(answers)) => answers,
             Ok(Err(error)) => {
-                tracing::warn!(%error, "nodes cannot be asked to answer clients straight");
+                tracing::warn!(%error, "cannot probe nodes for direct server return");
                 BTreeMap::new()
             }
             Err(_) => BTreeMap::new(),

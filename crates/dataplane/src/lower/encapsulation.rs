@@ -51,7 +51,7 @@ pub(crate) enum DeviceReason {
     NoUnderlay,
     #[error("there is no route")]
     NoRoute,
-    #[error("{0} is no uplink")]
+    #[error("{0} is not an uplink")]
     NoUplink(LinkName),
     #[error("{0} is on top of other devices, where the native carrier is not proven")]
     Layered(LinkName),
@@ -61,7 +61,7 @@ pub(crate) enum DeviceReason {
     Ipsec(IpAddr),
     #[error("the route to {0} encapsulates packets")]
     Encapsulating(IpAddr),
-    #[error("the way by {link} carries {mtu} bytes, the underlay {underlay}")]
+    #[error("the route through {link} carries {mtu} bytes, the underlay {underlay}")]
     Narrow {
         link: LinkName,
         mtu: u32,

@@ -120,7 +120,7 @@ impl Simulation<'_> {
     pub(super) fn endpoint(&mut self, net: NetId, address: Address) -> Option<Endpoint> {
         let found = self.tables.endpoint(net, address);
         let shown = match &found {
-            None => "nobody has it".to_owned(),
+            None => "not assigned".to_owned(),
             Some(it) => match (EndpointKind::from_u8(it.kind), it.vtep) {
                 (Some(EndpointKind::Vip), _) => "a VIP".to_owned(),
                 (Some(EndpointKind::Gateway), _) => "the network's own address".to_owned(),

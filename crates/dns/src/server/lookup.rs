@@ -26,7 +26,7 @@ pub enum Unresolved {
     #[error("there is no such endpoint")]
     UnknownEndpoint,
     /// No resolver could ask so.
-    #[error("no name, or no type of record, is written so")]
+    #[error("invalid name or record type")]
     BadQuestion,
 }
 

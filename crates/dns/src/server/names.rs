@@ -208,6 +208,6 @@ pub(super) fn open_many_files() {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, files) {
-        warn!(%error, "the number of open files stays limited");
+        warn!(%error, "cannot raise the limit of open files");
     }
 }

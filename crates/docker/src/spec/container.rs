@@ -244,7 +244,7 @@ impl ContainerSpec {
         let servers = self.dns_config.nameservers.iter();
         let servers = servers.map(|it| {
             let address = it.parse();
-            address.map_err(|_| Error::invalid(format!("{it} is no address of a name server")))
+            address.map_err(|_| Error::invalid(format!("{it} is not a valid name server address")))
         });
         let secrets = self.secrets.iter();
         let secrets = secrets.map(|it| it.file.wire((&it.secret_id, &it.secret_name)));
@@ -388,7 +388,7 @@ impl FileTarget {
             "" => Ok(0),
             text => text
                 .parse()
-                .map_err(|_| Error::invalid(format!("{text} is no number of an owner"))),
+                .map_err(|_| Error::invalid(format!("{text} is not a numeric user or group ID"))),
         };
         Ok(wire::DataUse {
             source: if id.is_empty() { name } else { id }.to_owned(),

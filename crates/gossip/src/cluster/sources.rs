@@ -108,7 +108,7 @@ impl Sources {
         if refusals.is_empty() {
             let left = |it: &&Source| !self.refused.contains(&it.line);
             if let Some(last) = self.all.iter().rev().find(left) {
-                refusals.push(last.refusal("cannot stand beside the rest".to_owned()));
+                refusals.push(last.refusal("conflicts with other records".to_owned()));
                 refused.insert(last.line);
             }
         }
@@ -202,7 +202,10 @@ fn is_untold(told: &BTreeMap<&str, Result<Record, BadRecord>>, record: &Record) 
 /// The record of a node can only describe that node.
 fn owned(mut record: Record, owner: &NodeName, key: &str) -> Result<Record, String> {
     if record.key() != key {
-        return Err(format!("stands under the key of another, {}", record.key()));
+        return Err(format!(
+            "is stored under the key of another record, {}",
+            record.key()
+        ));
     }
     let node = match &mut record {
         Record::Node(it) => &mut it.value.name,

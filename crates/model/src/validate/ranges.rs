@@ -154,7 +154,7 @@ pub(super) fn check(nodes: &Nodes, networks: &Networks, report: &mut Report) {
         apart(
             *range,
             &gateway,
-            "a task could not tell its way out from the network",
+            "a task could not tell its gateway's subnet from the network",
             report,
         );
     }

@@ -79,7 +79,7 @@ impl Client {
         };
         let thread = std::thread::Builder::new().name("holder".to_owned());
         if let Err(error) = thread.spawn(move || keeper.follow(&received)) {
-            warn!(%error, "queries for names are refused while netd restarts");
+            warn!(%error, "DNS queries are refused while netd restarts");
         }
         Self { commands, left }
     }
@@ -189,7 +189,7 @@ impl Keeper {
             views: index.save(&self.node),
         };
         if let Err(error) = names.write(&saved::path(&self.place)) {
-            warn!(%error, "queries for names will wait while netd restarts");
+            warn!(%error, "DNS queries will wait while netd restarts");
         }
         self.due = Instant::now() + start.elapsed() * PAUSES;
     }
@@ -223,7 +223,7 @@ impl Keeper {
             && self.failed.is_none_or(|failed| failed.elapsed() >= LOOK)
             && let Err(error) = self.replace()
         {
-            warn!(%error, "queries for names would be refused if netd restarted now");
+            warn!(%error, "DNS queries would be refused if netd restarted now");
             self.failed = Some(Instant::now());
         }
     }

@@ -117,7 +117,7 @@ fn subnets_are_subnets() {
             "25: VNI 4097 is already used on line 20",
             "25: a network needs a subnet",
             "26: VNI 4096 is already used on line 5",
-            "27: `ingress` is what the network of published ports is called: take another name",
+            "27: `ingress` is reserved for the ingress network: take another name",
             "33: 10.0.9.9 is in no subnet of network `f`",
         ],
     );
@@ -138,7 +138,7 @@ fn what_has_to_be_apart_is_apart() {
             "21: 192.0.2.0/24 overlaps the node address 192.0.2.12/32 (line 11): packets to that node would be taken for a task's",
             "21: 192.0.2.0/24 overlaps the node address 192.0.2.13/32 (line 12): packets to that node would be taken for a task's",
             "22: 10.255.1.0/24 overlaps the ingress subnet 10.255.0.0/16 (line 5): a task behind a published port could not tell the two apart",
-            "23: 172.30.7.0/24 overlaps the default for the gateway pool 172.30.0.0/16: a task could not tell its way out from the network",
+            "23: 172.30.7.0/24 overlaps the default for the gateway pool 172.30.0.0/16: a task could not tell its gateway's subnet from the network",
         ],
     );
 }
@@ -383,9 +383,9 @@ fn places_of_published_ports_exist_and_are_somewhere() {
             it.services.push(other);
         },
         &[
-            "45: 127.0.0.1 is no address that a client can dial",
+            "45: 127.0.0.1 is not an address that clients can connect to",
             "45: `192.0.2` is not an address such as 10.0.1.2 or fd00:1::2",
-            "45: `nowhere` is not a way to publish a port: use ingress or host",
+            "45: `nowhere` is not a publish mode: use ingress or host",
             "45: there is no node `n9`",
             "46: `addresses` is empty: leave it out for all of them",
             "46: `nodes` is empty: leave it out for all of them",
@@ -413,7 +413,7 @@ fn clients_are_prefixes_of_a_family_that_answers() {
             it.services.push(other);
         },
         &[
-            "45: `192.0.2.1/24` has bits set behind its prefix: 192.0.2.0/24 is the whole of it",
+            "45: `192.0.2.1/24` has host bits set: the prefix is 192.0.2.0/24",
             "45: `web` is not a prefix such as 192.0.2.0/24, 2001:db8::/32 or one address",
             "46: `from` is empty: leave it out for all of them",
             "48: no client could connect: `from` has no IPv4 prefix",
