@@ -65,7 +65,7 @@ const VIEW: &str = "view";
 /// How long the removal of a container waits for copies of its files.
 const COPYING: Duration = Duration::from_secs(3);
 /// Where their processes are.
-const RUNNING: &str = "standalone";
+const RUNNING: &str = runtime::STANDALONE;
 
 /// All containers of this node that belong to no service.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use control::Time;
 use rustix::rand::{GetRandomFlags, getrandom};
 
 /// Where tasks have their directories, in the state directory.
-pub const TASKS: &str = "tasks";
+pub const TASKS: &str = runtime::TASKS;
 /// Where standalone containers have theirs.
 pub(crate) const CONTAINERS: &str = "containers";
 /// The record of a standalone container, in its directory.

@@ -329,7 +329,7 @@ impl Executor {
             Source::Volume { name, .. } => name.as_deref().filter(|it| is_volume_name(it)),
             Source::Bind { .. } | Source::Memory { .. } => None,
         });
-        names.map(|name| Use::new(&self.tasks, name)).collect()
+        names.map(|name| Use::new(&self.volumes, name)).collect()
     }
 
     /// Returns when the shim has started the task, which it says by closing stderr.

@@ -21,6 +21,10 @@ use serde_json::Value;
 
 /// Directory of volumes, in the state directory.
 pub(crate) const VOLUMES: &str = "volumes";
+/// Directories of running tasks and of running standalone containers, beside it. Both use the volumes.
+pub const TASKS: &str = "tasks";
+/// See [`TASKS`].
+pub const STANDALONE: &str = "standalone";
 pub(crate) const DATA: &str = "_data";
 const SETTINGS: &str = "volume.json";
 
@@ -57,26 +61,30 @@ static USES: Mutex<BTreeMap<PathBuf, usize>> = Mutex::new(BTreeMap::new());
 /// or a copy. Dropping the last user unmounts the volume's device, unless a container has it.
 #[derive(Debug)]
 pub(crate) struct Use {
-    tasks: PathBuf,
+    volumes: PathBuf,
     name: String,
     data: PathBuf,
 }
 
 impl Use {
-    /// `tasks` is the directory of tasks.
-    pub(crate) fn new(tasks: &Path, name: &str) -> Self {
-        let data = tasks.with_file_name(VOLUMES).join(name).join(DATA);
+    pub(crate) fn new(volumes: &Path, name: &str) -> Self {
+        let data = volumes.join(name).join(DATA);
         let mut uses = USES.lock().unwrap_or_else(PoisonError::into_inner);
         *uses.entry(data.clone()).or_default() += 1;
-        let (tasks, name) = (tasks.to_owned(), name.to_owned());
-        Self { tasks, name, data }
+        let (volumes, name) = (volumes.to_owned(), name.to_owned());
+        Self {
+            volumes,
+            name,
+            data,
+        }
     }
 
     /// One for each volume of the container that was started from this directory.
     pub(crate) fn of_container(directory: &Path) -> Vec<Self> {
         let tasks = directory.parent().unwrap_or(directory);
-        let names = of_container(directory, &tasks.with_file_name(VOLUMES));
-        names.iter().map(|name| Self::new(tasks, name)).collect()
+        let volumes = tasks.with_file_name(VOLUMES);
+        let names = of_container(directory, &volumes);
+        names.iter().map(|name| Self::new(&volumes, name)).collect()
     }
 
     /// Counts this use out; returns whether it was the last.
@@ -95,10 +103,16 @@ impl Drop for Use {
         if !self.end() || !has_mounted_device(&self.data) {
             return;
         }
-        let volumes = self.tasks.with_file_name(VOLUMES);
-        let has_it = |it: fs::DirEntry| of_container(&it.path(), &volumes).contains(&self.name);
-        let containers = fs::read_dir(&self.tasks);
-        if containers.is_ok_and(|all| !all.flatten().any(has_it))
+        let has_it =
+            |it: fs::DirEntry| of_container(&it.path(), &self.volumes).contains(&self.name);
+        let containers =
+            [TASKS, STANDALONE].map(|it| fs::read_dir(self.volumes.with_file_name(it)));
+        if !containers
+            .into_iter()
+            .flatten()
+            .flatten()
+            .flatten()
+            .any(has_it)
             && let Err(error) = mounts::detach(&self.data)
         {
             tracing::warn!(volume = self.name, %error, "cannot unmount an unused volume");
@@ -461,9 +475,9 @@ mod tests {
         let mut settings = VolumeSettings::default();
         settings.options.insert("o".to_owned(), "bind".to_owned());
         let data = volumes.create("data", &settings).unwrap().directory;
-        let (tasks, container) = (state.path().join("tasks"), state.path().join("tasks/one"));
+        let container = state.path().join(STANDALONE).join("one");
         fs::create_dir_all(&container).unwrap();
-        let (starting, copy) = (Use::new(&tasks, "data"), Use::new(&tasks, "data"));
+        let (starting, copy) = (Use::new(&volumes.0, "data"), Use::new(&volumes.0, "data"));
         rustix::mount::mount_bind(source.path(), &data).unwrap();
         let mut mounted = Vec::new();
         drop(copy);
