@@ -16,17 +16,22 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 #[derive(Debug)]
 pub(crate) struct AnyStart<V: ?Sized>(pub(crate) Arc<V>);
 
-/// The time at which to verify a chain: now, or the latest start of its certificates.
+/// The time at which to verify a chain: now, or the latest start of its certificates. A start beyond the end of the
+/// first one is that of the root, whose dates do not count.
 fn time(
     certificate: &CertificateDer<'_>,
     others: &[CertificateDer<'_>],
     now: UnixTime,
 ) -> UnixTime {
-    let start = |der: &CertificateDer<'_>| {
+    let validity = |der: &CertificateDer<'_>| {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
-        u64::try_from(certificate.validity().not_before.timestamp()).ok()
+        let validity = certificate.validity();
+        let [start, end] = [validity.not_before, validity.not_after].map(|it| it.timestamp());
+        Some((u64::try_from(start).ok()?, u64::try_from(end).ok()?))
     };
-    let starts = others.iter().chain([certificate]).filter_map(start);
+    let end = validity(certificate).map_or(0, |(_, end)| end);
+    let starts = others.iter().chain([certificate]).filter_map(validity);
+    let starts = starts.map(|(start, _)| start).filter(|start| *start <= end);
     let seconds = starts.fold(now.as_secs(), u64::max);
     UnixTime::since_unix_epoch(Duration::from_secs(seconds))
 }
