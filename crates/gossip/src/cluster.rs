@@ -26,8 +26,8 @@ pub struct Owner<'a> {
     pub name: &'a NodeName,
     /// Time of its death; `None` while it is alive.
     pub dead_since: Option<Instant>,
-    /// Whether it has been dead for so long that managers have replaced its tasks. Its records then yield in conflicts,
-    /// and its tasks are left out where their services have others, which resets the connections to them.
+    /// Whether it has been dead for long, in a cluster with managers. Its records then yield in conflicts,
+    /// and its tasks are left out once they are replaced, which resets the connections to them.
     pub is_lost: bool,
     /// Records by key; unknown keys are ignored.
     pub records: Vec<(&'a str, &'a Arc<[u8]>)>,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use model::{BackendState, EndpointName, NodeName, Topology};
+use model::{BackendState, EndpointName, NodeName, TaskId, Topology};
 
 use super::Owner;
 
@@ -51,29 +51,31 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
     }
 }
 
-/// Removes the tasks of lost nodes whose services all have a ready backend. Others stay: the node may only be cut off
-/// from gossip, and nothing could take over their connections.
+/// Removes the tasks of lost nodes in whose slot a ready task runs: only managers start one there. Others stay, since
+/// their node may only be cut off from gossip.
 pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
     let lost = owners.iter().filter(|it| it.is_lost);
     let lost: BTreeSet<&NodeName> = lost.map(|it| it.name).collect();
     if lost.is_empty() {
         return;
     }
-    let mut is_replaced = BTreeMap::new();
+    let mut replaced = BTreeSet::new();
     for service in topology.services.values() {
-        let backends = &service.endpoints;
-        let has_ready = backends.iter().any(|it| it.state == BackendState::Ready);
-        let tasks = backends
-            .iter()
-            .map(|it| &topology.endpoints[&it.endpoint].task);
-        for task in tasks.filter(|it| lost.contains(&it.node)) {
-            *is_replaced.entry(task.clone()).or_insert(true) &= has_ready;
+        let backends = service.endpoints.iter();
+        let backends = backends.map(|it| (it, &topology.endpoints[&it.endpoint].task));
+        let ready = backends
+            .clone()
+            .filter(|(it, _)| it.state == BackendState::Ready);
+        let slots: BTreeSet<_> = ready
+            .filter_map(|(it, task)| slot(&it.endpoint, task))
+            .collect();
+        for (backend, task) in backends.filter(|(_, task)| lost.contains(&task.node)) {
+            if slot(&backend.endpoint, task).is_some_and(|it| slots.contains(it)) {
+                replaced.insert(task.clone());
+            }
         }
     }
-    is_replaced.retain(|_, it| *it);
-    let tasks = is_replaced
-        .keys()
-        .filter_map(|id| topology.tasks.remove(id));
+    let tasks = replaced.iter().filter_map(|id| topology.tasks.remove(id));
     let gone: BTreeSet<EndpointName> = tasks.flat_map(|it| it.endpoints).collect();
     topology.endpoints.retain(|name, _| !gone.contains(name));
     topology
@@ -87,4 +89,10 @@ pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
                 .retain(|id| topology.backends.contains_key(id));
         }
     }
+}
+
+/// Service and slot of a task, `web.3`: its endpoints are `web.3.ID` and `web.3.ID.NETWORK`, its namespace `INSTANCE-ID`.
+fn slot<'a>(endpoint: &'a EndpointName, task: &TaskId) -> Option<&'a str> {
+    let (_, id) = task.namespace.to_str()?.rsplit_once('-')?;
+    Some(endpoint.as_str().rsplit_once(&format!(".{id}"))?.0)
 }
