@@ -2,6 +2,7 @@
 //! transaction can have a new service, its addresses, its tasks and their nodes.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use model::Id;
 
@@ -93,8 +94,8 @@ impl Leader {
     }
 
     /// Handles a time in which this manager has not run, or a step of its clock: no node is blamed for it.
-    pub const fn handle_stall(&mut self) {
-        self.nodes.handle_stall();
+    pub const fn handle_stall(&mut self, length: Duration) {
+        self.nodes.handle_stall(length);
     }
 
     /// Handles committed changes, including those of other managers.

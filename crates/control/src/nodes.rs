@@ -39,8 +39,8 @@ pub(crate) struct Nodes {
     outage: Option<Time>,
     /// Until then no node is set to down.
     recovery: Time,
-    /// Whether the time since the last decision says nothing about nodes.
-    has_stalled: bool,
+    /// Time since the last decision that says nothing about nodes.
+    stall: Duration,
     /// Time of the last decision.
     decided: Time,
 }
@@ -128,8 +128,8 @@ impl Nodes {
         self.updates.entry(node).or_insert(NodeUpdate::Faults);
     }
 
-    pub(crate) const fn handle_stall(&mut self) {
-        self.has_stalled = true;
+    pub(crate) const fn handle_stall(&mut self, length: Duration) {
+        self.stall = self.stall.saturating_add(length);
     }
 
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
@@ -173,7 +173,7 @@ impl Nodes {
     }
 
     /// Adds new nodes and drops removed ones. A new leader has no heartbeats yet, and gives every present node the full
-    /// time; so does a leader that has stalled.
+    /// time. The time of a stall counts against no node.
     fn sync(&mut self, draft: &Draft) {
         let now = draft.time();
         for id in draft.changed(Kind::Node) {
@@ -186,11 +186,17 @@ impl Nodes {
                 Some(_) => {}
             }
         }
-        if std::mem::take(&mut self.has_stalled) {
-            (self.outage, self.recovery) = (None, now.after(RECOVERY));
+        let stall = std::mem::take(&mut self.stall);
+        if !stall.is_zero() {
+            // In proportion: a leader with many slow rounds must still notice a dead node.
+            let recovery = RECOVERY.min(stall.saturating_mul(2));
+            (self.outage, self.recovery) = (None, now.after(recovery));
             for (id, liveness) in &mut self.liveness {
                 let node = draft.get::<Node>(*id);
-                liveness.heartbeat = node.filter(|it| it.is_present()).map(|_| now);
+                let shifted = liveness
+                    .heartbeat
+                    .map_or(now, |it| now.min(it.after(stall)));
+                liveness.heartbeat = node.filter(|it| it.is_present()).map(|_| shifted);
             }
         }
     }

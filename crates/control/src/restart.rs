@@ -185,11 +185,14 @@ fn end_lost(draft: &mut Draft, service: &Service, slot: Slot) -> Next {
     };
     let has_next = kept.iter().any(|task| task.generation >= last.generation);
     let mut last = *last;
+    let due = stranded
+        .iter()
+        .map(|it| stranded::replaceable(draft, it))
+        .max();
+    if let Some(due) = due.filter(|due| *due > draft.time()) {
+        return Next::Later(due);
+    }
     if lost.is_empty() {
-        let due = stranded::replaceable(draft, last);
-        if due > draft.time() {
-            return Next::Later(due);
-        }
         // Earlier replacements may have used up the attempts.
         let all = tasks.iter().filter(|it| it.desired != TaskState::Remove);
         last = all.max_by_key(|task| task.age()).unwrap_or(last);

@@ -68,7 +68,7 @@ async fn lead(
         if clock.follow(&*log.host) {
             warn!("the clock of this host has jumped");
             leader.handle_refusal(&state());
-            leader.handle_stall();
+            leader.handle_stall(Duration::MAX);
         }
         // One decision for all changes since the last one.
         while let Some(event) = events.try_next() {
@@ -83,7 +83,7 @@ async fn lead(
         let time = std::mem::replace(&mut round, Instant::now()).elapsed();
         if time > STALL {
             warn!(?time, "the leader has stalled");
-            leader.handle_stall();
+            leader.handle_stall(time);
         }
         let decision = leader.decide(&present, now, log.host.random());
         drop(present);

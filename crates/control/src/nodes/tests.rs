@@ -159,7 +159,7 @@ fn a_stall_of_the_leader_loses_no_node_and_a_lost_one_sets_no_timer() {
     for (is_step, expected) in [(true, NodeState::Ready), (false, NodeState::Down)] {
         world.wait(Duration::from_secs(30));
         if is_step {
-            nodes.handle_stall();
+            nodes.handle_stall(Duration::MAX);
         }
         world.decide(|draft| nodes.decide(draft));
         assert_eq!(
@@ -190,7 +190,7 @@ fn a_stalled_leader_waits_for_nodes_that_its_gossip_has_lost() {
     let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
     pass(&mut world, &mut nodes, 1, &[]);
     world.wait(Duration::from_secs(20));
-    nodes.handle_stall();
+    nodes.handle_stall(Duration::MAX);
     nodes.handle_gossip(Id::new(1), GossipState::Dead);
     pass(&mut world, &mut nodes, 8, &[1]);
     assert_eq!(state(&world, 1), NodeState::Ready);

@@ -12,7 +12,7 @@ use crate::draft::Draft;
 use crate::object::{Node, Service, Slot, Task, TaskState};
 use crate::state::State;
 use crate::time::Time;
-use crate::updater::is_outdated;
+use crate::updater::{is_outdated, stops_first};
 
 /// Delay before a task with a volume is replaced: its replacement has other data, or is a second writer.
 const VOLUME_DELAY: Duration = Duration::from_secs(15);
@@ -62,7 +62,10 @@ pub(super) fn end_redundant(draft: &mut Draft, service: &Service, slot: Slot) {
         let is_current = |it: &Task| !is_outdated(draft, service, it);
         let is_equal =
             |it: &Task| it.generation == task.generation || is_current(it) && is_current(task);
-        if live.iter().any(|it| rank(it) > rank(task) && is_equal(it)) {
+        // The updater would stop a running task before it starts the next.
+        let is_early = stops_first(service) && task.desired == TaskState::Running && !runs(task);
+        let is_rival = |it: &Task| is_equal(it) || is_early && runs(it);
+        if live.iter().any(|it| rank(it) > rank(task) && is_rival(it)) {
             let desired = if runs(task) {
                 TaskState::Shutdown
             } else {

@@ -108,6 +108,41 @@ fn a_stranded_task_moves_once_its_service_allows_it() {
 }
 
 #[test]
+fn the_replacement_of_another_spec_does_not_start_beside_a_task_that_has_returned() {
+    let (mut lab, web, _) = lab(pin);
+    lab.silence(HOME);
+    let version = lab.state.get::<Service>(web).unwrap().meta.version;
+    let (mut next, rollback) = (spec("web", 1), command::Rollback::None);
+    pin(&mut next);
+    next.task.process.environment.push("NEW=1".to_owned());
+    lab.command(|draft| command::update_service(draft, web, version, next, rollback).unwrap());
+    lab.pass(Duration::from_secs(2));
+    lab.agents.insert(HOME, Assignment::default());
+    lab.leader.handle_gossip(HOME, GossipState::Alive);
+    for _ in 0..200 {
+        lab.step();
+        let tasks = lab.state.tasks_of(web);
+        let running = tasks.filter(|it| it.status.state == TaskState::Running);
+        assert!(running.count() <= 1);
+    }
+    assert_eq!(lab.running(web).len(), 1);
+}
+
+#[test]
+fn slow_rounds_of_the_leader_do_not_hide_a_dead_node() {
+    let (mut lab, _, _) = lab(|_| {});
+    lab.agents.remove(&HOME);
+    for _ in 0..8 {
+        lab.leader.handle_stall(Duration::from_millis(1100));
+        lab.pass(Duration::from_secs(4));
+    }
+    assert_eq!(
+        lab.state.get::<Node>(HOME).unwrap().status.state,
+        NodeState::Down
+    );
+}
+
+#[test]
 fn a_task_with_a_volume_is_replaced_later() {
     let (mut lab, web, first) = lab(|spec| {
         let source = Source::Volume {
@@ -147,7 +182,7 @@ fn delays_pass_after_the_clock_was_set_back() {
     let (mut lab, web, first) = lab(|_| {});
     let right = lab.time;
     lab.time = right.after(Duration::from_secs(80 * 86_400));
-    lab.leader.handle_stall();
+    lab.leader.handle_stall(Duration::MAX);
     let failed = TaskStatus {
         state: TaskState::Failed,
         ..TaskStatus::default()
