@@ -540,7 +540,7 @@ async fn a_probe_is_watched_by_nodes_and_sent_where_its_source_is() {
     );
     let long = node.client.watch(&question, Duration::from_secs(31)).await;
     let text = long.unwrap_err().to_string();
-    assert!(text.ends_with("at most 30 seconds"), "{text}");
+    assert!(text.ends_with("and 30 seconds"), "{text}");
     // Its namespace is not there.
     let refusal = node.client.send(&ask("web-1", "web:80"), WAIT).await;
     let text = refusal.unwrap_err().to_string();

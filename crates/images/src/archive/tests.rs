@@ -111,7 +111,8 @@ fn other_archives_are_refused_and_leave_nothing_with_a_name() {
     ]));
     assert_eq!(text, "a file of an image is missing in the archive");
     assert!(
-        error(layer(&[Entry::File("manifest.json", b"[{")])).starts_with("manifest.json is not")
+        error(layer(&[Entry::File("manifest.json", b"[{")]))
+            .starts_with("manifest.json does not conform")
     );
     assert!(store.list().unwrap().is_empty());
     assert_eq!(

@@ -73,7 +73,7 @@ pub(in crate::args) struct ContainerLists {
     #[arg(long, value_name = "DEVICE", value_parser = device)]
     device: Vec<Device>,
     /// Security option: no-new-privileges, apparmor=PROFILE, or seccomp=unconfined for all system calls that the capabilities allow
-    #[arg(long, value_name = "OPTION")]
+    #[arg(long, value_name = "OPTION", value_parser = security_option)]
     security_opt: Vec<SecurityOption>,
     /// PID namespace: host shares the host's [default: private]
     #[arg(long, value_name = "MODE")]
@@ -291,6 +291,15 @@ fn ulimit(text: &str) -> Result<Pair<Ulimit>, String> {
         hard: number(hard)?,
     };
     Ok(Pair { name, value })
+}
+
+/// Docker's API takes an empty profile for the default one. On a command line it is an unset variable.
+fn security_option(text: &str) -> Result<SecurityOption, &'static str> {
+    let option = text.parse()?;
+    if option == SecurityOption::AppArmor(String::new()) {
+        return Err("expected the name of an AppArmor profile");
+    }
+    Ok(option)
 }
 
 #[cfg(test)]

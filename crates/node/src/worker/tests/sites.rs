@@ -242,10 +242,8 @@ impl Sites {
         if self.chance.once_in(5) {
             spec.endpoint.mode = EndpointMode::RoundRobin;
         }
-        let (first, step) = (
-            self.size(&[1, 80, 4000, 4789, 30_000]),
-            self.size(&[1, 1, 3]),
-        );
+        // None reaches 4789: `server` refuses the cluster's own ports before `control` sees them.
+        let (first, step) = (self.size(&[1, 80, 5000, 30_000]), self.size(&[1, 1, 3]));
         let protocol = [Protocol::Tcp, Protocol::Udp][self.chance.below(2)];
         let mode = [PublishMode::Ingress, PublishMode::Host][self.size(&[0, 0, 1])];
         let prefixes = (0..self.size(&[0, 0, 0, 1, 64])).map(|it| format!("192.0.2.{}/32", 2 * it));
