@@ -152,7 +152,7 @@ mod tests {
         }
         let text = refusal("192.0.2.1/24");
         assert!(text.ends_with("the prefix is 192.0.2.0/24"), "{text}");
-        assert!(refusal("2001:db8::1/32").contains("2001:db8::/32 is the whole"));
+        assert!(refusal("2001:db8::1/32").ends_with("the prefix is 2001:db8::/32"));
         assert!(refusal("::ffff:192.0.2.0/120").contains("are IPv4 addresses"));
     }
 

@@ -17,22 +17,22 @@ struct Habit {
 const HABITS: &[Habit] = &[
     Habit {
         phrases: &["whoever", "somebody", "nobody"],
-        limit: 157,
+        limit: 116,
         advice: "name the actor",
     },
     Habit {
         phrases: &["/// What", "/// Who", "//! What", "//! Who"],
-        limit: 390,
+        limit: 374,
         advice: "start with a noun or a verb",
     },
     Habit {
         phrases: &["octet", "octets"],
-        limit: 146,
+        limit: 139,
         advice: "say byte",
     },
     Habit {
         phrases: &["way out", "led to"],
-        limit: 40,
+        limit: 21,
         advice: "say outbound access, redirected",
     },
 ];
