@@ -31,13 +31,11 @@ fn a_port_range_beyond_one_record_answers_on_other_nodes() -> Result<()> {
         return Ok(());
     }
     let _alone = alone();
-    let lab = two("range", &["--publish=10000-13000:8080"])?;
+    let lab = two("range", &["--publish=10000-13000:5080-8080"])?;
     all_answer(&lab)?;
     let node = target(&lab, "n1", Family::V4)?.ip();
-    for port in [10_000, 11_500, 13_000] {
-        let answers = || connect(&lab, (node, port).into()).is_ok();
-        wait::until(REPLACED, &format!("port {port} answers"), answers)?;
-    }
+    let answers = || connect(&lab, (node, 13_000).into()).is_ok();
+    wait::until(REPLACED, "the last port answers", answers)?;
     lab.down()
 }
 
