@@ -26,6 +26,8 @@ use super::state_dir::StateDir;
 const SEEDS: usize = 5;
 /// Time per node after which all hear of new keys: when all have new ones, each would get as many lists as there are nodes.
 const KEY_DELAY: Duration = Duration::from_millis(1);
+/// Longest time for which changes of the state collect before a node gets them.
+const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// Exchanges messages with a node until one side closes the session, or another manager leads: the node is sent to that
 /// one.
@@ -58,7 +60,7 @@ pub(super) async fn attend(
         kept_logs: None,
     };
     let mut leadership = manager.leadership();
-    let mut index = 0;
+    let (mut index, mut resume) = (0, Instant::now());
     let ended: Result<(), Error> = async {
         session.send_managers().await?;
         if !manager.leads() {
@@ -68,14 +70,16 @@ pub(super) async fn attend(
             session.send_gossip(dir).await?;
             tokio::select! {
                 message = receiver.next() => session.handle(message?).await?,
-                now = manager.changed(index) => {
+                now = changed(manager, index, resume) => {
                     index = now;
                     session.register_manager().await;
+                    let begin = Instant::now();
                     session.send_managers().await?;
                     session.send_ca().await?;
                     session.send_encryption().await?;
                     session.send_assignment().await?;
                     session.send_kept_logs().await?;
+                    resume = Instant::now() + pause(&manager.state(), begin.elapsed());
                 }
                 () = sleep_until(session.keys_due.unwrap_or_else(Instant::now)),
                     if session.keys_due.is_some() => session.send_keys().await?,
@@ -97,6 +101,20 @@ pub(super) async fn attend(
     if let Err(error) = ended {
         debug!(%node, %error, "a session with a node has ended");
     }
+}
+
+/// Waits until `resume`, and for a state after `index`.
+async fn changed(manager: &Manager, index: u64, resume: Instant) -> u64 {
+    if resume > Instant::now() {
+        sleep_until(resume).await;
+    }
+    manager.changed(index).await
+}
+
+/// The pause of a session whose update `took` this long, so that all sessions together use a quarter of a CPU.
+fn pause(state: &State, took: Duration) -> Duration {
+    let nodes = u32::try_from(state.all::<Node>().count()).unwrap_or(u32::MAX);
+    took.saturating_mul(nodes).saturating_mul(4).min(MAX_PAUSE)
 }
 
 /// Session with one node, with the last message of each kind that was sent.

@@ -1,5 +1,6 @@
 //! A cluster whose every reference resolves and whose every address is decided.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -80,12 +81,25 @@ pub struct Network {
 }
 
 /// A task: whatever runs in one network namespace of one node.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TaskId {
     /// The node.
     pub node: NodeName,
     /// The network namespace, absolute.
     pub namespace: PathBuf,
+}
+
+/// Compares bytes, which is several times as fast as comparing components. Validation allows one spelling of a path.
+impl Ord for TaskId {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (&self.node, self.namespace.as_os_str()).cmp(&(&other.node, other.namespace.as_os_str()))
+    }
+}
+
+impl PartialOrd for TaskId {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// What a task has besides its endpoints.

@@ -372,11 +372,12 @@ impl Peers {
             return;
         }
         let snapshot = Arc::clone(&self.snapshots.borrow());
-        if joined.heard != hearing::heard(&snapshot, &self.place.node, &self.memory) {
+        let said = published(&snapshot, &self.place.node);
+        let has_news = joined.records != said;
+        if has_news && joined.heard != hearing::heard(&snapshot, &self.place.node, &self.memory) {
             // Records received meanwhile may conflict with the new local ones.
             joined.publishable = self.beside(&joined.records, &snapshot).1;
         }
-        let said = published(&snapshot, &self.place.node);
         let changes = changes(&said, &joined.publishable);
         self.joined = Some(joined);
         let asking = std::mem::take(&mut self.asking);

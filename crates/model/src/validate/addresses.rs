@@ -71,7 +71,10 @@ pub(super) fn decide(users: &Users<'_>, report: &mut Report) -> Addresses {
     }
     let mut addresses = Addresses::default();
     for service in users.services {
-        let user = (format!("a VIP of service `{}`", service.name), service.line);
+        let user = (
+            || format!("a VIP of service `{}`", service.name),
+            service.line,
+        );
         let space = space_of(&mut spaces, service.network.as_ref());
         let vips = space
             .filter(|_| service.endpoint_mode == EndpointMode::Vip)
@@ -79,7 +82,7 @@ pub(super) fn decide(users: &Users<'_>, report: &mut Report) -> Addresses {
         addresses.vips.push(vips.unwrap_or_default());
     }
     for endpoint in &users.endpoints.all {
-        let user = (format!("endpoint `{}`", endpoint.name), endpoint.line);
+        let user = (|| format!("endpoint `{}`", endpoint.name), endpoint.line);
         let space = space_of(&mut spaces, endpoint.network.as_ref());
         let all = space.map(|it| it.complete(&endpoint.addresses, From::Start, user, report));
         addresses.endpoints.push(all.unwrap_or_default());
@@ -121,7 +124,7 @@ fn ingress(users: &Users<'_>, report: &mut Report) -> (Vec<PerFamily<IpAddr>>, N
         let quiet = &mut Report::default();
         let report = if serves { &mut *report } else { quiet };
         let user = (
-            format!("the task in {}", task.id.namespace.display()),
+            || format!("the task in {}", task.id.namespace.display()),
             task.line,
         );
         addresses.push(space.complete(&task.ingress, From::Start, user, report));
@@ -136,7 +139,7 @@ fn of_nodes(users: &Users<'_>, mut space: Spaces) -> NodeAddresses {
     let quiet = &mut Report::default();
     let mut addresses = NodeAddresses::new();
     for (name, node) in by_line(users) {
-        let user = (format!("node `{name}`"), node.address.line);
+        let user = (|| format!("node `{name}`"), node.address.line);
         let taken = space.complete(&node.ingress, From::Middle, user, quiet);
         addresses.insert(name.clone(), taken);
     }
@@ -202,7 +205,7 @@ fn gateway(users: &Users<'_>, report: &mut Report) -> Vec<PerFamily<IpAddr>> {
         let quiet = &mut Report::default();
         let report = if outgoing { &mut *report } else { quiet };
         let user = (
-            format!("the task in {}", task.id.namespace.display()),
+            || format!("the task in {}", task.id.namespace.display()),
             task.line,
         );
         let block = blocks.get_mut(&task.id.node);
@@ -269,7 +272,7 @@ impl Spaces {
         &mut self,
         asked: &PerFamily<Located<IpAddr>>,
         from: From,
-        (user, line): (String, usize),
+        (user, line): (impl Fn() -> String, usize),
         report: &mut Report,
     ) -> PerFamily<IpAddr> {
         let mut addresses = PerFamily::default();
@@ -289,7 +292,7 @@ impl Spaces {
                     addresses.insert(family, address);
                 }
                 None => {
-                    let (network, user) = (self.label.clone(), user.clone());
+                    let (network, user) = (self.label.clone(), user());
                     let kind = ProblemKind::SubnetExhausted {
                         subnet: *subnet,
                         network,

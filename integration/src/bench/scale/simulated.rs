@@ -27,8 +27,8 @@ use crate::lab::Lab;
 use crate::netns;
 
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// Pause between two publications, in which assignments collect.
-const PAUSE: Duration = Duration::from_millis(300);
+/// Pause between two publications, in which assignments collect: the processors are for the real nodes.
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// A namespace with simulated nodes. They end with this value.
 pub(super) struct Host {
