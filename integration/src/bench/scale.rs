@@ -215,6 +215,8 @@ impl Cluster {
             "create",
             "--name=real",
             "--constraint=node.hostname==n2",
+            // The server enlarges its buffers.
+            "--cap-add=NET_ADMIN",
         ];
         self.lab.netctl(
             "n1",
@@ -223,6 +225,9 @@ impl Cluster {
         let namespace = self.lab.namespace("client");
         fabric::quicken(&namespace)?;
         for member in crate::netns::all()? {
+            if member.starts_with(&self.lab.namespace("n2-")) {
+                fabric::quicken(&member)?;
+            }
             if member.starts_with(&self.lab.namespace("")) {
                 own.extend(process::inside(&member)?.iter().map(|it| it.pid));
             }
