@@ -6,7 +6,7 @@ mod simulated;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -232,7 +232,14 @@ impl Cluster {
                 own.extend(process::inside(&member)?.iter().map(|it| it.pid));
             }
         }
-        let targets = vec![SocketAddr::new(self.lab.vtep("n2")?, PORT)];
+        let target = SocketAddr::new(self.lab.vtep("n2")?, PORT);
+        // In a large cluster the kernel gets a backend some time after its task runs.
+        crate::netns::inside(&namespace, || {
+            wait::until(TIMEOUT, "the task answers", || {
+                TcpStream::connect(target).is_ok()
+            })
+        })??;
+        let targets = vec![target];
         Ok(Path {
             name,
             namespace,
