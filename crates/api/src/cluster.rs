@@ -59,7 +59,7 @@ pub use membership::{
     Authority, Backup, Cluster, ClusterSpec, Founding, JoinTokens, Joining, Membership, NodePlace,
     OldNode, Restoring, Rotation, Succession, UnlockKey,
 };
-pub use mount::{Mount, MountError, MountKind};
+pub use mount::{BindRecursive, Mount, MountError, MountKind};
 pub use network::{Attaching, NetworkChange, NetworkSpec, SubnetSpec};
 pub use node::{Availability, Node, NodeSpec, Role};
 pub use security::SecurityOption;

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 pub use capabilities::{BadCapability, Capabilities};
 pub use cluster::{BadCluster, ClusterSpec};
 pub use container::{
-    BadContainer, Container, Mount, RegistryLogin, Source, Ulimit, is_volume_name,
+    BadContainer, Container, Mount, Recursion, RegistryLogin, Source, Ulimit, is_volume_name,
 };
 pub use data::{BadConfig, BadDataName, BadSecret, ConfigSpec, SecretSpec};
 pub use host_access::{BadDevice, Device, HostAccess};

@@ -243,6 +243,8 @@ async fn volumes_outlive_containers_and_begin_with_the_images_files() {
         target: target.to_owned(),
         is_read_only,
         source,
+        subpath: None,
+        recursion: None,
     };
     let volume = |name: Option<&str>| Source::Volume {
         name: name.map(str::to_owned),

@@ -21,6 +21,12 @@ pub struct Mount {
     pub read_only: bool,
     /// Mount propagation of a bind mount; `rprivate` by default.
     pub propagation: Option<String>,
+    /// Treatment of the mounts below the source of a bind mount. Left out by default: earlier releases do not know it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bind_recursive: Option<BindRecursive>,
+    /// The file or directory of the volume that is mounted instead of all of it. Left out likewise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subpath: Option<String>,
     /// Options of the volume's driver: `type`, `device` and `o`.
     pub volume_options: BTreeMap<String, String>,
     /// Labels of a new volume. Left out if there are none: releases before 0.8.0 do not know them.
@@ -44,6 +50,21 @@ words! {
         Bind "bind",
         /// Memory.
         Tmpfs "tmpfs",
+    }
+}
+
+words! {
+    /// Treatment of the mounts below the source of a bind mount.
+    BindRecursive {
+        /// They are included, and read-only if the mount is.
+        #[default]
+        Enabled "enabled",
+        /// They are left out.
+        Disabled "disabled",
+        /// They stay writable below a read-only mount.
+        Writable "writable",
+        /// They are read-only, or the container does not start.
+        ReadOnly "readonly",
     }
 }
 

@@ -179,6 +179,12 @@ pub(crate) struct Mount {
 struct BindOptions {
     #[serde(skip_serializing_if = "String::is_empty")]
     propagation: String,
+    #[serde(skip_serializing_if = "is_false")]
+    non_recursive: bool,
+    #[serde(skip_serializing_if = "is_false")]
+    read_only_non_recursive: bool,
+    #[serde(skip_serializing_if = "is_false")]
+    read_only_force_recursive: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -186,6 +192,8 @@ struct BindOptions {
 struct VolumeOptions {
     #[serde(skip_serializing_if = "is_false")]
     no_copy: bool,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    subpath: String,
     #[serde(skip_serializing_if = "Labels::is_empty")]
     labels: Labels,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -484,7 +492,24 @@ pub(crate) fn mount(mount: &Mount) -> Result<wire::Mount> {
     }
     let memory = mount.tmpfs_options.clone().unwrap_or_default();
     let bind = mount.bind_options.clone().unwrap_or_default();
+    let bind_recursive = match (
+        bind.non_recursive,
+        bind.read_only_non_recursive,
+        bind.read_only_force_recursive,
+    ) {
+        (false, false, false) => None,
+        (true, _, false) => Some(wire::BindRecursive::Disabled),
+        (false, true, false) => mount.read_only.then_some(wire::BindRecursive::Writable),
+        (false, false, true) => Some(wire::BindRecursive::ReadOnly),
+        (_, _, true) => {
+            let text =
+                "ReadOnlyForceRecursive conflicts with NonRecursive and ReadOnlyNonRecursive";
+            return Err(Error::invalid(text.to_owned()));
+        }
+    };
     Ok(wire::Mount {
+        bind_recursive,
+        subpath: stated(&volume.subpath),
         kind: word(&mount.kind, "mount type")?,
         source: stated(&mount.source),
         target: mount.target.clone(),
@@ -502,19 +527,27 @@ impl Mount {
     pub(crate) fn of(mount: &wire::Mount) -> Self {
         let has_memory = mount.tmpfs_size != 0 || mount.tmpfs_mode.is_some();
         let has_driver = !mount.volume_options.is_empty();
-        let has_options = mount.no_copy || has_driver || !mount.volume_labels.is_empty();
+        let has_options = mount.no_copy
+            || has_driver
+            || !mount.volume_labels.is_empty()
+            || mount.subpath.is_some();
+        let recursive = mount.bind_recursive.unwrap_or_default();
+        let is_special = mount.propagation.is_some() || recursive != wire::BindRecursive::Enabled;
         let is_memory = mount.kind == wire::MountKind::Tmpfs;
         Self {
             kind: mount.kind.as_str().to_owned(),
             source: mount.source.clone().unwrap_or_default(),
             target: mount.target.clone(),
             read_only: mount.read_only,
-            bind_options: mount
-                .propagation
-                .clone()
-                .map(|propagation| BindOptions { propagation }),
+            bind_options: is_special.then(|| BindOptions {
+                propagation: mount.propagation.clone().unwrap_or_default(),
+                non_recursive: recursive == wire::BindRecursive::Disabled,
+                read_only_non_recursive: recursive == wire::BindRecursive::Writable,
+                read_only_force_recursive: recursive == wire::BindRecursive::ReadOnly,
+            }),
             volume_options: has_options.then(|| VolumeOptions {
                 no_copy: mount.no_copy,
+                subpath: mount.subpath.clone().unwrap_or_default(),
                 labels: mount.volume_labels.clone(),
                 driver_config: has_driver.then(|| VolumeDriver {
                     name: "local".to_owned(),

@@ -27,9 +27,9 @@ fn service() -> Value {
                 "Dir": "/srv", "User": "5:6", "Groups": ["7"], "Init": true, "StopSignal": "SIGQUIT", "TTY": true, "ReadOnly": true,
                 "Privileges": {"Seccomp": {"Mode": "unconfined"}, "NoNewPrivileges": true},
                 "Mounts": [
-                    {"Type": "volume", "Source": "data", "Target": "/data", "VolumeOptions": {"NoCopy": true,
+                    {"Type": "volume", "Source": "data", "Target": "/data", "VolumeOptions": {"NoCopy": true, "Subpath": "a",
                      "DriverConfig": {"Name": "local", "Options": {"type": "nfs"}}}},
-                    {"Type": "bind", "Source": "/srv", "Target": "/srv", "ReadOnly": true, "BindOptions": {"Propagation": "rslave"}},
+                    {"Type": "bind", "Source": "/srv", "Target": "/srv", "ReadOnly": true, "BindOptions": {"Propagation": "rslave", "ReadOnlyNonRecursive": true}},
                     {"Type": "tmpfs", "Target": "/tmp", "TmpfsOptions": {"SizeBytes": 4096, "Mode": 448}},
                 ],
                 "StopGracePeriod": 5_000_000_000_i64,

@@ -95,6 +95,23 @@ pub struct Mount {
     pub is_read_only: bool,
     /// Its content.
     pub source: Source,
+    /// The file or directory of a volume that is mounted instead of all of it.
+    #[serde(default)]
+    pub subpath: Option<String>,
+    /// Treatment of the mounts below the source of a bind mount. By default they are included, and read-only if this one is.
+    #[serde(default)]
+    pub recursion: Option<Recursion>,
+}
+
+/// Docker's `bind-recursive`, other than its default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Recursion {
+    /// Submounts are left out.
+    Disabled,
+    /// Submounts of a read-only mount stay writable.
+    Writable,
+    /// Submounts are read-only, or the container does not start.
+    ReadOnly,
 }
 
 /// Content of a mount. Sources are templates: `/data/{{.Task.Slot}}`.
@@ -157,6 +174,19 @@ pub enum BadContainer {
         "invalid propagation `{0}`: expected private, rprivate, shared, rshared, slave or rslave"
     )]
     Propagation(String),
+    /// A subpath is absolute or has `..`.
+    #[error("invalid volume-subpath `{0}`: subpath must be a relative path within the volume")]
+    Subpath(String),
+    /// An option does not apply to this mount.
+    #[error("invalid mount at {target}: {option} needs {needed}")]
+    MountOption {
+        /// The path in the container.
+        target: String,
+        /// The option, as in `--mount`.
+        option: &'static str,
+        /// The kind of mount that it applies to.
+        needed: &'static str,
+    },
     /// There is no such resource limit.
     #[error("invalid ulimit type: {0}")]
     Ulimit(String),
@@ -223,7 +253,7 @@ impl Container {
             if !targets.insert(target) {
                 return Err(BadContainer::SameTarget(mount.target.clone()));
             }
-            mount.source.check()?;
+            mount.check()?;
         }
         for (name, limit) in &self.ulimits {
             if !ULIMITS.contains(&name.as_str()) {
@@ -238,6 +268,43 @@ impl Container {
         }
         self.log.check()?;
         Ok(self.host_access.check()?)
+    }
+}
+
+impl Mount {
+    fn check(&self) -> Result<(), BadContainer> {
+        let refuse = |option, needed| {
+            Err(BadContainer::MountOption {
+                target: self.target.clone(),
+                option,
+                needed,
+            })
+        };
+        if let Some(subpath) = &self.subpath {
+            if !matches!(self.source, Source::Volume { name: Some(_), .. }) {
+                return refuse("volume-subpath", "a volume with a name");
+            }
+            if subpath.starts_with('/') || subpath.split('/').any(|it| it == "..") {
+                return Err(BadContainer::Subpath(subpath.clone()));
+            }
+        }
+        let Some(recursion) = self.recursion else {
+            return self.source.check();
+        };
+        let Source::Bind { propagation, .. } = &self.source else {
+            return refuse("bind-recursive", "type=bind");
+        };
+        // Mounts that propagate from the host later would be writable.
+        let is_private = propagation.as_ref().is_none_or(|it| it == "rprivate");
+        match recursion {
+            Recursion::Writable | Recursion::ReadOnly if !self.is_read_only => {
+                refuse("this bind-recursive", "readonly")
+            }
+            Recursion::ReadOnly if !is_private => {
+                refuse("bind-recursive=readonly", "bind-propagation=rprivate")
+            }
+            Recursion::Disabled | Recursion::Writable | Recursion::ReadOnly => self.source.check(),
+        }
     }
 }
 
@@ -284,6 +351,8 @@ mod tests {
             target: (*target).to_owned(),
             is_read_only: false,
             source: source.clone(),
+            subpath: None,
+            recursion: None,
         });
         Container {
             image: "nginx".to_owned(),
@@ -332,6 +401,28 @@ mod tests {
         assert!(refused(&[("/a", unnamed)]).ends_with("add source=NAME"));
         assert!(refused(&[("/a", bind("data", None))]).starts_with("invalid bind mount source"));
         assert!(refused(&[("/a", bind("/x", Some("up")))]).starts_with("invalid propagation `up`"));
+    }
+
+    #[test]
+    fn subpath_and_recursion_are_refused_where_they_cannot_apply() {
+        let is_valid = |source, subpath: Option<&str>, recursion, is_read_only| {
+            let mut container = with(&[("/a", source)]);
+            let mount = &mut container.mounts[0];
+            mount.subpath = subpath.map(str::to_owned);
+            (mount.recursion, mount.is_read_only) = (recursion, is_read_only);
+            container.check().is_ok()
+        };
+        assert!(is_valid(volume("data"), Some("a/b..c"), None, false));
+        for subpath in ["/a", "..", "a/../../b"] {
+            assert!(!is_valid(volume("data"), Some(subpath), None, false));
+        }
+        assert!(!is_valid(bind("/", None), Some("a"), None, false));
+        let (disabled, forced) = (Some(Recursion::Disabled), Some(Recursion::ReadOnly));
+        assert!(is_valid(bind("/", None), None, disabled, false));
+        assert!(is_valid(bind("/", None), None, forced, true));
+        assert!(!is_valid(bind("/", None), None, forced, false));
+        assert!(!is_valid(bind("/", Some("rslave")), None, forced, true));
+        assert!(!is_valid(volume("data"), None, disabled, false));
     }
 
     #[test]

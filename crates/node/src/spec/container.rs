@@ -1,7 +1,9 @@
 //! Containers, between the API's types and those of managers.
 
 use api::cluster as wire;
-use model::spec::{Container, Device, HostAccess, LogSpec, Mount, RegistryLogin, Source, Ulimit};
+use model::spec::{
+    Container, Device, HostAccess, LogSpec, Mount, Recursion, RegistryLogin, Source, Ulimit,
+};
 
 /// Permissions of a tmpfs, as in Docker.
 const TMPFS_MODE: u32 = 0o1777;
@@ -80,6 +82,13 @@ fn mount(mount: wire::Mount) -> Mount {
         target: mount.target,
         is_read_only: mount.read_only,
         source,
+        subpath: mount.subpath.filter(|it| !it.is_empty()),
+        recursion: mount.bind_recursive.and_then(|it| match it {
+            wire::BindRecursive::Enabled => None,
+            wire::BindRecursive::Disabled => Some(Recursion::Disabled),
+            wire::BindRecursive::Writable => Some(Recursion::Writable),
+            wire::BindRecursive::ReadOnly => Some(Recursion::ReadOnly),
+        }),
     }
 }
 
@@ -140,6 +149,12 @@ fn wire_mount(mount: &Mount) -> wire::Mount {
     let common = wire::Mount {
         target: mount.target.clone(),
         read_only: mount.is_read_only,
+        subpath: mount.subpath.clone(),
+        bind_recursive: mount.recursion.map(|it| match it {
+            Recursion::Disabled => wire::BindRecursive::Disabled,
+            Recursion::Writable => wire::BindRecursive::Writable,
+            Recursion::ReadOnly => wire::BindRecursive::ReadOnly,
+        }),
         ..wire::Mount::default()
     };
     match &mount.source {
@@ -178,8 +193,8 @@ mod tests {
     #[test]
     fn a_container_reads_back_as_it_was_given() {
         let text = r#"{"Image":"nginx","Entrypoint":["run"],"Groups":["1"],"ReadOnly":true,"Init":true,"Tty":true,
-            "Mounts":[{"Type":"bind","Source":"/x","Target":"/a","Propagation":"rslave"},
-                {"Type":"volume","Source":"v","Target":"/b","VolumeOptions":{"type":"nfs"},"NoCopy":true,"VolumeLabels":{"a":"b"}},
+            "Mounts":[{"Type":"bind","Source":"/x","Target":"/a","Propagation":"rslave","BindRecursive":"disabled"},
+                {"Type":"volume","Source":"v","Target":"/b","Subpath":"d","VolumeOptions":{"type":"nfs"},"NoCopy":true,"VolumeLabels":{"a":"b"}},
                 {"Type":"tmpfs","Target":"/c","ReadOnly":true,"TmpfsSize":5,"TmpfsMode":448}],
             "Hosts":[{"Name":"db","Address":"192.0.2.1"}],"DnsSearch":["a"],"DnsOptions":["b"],
             "Sysctls":{"net.a":"1"},"Ulimits":{"nofile":{"Soft":1,"Hard":2}},

@@ -205,6 +205,8 @@ fn volumes_of_tasks_are_known_before_they_run() {
     let mut task = task(23, "true");
     let mount = |name: &str| Mount {
         target: format!("/{name}"),
+        subpath: None,
+        recursion: None,
         is_read_only: false,
         source: Source::Volume {
             name: Some(name.to_owned()),

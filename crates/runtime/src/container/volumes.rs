@@ -91,6 +91,8 @@ pub(super) fn mounts(
         let source = directory.join(format!("image-volume-{number}"));
         let mount = Mount {
             target: path.clone(),
+            subpath: None,
+            recursion: None,
             is_read_only: false,
             source: Source::Volume {
                 name: None,

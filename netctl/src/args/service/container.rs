@@ -35,8 +35,8 @@ pub(super) struct ContainerArgs {
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(in crate::args) struct ContainerLists {
     /// Mount a volume, host directory or tmpfs: type=volume,source=data,target=/data, type=bind,source=/srv,target=/srv
-    /// or type=tmpfs,target=/tmp; with any of readonly, bind-propagation=WORD, volume-nocopy, volume-opt=NAME=VALUE,
-    /// volume-label=NAME=VALUE, tmpfs-size=BYTES, tmpfs-mode=MODE
+    /// or type=tmpfs,target=/tmp; with any of readonly, bind-propagation=WORD, bind-recursive=enabled|disabled|writable|readonly,
+    /// volume-nocopy, volume-subpath=PATH, volume-opt=NAME=VALUE, volume-label=NAME=VALUE, tmpfs-size=BYTES, tmpfs-mode=MODE
     #[arg(long, value_name = "MOUNT", value_parser = mount)]
     mount: Vec<Mount>,
     /// Supplementary group of the containers' user
@@ -214,6 +214,11 @@ fn mount(text: &str) -> Result<Mount, String> {
             "target" | "dst" | "destination" => value.clone_into(&mut mount.target),
             "readonly" | "ro" => mount.read_only = is_set(value)?,
             "bind-propagation" => mount.propagation = Some(value.to_owned()),
+            "bind-recursive" => {
+                let word = value.parse::<api::cluster::BindRecursive>();
+                mount.bind_recursive = Some(word.map_err(|error| error.to_string())?);
+            }
+            "volume-subpath" => mount.subpath = Some(value.to_owned()),
             "volume-nocopy" => mount.no_copy = is_set(value)?,
             "volume-opt" => {
                 let (name, value) = value

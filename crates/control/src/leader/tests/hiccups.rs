@@ -155,6 +155,8 @@ fn a_task_with_a_volume_is_replaced_later() {
             target: "/data".to_owned(),
             is_read_only: false,
             source,
+            subpath: None,
+            recursion: None,
         }];
         spec.task.process.container = Some(Box::new(Container {
             image: "db".to_owned(),
