@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `config.json` | the specification of the container |
 //! | `root/` | its root file system: overlayfs of the image's layers and `upper/` |
+//! | `subpath-N` | the part of a volume that mount N shows |
 //! | `image.json` | what the image says about its containers |
 
 mod apparmor;
@@ -14,6 +15,8 @@ mod rootfs;
 mod runtimes;
 mod seccomp;
 mod spec;
+mod subpath;
+mod volume_device;
 mod volumes;
 
 use std::io;
@@ -21,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use images::{Digest, ProcessDefaults, Tree};
+use model::spec::{Container, Recursion};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -95,6 +99,17 @@ pub enum BadContainer {
         /// Why.
         source: io::Error,
     },
+    /// The part of a volume to mount is missing, or outside of it.
+    #[error("cannot access volume-subpath {path}")]
+    Subpath {
+        /// The path in the volume.
+        path: String,
+        /// Why.
+        source: io::Error,
+    },
+    /// The runtime cannot make submounts read-only.
+    #[error("bind-recursive=readonly needs crun or runc on the node")]
+    NoRecursiveReadOnly,
     /// The container names a profile that cannot be applied.
     #[error("AppArmor profile {0} cannot be applied: AppArmor is off on this node")]
     NoAppArmor(String),
@@ -156,6 +171,27 @@ pub(crate) fn view(
     Ok(words.collect())
 }
 
+/// As in Docker, only the top mount is read-only under a runtime that can do no more, unless the user insists.
+fn drop_recursive_read_only(
+    mounts: &mut [Value],
+    settings: &Container,
+) -> Result<(), BadContainer> {
+    if settings
+        .mounts
+        .iter()
+        .any(|it| it.recursion == Some(Recursion::ReadOnly))
+    {
+        return Err(BadContainer::NoRecursiveReadOnly);
+    }
+    for options in mounts
+        .iter_mut()
+        .filter_map(|it| it["options"].as_array_mut())
+    {
+        options.retain(|it| it != volumes::RECURSIVE_READ_ONLY);
+    }
+    Ok(())
+}
+
 /// A mount hides what is mounted below it before.
 fn sort(mounts: &mut [Value]) {
     mounts.sort_by_key(|it| {
@@ -194,6 +230,9 @@ pub(crate) fn prepare(
         }
     }
     let mut mounts = volumes::mounts(directory, volumes, (&root, &tree), (task, is_new), settings)?;
+    if runtime.is_gvisor() {
+        drop_recursive_read_only(&mut mounts, settings)?;
+    }
     for file in files {
         let mount = spec::file(&tree, file)?;
         // The service may mount something else there.

@@ -6,9 +6,9 @@
 //! | `NAME/volume.json` | options and labels, if there are any |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::SystemTime;
@@ -27,6 +27,13 @@ pub const TASKS: &str = "tasks";
 pub const STANDALONE: &str = "standalone";
 pub(crate) const DATA: &str = "_data";
 const SETTINGS: &str = "volume.json";
+/// Key of a mount in a container's specification whose source is a subpath: the files of the whole volume.
+pub(crate) const VOLUME_KEY: &str = "netd.volume";
+
+/// Runtimes mount volumes as root, so the users of containers need no access to the directories above.
+const PRIVATE_DIRECTORY: u32 = 0o700;
+/// Options may contain a password.
+const PRIVATE_FILE: u32 = 0o600;
 
 /// Options of Docker's local driver that `mount(8)` understands.
 const OPTIONS: [&str; 3] = ["type", "device", "o"];
@@ -212,6 +219,20 @@ impl Volumes {
         Self(state.join(VOLUMES))
     }
 
+    /// Closes the volumes and their settings to other users: earlier releases left them readable.
+    ///
+    /// # Errors
+    /// When permissions cannot be changed.
+    pub fn make_private(&self) -> io::Result<()> {
+        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        let settings = entries.map(|it| (it.path().join(SETTINGS), PRIVATE_FILE));
+        let all = [(self.0.clone(), PRIVATE_DIRECTORY)]
+            .into_iter()
+            .chain(settings);
+        all.filter(|(path, _)| path.exists())
+            .try_for_each(|(path, mode)| fs::set_permissions(path, Permissions::from_mode(mode)))
+    }
+
     /// All of them, by name.
     ///
     /// # Errors
@@ -280,8 +301,7 @@ impl Volumes {
         }
         let directory = self.0.join(name).join(DATA);
         let create = || {
-            let own = self.0.join(name);
-            DirBuilder::new().recursive(true).mode(0o755).create(own)?;
+            create_parent(&directory)?;
             write(&directory, settings)?;
             // With this it exists.
             fs::create_dir(&directory)
@@ -329,6 +349,15 @@ impl Volumes {
     }
 }
 
+/// Creates the directories above `data`, for root alone.
+pub(crate) fn create_parent(data: &Path) -> io::Result<()> {
+    let mut builder = DirBuilder::new();
+    builder
+        .recursive(true)
+        .mode(PRIVATE_DIRECTORY)
+        .create(data.parent().unwrap_or(data))
+}
+
 /// Whether there is a volume with its files in `data`. A file server that does not answer cannot hold this up.
 pub(crate) fn exists(data: &Path) -> io::Result<bool> {
     let entries = match fs::read_dir(data.parent().unwrap_or(data)) {
@@ -365,6 +394,7 @@ pub(crate) fn write(data: &Path, settings: &VolumeSettings) -> io::Result<()> {
     }
     let new = path.with_extension("new");
     let mut file = File::create(&new)?;
+    file.set_permissions(Permissions::from_mode(PRIVATE_FILE))?;
     file.write_all(&serde_json::to_vec(settings)?)?;
     file.sync_all()?;
     fs::rename(new, path)
@@ -375,7 +405,7 @@ pub(crate) fn of_container(directory: &Path, volumes: &Path) -> BTreeSet<String>
     // Without a specification it is no container, or ends just now.
     let spec: Value = shim::read(&directory.join(shim::SPEC)).unwrap_or_default();
     let mounts = spec["mounts"].as_array().into_iter().flatten();
-    let sources = mounts.filter_map(|mount| mount["source"].as_str());
+    let sources = mounts.filter_map(|it| it[VOLUME_KEY].as_str().or(it["source"].as_str()));
     let names = sources.filter_map(|source| {
         let place = Path::new(source).strip_prefix(volumes).ok()?;
         let name = place.components().next()?;
@@ -415,6 +445,25 @@ mod tests {
         assert!(volumes.list().unwrap().is_empty());
         let again = volumes.remove("data", || Ok(Vec::new()));
         assert!(matches!(again, Err(VolumeError::NotFound(_))), "{again:?}");
+    }
+
+    #[test]
+    fn new_and_existing_volumes_are_closed_to_other_users() {
+        let state = tempfile::tempdir().unwrap();
+        let volumes = Volumes::new(state.path());
+        let data = volumes.create("data", &settings("a")).unwrap().directory;
+        let paths = [volumes.0.clone(), data.with_file_name(SETTINGS)];
+        let modes = || {
+            paths
+                .each_ref()
+                .map(|it| it.metadata().unwrap().permissions().mode() & 0o777)
+        };
+        assert_eq!(modes(), [0o700, 0o600]);
+        for path in &paths {
+            fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
+        }
+        volumes.make_private().unwrap();
+        assert_eq!(modes(), [0o700, 0o600]);
     }
 
     #[test]

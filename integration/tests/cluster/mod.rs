@@ -13,6 +13,7 @@ mod isolation;
 mod keys;
 mod logs;
 mod losses;
+mod mounts;
 mod objects;
 mod registry;
 mod standalone;

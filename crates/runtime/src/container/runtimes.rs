@@ -49,12 +49,15 @@ impl OciRuntime {
         Ok(Self { program, groups })
     }
 
+    pub(crate) fn is_gvisor(&self) -> bool {
+        self.program.ends_with("runsc")
+    }
+
     /// Options in front of each command.
     pub(crate) fn options(&self) -> Vec<String> {
         // gVisor then uses sockets of the task's namespace, which have its name server and VIPs. Its own stack would take the
         // addresses from the task's interfaces.
-        let is_gvisor = self.program.ends_with("runsc");
-        is_gvisor
+        self.is_gvisor()
             .then(|| "--network=host".to_owned())
             .into_iter()
             .collect()

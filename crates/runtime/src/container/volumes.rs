@@ -10,11 +10,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use images::Tree;
-use model::spec::{Container, Mount, Source, is_volume_name};
+use model::spec::{Container, Mount, Recursion, Source, is_volume_name};
 use mounts::{is_mounted, remove_tree};
 use serde_json::{Value, json};
 
-use super::{BadContainer, run};
+use super::{BadContainer, run, subpath, volume_device};
 use crate::executor::TaskFiles;
 use crate::volumes::{self as stored, DATA, VolumeSettings};
 
@@ -27,6 +27,7 @@ pub(super) fn mounts(
     (task, is_new): (&TaskFiles, bool),
     settings: &Container,
 ) -> Result<Vec<Value>, BadContainer> {
+    let pinned = |number| directory.join(format!("subpath-{number}"));
     // Those without a name stay as long as other changes of the container's files.
     let directory = task.keeping.changes.as_deref().unwrap_or(directory);
     let mut all = Vec::new();
@@ -68,11 +69,16 @@ pub(super) fn mounts(
                 (source, None)
             }
         };
-        all.push(bind(
-            &source,
-            &target,
-            &[access, propagation.unwrap_or("rprivate")],
-        ));
+        let options = bind_options(mount, propagation);
+        let mut entry =
+            json!({"destination": target, "type": "bind", "source": source, "options": options});
+        if let Some(path) = &mount.subpath {
+            let point = pinned(number);
+            subpath::pin(&source, path, &point)?;
+            entry[stored::VOLUME_KEY] = json!(source);
+            entry["source"] = json!(point);
+        }
+        all.push(entry);
     }
     let root_defaults = task
         .root
@@ -109,6 +115,21 @@ pub(super) fn mounts(
         all.push(bind(&source, &target, &["rw", "rprivate"]));
     }
     Ok(all)
+}
+
+/// Makes submounts read-only, too: `mount_setattr(2)` in runc 1.1 and crun 1.4.
+pub(super) const RECURSIVE_READ_ONLY: &str = "rro";
+
+fn bind_options<'a>(mount: &Mount, propagation: Option<&'a str>) -> Vec<&'a str> {
+    let mut options = match (mount.recursion, mount.is_read_only) {
+        (Some(Recursion::Disabled), false) => vec!["bind", "rw"],
+        (Some(Recursion::Disabled), true) => vec!["bind", "ro"],
+        (_, false) => vec!["rbind", "rw"],
+        (Some(Recursion::Writable), true) => vec!["rbind", "ro"],
+        (None | Some(Recursion::ReadOnly), true) => vec!["rbind", "ro", RECURSIVE_READ_ONLY],
+    };
+    options.push(propagation.unwrap_or("rprivate"));
+    options
 }
 
 /// A path in the container without symbolic links: runtimes have been led out of the container by them.
@@ -166,6 +187,8 @@ fn create(
         name: name.clone().unwrap_or_else(|| mount.target.clone()),
         source,
     };
+    // The image's files do not belong at the top of a volume of which only a part is mounted.
+    let is_empty = *is_empty || mount.subpath.is_some();
     // Tasks that start at the same time share it.
     let _guard = stored::lock(place);
     // It appears when it is complete.
@@ -175,6 +198,9 @@ fn create(
         if !stored::exists(place)? {
             if new.exists() {
                 remove_tree(&new)?;
+            }
+            if name.is_some() {
+                stored::create_parent(place)?;
             }
             DirBuilder::new().recursive(true).mode(0o755).create(&new)?;
             if !is_empty && options.is_empty() && in_image.is_dir() {
@@ -195,7 +221,7 @@ fn create(
         }
         // The host may have been restarted.
         if !options.is_empty() && !is_mounted(place)? {
-            mount_device(&options, place)?;
+            volume_device::mount(&options, place)?;
         }
         if !options.is_empty() && is_new && !is_empty && in_image.is_dir() {
             fill_mounted(in_image, place)?;
@@ -270,38 +296,6 @@ fn take_attributes(from: &Path, to: &Path) -> io::Result<()> {
     std::os::unix::fs::chown(to, Some(metadata.uid()), Some(metadata.gid()))
 }
 
-/// Mounts the device of a volume, such as an export of a file server.
-fn mount_device(options: &BTreeMap<String, String>, place: &Path) -> io::Result<()> {
-    let option = |name: &str| options.get(name).map(String::as_str);
-    let mut command = Command::new("mount");
-    if let Some(kind) = option("type") {
-        command.args(["-t", kind]);
-    }
-    let (device, options) = device(
-        option("device")
-            .or_else(|| option("type"))
-            .unwrap_or("none"),
-        option("o").unwrap_or_default(),
-    );
-    if !options.is_empty() {
-        command.args(["-o", &options]);
-    }
-    run(command.arg("--").arg(device).arg(place))
-}
-
-/// Puts the address of a file server in front of its export: Docker passes it to the kernel as an option, mount(8) does not.
-fn device(device: &str, options: &str) -> (String, String) {
-    let address = options.split(',').find_map(|it| it.strip_prefix("addr="));
-    match address.filter(|_| device.starts_with(':')) {
-        Some(address) => {
-            let rest = options.split(',').filter(|it| !it.starts_with("addr="));
-            let rest: Vec<_> = rest.collect();
-            (format!("{address}{device}"), rest.join(","))
-        }
-        None => (device.to_owned(), options.to_owned()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -321,14 +315,5 @@ mod tests {
             }
         });
         assert_eq!(fs::read_dir(place.path()).unwrap().count(), 200);
-    }
-
-    #[test]
-    fn exports_are_named_as_for_docker() {
-        let text = |one: &str, other: &str| (one.to_owned(), other.to_owned());
-        let export = device(":/export", "addr=192.0.2.9,ro");
-        assert_eq!(export, text("192.0.2.9:/export", "ro"));
-        let disk = device("/dev/sdb1", "addr=1");
-        assert_eq!(disk, text("/dev/sdb1", "addr=1"));
     }
 }
