@@ -443,6 +443,8 @@ fn task(files: &TaskFiles) -> Task {
         network: files.network.clone(),
         group: files.group(),
         limits: limits(resources),
+        stop_signal: process.stop_signal.clone(),
+        stop_grace: Some(process.stop_grace),
         capabilities: process.capabilities.limit(),
         log: process
             .container

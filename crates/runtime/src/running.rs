@@ -12,7 +12,7 @@ use images::ProcessDefaults;
 use model::spec::Resources;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use shim::{Exec, Exit, Status, cgroup};
+use shim::{Exec, Exit, SocketPath, Status, cgroup};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::join;
 use tokio::net::UnixStream;
@@ -108,6 +108,24 @@ impl Running {
             Ok(exit) => exit,
             Err(_) => self.kill().await,
         }
+    }
+
+    /// Stops it with the signal and the grace period that it was started with, also if it is paused.
+    ///
+    /// # Errors
+    /// As [`Self::stop`].
+    pub async fn stop_as_started(&self) -> Result<Exit, Error> {
+        const DEFAULT_GRACE: Duration = Duration::from_secs(10);
+        let task: shim::Task = shim::read(&self.directory.join(shim::TASK)).unwrap_or_default();
+        let named = task
+            .stop_signal
+            .or_else(|| self.image_defaults()?.stop_signal);
+        let signal = named.and_then(|it| it.parse().ok()).unwrap_or(Signal::TERM);
+        if self.is_frozen() {
+            self.freeze(false)?;
+        }
+        self.stop(signal, task.stop_grace.unwrap_or(DEFAULT_GRACE))
+            .await
     }
 
     /// Ends it and whatever it has started.
@@ -309,7 +327,9 @@ impl Running {
     /// or whose host has rebooted, shows no end, and its pid may be another process's.
     #[must_use]
     pub fn has_shim(&self) -> bool {
-        std::os::unix::net::UnixStream::connect(self.directory.join(shim::CONTROL)).is_ok()
+        let path = SocketPath::new(&self.directory, shim::CONTROL);
+        path.and_then(std::os::unix::net::UnixStream::connect)
+            .is_ok()
     }
 
     /// Whether its shim listens.
@@ -411,7 +431,8 @@ impl Running {
 
     /// `None` when its shim has ended.
     async fn connect(&self) -> Result<Option<UnixStream>, Error> {
-        match UnixStream::connect(self.directory.join(shim::CONTROL)).await {
+        let path = SocketPath::new(&self.directory, shim::CONTROL);
+        match async { UnixStream::connect(path?).await }.await {
             Ok(stream) => Ok(Some(stream)),
             Err(error)
                 if matches!(

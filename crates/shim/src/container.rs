@@ -20,9 +20,9 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 use rustix::process::{PidfdFlags, pidfd_open};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use shim::{Container, Exec, Exit, Status, Task, cgroup};
+use shim::{Container, Exec, Exit, SocketPath, Status, Task, cgroup};
 
-use crate::supervisor::{Files, Workload};
+use crate::supervisor::{Files, Workload, ignored_signals};
 
 /// The runtime's own files, in the task's directory.
 const STATE: &str = "runtime";
@@ -141,8 +141,11 @@ impl Created {
             .arg(directory)
             .arg("--pid-file")
             .arg(&pid_file);
-        let console = container.has_terminal.then(|| directory.join(CONSOLE));
+        let console = container.has_terminal.then_some(CONSOLE);
+        // The container would inherit the mask.
+        ignored_signals().thread_unblock()?;
         let made = runtime.start_with_files(create, container.has_input, console);
+        ignored_signals().thread_block()?;
         if made.is_err() {
             // It may have got as far as control groups.
             let _ = runtime.delete();
@@ -177,13 +180,14 @@ impl Runtime {
         &self,
         mut command: Command,
         has_input: bool,
-        console: Option<PathBuf>,
+        console: Option<&str>,
     ) -> Result<Files> {
         let mut files = Files::default();
         let console = match console {
-            Some(socket) => {
+            Some(name) => {
+                let socket = SocketPath::new(&self.directory, name)?;
                 let listener = UnixListener::bind(&socket).context("listen for the terminal")?;
-                command.arg("--console-socket").arg(&socket);
+                command.arg("--console-socket").arg(socket.as_ref());
                 command.stdout(Stdio::null()).stderr(Stdio::null());
                 Some((listener, socket))
             }
@@ -335,7 +339,7 @@ pub(crate) fn exec_detached(
 ) -> Result<(Detached, Files)> {
     let process = order.process.as_ref().context("there is no process")?;
     let socket = format!("exec-{}.sock", std::process::id());
-    let console = order.has_terminal.then(|| directory.join(socket));
+    let console = order.has_terminal.then_some(socket.as_str());
     start_exec(directory, task, process, |runtime, exec| {
         runtime.start_with_files(exec, true, console)
     })

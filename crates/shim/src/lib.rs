@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cgroup;
+mod socket_path;
 pub mod stream;
 
 use std::borrow::Cow;
@@ -13,10 +14,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+pub use socket_path::SocketPath;
 
 /// What runs: a [`Task`] as JSON.
 pub const TASK: &str = "task.json";
@@ -58,6 +61,10 @@ pub struct Task {
     pub capabilities: Option<u64>,
     /// What is kept of its output.
     pub log: Logging,
+    /// The signal that its spec names for a stop. With the next field, it serves a shutdown without managers or netd.
+    pub stop_signal: Option<String>,
+    /// Time from that signal to SIGKILL; missing if an earlier release has started the task.
+    pub stop_grace: Option<Duration>,
     /// The container that it is; a process on the host's file system unless given. All settings but `group` are those of
     /// [`SPEC`] then.
     pub container: Option<Container>,

@@ -12,8 +12,9 @@ use std::time::SystemTime;
 use anyhow::{Context, Error, Result, bail};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{close, setsid};
-use shim::{End, Exit, Status, Task, cgroup, stream};
+use shim::{End, Exit, SocketPath, Status, Task, cgroup, stream};
 
 use crate::container::Created;
 use crate::exec::resize;
@@ -61,9 +62,11 @@ pub(crate) fn execute(directory: &Path) -> Result<()> {
     close_inherited().context("close inherited files")?;
     // Refused to the leader of a group, which has a session as good as its own.
     let _ = setsid();
+    // Before there is another thread.
+    ignored_signals().thread_block().context("block signals")?;
     let task: Task = shim::read(&directory.join(shim::TASK)).context("read the task")?;
-    let listener =
-        UnixListener::bind(directory.join(shim::CONTROL)).context("listen for signals")?;
+    let listener = SocketPath::new(directory, shim::CONTROL).and_then(UnixListener::bind);
+    let listener = listener.context("listen for signals")?;
     let log = Log::open(directory, &task.log).context("open the log")?;
     let mut status = Status::default();
     if task.container.is_none() {
@@ -99,6 +102,11 @@ pub(crate) fn execute(directory: &Path) -> Result<()> {
         supervisor.viewers.end(stream::END, &code.to_be_bytes());
     }
     removed.context("remove control groups")
+}
+
+/// The signals that init sends to all processes at power-off. A task that writes while it stops needs the reader of its pipes.
+pub(crate) fn ignored_signals() -> SigSet {
+    Signal::SIGTERM | Signal::SIGHUP
 }
 
 /// Closes files that netd has inherited from its parent, so that tasks do not inherit them.
