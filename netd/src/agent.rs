@@ -10,6 +10,7 @@ mod drains;
 mod driver;
 mod node;
 mod peers;
+mod state_dir;
 mod supervisor;
 #[cfg(test)]
 mod tests;

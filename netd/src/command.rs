@@ -23,8 +23,8 @@ use dns::server::holder;
 /// When it was refused or has failed.
 pub(crate) fn run(command: Command) -> Result<()> {
     match command {
-        Command::Run(given) => daemon(given.config()?),
-        Command::Check(given) => check(given),
+        Command::Run(given) => daemon(given.with_found_instance().config()?),
+        Command::Check(given) => check(given.with_found_instance()),
         Command::Cleanup(given, dry_run) => cleanup(&given.cleanup(dry_run)?),
         Command::Hold(place) => hold(&place),
         Command::Tunnel(instance) => encrypt(&instance),

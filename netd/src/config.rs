@@ -4,6 +4,7 @@
 mod args;
 mod file;
 mod gossip;
+pub(crate) mod instance;
 mod log;
 
 use std::collections::BTreeMap;
@@ -33,8 +34,10 @@ pub(crate) struct Config {
     /// `node`: which node of the cluster this one is. Default: the host's name.
     pub(crate) node: NodeName,
     /// `instance`: goes into the name of every kernel object, so that several netd can share a host.
-    /// 1 to 63 characters as in names. Default: the node's name.
+    /// 1 to 63 characters as in names. Default: `node` if that is set, else see [`instance`].
     pub(crate) instance: String,
+    /// Whether neither `instance` nor `node` is set.
+    pub(crate) is_instance_implied: bool,
     /// `socket`: where the local API listens. Default: `/run/netd/netd.sock`.
     pub(crate) socket: PathBuf,
     /// `state_dir`: state that outlives netd: the host's original settings, draining endpoints,
@@ -211,6 +214,7 @@ const DEFAULT_AUDIT_INTERVAL: u32 = 30;
 pub(crate) struct Given {
     values: BTreeMap<&'static str, (String, String)>,
     errors: Vec<String>,
+    is_instance_implied: bool,
 }
 
 impl Given {
@@ -270,6 +274,7 @@ impl Given {
                 source,
                 node,
                 instance,
+                is_instance_implied: self.is_instance_implied,
                 socket,
                 state_dir,
                 bpffs,
@@ -361,8 +366,7 @@ impl Given {
         if let Some(text) = self.text("node") {
             return self.name("node", &text);
         }
-        let host = rustix::system::uname();
-        let host = host.nodename().to_string_lossy();
+        let host = host_name();
         let refused = |error| {
             let text =
                 format!("the host's name `{host}` is not a valid node name, set --node: {error}");
@@ -538,6 +542,11 @@ impl Given {
             format,
         }
     }
+}
+
+fn host_name() -> String {
+    let host = rustix::system::uname();
+    host.nodename().to_string_lossy().into_owned()
 }
 
 /// Default mount point of the BPF file system.

@@ -139,7 +139,7 @@ mod tests {
     fn mounted() -> ([tempfile::TempDir; 2], PathBuf) {
         let [state, source] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         fs::write(source.path().join("file"), "precious").unwrap();
-        let point = state.path().join("netd/volumes/a b\\c/_data");
+        let point = state.path().join("netd/tasks/a b\\c/_data");
         fs::create_dir_all(&point).unwrap();
         fs::write(state.path().join("netd/.own"), "").unwrap();
         symlink(source.path(), state.path().join("netd/link")).unwrap();
@@ -163,9 +163,12 @@ mod tests {
     }
 
     #[test]
-    fn purge_of_the_package_stops_at_a_mount_point() {
+    fn purge_of_the_package_keeps_volumes_and_stops_at_a_mount_point() {
         let ([state, source], point) = mounted();
         let root = state.path().join("netd");
+        for directory in ["n1/volumes/db/_data", "n1/images/blobs", "n2/volumes"] {
+            fs::create_dir_all(root.join(directory)).unwrap();
+        }
         let script = include_str!("../../../contrib/debian/postrm")
             .replace("/var/lib/netd", root.to_str().unwrap())
             .replace("/etc/netd", state.path().join("etc").to_str().unwrap())
@@ -175,7 +178,13 @@ mod tests {
         detach(&root).unwrap();
         let purged = purged.unwrap();
         assert!(purged.status.success(), "{purged:?}");
-        assert!(String::from_utf8_lossy(&purged.stderr).contains("_data"));
+        let said = String::from_utf8_lossy(&purged.stderr);
+        assert!(
+            said.contains("_data") && said.contains("n1/volumes"),
+            "{said}"
+        );
+        assert!(root.join("n1/volumes/db/_data").exists());
+        assert!(!root.join("n1/images").exists() && !root.join("n2").exists());
         assert!(source.path().join("file").exists());
         assert!(point.exists() && !root.join(".own").exists() && !root.join("link").exists());
     }

@@ -18,3 +18,4 @@ pub mod spec;
 pub mod worker;
 
 pub use cleanup::clean;
+pub use runtime::Volumes;

@@ -15,7 +15,7 @@ use tracing::{error, info};
 use super::docker::Listeners;
 use super::node::NodeAgent;
 use super::peers::{LOADS_INTERVAL, Peers};
-use super::supervisor;
+use super::{state_dir, supervisor};
 use node::agent::DesiredState;
 use node::agent::{Live, Question};
 use server::{Handle, Parts};
@@ -44,11 +44,13 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         .await
         .with_context(privileges)?
         .guarded(&config.hidden(), &config.state_dir);
+    state_dir::prepare(&config);
     let docker = Listeners::bind(&config).await?;
     info!(
         version = env!("CARGO_PKG_VERSION"),
         node = %config.node,
         instance = %config.instance,
+        state_dir = %config.state_dir.display(),
         topology = %config.topology.display(),
         "netd starts"
     );

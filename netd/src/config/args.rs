@@ -208,7 +208,7 @@ struct GossipOptions {
 #[derive(Debug, clap::Args)]
 struct PlaceOptions {
     /// Instance name, part of every kernel object's name, so that several daemons can share a host
-    /// [default: the node's name; cleanup: every instance]
+    /// [default: --node; else the one that has state in /var/lib/netd, or `default`; cleanup: every instance]
     #[arg(long, env = "NETD_INSTANCE", value_name = "NAME")]
     instance: Option<String>,
     /// Directory for persistent state: cluster membership, Raft log, images, containers and
