@@ -14,7 +14,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::config::{Args, Check, Command, Config, Given};
 use crate::topology::{self, LoadError, Own};
-use crate::{agent, logging};
+use crate::{agent, logging, shutdown};
 use dns::server::holder;
 
 /// Does what was asked for.
@@ -26,6 +26,11 @@ pub(crate) fn run(command: Command) -> Result<()> {
         Command::Run(given) => daemon(given.with_found_instance().config()?),
         Command::Check(given) => check(given.with_found_instance()),
         Command::Cleanup(given, dry_run) => cleanup(&given.cleanup(dry_run)?),
+        Command::Shutdown(given) => {
+            let config = given.with_found_instance().config()?;
+            logging::start(config.logging.clone());
+            runtime()?.block_on(shutdown::run(&config))
+        }
         Command::Hold(place) => hold(&place),
         Command::Tunnel(instance) => encrypt(&instance),
         Command::Manual(directory) => {
@@ -231,6 +236,7 @@ mod tests {
             Command::Check(given) => checked(given),
             Command::Run(_)
             | Command::Cleanup(..)
+            | Command::Shutdown(_)
             | Command::Hold(_)
             | Command::Tunnel(_)
             | Command::Manual(_) => {

@@ -6,6 +6,7 @@ mod command;
 mod config;
 mod document;
 mod logging;
+mod shutdown;
 mod topology;
 
 use std::process::ExitCode;

@@ -28,6 +28,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "usr/share/zsh/vendor-completions/_netctl"),
     ("fish", "usr/share/fish/vendor_completions.d/netctl.fish"),
 ];
+const UNITS: [&str; 2] = ["netd.service", "netd-shutdown.service"];
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 /// The built packages.
@@ -104,10 +105,12 @@ fn fill(workspace: &Workspace, built: &Path, root: &Path) -> Result<()> {
     for (from, to, mode) in FILES {
         write(&root.join(to), &workspace.bytes(Path::new(from))?, mode)?;
     }
-    let unit = fs::read_to_string(workspace.root().join("contrib/systemd/netd.service"))?;
-    let unit = unit.replace("/usr/local/sbin/", "/usr/sbin/");
-    let to = root.join("usr/lib/systemd/system/netd.service");
-    write(&to, unit.as_bytes(), 0o644)?;
+    for name in UNITS {
+        let unit = fs::read_to_string(workspace.root().join("contrib/systemd").join(name))?;
+        let unit = unit.replace("/usr/local/sbin/", "/usr/sbin/");
+        let to = root.join("usr/lib/systemd/system").join(name);
+        write(&to, unit.as_bytes(), 0o644)?;
+    }
     let netctl = text(&root.join("usr/bin/netctl"));
     for (shell, to) in COMPLETIONS {
         let script = output(command(&netctl).args(["completion", shell]))?;
@@ -127,7 +130,7 @@ fn describe(workspace: &Workspace, root: &Path, version: &str, architecture: &st
     let library = library(&programs)?;
     let control = format!(
         "Package: netd\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: netd\nSection: net\n\
-         Priority: optional\nDepends: libc6 (>= {library}), nftables, crun | runc\n\
+         Priority: optional\nDepends: libc6 (>= {library}), nftables, rsync, tar, crun | runc\n\
          Recommends: catatonit\n\
          Description: Docker-Swarm-compatible clusters with a network in the kernel\n \
          Managers place tasks and replace lost ones; eBPF programs carry overlay networks,\n \

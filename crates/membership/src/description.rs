@@ -37,6 +37,8 @@ pub(super) struct Observed {
     problem: String,
     /// Whether the data plane has been loaded in this run of netd.
     is_loaded: bool,
+    /// Whether the host is about to power off.
+    is_shutting_down: bool,
     /// Reasons why single objects fail on this node.
     rejections: String,
     /// How often the node's key of the tunnel has changed.
@@ -66,6 +68,7 @@ impl NodeContext {
         };
         let observed = self.observed.borrow().clone().unwrap_or_default();
         let problem = match &*observed.problem {
+            _ if observed.is_shutting_down => "it is shutting down",
             // A node is asked to join a cluster after it has loaded the data plane.
             "" if self.is_resumed && !observed.is_loaded => "the data plane is loading",
             problem => problem,
@@ -148,6 +151,7 @@ impl NodeContext {
 pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receiver<Arc<State>>) {
     let mut due = Instant::now();
     let mut failing: Option<Instant> = None;
+    let mut shutdown = context.containers.assigned().shutdown();
     loop {
         let now = Instant::now();
         if due <= now {
@@ -161,6 +165,7 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
         let has_passed = state.applied.is_some() || !state.problems.is_empty();
         context.update(|it| {
             it.is_loaded |= has_passed && failure.is_empty();
+            it.is_shutting_down = *shutdown.borrow();
             it.rejections = summary(&state.rejections);
         });
         drop(state);
@@ -178,6 +183,7 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
         }
         tokio::select! {
             () = sleep_until(next) => {}
+            Ok(()) = shutdown.changed() => {}
             changed = agent.changed() => if changed.is_err() {
                 return;
             },

@@ -23,6 +23,7 @@ mod network;
 mod networks;
 mod record;
 mod registry;
+mod shutdown;
 mod steps;
 mod volumes;
 
@@ -57,6 +58,7 @@ use networks::Networks;
 pub use networks::{NetworkError, StoredNetwork};
 pub use record::Record;
 pub use registry::{Entry, Log, Scope};
+pub use shutdown::stop_unsupervised;
 
 /// Networks of this node, in the directory of containers.
 const NETWORKS: &str = "networks.json";
@@ -300,6 +302,9 @@ impl Containers {
         let phase = container.phase.borrow().clone();
         if phase.is_gone {
             return Err(ContainerError::NotFound(container.name()));
+        }
+        if *self.0.assigned.shutdown().borrow() {
+            return Err(ContainerError::Start(StartError::ShuttingDown));
         }
         if phase.state == ContainerState::Running {
             return Ok(());

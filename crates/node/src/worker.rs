@@ -126,6 +126,7 @@ impl Worker {
         let mut repeat = interval(REPEAT);
         repeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut agent, mut supervision) = (self.host.agent.clone(), None);
+        let mut shutdown = self.host.assigned.shutdown();
         loop {
             let passed = async { agent.as_mut()?.changed().await.ok() };
             tokio::select! {
@@ -140,6 +141,7 @@ impl Worker {
                     self.follow(next);
                 }
                 Some(()) = passed => self.update_requests(),
+                Ok(()) = shutdown.changed() => self.update_requests(),
                 Some((task, status)) = heard.recv() => self.note(task, status).await,
                 Some(Err(error)) = self.lives.join_next() => {
                     error!(%error, "the life cycle of a task has failed");
@@ -157,6 +159,8 @@ impl Worker {
         for task in next.tasks() {
             match self.tasks.get(&task.id) {
                 Some(known) => drop(known.addresses.send_replace(part::addresses(&next, task))),
+                // A report of its end would have the leader replace it at once, perhaps here again.
+                None if self.is_shutting_down() && !self.found.contains(&task.id) => {}
                 None => self.begin(task, request(Some(task), problems.get(&task.id))),
             }
         }
@@ -186,11 +190,15 @@ impl Worker {
         tasks.collect()
     }
 
+    fn is_shutting_down(&self) -> bool {
+        *self.host.assigned.shutdown().borrow()
+    }
+
     fn update_requests(&self) {
-        let problems = self.problems();
+        let (problems, is_shutting_down) = (self.problems(), self.is_shutting_down());
         for (id, known) in &self.tasks {
             let task = self.assignment.get::<Task>(*id).map(AsRef::as_ref);
-            let next = request(task, problems.get(id));
+            let next = request(task.filter(|_| !is_shutting_down), problems.get(id));
             known
                 .request
                 .send_if_modified(|now| std::mem::replace(now, next) != *now);

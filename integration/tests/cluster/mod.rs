@@ -16,6 +16,7 @@ mod losses;
 mod mounts;
 mod objects;
 mod registry;
+mod shutdown;
 mod standalone;
 mod subnets;
 mod trust;

@@ -21,6 +21,7 @@ use node::agent::{Live, Question};
 use server::{Handle, Parts};
 
 use crate::config::{Config, Source};
+use crate::shutdown;
 use crate::topology::Watch;
 use node::containers::Containers;
 use node::events;
@@ -40,6 +41,8 @@ const BACKLOG: usize = 64;
 /// When it cannot start, or cannot go on.
 pub(crate) async fn run(config: Config) -> Result<()> {
     let mut inputs = Inputs::open(&config)?;
+    let power_off = signal(SignalKind::from_raw(shutdown::SIGNAL.as_raw()));
+    let power_off = power_off.context("listen for signals")?;
     let server = succeed(&config.socket)
         .await
         .with_context(privileges)?
@@ -95,6 +98,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         None => (None, watch::channel(None).1),
     };
     tokio::spawn(events::follow(manager.clone(), containers.events()));
+    tokio::spawn(shut_down(power_off, containers.clone(), inputs.end.clone()));
     images.keep_for(manager.clone());
     let others = images.others().clone();
     let handle = Handle::from(Parts {
@@ -134,6 +138,15 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     };
     info!("netd exits; the data plane keeps running");
     outcome
+}
+
+/// Stops all tasks and containers at the signal, and then the loop, which drains them meanwhile.
+async fn shut_down(mut power_off: Signal, containers: Containers, end: Arc<Notify>) {
+    if power_off.recv().await.is_some() {
+        info!("the node shuts down: stopping all tasks and containers");
+        containers.shut_down().await;
+        end.notify_one();
+    }
 }
 
 /// Listens, also in the place of a netd that has been killed this moment.

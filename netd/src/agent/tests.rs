@@ -34,6 +34,7 @@ fn config(dir: &Path) -> Config {
         Command::Run(given) => given.config().unwrap(),
         Command::Check(_)
         | Command::Cleanup(..)
+        | Command::Shutdown(_)
         | Command::Hold(_)
         | Command::Tunnel(_)
         | Command::Manual(_) => {

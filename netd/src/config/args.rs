@@ -50,6 +50,19 @@ enum Verb {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Stop all tasks and containers of this node, then the daemon; netd-shutdown.service runs this at power-off
+    ///
+    /// Tasks are taken out of service first. Each task and container gets its own stop signal and grace period, also if the
+    /// daemon is not running. Restart policies apply at the daemon's next start.
+    Shutdown {
+        /// Socket of the local API [default: /run/netd/netd.sock]
+        #[arg(long, env = "NETD_SOCKET", value_name = "PATH")]
+        socket: Option<String>,
+        #[command(flatten)]
+        place: PlaceOptions,
+        #[command(flatten)]
+        file: FileOption,
+    },
     /// Run the userspace WireGuard tunnel (internal; standard input is a listening socket)
     #[command(hide = true)]
     Tunnel { instance: String },
@@ -236,6 +249,8 @@ pub(crate) enum Command {
     Check(Given),
     /// Remove everything; `true` is a dry run.
     Cleanup(Given, bool),
+    /// Stop all tasks and containers, and the daemon.
+    Shutdown(Given),
     /// Encrypt packets between nodes for an instance; standard input listens for netd.
     Tunnel(String),
     /// Hold sockets; standard input listens at this place.
@@ -263,6 +278,14 @@ impl Args {
             }) => {
                 let below = file::read(file.config.as_deref())?;
                 Command::Cleanup(given(place.values()).over(below), dry_run)
+            }
+            Some(Verb::Shutdown {
+                socket,
+                place,
+                file,
+            }) => {
+                let below = file::read(file.config.as_deref())?;
+                Command::Shutdown(given(place.values().chain([("socket", socket)])).over(below))
             }
             Some(Verb::Tunnel { instance }) => Command::Tunnel(instance),
             Some(Verb::Hold { place }) => Command::Hold(place),

@@ -7,7 +7,10 @@ use super::*;
 fn typed(line: &str) -> Given {
     let words = std::iter::once("netd").chain(line.split_whitespace());
     match Args::try_parse_from(words).unwrap().asked().unwrap() {
-        Command::Run(given) | Command::Check(given) | Command::Cleanup(given, _) => given,
+        Command::Run(given)
+        | Command::Check(given)
+        | Command::Shutdown(given)
+        | Command::Cleanup(given, _) => given,
         Command::Hold(_) | Command::Tunnel(_) | Command::Manual(_) => Given::default(),
     }
 }

@@ -22,6 +22,7 @@ pub(super) const LAB: &[Tool] = &[
     ("nft", "nftables"),
     ("nsenter", "util-linux"),
     ("ping", "iputils-ping"),
+    ("rsync", "rsync"),
     ("runc|crun", "runc"),
     ("strip", "binutils"),
     ("sysctl", "procps"),

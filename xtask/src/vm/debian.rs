@@ -10,7 +10,7 @@ use crate::workspace::Workspace;
 
 /// Packages in addition to those of every Debian installation.
 const PACKAGES: &str =
-    "linux-image-cloud-amd64,initramfs-tools,apparmor,catatonit,crun,busybox-static";
+    "linux-image-cloud-amd64,initramfs-tools,apparmor,catatonit,crun,busybox-static,rsync";
 
 /// Settings of apt that package sources may need.
 const APT: &[&str] = &[

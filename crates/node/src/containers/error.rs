@@ -131,6 +131,9 @@ pub enum StartError {
     /// The container whose network it has does not run.
     #[error("cannot join network of a non running container: {0}")]
     NoOther(String),
+    /// The host is about to power off.
+    #[error("the node is shutting down")]
+    ShuttingDown,
     /// It runs already, but is paused.
     #[error("cannot start a paused container, try unpause instead")]
     Paused,

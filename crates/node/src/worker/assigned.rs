@@ -8,7 +8,7 @@ use api::ContainerPort;
 use control::{Assignment, Difference, Network, Object, Service, Task, TaskState};
 use model::{Id, Protocol, PublishMode};
 use runtime::Running;
-use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, watch};
 
 use super::full_name;
 use crate::description;
@@ -21,6 +21,7 @@ pub struct Assigned {
     assignment: Arc<Mutex<Arc<Assignment>>>,
     /// Read-locked by a worker from its first assignment on.
     supervision: Arc<RwLock<()>>,
+    shutdown: watch::Sender<bool>,
 }
 
 impl Assigned {
@@ -41,6 +42,19 @@ impl Assigned {
     /// The newest assignment. It is empty after a restart of netd, until managers answer.
     pub fn get(&self) -> Arc<Assignment> {
         lock(&self.assignment).clone()
+    }
+
+    /// Becomes `true` when the host is about to power off. Tasks then stop, and no others start, whatever is assigned.
+    pub fn shutdown(&self) -> watch::Receiver<bool> {
+        self.shutdown.subscribe()
+    }
+
+    pub(crate) fn begin_shutdown(&self) {
+        self.shutdown.send_replace(true);
+    }
+
+    pub(crate) fn is_supervised(&self) -> bool {
+        self.supervision.try_write().is_err()
     }
 
     /// Marks the tasks as supervised by a worker, which cleans up after them.

@@ -61,6 +61,7 @@ async fn start(directory: &TempDir, address: &str, text: &str) -> Peers {
         Command::Run(given) => given.config().unwrap(),
         Command::Check(_)
         | Command::Cleanup(..)
+        | Command::Shutdown(_)
         | Command::Hold(_)
         | Command::Tunnel(_)
         | Command::Manual(_) => {
