@@ -37,7 +37,8 @@ struct Host {
 
 impl Host {
     fn new() -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        // Longer than the address of a socket.
+        let directory = TempDir::with_prefix("long-".repeat(22)).unwrap();
         let layer = directory.path().join("layers").join(LAYER);
         for place in ["bin", "etc", "data"] {
             fs::create_dir_all(layer.join(place)).unwrap();

@@ -132,6 +132,29 @@ async fn one_that_does_not_end_in_time_is_killed() {
 }
 
 #[tokio::test]
+async fn a_shim_outlives_the_signals_of_a_power_off() {
+    let host = Host::new();
+    let mut task = host.task("trap 'echo saved; exit 3' USR1; echo; sleep 1000 & wait");
+    task.process.stop_signal = Some("USR1".into());
+    task.process.stop_grace = LONG;
+    let task = host.start(task).await;
+    until(|| !log(&task).is_empty()).await;
+    let init = task.status().unwrap().pid.unwrap();
+    let script = format!(
+        "shim=$(awk '/^PPid/ {{print $2}}' /proc/{init}/status); kill -TERM $shim && kill -HUP $shim"
+    );
+    assert!(
+        Command::new("sh")
+            .args(["-c", &script])
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert_eq!(task.stop_as_started().await.unwrap(), Exit::Code(3));
+    assert_eq!(said(&log(&task), "stdout").collect::<String>(), "\nsaved\n");
+}
+
+#[tokio::test]
 async fn a_task_is_started_once() {
     let host = Host::new();
     let task = host.task("sleep 1000");

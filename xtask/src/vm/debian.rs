@@ -43,11 +43,14 @@ impl Debian {
     /// When the package sources of this host are not Debian's, or the installation fails.
     pub(super) fn ensure(workspace: &Workspace) -> Result<Self> {
         let root = workspace.target().join("vm/debian");
-        if !root.exists() {
+        let packages = root.with_extension("packages");
+        if !root.exists() || !fs::read_to_string(&packages).is_ok_and(|it| it == PACKAGES) {
+            drop(fs::remove_dir_all(&root));
             let incomplete = root.with_extension("incomplete");
             drop(fs::remove_dir_all(&incomplete));
             install(&incomplete)?;
             fs::rename(&incomplete, &root).context("keep the installed Debian")?;
+            fs::write(&packages, PACKAGES).context("note the installed packages")?;
         }
         Ok(Self { root })
     }

@@ -6,6 +6,7 @@ stty -F /dev/ttyS2 raw -echo
 exec </dev/null >/dev/ttyS1 2>&1
 export HOME=/root DEBIAN_FRONTEND=noninteractive
 cd "${0%/*}" || exit
+KEPT=/var/lib/netd/default/volumes/kept/_data
 
 installation_starts_netd() {
     apt install --yes ./netd.deb
@@ -79,6 +80,7 @@ upgrade_keeps_settings_and_tasks() {
 }
 
 removal_ends_tasks_and_keeps_settings() {
+    netctl run --rm --volume kept:/data box:1 touch /data/rows
     apt remove --yes netd
     not pgrep --exact --list-full 'netd|netd-shim|sleep|busybox'
     not systemctl cat netd
@@ -88,10 +90,33 @@ removal_ends_tasks_and_keeps_settings() {
     cmp /etc/netd/netd.toml settings
 }
 
-purge_removes_settings_and_state() {
-    dpkg --purge netd
+purge_removes_all_but_volumes() {
+    dpkg --purge netd 2>&1 | grep 'keeping the volumes in /var/lib/netd/default/volumes'
     not test -e /etc/netd
-    not test -e /var/lib/netd
+    same "$(ls -A /var/lib/netd/default)" volumes
+}
+
+volumes_are_found_under_a_new_host_name() {
+    hostname renamed
+    apt install --yes ./netd.deb
+    soon netctl volume inspect kept
+    tar --directory=root --create busybox | netctl image import --change 'ENTRYPOINT ["/busybox"]' - box:1
+    netctl run --rm --volume kept:/data box:1 ls /data/rows
+}
+
+# The check itself runs in a unit that stops after netd, and before systemd signals what is left.
+power_off() {
+    local save='/busybox sleep 3; /busybox ip -4 address show eth0 >/data/saved; exit'
+    netctl run --detach --network host --stop-signal USR1 --volume kept:/data box:1 \
+        sh -c "trap '$save' USR1; /busybox touch /data/ready; /busybox sleep 7777 & wait"
+    soon test -e $KEPT/ready
+    systemd-run --remain-after-exit --property=Before=netd.service --property=Before=netd-shutdown.service \
+        --property="ExecStop=/bin/bash $PWD/script $passed $failed" true
+    systemctl poweroff
+}
+
+power_off_stops_containers_before_the_network() {
+    grep inet $KEPT/saved
 }
 
 tasks() {
@@ -134,7 +159,7 @@ not() {
     ! "$@"
 }
 
-passed=0 failed=0
+passed=${1:-0} failed=${2:-0}
 check() {
     # Not as a condition, for which `set -e` would not apply.
     (set -ex; "$1") >log 2>&1
@@ -149,15 +174,21 @@ check() {
     fi
 }
 
-echo 'running 9 tests'
-for name in installation_starts_netd cluster_is_created memory_of_tasks_is_limited \
-    tasks_and_limits_outlive_a_restart containers_have_groups_of_version_2 apparmor_confines_containers \
-    upgrade_keeps_settings_and_tasks \
-    removal_ends_tasks_and_keeps_settings purge_removes_settings_and_state; do
-    check $name
-done
+if [ $# = 0 ]; then
+    echo 'running 11 tests'
+    for name in installation_starts_netd cluster_is_created memory_of_tasks_is_limited \
+        tasks_and_limits_outlive_a_restart containers_have_groups_of_version_2 apparmor_confines_containers \
+        upgrade_keeps_settings_and_tasks removal_ends_tasks_and_keeps_settings purge_removes_all_but_volumes \
+        volumes_are_found_under_a_new_host_name; do
+        check $name
+    done
+    (set -ex; power_off) >log 2>&1
+    [ $? != 0 ] || exit 0
+    sed 's/^/    /' log
+fi
+check power_off_stops_containers_before_the_network
 if [ $failed != 0 ]; then
-    journalctl --unit=netd --no-pager --lines=200 | sed 's/^/    /'
+    journalctl --unit=netd --unit=netd-shutdown --no-pager --lines=200 | sed 's/^/    /'
 fi
 echo "test result: $passed passed; $failed failed"
 echo end >/dev/ttyS2
