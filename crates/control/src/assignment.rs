@@ -7,12 +7,12 @@ use model::Id;
 use serde::{Deserialize, Serialize};
 
 use crate::object::{
-    Config, Kind, Network, Node, Object, Secret, Service, Stored, Task, TaskState,
+    Config, Kind, Network, Node, Object, Secret, Service, Stored, Task, TaskState, Volume,
 };
 use crate::state::State;
 
-/// The node itself, and the tasks that it has to run or to end, with their services, networks, secrets and configs.
-/// Ended tasks are not included.
+/// The node itself, and the tasks that it has to run or to end, with their services, networks, secrets, configs
+/// and volumes. Ended tasks are not included.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Assignment(BTreeMap<(Kind, Id), Object>);
 
@@ -39,6 +39,8 @@ impl Assignment {
                 all.add(task);
             }
         }
+        let volumes = state.all::<Volume>().filter(|it| it.concerns(node));
+        volumes.for_each(|it| all.add(it));
         for (kind, id) in needed {
             all.0
                 .extend(state.object(kind, id).map(|it| ((kind, id), it)));
@@ -80,9 +82,17 @@ impl Assignment {
         self.all()
     }
 
+    /// Whether the predecessors of a task have released its volumes.
+    #[must_use]
+    pub fn may_start(&self, task: Id) -> bool {
+        let mut uses = self.all::<Volume>().filter_map(|it| it.users.get(&task));
+        uses.all(|it| it.may_start)
+    }
+
     /// All objects of a kind, by identifier.
     pub fn all<T: Stored + 'static>(&self) -> impl Iterator<Item = &Arc<T>> {
-        self.0.values().filter_map(T::unwrap)
+        let range = (T::KIND, Id::new(0))..=(T::KIND, Id::new(u128::MAX));
+        self.0.range(range).filter_map(|(_, it)| T::unwrap(it))
     }
 
     #[must_use]

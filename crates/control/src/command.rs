@@ -10,6 +10,7 @@ mod error;
 mod network;
 mod node;
 mod service;
+mod volume;
 
 use std::sync::Arc;
 
@@ -29,6 +30,9 @@ pub use node::{
     set_node_role, update_node,
 };
 pub use service::{Rollback, create_service, remove_service, update_service};
+pub use volume::{
+    VolumeRefusal, adopt_volumes, move_volume, recover_volume, report_volume, unknown_volumes,
+};
 
 use crate::draft::Draft;
 use crate::object::{Node, Stored};

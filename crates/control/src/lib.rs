@@ -38,6 +38,7 @@ mod testing;
 mod time;
 mod updater;
 mod upgrade;
+mod volumes;
 
 pub use assignment::{Assignment, Difference};
 pub use draft::Draft;
@@ -46,9 +47,10 @@ pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
 pub use nodes::{Faults, GossipState};
 pub use object::{
-    Attachment, Cluster, Config, Description, Endpoint, Kind, Manager, Meta, Network, Node,
-    NodeState, NodeStatus, Object, Origin, Published, Reachability, Secret, Service, Slot, Stored,
-    Task, TaskState, TaskStatus, Update, UpdateState, Vip,
+    Attachment, Cluster, Config, Description, Endpoint, Kind, Manager, Meta, Move, MoveFailure,
+    MoveProgress, MoveState, Network, Node, NodeState, NodeStatus, Object, Origin, Published,
+    Reachability, Secret, Service, Slot, Stored, Task, TaskState, TaskStatus, Update, UpdateState,
+    Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser,
 };
 pub use roles::{Step, next_step};
 pub use state::{Change, Event, FindError, Refusal, State, Table, Transaction};
@@ -56,3 +58,4 @@ pub use template::{BadTemplate, Facts, Files};
 pub use time::Time;
 pub use updater::is_outdated;
 pub use upgrade::held_back_by;
+pub use volumes::VOLUMES_SINCE;

@@ -5,6 +5,7 @@ mod node;
 mod report;
 mod service;
 mod task;
+mod volume;
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,6 +18,10 @@ pub use network::Network;
 pub use node::{Description, Manager, Node, NodeState, NodeStatus, Origin, Reachability};
 pub use service::{Endpoint, Published, Service, Update, UpdateState, Vip};
 pub use task::{Attachment, Slot, Task, TaskState, TaskStatus};
+pub use volume::{
+    Move, MoveFailure, MoveProgress, MoveState, Volume, VolumeEvent, VolumeFiles, VolumeReport,
+    VolumeUser,
+};
 
 use crate::Time;
 use crate::ca::Trust;
@@ -165,6 +170,8 @@ objects! {
     Secret secrets "secret" |it| Some(&it.spec.name);
     /// A config.
     Config configs "config" |it| Some(&it.spec.name);
+    /// A volume with one writer.
+    Volume volumes "volume" |it| Some(&it.name);
 }
 
 /// Settings of the whole cluster.

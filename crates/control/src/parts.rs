@@ -35,9 +35,11 @@ pub(crate) fn of(whole: Transaction, log: Format) -> VecDeque<Transaction> {
     let Transaction {
         id,
         time,
-        changes,
+        mut changes,
         format,
     } = whole;
+    // A node must not get a task before the volume for which it has to wait.
+    changes.sort_by_key(|it| !matches!(it, Change::Put(Object::Volume(_))));
     let mut all = VecDeque::from([Transaction {
         id,
         time,

@@ -60,6 +60,8 @@ impl Reaper {
         let lost = self.down.extract_if(.., |_, time| *time <= now);
         let lost: Vec<_> = lost.map(|(node, _)| node).collect();
         let on_lost = lost.into_iter().flat_map(|node| draft.tasks_on(node));
+        // A time-out is no proof that a writer has ended.
+        let on_lost = on_lost.filter(|task| draft.volumes_of(task.id).next().is_none());
         let tasks = draft.changed(Kind::Task).into_iter();
         let tasks = tasks.filter_map(|id| draft.get::<Task>(id));
         let on_removed = tasks.filter(|task| {

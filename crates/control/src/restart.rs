@@ -135,12 +135,15 @@ fn concerned(draft: &Draft) -> BTreeMap<Id, BTreeSet<Slot>> {
     slots
 }
 
-/// Whether a task has ended, or its node is down or drained. A stranded task is not lost yet.
+/// Whether a task has ended, or its node is down or drained. A stranded task is not lost yet, and one whose volume has
+/// an owner leaves a drained node with that volume.
 fn is_lost(draft: &Draft, task: &Task) -> bool {
     let keeps = |id| {
         let node = draft.get::<Node>(id);
         node.is_some_and(|node| {
-            node.status.state != NodeState::Down && node.spec.availability != Availability::Drain
+            let is_pinned = || draft.volumes_of(task.id).any(|it| it.owner.is_some());
+            node.status.state != NodeState::Down
+                && (node.spec.availability != Availability::Drain || is_pinned())
         })
     };
     task.status.state.has_ended()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::draft::Draft;
-use crate::object::{Cluster, Node, Service, Stored, Task};
+use crate::object::{Cluster, Node, Service, Stored, Task, Volume};
 use crate::time::Time;
 
 /// Times that are ahead by less than this pass by themselves.
@@ -16,6 +16,7 @@ pub(crate) fn decide(draft: &mut Draft) {
     rewind::<Node>(draft);
     rewind::<Service>(draft);
     rewind::<Task>(draft);
+    rewind::<Volume>(draft);
 }
 
 fn rewind<T: Stored>(draft: &mut Draft) {

@@ -18,7 +18,10 @@ pub(crate) use constraint::meets;
 pub(crate) use node_info::Room;
 
 use crate::draft::Draft;
-use crate::object::{Kind, Task, TaskState, TaskStatus};
+use crate::object::{Kind, NodeState, Task, TaskState, TaskStatus};
+use crate::state::State;
+use crate::volumes;
+use crate::volumes::claim::claims;
 use failures::Failures;
 use node_info::NodeSet;
 use ranking::Ranking;
@@ -47,7 +50,11 @@ impl Scheduler {
         for ((is_free, service, generation), group) in groups {
             let failures = self.failures.of(service, generation);
             hosts.select_service(service, draft, failures);
-            if is_free {
+            if is_free && !claims(draft, &group[0]).is_empty() {
+                for task in &group {
+                    place_with_volumes(draft, &mut hosts, task);
+                }
+            } else if is_free {
                 place(draft, &mut hosts, &group);
             } else {
                 confirm(draft, &mut hosts, &group);
@@ -57,7 +64,8 @@ impl Scheduler {
 
     /// The tasks to place: new ones, and all waiting ones if there may be room.
     fn changed_tasks(&mut self, draft: &Draft) -> Vec<Arc<Task>> {
-        let mut has_room = !draft.changed(Kind::Node).is_empty();
+        let has_changed = |kind| !draft.changed(kind).is_empty();
+        let mut has_room = has_changed(Kind::Node) || has_changed(Kind::Volume);
         let mut new = BTreeSet::new();
         for id in draft.changed(Kind::Task) {
             let task = draft.get::<Task>(id);
@@ -111,6 +119,69 @@ fn place(draft: &mut Draft, hosts: &mut NodeSet, group: &[Arc<Task>]) {
         };
         left.iter().for_each(|task| refuse(draft, task, &reason));
     }
+}
+
+/// Places a task on the node that has its data, or anywhere if there is none yet.
+fn place_with_volumes(draft: &mut Draft, hosts: &mut NodeSet, task: &Arc<Task>) {
+    let claims = claims(draft, task);
+    let home = match volumes::home(draft, task, &claims) {
+        Ok(home) => home,
+        Err(reason) => return refuse(draft, task, &reason),
+    };
+    let node = home.as_ref().map(|it| it.node);
+    let node = node.or_else(|| volumes::reader(draft, task, &claims));
+    let mut misfit = String::new();
+    if let Some(host) = node.and_then(|it| hosts.get_mut(it)) {
+        let is_open = host.is_open;
+        host.is_open |= home.as_ref().is_some_and(|it| it.is_owner);
+        misfit = fit::explain(task, std::slice::from_ref(host));
+        host.is_open = is_open;
+        if misfit.is_empty() {
+            host.take(task);
+            assign(
+                draft,
+                task,
+                host.node.id,
+                "scheduler assigned task to the node of its volume",
+            );
+            return volumes::take(draft, task.id, &claims);
+        }
+    }
+    if let Some(home) = home {
+        return refuse(draft, task, &format!("{}: {misfit}", home.text));
+    }
+    place(draft, hosts, std::slice::from_ref(task));
+    if draft.get::<Task>(task.id).is_some_and(|it| is_placed(it)) {
+        volumes::take(draft, task.id, &claims);
+    }
+}
+
+/// A node on which all these tasks fit together: `wanted`, or the one with the fewest tasks. The error says why none does.
+pub(crate) fn node_for_all(
+    state: &State,
+    tasks: &[Arc<Task>],
+    wanted: Option<Id>,
+) -> Result<Id, String> {
+    let mut hosts = NodeSet::of(state);
+    let mut reasons = BTreeSet::new();
+    let mut fitting = Vec::new();
+    let hosts = hosts.all_mut().iter_mut();
+    for host in hosts.filter(|it| wanted.is_none_or(|wanted| it.node.id == wanted)) {
+        let (rank, node) = (host.rank(), host.node.id);
+        let is_available = host.is_open && host.node.status.state == NodeState::Ready;
+        let mut reason = (!is_available).then(|| "1 node not available for new tasks".to_owned());
+        for task in tasks {
+            let misfit = fit::explain(task, std::slice::from_ref(host));
+            reason = reason.or((!misfit.is_empty()).then_some(misfit));
+            host.take(task);
+        }
+        match reason {
+            Some(reason) => drop(reasons.insert(reason)),
+            None => fitting.push((rank, node)),
+        }
+    }
+    let best = fitting.into_iter().min().map(|(_, node)| node);
+    best.ok_or_else(|| Vec::from_iter(reasons).join("; "))
 }
 
 /// Assigns tasks to the nodes for which they were created, if they fit.

@@ -8,7 +8,7 @@ use model::Id;
 use serde::{Deserialize, Serialize};
 
 use crate::object::{
-    Cluster, Config, Kind, Meta, Network, Node, Object, Secret, Service, Slot, Stored, Task,
+    Cluster, Config, Kind, Meta, Network, Node, Object, Secret, Service, Slot, Stored, Task, Volume,
 };
 use crate::time::Time;
 
@@ -32,6 +32,7 @@ pub struct State {
     pub(crate) tasks: Table<Task>,
     pub(crate) secrets: Table<Secret>,
     pub(crate) configs: Table<Config>,
+    pub(crate) volumes: Table<Volume>,
     names: OrdMap<(Kind, Arc<str>), Id>,
     tasks_of_services: OrdSet<(Id, Slot, Id)>,
     tasks_on_nodes: OrdSet<(Id, Id)>,
@@ -134,6 +135,7 @@ impl State {
             .chain(each(&self.tasks))
             .chain(each(&self.secrets))
             .chain(each(&self.configs))
+            .chain(each(&self.volumes))
     }
 
     /// The cluster's settings, once it is created.
@@ -251,6 +253,7 @@ impl State {
             Kind::Task => self.get(id).cloned().map(Task::wrap),
             Kind::Secret => self.get(id).cloned().map(Secret::wrap),
             Kind::Config => self.get(id).cloned().map(Config::wrap),
+            Kind::Volume => self.get(id).cloned().map(Volume::wrap),
         }
     }
 
@@ -276,6 +279,7 @@ impl State {
             Object::Service(_) => drop(self.services.remove(&id)),
             Object::Secret(_) => drop(self.secrets.remove(&id)),
             Object::Config(_) => drop(self.configs.remove(&id)),
+            Object::Volume(_) => drop(self.volumes.remove(&id)),
             Object::Task(task) => {
                 self.tasks.remove(&id);
                 self.tasks_of_services
@@ -299,6 +303,7 @@ impl State {
             Object::Service(it) => drop(self.services.insert(id, it.clone())),
             Object::Secret(it) => drop(self.secrets.insert(id, it.clone())),
             Object::Config(it) => drop(self.configs.insert(id, it.clone())),
+            Object::Volume(it) => drop(self.volumes.insert(id, it.clone())),
             Object::Task(task) => {
                 self.tasks.insert(id, task.clone());
                 self.tasks_of_services.insert((task.service, task.slot, id));
@@ -318,8 +323,11 @@ const fn named(kind: Kind) -> &'static str {
     }
 }
 
-/// DNS ignores case.
+/// DNS ignores case; the directories of volumes do not.
 fn name_key(kind: Kind, name: &str) -> (Kind, Arc<str>) {
+    if kind == Kind::Volume {
+        return (kind, name.into());
+    }
     (kind, name.to_ascii_lowercase().into())
 }
 
@@ -361,7 +369,8 @@ impl From<State> for Contents {
             .chain(each(state.services))
             .chain(each(state.tasks))
             .chain(each(state.secrets))
-            .chain(each(state.configs));
+            .chain(each(state.configs))
+            .chain(each(state.volumes));
         Self {
             objects: objects.collect(),
             recent,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use model::spec::{Process, Source};
 
-use crate::object::{Node, Service, Task};
+use crate::object::{Node, Service, Slot, Task};
 
 /// Objects that a task's templates can refer to.
 #[derive(Clone, Copy, Debug)]
@@ -111,6 +111,22 @@ pub(crate) fn check(process: &Process) -> Result<(), BadTemplate> {
     texts
         .chain(sources)
         .try_for_each(|text| substitute(text, any_value).map(drop))
+}
+
+/// Expands a template that has one value for all tasks of a slot; `None` for any other.
+pub(crate) fn fill_for_slot(text: &str, service: &Service, slot: Slot) -> Option<String> {
+    let value = |action: &str| {
+        Some(match action {
+            ".Service.ID" => service.id.to_string().into(),
+            ".Service.Name" => service.spec.name.to_string().into(),
+            ".Task.Slot" => slot.to_string().into(),
+            _ => {
+                let label = service.spec.labels.get(label_name(action)?);
+                label.map_or("", String::as_str).into()
+            }
+        })
+    };
+    substitute(text, value).ok()
 }
 
 /// Replaces each action by its value.

@@ -20,7 +20,7 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
             task.map(|it| attached(&it.attachments).collect())
                 .unwrap_or_default()
         }
-        Kind::Cluster | Kind::Secret | Kind::Config => Vec::new(),
+        Kind::Cluster | Kind::Secret | Kind::Config | Kind::Volume => Vec::new(),
     }
 }
 

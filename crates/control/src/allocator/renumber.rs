@@ -204,6 +204,6 @@ fn move_user(
             let here = vips.filter(|vip| vip.network == network);
             here.map(|vip| &mut vip.address).for_each(shift);
         }),
-        Kind::Cluster | Kind::Network | Kind::Secret | Kind::Config => {}
+        Kind::Cluster | Kind::Network | Kind::Secret | Kind::Config | Kind::Volume => {}
     }
 }

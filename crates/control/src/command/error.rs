@@ -4,6 +4,7 @@ use ipnetwork::IpNetwork;
 use model::spec::{BadCluster, BadConfig, BadNetwork, BadSecret, BadService};
 use model::{BadName, Family, Id, Port, PublishMode, ServiceName};
 
+use super::VolumeRefusal;
 use crate::object::Kind;
 use crate::state::{FindError, Refusal};
 use crate::template::BadTemplate;
@@ -36,6 +37,9 @@ pub enum CommandError {
     #[error(transparent)]
     Template(#[from] BadTemplate),
 
+    /// The command would lose data, or allow a second writer.
+    #[error(transparent)]
+    Volume(#[from] VolumeRefusal),
     /// A service, or all services together, would exceed a limit.
     #[error("{owner} can have at most {limit} {what}, not {wanted}")]
     Limit {
@@ -248,6 +252,7 @@ impl CommandError {
             | Self::ClusterEncrypts { .. }
             | Self::FirstRelease { .. }
             | Self::LastManager
+            | Self::Volume(_)
             | Self::NoLock
             | Self::QuorumLoss
             | Self::NotDown { .. }

@@ -137,7 +137,7 @@ pub fn update_node(
 /// Removes a node. Its tasks count as lost.
 ///
 /// # Errors
-/// When it is a manager, or would connect again.
+/// When it is a manager, would connect again, or has volumes.
 pub fn remove_node(draft: &mut Draft, id: Id, removal: Removal) -> Result<(), CommandError> {
     let node = draft.existing::<Node>(id)?;
     if node.manager.is_some() {
@@ -145,6 +145,9 @@ pub fn remove_node(draft: &mut Draft, id: Id, removal: Removal) -> Result<(), Co
     }
     if removal == Removal::Down && node.is_present() {
         return Err(CommandError::NotDown { node: id });
+    }
+    if removal == Removal::Down {
+        super::volume::check_removal(draft, id)?;
     }
     let lost = TaskStatus {
         state: TaskState::Orphaned,

@@ -102,6 +102,7 @@ fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> 
     spec.check()?;
     limits::check(draft, id, spec)?;
     template::check(&spec.task.process)?;
+    super::volume::check_scope(spec)?;
     check_networks(draft, spec)?;
     check_ports(draft, id, spec)?;
     clients::check(draft, id, spec)?;

@@ -2,6 +2,7 @@
 
 mod hiccups;
 mod scale;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -88,7 +89,12 @@ impl Lab {
             }
             for task in told.tasks() {
                 let known = self.state.get::<Task>(task.id).unwrap();
-                let state = next_state(known.status.state, task.desired);
+                let desired = if told.may_start(task.id) || !task.is_wanted() {
+                    task.desired
+                } else {
+                    TaskState::Ready
+                };
+                let state = next_state(known.status.state, desired);
                 let status = TaskStatus {
                     state,
                     ..TaskStatus::default()

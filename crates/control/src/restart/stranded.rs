@@ -14,7 +14,7 @@ use crate::state::State;
 use crate::time::Time;
 use crate::updater::{is_outdated, stops_first};
 
-/// Delay before a task with a volume is replaced: its replacement has other data, or is a second writer.
+/// Delay before a task with a volume is replaced: its replacement has other data, or has to wait for this node.
 const VOLUME_DELAY: Duration = Duration::from_secs(15);
 
 impl State {

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use model::spec::{Availability, Platform};
+use model::spec::Platform;
 
 use super::constraint::meets;
 use super::node_info::{NodeInfo, host_ports};
@@ -28,8 +28,7 @@ pub(super) fn misfit(task: &Task, host: &NodeInfo) -> Option<Misfit> {
     let is_ready = node.status.state == NodeState::Ready;
     let max = placement.max_per_node;
     // An attachment belongs to a container that a user has started on that node.
-    let is_open = node.spec.availability == Availability::Active
-        || matches!(task.slot, Slot::Attachment | Slot::Container);
+    let is_open = host.is_open || matches!(task.slot, Slot::Attachment | Slot::Container);
     if !is_ready || !is_open {
         Some(Misfit::Unavailable)
     } else if !host.room.has(&task.spec.resources) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::spec::Resources;
+use model::spec::{Availability, Resources};
 use model::{Id, Port, Protocol, PublishMode};
 
 use super::{is_placed, is_wanted};
@@ -55,6 +55,8 @@ impl Room {
 #[derive(Debug)]
 pub(super) struct NodeInfo {
     pub(super) node: Arc<Node>,
+    /// Whether it takes new tasks: it is neither drained nor paused.
+    pub(super) is_open: bool,
     pub(super) room: Room,
     /// Ports published in host mode.
     pub(super) ports: BTreeSet<(Protocol, Port)>,
@@ -85,6 +87,7 @@ impl NodeInfo {
             || node.description.tunnel().is_some() && node.description.tunnel_problem().is_none();
         Self {
             node: node.clone(),
+            is_open: node.spec.availability == Availability::Active,
             room: Room::of(node),
             ports: BTreeSet::new(),
             unreachable: if can_encrypt {

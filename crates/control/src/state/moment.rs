@@ -42,6 +42,11 @@ impl Object {
                 change(&mut status.since);
                 status.running.as_mut().map(change);
             }
+            Self::Volume(volume) => {
+                if let Some(failure) = &mut Arc::make_mut(volume).failure {
+                    change(&mut failure.time);
+                }
+            }
             Self::Network(_) | Self::Secret(_) | Self::Config(_) => {}
         }
     }

@@ -10,6 +10,7 @@ use crate::draft::Draft;
 use crate::object::{Service, Task, TaskState, Update, UpdateState};
 use crate::orchestrator::NewTasks;
 use crate::time::Time;
+use crate::volumes::claim::writes_any;
 
 /// One decision about a service. The next one sees its result in the state.
 pub(super) struct ServiceUpdate<'a> {
@@ -71,7 +72,11 @@ impl<'a> ServiceUpdate<'a> {
         match self.state {
             Some(Paused | RollbackPaused) => return,
             None if self.slots.iter().any(SlotUpdate::is_waiting) => {
-                self.set_state(Updating, "update in progress".to_owned());
+                let mut message = "update in progress".to_owned();
+                if self.rule.order != UpdateOrder::StopFirst && writes_any(self.service) {
+                    message.push_str("; stop-first, since a volume has one writer");
+                }
+                self.set_state(Updating, message);
             }
             _ => {}
         }
@@ -171,7 +176,7 @@ impl<'a> ServiceUpdate<'a> {
 
     fn replace_one(&mut self, place: &SlotUpdate) {
         let update = Some(self.service.generation);
-        let stops_first = self.rule.order == UpdateOrder::StopFirst;
+        let stops_first = self.rule.order == UpdateOrder::StopFirst || writes_any(self.service);
         if let Some(task) = &place.keeper {
             self.draft
                 .change(task.id, |task: &mut Task| task.update = update);

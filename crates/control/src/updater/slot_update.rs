@@ -11,6 +11,7 @@ use super::outdated::is_outdated;
 use crate::draft::Draft;
 use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, UpdateState};
 use crate::time::Time;
+use crate::volumes::claim::writes_any;
 
 /// How long a new task waits for the end of the old one.
 const END_TIMEOUT: Duration = Duration::from_secs(60);
@@ -160,14 +161,14 @@ fn latest_start(task: &Task, since: Time) -> Time {
     task.meta.created.max(since).after(END_TIMEOUT)
 }
 
-/// Whether tasks of a service are stopped before their successors start.
+/// Whether tasks of a service are stopped before their successors start: a volume has one writer.
 pub(crate) fn stops_first(service: &Service) -> bool {
     let state = service.update.as_ref().map(|update| update.state);
     let rule = match state {
         Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused) => service.spec.rollback,
         _ => service.spec.update,
     };
-    rule.order == UpdateOrder::StopFirst
+    rule.order == UpdateOrder::StopFirst || writes_any(service)
 }
 
 fn takes_task(node: &Node) -> bool {

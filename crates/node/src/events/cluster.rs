@@ -52,7 +52,7 @@ fn event(before: Option<&Object>, after: Option<&Object>) -> Option<Event> {
     };
     let mut attributes = Attributes::new();
     match object {
-        Object::Cluster(_) => return None,
+        Object::Cluster(_) | Object::Volume(_) => return None,
         Object::Service(now) => {
             service(before.and_then(Service::unwrap), now, &mut attributes);
         }

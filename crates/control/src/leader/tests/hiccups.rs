@@ -20,7 +20,7 @@ fn lab(change: impl FnOnce(&mut ServiceSpec)) -> (Lab, Id, Id) {
 
 impl Lab {
     /// Returns in the step in which the node is set to down.
-    fn silence(&mut self, node: Id) {
+    pub(super) fn silence(&mut self, node: Id) {
         self.agents.remove(&node);
         self.leader.handle_gossip(node, GossipState::Dead);
         while self.state.get::<Node>(node).unwrap().status.state != NodeState::Down {
@@ -28,7 +28,7 @@ impl Lab {
         }
     }
 
-    fn resume(&mut self, node: Id) {
+    pub(super) fn resume(&mut self, node: Id) {
         self.agents.insert(node, Assignment::default());
         self.leader.handle_gossip(node, GossipState::Alive);
         self.pass(Duration::from_secs(2));
@@ -168,7 +168,9 @@ fn a_task_with_a_volume_is_replaced_later() {
     lab.pass(Duration::from_secs(14));
     assert_eq!(lab.ids(web), [first]);
     lab.pass(Duration::from_secs(2));
-    assert_eq!(lab.running(web).len(), 1);
+    // This cluster's format has no owners: the task stays with the node of its predecessor.
+    let next = lab.state.tasks_of(web).find(|it| it.id != first).unwrap();
+    assert!(next.status.error.starts_with("volume data is on n1 (data)"));
 }
 
 #[test]

@@ -1,0 +1,267 @@
+//! Owners of volumes.
+
+use std::collections::BTreeMap;
+
+use model::Id;
+use model::spec::{MAX_REPLICAS, ServiceSpec, Source};
+
+use super::CommandError;
+use crate::draft::Draft;
+use crate::object::{
+    MoveState, Node, Service, Slot, Task, TaskState, Volume, VolumeEvent, VolumeFiles, VolumeReport,
+};
+use crate::scheduler::meets;
+use crate::state::{FindError, Refusal, State};
+use crate::volumes::claim::{self, NODE_SCOPE};
+use crate::volumes::{self, VOLUMES_SINCE, moves};
+
+/// Maximum length of a node's reason in bytes; the rest is cut off.
+const MAX_REASON: usize = 1024;
+
+/// The reason why a command about a volume was refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VolumeRefusal {
+    /// No task has claimed it, or it is on a device.
+    #[error(
+        "volume {0} has no owner: only a directory that a service with one task, or one task for each slot, writes has one"
+    )]
+    NoOwner(String),
+    #[error("volume {name} is moving to {to}: wait, or cancel by a move to its owner")]
+    Moving { name: String, to: String },
+    #[error(
+        "volume data is on {owner} ({name}), which is down: see `netctl volume recover --help`"
+    )]
+    OwnerDown { name: String, owner: String },
+    #[error("the tasks of volume {name} cannot run on {node}: {reason}")]
+    Unfit {
+        name: String,
+        node: String,
+        reason: String,
+    },
+    /// Its tasks are known to run.
+    #[error("volume {name} is in use on {node}, which is up: see `netctl volume move`")]
+    InUse { name: String, node: String },
+    #[error("volume {0} has an owner: name the node whose copy is to be used")]
+    NoNode(String),
+    #[error("volume {0} is on a device and has no owner: leave the node out")]
+    OnDevice(String),
+    /// The removal of a node would lose data, or allow a second writer.
+    #[error(
+        "node {node} has the data of volumes, or may still write them ({}): move them, or turn the node off and use --force",
+        names.join(", ")
+    )]
+    NodeHas { node: String, names: Vec<String> },
+    #[error("the volume label netd.scope can only be `node`, not `{0}`")]
+    Scope(String),
+}
+
+fn check_format(state: &State) -> Result<(), Refusal> {
+    let what = "volume".to_owned();
+    let is_known = state.format() >= VOLUMES_SINCE;
+    is_known.then_some(()).ok_or(Refusal::Format { what })
+}
+
+/// Begins to move a volume, with all that share a task with it. A move to the owner cancels the present one.
+///
+/// # Errors
+/// When it has no owner that is up, is moving elsewhere, or its tasks cannot run on the node.
+pub fn move_volume(draft: &mut Draft, name: &str, to: Id) -> Result<Id, CommandError> {
+    check_format(draft)?;
+    draft.existing::<Node>(to)?;
+    let volume = draft.named::<Volume>(name).filter(|it| it.owner.is_some());
+    let volume = volume.cloned();
+    let volume = volume.ok_or_else(|| VolumeRefusal::NoOwner(name.to_owned()))?;
+    match &volume.moving {
+        Some(moving) if moving.to == to => return Ok(volume.id),
+        Some(moving) if volume.owner == Some(to) => {
+            moves::end(draft, moving.id, None);
+            return Ok(volume.id);
+        }
+        None | Some(_) => {}
+    }
+    let group = moves::group(draft, &volume);
+    for member in &group {
+        let name = member.name.clone();
+        if let Some(moving) = &member.moving {
+            let to = draft.node_name(moving.to);
+            return Err(VolumeRefusal::Moving { name, to }.into());
+        }
+        if let Some(owner) = member.owner.filter(|it| draft.is_down(*it)) {
+            let owner = draft.node_name(owner);
+            return Err(VolumeRefusal::OwnerDown { name, owner }.into());
+        }
+    }
+    if group.iter().any(|it| it.owner != Some(to)) {
+        moves::target(draft, &group, Some(to)).map_err(|reason| VolumeRefusal::Unfit {
+            name: name.to_owned(),
+            node: draft.node_name(to),
+            reason,
+        })?;
+        moves::begin(draft, &group, to);
+    }
+    Ok(volume.id)
+}
+
+/// Declares that the volume's tasks on nodes that are down have ended, and makes the files on `node` the valid copy.
+///
+/// # Errors
+/// When it is in use on another node that is up, or `node` does not match its kind.
+pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result<Id, CommandError> {
+    check_format(draft)?;
+    if let Some(node) = node {
+        draft.existing::<Node>(node)?;
+    }
+    let text = name.to_owned();
+    let Some(volume) = draft.named::<Volume>(name).cloned() else {
+        let kind = crate::Kind::Volume;
+        return Err(FindError::NotFound { kind, text }.into());
+    };
+    match (volume.owner, node) {
+        (Some(_), None) => return Err(VolumeRefusal::NoNode(text).into()),
+        (None, Some(_)) => return Err(VolumeRefusal::OnDevice(text).into()),
+        _ => {}
+    }
+    let others = volume.users.iter().filter(|(_, it)| Some(it.node) != node);
+    let (lost, up): (Vec<_>, Vec<_>) = others.partition(|(_, it)| draft.is_down(it.node));
+    // The tasks of a node that has lost its files fail at once.
+    let runs = |id: &Id| {
+        draft
+            .get::<Task>(*id)
+            .is_some_and(|it| it.status.state >= TaskState::Starting)
+    };
+    if let Some((_, user)) = up.iter().find(|(id, _)| node.is_some() && runs(id)) {
+        let node = draft.node_name(user.node);
+        return Err(VolumeRefusal::InUse { name: text, node }.into());
+    }
+    let now = draft.time();
+    for (task, _) in lost {
+        draft.change(*task, |task: &mut Task| {
+            (task.status.state, task.status.since) = (TaskState::Orphaned, now);
+            task.status.message = format!("volume {name} was recovered");
+        });
+    }
+    if node.is_some() {
+        for (task, _) in up {
+            draft.change(*task, |it: &mut Task| it.desired = TaskState::Remove);
+        }
+        if let Some(moving) = &volume.moving {
+            moves::end(draft, moving.id, None);
+        }
+        volumes::set_owner(draft, volume.id, node);
+    }
+    Ok(volume.id)
+}
+
+/// The volumes without a record that a service would write as their only writer.
+#[must_use]
+pub fn unknown_volumes(state: &State, service: &Service) -> Vec<String> {
+    if state.format() < VOLUMES_SINCE || !claim::writes_any(service) {
+        return Vec::new();
+    }
+    let slots = 1..=service.spec.mode.tasks_at_a_time(0).clamp(1, MAX_REPLICAS);
+    let claims = slots.flat_map(|it| claim::of(service, &service.spec.task, Slot::Number(it)));
+    let new = claims.filter(|it| it.writes && !it.is_device);
+    let new = new.filter(|it| state.named::<Volume>(&it.name).is_none());
+    new.map(|it| it.name).collect()
+}
+
+/// Makes nodes that already have a new volume of a service its owners. `copies` has those nodes by the volumes' names.
+pub fn adopt_volumes(draft: &mut Draft, service: Id, copies: &BTreeMap<String, Vec<Id>>) {
+    let service = draft.get::<Service>(service).filter(|_| !copies.is_empty());
+    let Some(service) = service.cloned() else {
+        return;
+    };
+    // The node of a task that already has the volume prevails.
+    let used = volumes::claimants(draft);
+    for name in unknown_volumes(draft, &service) {
+        let nodes = copies.get(&name).into_iter().flatten();
+        let mut nodes = nodes.filter_map(|it| draft.get::<Node>(*it));
+        let owner = nodes.find(|it| meets(it, &service.spec.task.placement.constraints));
+        if let Some(owner) = owner.map(|it| it.id).filter(|_| !used.contains_key(&name)) {
+            volumes::create(draft, &name, Some(owner), VolumeFiles::Adopted);
+        }
+    }
+}
+
+/// Takes a node's report. One that is late, or not that node's to make, changes nothing.
+pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
+    let Some(volume) = draft.get::<Volume>(report.volume).cloned() else {
+        return;
+    };
+    let (id, is_current) = (volume.id, volume.copy == report.copy);
+    let is_owner = is_current && volume.owner == Some(node);
+    let is_user = is_current && volume.owner.is_none() && volume.concerns(node);
+    let moving = volume.moving.as_ref();
+    let pulled = moving.filter(|it| it.id == report.copy && it.to == node);
+    let state = pulled.map(|it| it.state);
+    let step = |draft: &mut Draft, state, progress| {
+        draft.change(id, |it: &mut Volume| {
+            if let Some(moving) = &mut it.moving {
+                moving.state = state;
+                moving.progress = Option::unwrap_or(progress, moving.progress);
+            }
+        });
+    };
+    match &report.event {
+        VolumeEvent::Marked if is_owner || is_user => draft.change(id, |it: &mut Volume| {
+            (it.owner, it.files) = (Some(node), VolumeFiles::Marked);
+        }),
+        VolumeEvent::Mounted | VolumeEvent::Removed if is_owner => {
+            if let Some(moving) = moving {
+                moves::end(draft, moving.id, None);
+            }
+            let is_removed = report.event == VolumeEvent::Removed;
+            if is_removed && volume.users.is_empty() {
+                draft.remove::<Volume>(id);
+            } else {
+                volumes::set_owner(draft, id, is_removed.then_some(node));
+            }
+        }
+        VolumeEvent::Copying(progress) if state == Some(MoveState::Copying) => {
+            step(draft, MoveState::Copying, Some(*progress));
+        }
+        VolumeEvent::Copied(progress) if state == Some(MoveState::Copying) => {
+            step(draft, MoveState::Copied, Some(*progress));
+        }
+        VolumeEvent::Verified if state == Some(MoveState::Verifying) => {
+            step(draft, MoveState::Verified, None);
+        }
+        VolumeEvent::Failed(reason) if pulled.is_some() || volume.owner == Some(node) => {
+            let reason = &reason[..reason.floor_char_boundary(MAX_REASON)];
+            if moving.is_some_and(|it| it.id == report.copy) {
+                moves::end(draft, report.copy, Some(reason));
+            }
+        }
+        VolumeEvent::Marked
+        | VolumeEvent::Mounted
+        | VolumeEvent::Removed
+        | VolumeEvent::Copying(_)
+        | VolumeEvent::Copied(_)
+        | VolumeEvent::Verified
+        | VolumeEvent::Failed(_) => {}
+    }
+}
+
+/// Refuses the removal of a node that has data, or tasks that may still write.
+pub(super) fn check_removal(state: &State, node: Id) -> Result<(), VolumeRefusal> {
+    let volumes = state.all::<Volume>().filter(|it| it.concerns(node));
+    let names: Vec<_> = volumes.map(|it| it.name.clone()).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let node = state.node_name(node);
+    Err(VolumeRefusal::NodeHas { node, names })
+}
+
+/// Refuses a misspelt scope, which would tie a task to a node without a word.
+pub(super) fn check_scope(spec: &ServiceSpec) -> Result<(), VolumeRefusal> {
+    let containers = spec.task.process.container.iter();
+    for mount in containers.flat_map(|it| &it.mounts) {
+        if let Source::Volume { labels, .. } = &mount.source
+            && let Some(scope) = labels.get(NODE_SCOPE.0).filter(|it| *it != NODE_SCOPE.1)
+        {
+            return Err(VolumeRefusal::Scope(scope.clone()));
+        }
+    }
+    Ok(())
+}

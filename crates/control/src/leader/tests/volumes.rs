@@ -1,0 +1,339 @@
+//! Owners, fences and moves of volumes.
+
+use model::spec::{Availability, Container, Mode, Mount, Source, UpdateOrder};
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::*;
+use crate::command::{Removal, Rollback};
+use crate::{MoveProgress, MoveState, Service, Volume, VolumeEvent, VolumeFiles, VolumeReport};
+
+const N1: Id = Id::new(1);
+const N2: Id = Id::new(2);
+const SECOND: Duration = Duration::from_secs(1);
+
+fn database(name: &str, volumes: &[&str]) -> ServiceSpec {
+    let mount = |name: &&str| Mount {
+        target: format!("/{}", name.len()),
+        is_read_only: false,
+        source: Source::Volume {
+            name: Some((*name).to_owned()),
+            options: BTreeMap::new(),
+            is_empty: false,
+            labels: BTreeMap::new(),
+        },
+        subpath: None,
+        recursion: None,
+    };
+    let mut spec = spec(name, 1);
+    spec.task.restart.delay = Duration::ZERO;
+    spec.task.process.container = Some(Box::new(Container {
+        image: "db".to_owned(),
+        mounts: volumes.iter().map(mount).collect(),
+        ..Container::default()
+    }));
+    spec
+}
+
+/// Gives all mounts an option, or else a label.
+fn with(mut spec: ServiceSpec, (name, value): (&str, &str)) -> ServiceSpec {
+    for mount in &mut spec.task.process.container.as_mut().unwrap().mounts {
+        if let Source::Volume {
+            options, labels, ..
+        } = &mut mount.source
+        {
+            let all = if name == "device" { options } else { labels };
+            all.insert(name.to_owned(), value.to_owned());
+        }
+    }
+    spec
+}
+
+fn lab() -> Lab {
+    let mut lab = Lab::new(3);
+    lab.command(|draft| draft.raise(Format::NEWEST));
+    lab
+}
+
+impl Lab {
+    fn start(&mut self, spec: ServiceSpec) -> Id {
+        let id = self.command(|draft| command::create_service(draft, spec).unwrap());
+        self.pass(SECOND);
+        id
+    }
+
+    fn edit(&mut self, id: Id, edit: impl FnOnce(&mut ServiceSpec)) {
+        let service = self.state.get::<Service>(id).unwrap().clone();
+        let (mut spec, version) = (service.spec.clone(), service.meta.version);
+        edit(&mut spec);
+        self.command(|it| command::update_service(it, id, version, spec, Rollback::None).unwrap());
+    }
+
+    fn set(&mut self, node: Id, availability: Availability) {
+        self.command(|it| it.change(node, |it: &mut Node| it.spec.availability = availability));
+        self.decide();
+    }
+
+    fn volume(&self, name: &str) -> Arc<Volume> {
+        self.state.named::<Volume>(name).unwrap().clone()
+    }
+
+    fn nodes(&self, service: Id) -> Vec<Id> {
+        self.running(service)
+            .iter()
+            .filter_map(|it| it.node)
+            .collect()
+    }
+
+    fn reason(&self, service: Id) -> String {
+        let mut tasks = self.state.tasks_of(service);
+        let waiting = tasks.find(|it| it.is_wanted() && it.node.is_none());
+        waiting.unwrap().status.error.clone()
+    }
+
+    fn report(&mut self, name: &str, event: VolumeEvent) {
+        let volume = self.volume(name);
+        let own = (volume.owner.unwrap(), volume.copy);
+        let (node, copy) = volume.moving.as_ref().map_or(own, |it| (it.to, it.id));
+        let volume = volume.id;
+        let report = VolumeReport {
+            volume,
+            copy,
+            event,
+        };
+        self.command(|draft| command::report_volume(draft, node, &report));
+        self.decide();
+    }
+
+    /// Has the targets that are up take their next step.
+    fn transfer(&mut self) {
+        for volume in self.state.all::<Volume>().cloned().collect::<Vec<_>>() {
+            let moving = self.volume(&volume.name).moving.clone();
+            match moving
+                .filter(|it| self.agents.contains_key(&it.to))
+                .map(|it| it.state)
+            {
+                Some(MoveState::Copying) => {
+                    self.report(&volume.name, VolumeEvent::Copied(MoveProgress::default()));
+                }
+                Some(MoveState::Verifying) => self.report(&volume.name, VolumeEvent::Verified),
+                _ => {}
+            }
+        }
+    }
+
+    fn finish_moves(&mut self) {
+        for _ in 0..3 {
+            self.transfer();
+            self.pass(SECOND);
+        }
+    }
+}
+
+#[test]
+fn a_task_waits_for_the_owner_of_its_volume_until_a_person_decides() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    assert_eq!(lab.volume("data").owner, Some(N1));
+    lab.silence(N1);
+    lab.pass(20 * SECOND);
+    lab.time = lab.time.after(48 * 3600 * SECOND);
+    lab.pass(SECOND);
+    assert!(lab.reason(db).starts_with("volume data is on n1 (data)"));
+    assert_eq!(lab.volume("data").users.len(), 1);
+    let refusal = lab.command(|it| command::remove_node(it, N1, Removal::Down));
+    assert!(refusal.unwrap_err().to_string().contains("(data)"));
+    lab.command(|it| command::recover_volume(it, "data", Some(N2)).unwrap());
+    lab.pass(SECOND);
+    assert_eq!(lab.nodes(db), [N2]);
+    let refusal = lab.command(|it| command::recover_volume(it, "data", Some(Id::new(3))));
+    assert!(refusal.unwrap_err().to_string().contains("in use on n2"));
+}
+
+#[test]
+fn only_volumes_with_one_writer_have_an_owner() {
+    let mut lab = lab();
+    let replicas = |mut spec: ServiceSpec, mode| {
+        spec.mode = mode;
+        spec
+    };
+    let three = Mode::Replicated { replicas: 3 };
+    lab.start(replicas(database("slots", &["s{{.Task.Slot}}"]), three));
+    lab.start(replicas(database("many", &["many"]), three));
+    lab.start(replicas(database("all", &["all"]), Mode::Global));
+    lab.start(database("task", &["t{{.Task.ID}}"]));
+    lab.start(with(database("cache", &["cache"]), ("netd.scope", "node")));
+    let owners = lab
+        .state
+        .all::<Volume>()
+        .map(|it| (it.name.as_str(), it.owner));
+    let owners: BTreeMap<_, _> = owners.collect();
+    assert_eq!(Vec::from_iter(owners.keys().copied()), ["s1", "s2", "s3"]);
+    assert_eq!(BTreeSet::from_iter(owners.values()).len(), 3);
+    let misspelt = with(database("x", &["x"]), ("netd.scope", "nodes"));
+    lab.command(|it| command::create_service(it, misspelt).unwrap_err());
+}
+
+#[test]
+fn a_drain_moves_all_volumes_of_a_task_and_the_services_that_share_them() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data", "wal"]));
+    let backup = lab.start(database("backup", &["wal"]));
+    assert_eq!(lab.nodes(backup), [N1]);
+    lab.set(N1, Availability::Drain);
+    lab.report("data", VolumeEvent::Copied(MoveProgress::default()));
+    lab.pass(SECOND);
+    assert_eq!(lab.nodes(db), [N1], "it runs until all is copied");
+    lab.finish_moves();
+    assert_eq!([lab.nodes(db), lab.nodes(backup)], [[N2], [N2]]);
+    assert_eq!(lab.volume("wal").owner, Some(N2));
+}
+
+#[test]
+fn a_failed_move_leaves_the_task_on_the_drained_node_and_is_repeated() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.set(N1, Availability::Drain);
+    lab.transfer();
+    lab.pass(SECOND);
+    assert_eq!(lab.reason(db), "volume data is moving to n2 (data)");
+    lab.report("data", VolumeEvent::Failed("disk full".to_owned()));
+    lab.pass(50 * SECOND);
+    assert_eq!(lab.nodes(db), [N1]);
+    let failure = lab.volume("data").failure.clone().unwrap();
+    assert_eq!(failure.reason, "not moved to n2: disk full");
+    lab.pass(11 * SECOND);
+    lab.finish_moves();
+    assert_eq!(lab.nodes(db), [N2]);
+}
+
+#[test]
+fn a_second_move_is_refused_and_one_to_the_owner_cancels() {
+    let mut lab = lab();
+    lab.start(database("db", &["data"]));
+    lab.command(|it| command::move_volume(it, "data", N2).unwrap());
+    let refusal = lab.command(|it| command::move_volume(it, "data", Id::new(3)));
+    assert!(refusal.unwrap_err().to_string().contains("is moving to n2"));
+    lab.command(|it| command::move_volume(it, "data", N1).unwrap());
+    assert_eq!(lab.volume("data").moving, None);
+}
+
+#[test]
+fn a_writer_on_a_device_waits_for_that_of_a_removed_service() {
+    let mut lab = lab();
+    let shared = || with(database("db", &["data"]), ("device", ":/export"));
+    let first = lab.start(shared());
+    lab.silence(N1);
+    lab.command(|it| command::remove_service(it, first).unwrap());
+    let second = lab.start(shared());
+    assert!(lab.reason(second).contains("may still be written on n1"));
+    lab.command(|it| command::remove_node(it, N1, Removal::Forced).unwrap());
+    lab.pass(SECOND);
+    assert_eq!(lab.nodes(second), [N2]);
+}
+
+#[test]
+fn the_node_of_the_running_task_becomes_the_owner_at_the_upgrade() {
+    let mut lab = Lab::new(3);
+    lab.start(spec("web", 1));
+    let db = lab.start(database("db", &["data"]));
+    assert_eq!(lab.state.all::<Volume>().count(), 0);
+    lab.command(|draft| draft.raise(Format::NEWEST));
+    lab.pass(SECOND);
+    let volume = lab.volume("data");
+    assert_eq!((volume.owner, lab.nodes(db)), (Some(N2), vec![N2]));
+    assert_eq!(
+        (volume.files, volume.users.len()),
+        (VolumeFiles::Adopted, 1)
+    );
+}
+
+#[test]
+fn a_volume_outlives_its_service_until_it_is_removed() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.report("data", VolumeEvent::Marked);
+    lab.command(|it| command::remove_service(it, db).unwrap());
+    lab.start(spec("web", 1));
+    assert_eq!(lab.volume("data").files, VolumeFiles::Marked);
+    lab.report("data", VolumeEvent::Removed);
+    assert_eq!(lab.state.all::<Volume>().count(), 0);
+}
+
+/// Applies one disturbance to the service `db`.
+fn disturb(lab: &mut Lab, spec: &ServiceSpec, (kind, node): (u8, Id)) {
+    let db = lab.state.named::<Service>("db").unwrap().id;
+    let is_moving = lab.state.all::<Volume>().any(|it| it.moving.is_some());
+    match kind {
+        0 => lab.set(node, Availability::Drain),
+        1 => lab.set(node, Availability::Active),
+        2 if lab.agents.contains_key(&node) && lab.agents.len() > 2 => lab.silence(node),
+        3 if !lab.agents.contains_key(&node) => lab.resume(node),
+        4 => drop(lab.command(|it| command::move_volume(it, "data", node))),
+        5 if is_moving => lab.report("data", VolumeEvent::Failed("fault".to_owned())),
+        6 => lab.edit(db, |it| it.task.force += 1),
+        7 => {
+            lab.command(|it| command::remove_service(it, db).unwrap());
+            lab.command(|it| command::create_service(it, spec.clone()).unwrap());
+        }
+        8 => lab.leader = Leader::new(&lab.state),
+        9 => lab.time = lab.time.after(20 * SECOND),
+        _ => lab.transfer(),
+    }
+}
+
+/// At most one task may be running, on a silent node too, and only where the data is.
+fn check(lab: &Lab, data: &mut Option<(Id, Id)>) {
+    let has_started =
+        |it: &&Arc<Task>| matches!(it.status.state, TaskState::Starting | TaskState::Running);
+    let writers: Vec<_> = lab.state.all::<Task>().filter(has_started).collect();
+    assert!(writers.len() <= 1, "{writers:#?}");
+    let Some(volume) = lab.state.named::<Volume>("data") else {
+        return assert!(writers.is_empty());
+    };
+    let Some(owner) = volume.owner else { return };
+    assert!(writers.iter().all(|it| it.node == Some(owner)));
+    // The owner changes only to a node that has verified a copy of files without a writer.
+    let verified = volume
+        .moving
+        .as_ref()
+        .filter(|it| it.state >= MoveState::Verifying);
+    assert!(verified.is_none() || writers.is_empty());
+    let next = (owner, verified.map_or(owner, |it| it.to));
+    assert!(
+        data.replace(next)
+            .is_none_or(|(before, to)| [before, to].contains(&owner))
+    );
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(33), ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_volume_has_one_writer_whatever_happens(
+        is_device: bool,
+        script in prop::collection::vec((0..14_u8, 1..=3_u128, 1..6_usize), 40),
+    ) {
+        let mut spec = database("db", &["data"]);
+        spec.update.order = UpdateOrder::StartFirst;
+        let spec = if is_device { with(spec, ("device", ":/export")) } else { spec };
+        let (mut lab, mut data) = (lab(), None);
+        lab.start(spec.clone());
+        for (kind, node, steps) in script {
+            disturb(&mut lab, &spec, (kind, Id::new(node)));
+            for _ in 0..steps {
+                lab.step();
+                check(&lab, &mut data);
+            }
+        }
+        for node in (1..=3).map(Id::new) {
+            lab.resume(node);
+            lab.set(node, Availability::Active);
+        }
+        lab.finish_moves();
+        lab.pass(5 * SECOND);
+        let db = lab.state.named::<Service>("db").unwrap().id;
+        let tasks: Vec<_> = lab.state.all::<Task>().collect();
+        prop_assert_eq!(lab.running(db).len(), 1, "{:#?}", tasks);
+    }
+}

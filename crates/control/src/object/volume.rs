@@ -1,0 +1,125 @@
+//! Volumes that have one writer.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use model::Id;
+use serde::{Deserialize, Serialize};
+
+use super::Meta;
+use crate::Time;
+
+/// A volume of tasks that must neither start on other files nor beside their predecessors. It outlives its services.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Volume {
+    pub id: Id,
+    pub meta: Meta,
+    pub name: String,
+    /// The node with the files; `None` if they are on a device, which any node may mount.
+    pub owner: Option<Id>,
+    /// Identifies the valid copy of the files. The owner stores it beside them.
+    pub copy: Id,
+    pub files: VolumeFiles,
+    /// Assigned tasks that are not known to have ended.
+    pub users: BTreeMap<Id, VolumeUser>,
+    pub moving: Option<Move>,
+    /// Of the last move, if it has failed.
+    pub failure: Option<MoveFailure>,
+}
+
+impl Volume {
+    /// Whether a node has to know of the volume.
+    #[must_use]
+    pub fn concerns(&self, node: Id) -> bool {
+        self.owner == Some(node)
+            || self.moving.as_ref().is_some_and(|it| it.to == node)
+            || self.users.values().any(|it| it.node == node)
+    }
+}
+
+/// Knowledge about the owner's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeFiles {
+    /// The first task is to create them.
+    New,
+    /// They are whatever the owner has under the volume's name.
+    Adopted,
+    /// The owner has stored [`Volume::copy`] beside them. No task starts without it.
+    Marked,
+}
+
+/// A task's use of a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeUser {
+    pub node: Id,
+    pub writes: bool,
+    /// Whether its predecessors have ended. It is never withdrawn.
+    pub may_start: bool,
+}
+
+/// A move to another node. Volumes that share a task move together, with one identifier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// Becomes [`Volume::copy`].
+    pub id: Id,
+    pub to: Id,
+    /// Underlay address of the owner.
+    pub source: IpAddr,
+    pub state: MoveState,
+    pub progress: MoveProgress,
+}
+
+/// States of a move in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum MoveState {
+    /// The target copies while tasks run.
+    Copying,
+    /// The target waits.
+    Copied,
+    /// The tasks end, and no new one starts.
+    Stopping,
+    /// The target compares the content, and copies the differences.
+    Verifying,
+    /// The target has an equal copy on its disk.
+    Verified,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveProgress {
+    pub copied_bytes: u64,
+    pub total_bytes: u64,
+    /// Estimated duration of [`MoveState::Verifying`].
+    pub pause_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveFailure {
+    pub reason: String,
+    pub time: Time,
+    /// Failed moves in a row.
+    pub count: u32,
+}
+
+/// A node's report about a volume. The node repeats it until its assignment shows the effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeReport {
+    pub volume: Id,
+    /// The copy or the move that it is about.
+    pub copy: Id,
+    pub event: VolumeEvent,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeEvent {
+    /// The volume is a directory of the node, which has stored the copy's identifier.
+    Marked,
+    /// The node mounts a device as this volume.
+    Mounted,
+    /// A user has removed the volume from the node.
+    Removed,
+    Copying(MoveProgress),
+    Copied(MoveProgress),
+    Verified,
+    /// The move has failed for this reason.
+    Failed(String),
+}

@@ -1,0 +1,343 @@
+//! Keeps tasks with their data, and gives each volume one writer.
+//!
+//! A task with a [`claim`] on a volume is placed on the volume's owner, and is a user of the volume until it is known
+//! to have ended. Its node starts it when its predecessors are no users any more. No time-out ends a use: only the
+//! task's node does, or a command. [`moves`] changes the owner.
+
+pub(crate) mod claim;
+pub(crate) mod moves;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use formats::Format;
+use model::Id;
+
+use self::claim::{Claim, claims};
+use crate::draft::Draft;
+use crate::object::{
+    Kind, Meta, MoveState, Node, NodeState, Service, Task, TaskState, Volume, VolumeFiles,
+    VolumeUser,
+};
+use crate::scheduler::{is_placed, is_wanted, meets};
+use crate::state::State;
+use crate::time::Time;
+
+/// The first format with [`Volume`]. Before it, a task only stays on the node of its predecessor.
+pub const VOLUMES_SINCE: Format = Format::new(8);
+
+/// Records volumes and their users.
+#[derive(Debug, Default)]
+pub(crate) struct Volumes {
+    /// Whether all services have been checked for volumes without a record.
+    has_adopted: bool,
+    /// Time of the next attempt to move a volume off a drained node.
+    due: Option<Time>,
+}
+
+impl Volumes {
+    /// The decisions before tasks are replaced and placed.
+    pub(crate) fn decide(&mut self, draft: &mut Draft) {
+        if draft.format() < VOLUMES_SINCE {
+            return;
+        }
+        if !self.has_adopted || !draft.changed(Kind::Service).is_empty() {
+            adopt(draft);
+            self.has_adopted = true;
+        }
+        for volume in all(draft) {
+            release(draft, &volume);
+        }
+        self.due = moves::decide(draft);
+    }
+
+    pub(crate) const fn due(&self) -> Option<Time> {
+        self.due
+    }
+}
+
+fn all(state: &State) -> Vec<Arc<Volume>> {
+    state.all::<Volume>().cloned().collect()
+}
+
+/// Tasks with their claims, including ended ones, by the names of the volumes.
+pub(crate) fn claimants(state: &State) -> BTreeMap<String, Vec<(Arc<Task>, Claim)>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for service in state.all::<Service>().filter(|it| claim::has_any(it)) {
+        let tasks = state.tasks_of(service.id);
+        for task in tasks.filter(|it| it.desired != TaskState::Remove) {
+            for claim in claims(state, task) {
+                let same = all.entry(claim.name.clone()).or_default();
+                same.push((task.clone(), claim));
+            }
+        }
+    }
+    all
+}
+
+/// The newest of these tasks that is on a node of the cluster, or has run there. One that runs counts as newer.
+fn last<'a>(state: &State, tasks: impl Iterator<Item = &'a Arc<Task>>) -> Option<&'a Arc<Task>> {
+    let has_node = |task: &Task| task.node.is_some_and(|it| state.get::<Node>(it).is_some());
+    let has_run = |task: &Task| task.status.running.is_some();
+    let tasks = tasks.filter(|it| has_node(it) && (has_run(it) || is_placed(it)));
+    tasks.max_by_key(|it| (has_run(it), is_placed(it) && is_wanted(it), it.age()))
+}
+
+/// The last task of each slot that writes a volume.
+fn last_writers<'a>(state: &State, tasks: &'a [(Arc<Task>, Claim)]) -> Vec<&'a Arc<Task>> {
+    let slots = tasks.chunk_by(|(a, _), (b, _)| (a.service, a.slot) == (b.service, b.slot));
+    let writers = |slot: &'a [(Arc<Task>, Claim)]| {
+        let writers = slot.iter().filter(|(_, claim)| claim.writes);
+        last(state, writers.map(|(task, _)| task))
+    };
+    slots.filter_map(writers).collect()
+}
+
+/// Records the volumes of tasks that were placed without a claim: before the upgrade, or as one of several replicas.
+/// Services that write copies on different nodes get no record, and each stays where it is.
+fn adopt(draft: &mut Draft) {
+    let claimants = claimants(draft);
+    for volume in all(draft) {
+        let tasks = claimants.get(&volume.name).map_or(&[][..], Vec::as_slice);
+        // A task that has become one of several replicas needs no fence.
+        let is_free = |id: &Id| {
+            let task = draft.get::<Task>(*id).filter(|it| is_wanted(it));
+            task.is_some_and(|it| claims(draft, it).is_empty())
+        };
+        let mut users = volume.users.clone();
+        users.retain(|id, _| !is_free(id));
+        if volume.owner.is_none() && users.is_empty() && tasks.is_empty() {
+            draft.remove::<Volume>(volume.id);
+        } else if users != volume.users {
+            draft.change(volume.id, |it: &mut Volume| it.users = users);
+        }
+    }
+    for (name, tasks) in &claimants {
+        let writers = last_writers(draft, tasks);
+        let nodes: BTreeSet<_> = writers.iter().filter_map(|it| it.node).collect();
+        let runs = writers.iter().any(|it| is_placed(it) && is_wanted(it));
+        let is_device = tasks.iter().any(|(_, claim)| claim.is_device);
+        let only = nodes.first().copied().filter(|_| nodes.len() == 1);
+        match draft.named::<Volume>(name).cloned() {
+            None if is_device && !nodes.is_empty() => {
+                create(draft, name, None, VolumeFiles::Adopted)
+            }
+            None if only.is_some() => create(draft, name, only, VolumeFiles::Adopted),
+            Some(it) if runs && only.is_some() && it.users.is_empty() && it.moving.is_none() => {
+                if it.owner.is_some() && it.owner != only {
+                    set_owner(draft, it.id, only);
+                }
+            }
+            None | Some(_) => {}
+        }
+        for (task, claim) in tasks.iter().filter(|(task, _)| is_placed(task)) {
+            add_user(draft, task, claim);
+        }
+    }
+}
+
+pub(crate) fn create(draft: &mut Draft, name: &str, owner: Option<Id>, files: VolumeFiles) {
+    let volume = Volume {
+        id: draft.new_id(),
+        meta: Meta::default(),
+        name: name.to_owned(),
+        owner,
+        copy: draft.new_id(),
+        files,
+        users: BTreeMap::new(),
+        moving: None,
+        failure: None,
+    };
+    draft.put(volume);
+}
+
+/// Makes the files that `owner` has the valid copy, whatever they are.
+pub(crate) fn set_owner(draft: &mut Draft, volume: Id, owner: Option<Id>) {
+    let copy = draft.new_id();
+    draft.change(volume, |it: &mut Volume| {
+        (it.owner, it.copy, it.files) = (owner, copy, VolumeFiles::Adopted);
+        it.failure = None;
+    });
+}
+
+fn add_user(draft: &mut Draft, task: &Task, claim: &Claim) {
+    let Some((volume, node)) = draft.named::<Volume>(&claim.name).zip(task.node) else {
+        return;
+    };
+    if volume.owner.is_none_or(|it| it == node) && !volume.users.contains_key(&task.id) {
+        let user = VolumeUser {
+            node,
+            writes: claim.writes,
+            may_start: task.status.state >= TaskState::Starting,
+        };
+        let id = volume.id;
+        draft.change(id, |it: &mut Volume| {
+            it.users.insert(task.id, user);
+        });
+    }
+}
+
+/// Removes the users that have ended. A volume whose only task was rejected has no files, and is forgotten.
+fn release(draft: &mut Draft, volume: &Volume) {
+    let task = |id: &Id| draft.get::<Task>(*id);
+    let has_ended = |id: &Id| task(id).is_none_or(|it| !is_placed(it));
+    if !volume.users.keys().any(has_ended) {
+        return;
+    }
+    let is_rejected = |id| task(id).is_some_and(|it| it.status.state == TaskState::Rejected);
+    let is_new = volume.files == VolumeFiles::New && volume.moving.is_none();
+    if is_new && volume.users.keys().all(is_rejected) {
+        return draft.remove::<Volume>(volume.id);
+    }
+    let mut users = volume.users.clone();
+    users.retain(|id, _| !has_ended(id));
+    draft.change(volume.id, |it: &mut Volume| it.users = users);
+}
+
+/// Lets the users start whose predecessors have ended. It is the last decision.
+pub(crate) fn grant(draft: &mut Draft) {
+    for volume in all(draft) {
+        for (id, user) in volume.users.iter().filter(|(_, it)| !it.may_start) {
+            let Some((now, task)) = draft.get::<Volume>(volume.id).zip(draft.get::<Task>(*id))
+            else {
+                continue;
+            };
+            if !user.writes || predecessors(draft, now, task).next().is_none() {
+                let user = VolumeUser {
+                    may_start: true,
+                    ..*user
+                };
+                draft.change(volume.id, |it: &mut Volume| {
+                    it.users.insert(*id, user);
+                });
+            }
+        }
+    }
+}
+
+/// Users that may still write: those of the task's service, and of removed ones.
+fn predecessors<'a>(
+    state: &'a State,
+    volume: &'a Volume,
+    task: &'a Task,
+) -> impl Iterator<Item = &'a VolumeUser> {
+    let precedes = move |other: &Arc<Task>| {
+        other.id != task.id
+            && (other.service == task.service || state.get::<Service>(other.service).is_none())
+    };
+    let users = volume.users.iter();
+    let users = users.filter(|(_, it)| it.writes && it.may_start);
+    users.filter_map(move |(id, it)| state.get(*id).is_some_and(precedes).then_some(it))
+}
+
+/// The node that has the data of a task.
+#[derive(Debug)]
+pub(crate) struct Home {
+    pub(crate) node: Id,
+    /// Whether the node is the recorded owner. It then takes the task even if it is drained or paused.
+    pub(crate) is_owner: bool,
+    /// For a task that waits.
+    pub(crate) text: String,
+}
+
+/// The node on which a task with these claims has to run, if any; the error is the reason to wait.
+pub(crate) fn home(state: &State, task: &Task, claims: &[Claim]) -> Result<Option<Home>, String> {
+    let mut homes = Vec::new();
+    for claim in claims {
+        homes.extend(home_of(state, task, claim)?);
+    }
+    if homes.iter().any(|it| it.node != homes[0].node) {
+        let texts: Vec<_> = homes.into_iter().map(|it| it.text).collect();
+        return Err(format!("{}: see `netctl volume move`", texts.join("; ")));
+    }
+    Ok(homes.into_iter().min_by_key(|it| it.is_owner))
+}
+
+fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, String> {
+    let name = &claim.name;
+    let home = |node, is_owner| Home {
+        node,
+        is_owner,
+        text: format!("volume data is on {} ({name})", state.node_name(node)),
+    };
+    let Some(volume) = state.named::<Volume>(name) else {
+        let slot = state.tasks_in(task.service, task.slot);
+        let same = slot.filter(|it| claims(state, it).contains(claim));
+        let last = last(state, same).filter(|_| claim.writes && !claim.is_device);
+        return Ok(last.and_then(|it| it.node).map(|it| home(it, false)));
+    };
+    let Some(owner) = volume.owner else {
+        let mut nodes = predecessors(state, volume, task).map(|it| it.node);
+        return match nodes.find(|it| claim.writes && state.is_down(*it)) {
+            Some(node) => Err(format!(
+                "volume {name} may still be written on {}: if that node is off, run `netctl volume recover {name}`",
+                state.node_name(node)
+            )),
+            None => Ok(None),
+        };
+    };
+    match &volume.moving {
+        _ if state.get::<Node>(owner).is_none() => Err(format!(
+            "volume data is on a removed node ({name}): see `netctl volume recover --help`"
+        )),
+        Some(it) if it.state >= MoveState::Stopping => Err(format!(
+            "volume data is moving to {} ({name})",
+            state.node_name(it.to)
+        )),
+        None | Some(_) => Ok(Some(home(owner, true))),
+    }
+}
+
+/// The node of a task that already reads a new volume of this one: they have to see the same files.
+pub(crate) fn reader(state: &State, task: &Task, claims: &[Claim]) -> Option<Id> {
+    let claimants = claimants(state);
+    let new = claims.iter().filter(|it| it.writes && !it.is_device);
+    let others = new.filter_map(|it| claimants.get(&it.name)).flatten();
+    let readers = others.filter(|(it, claim)| !claim.writes && is_placed(it) && is_wanted(it));
+    let mut nodes = readers.filter_map(|(it, _)| state.get::<Node>(it.node?));
+    let fitting = nodes.find(|it| meets(it, &task.spec.placement.constraints));
+    fitting.map(|it| it.id)
+}
+
+/// Makes a task that has just been assigned a user of its volumes, and its node the owner of new ones.
+pub(crate) fn take(draft: &mut Draft, task: Id, claims: &[Claim]) {
+    let task = draft.get::<Task>(task).cloned();
+    let Some(task) = task.filter(|_| draft.format() >= VOLUMES_SINCE) else {
+        return;
+    };
+    for claim in claims {
+        if claim.writes && draft.named::<Volume>(&claim.name).is_none() {
+            let claimants = claimants(draft).remove(&claim.name).unwrap_or_default();
+            let writers = last_writers(draft, &claimants);
+            if claim.is_device || writers.iter().all(|it| it.node == task.node) {
+                let owner = task.node.filter(|_| !claim.is_device);
+                create(draft, &claim.name, owner, VolumeFiles::New);
+            }
+            for (other, claim) in claimants.iter().filter(|(it, _)| is_placed(it)) {
+                add_user(draft, other, claim);
+            }
+        }
+        add_user(draft, &task, claim);
+    }
+}
+
+impl State {
+    /// The volumes of which a task is a user.
+    pub(crate) fn volumes_of(&self, task: Id) -> impl Iterator<Item = &Arc<Volume>> {
+        let all = self.all::<Volume>();
+        all.filter(move |it| it.users.contains_key(&task))
+    }
+
+    /// The host name of a node, for messages.
+    #[must_use]
+    pub fn node_name(&self, node: Id) -> String {
+        let known = self.get::<Node>(node);
+        known.map_or_else(|| node.to_string(), |it| it.description.hostname.clone())
+    }
+
+    /// Whether a node is down or removed.
+    pub(crate) fn is_down(&self, node: Id) -> bool {
+        let node = self.get::<Node>(node);
+        node.is_none_or(|it| it.status.state == NodeState::Down)
+    }
+}
