@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use control::command::{attach_container, register_manager, rotate_keys};
+use control::command::{attach_container, register_manager, report_volume, rotate_keys};
 use control::{
     Assignment, ENCRYPTION_SINCE, Encryption, GossipKey, Node, NodeState, Origin, State,
 };
@@ -173,6 +173,15 @@ impl NodeSession<'_> {
                     }
                     // The node asks the next leader.
                     Err(NotDone::Unavailable(_)) => {}
+                }
+            }
+            FromNode::Volume(report) => {
+                let reporting = self.manager.command(|draft| {
+                    report_volume(draft, self.node, &report);
+                    Ok(())
+                });
+                if let Err(error) = reporting.await {
+                    debug!(node = %self.node, %error, "a report about a volume has to be repeated");
                 }
             }
             FromNode::Leave => self.manager.report(NodeReport::Leave(self.node)).await,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::ca::KeyId;
-use control::{Assignment, Encryption, TaskStatus};
+use control::{Assignment, Encryption, TaskStatus, VOLUMES_SINCE, VolumeReport};
 use model::Id;
 use raft::NodeReport;
 use rpc::{ATTACH_SINCE, Denied, Error, FromManager, FromNode, Session, Tls};
@@ -36,6 +36,8 @@ pub(super) struct LeaderSession {
     pub(super) manager: watch::Receiver<Option<raft::Member>>,
     /// Statuses of the node's tasks.
     pub(super) reports: mpsc::Receiver<NodeReport>,
+    /// Reports about its volumes, which are repeated if they get lost.
+    pub(super) volumes: mpsc::Receiver<VolumeReport>,
     /// Becomes `true` when the node leaves the cluster.
     pub(super) leaving: watch::Receiver<bool>,
     pub(super) updates: LeaderUpdates,
@@ -278,6 +280,9 @@ impl LeaderSession {
                     }
                 }
                 Some(report) = self.reports.recv() => progress.collect(report),
+                Some(report) = self.volumes.recv(), if sender.format() >= VOLUMES_SINCE => {
+                    sender.send(&FromNode::Volume(report)).await?;
+                }
                 Ok(()) = self.manager.changed() => {}
                 Ok(()) = observed.changed() => {
                     observed.borrow_and_update();

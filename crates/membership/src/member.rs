@@ -32,6 +32,7 @@ use agent::{AgentInput, EncryptionInput};
 pub(super) use ending::Ending;
 pub(super) use gossip::gossip;
 use manager::ManagerSlot;
+use node::volumes::Keeper;
 use node::worker::{Host, TASKS, Worker, shim};
 use renewal::Renewal;
 
@@ -69,6 +70,7 @@ impl Member {
             live: Some(context.live.clone()),
             agent: Some(context.agent.clone()),
             images: context.images.clone(),
+            volumes: context.containers.volume_store(),
             assigned: context.containers.assigned(),
             attachments: context.containers.attachments(),
             events: context.containers.events(),
@@ -77,6 +79,11 @@ impl Member {
         let (statuses, reports) = mpsc::channel(QUEUE);
         let topology = Worker::start(host, updates.assignment.subscribe(), statuses);
         let topology = topology.context("find the tasks of this node")?;
+        let volumes = Keeper::start(
+            context.containers.clone(),
+            (node.tls.clone(), context.managed.port),
+            updates.assignment.subscribe(),
+        );
         let manager = ManagerSlot::new(manager);
         let received = updates.subscribe();
         let cluster = node.tls.identity().cluster.to_string();
@@ -91,6 +98,7 @@ impl Member {
             context: context.clone(),
             manager: manager.member(),
             reports,
+            volumes,
             leaving,
             updates: updates.clone(),
             executor: executor.clone(),

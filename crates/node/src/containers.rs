@@ -12,6 +12,7 @@
 //! The data plane gets its addresses and ports as a
 //! [`LocalPart`](model::LocalPart) (`network`).
 
+mod archive;
 mod change;
 mod connection;
 mod container;
@@ -50,6 +51,7 @@ use crate::host::{CONTAINERS, TASKS, lock, random, shim};
 use crate::images::Images;
 pub use crate::lifecycle::Stop;
 use crate::worker::{Assigned, Attachments};
+pub use archive::{Export, Import};
 pub use container::{Container, OpenFiles};
 pub use error::{ContainerError, StartError};
 use network::Network;
@@ -196,6 +198,7 @@ impl Containers {
             error!("containers are started twice");
             return;
         }
+        self.end_archives();
         let all: Vec<_> = lock(&self.0.all).values().cloned().collect();
         let has_process = |it: &&Arc<Container>| lock(&it.running).is_some();
         let mut used: BTreeSet<Id> = all.iter().filter(has_process).map(|it| it.id).collect();

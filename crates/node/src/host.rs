@@ -1,11 +1,14 @@
 //! The machine that this netd is on: its clock, its random numbers, and the places of netd's files.
 
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use control::Time;
 use rustix::rand::{GetRandomFlags, getrandom};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::ChildStderr;
 
 /// Where tasks have their directories, in the state directory.
 pub const TASKS: &str = runtime::TASKS;
@@ -52,4 +55,15 @@ pub fn shim() -> PathBuf {
 /// Locks a mutex, also after a panic of another holder.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Reads the error output of a program to its end; returns the last lines as one.
+pub(crate) async fn read_tail(errors: ChildStderr) -> String {
+    const LINES: usize = 4;
+    let (mut lines, mut tail) = (BufReader::new(errors).split(b'\n'), VecDeque::new());
+    while let Ok(Some(line)) = lines.next_segment().await {
+        tail.push_back(String::from_utf8_lossy(&line).trim().to_owned());
+        tail.drain(..tail.len().saturating_sub(LINES));
+    }
+    Vec::from(tail).join("; ")
 }

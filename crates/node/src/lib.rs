@@ -15,6 +15,7 @@ pub mod images;
 mod lifecycle;
 pub mod other_nodes;
 pub mod spec;
+pub mod volumes;
 pub mod worker;
 
 pub use cleanup::clean;

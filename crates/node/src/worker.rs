@@ -22,7 +22,7 @@ use control::{Assignment, Slot, Task, TaskState, TaskStatus};
 use dataplane::Namespace;
 use model::{Id, NAMESPACES, raw};
 use raft::NodeReport;
-use runtime::Executor;
+use runtime::{Executor, Volumes};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
@@ -35,6 +35,7 @@ use crate::images::Images;
 use crate::lifecycle::{Lifecycle, Owner, Request, Stop, Workload, driver};
 pub use assigned::Assigned;
 pub use attachments::Attachments;
+pub(crate) use files::open_owned;
 pub use files::{host_files, hostname_file, hosts_file, resolver, volumes};
 pub use part::{full_name, part};
 use steps::TaskSteps;
@@ -59,6 +60,8 @@ pub struct Host {
     pub agent: Option<watch::Receiver<Arc<State>>>,
     /// The images of containers.
     pub images: Images,
+    /// The volumes of containers.
+    pub volumes: Volumes,
     /// Where it is noted what managers want here.
     pub assigned: Assigned,
     /// Places of this node's own containers.
@@ -161,7 +164,7 @@ impl Worker {
                 Some(known) => drop(known.addresses.send_replace(part::addresses(&next, task))),
                 // A report of its end would have the leader replace it at once, perhaps here again.
                 None if self.is_shutting_down() && !self.found.contains(&task.id) => {}
-                None => self.begin(task, request(Some(task), problems.get(&task.id))),
+                None => self.begin(task, request(&next, Some(task), problems.get(&task.id))),
             }
         }
         self.tasks
@@ -198,7 +201,11 @@ impl Worker {
         let (problems, is_shutting_down) = (self.problems(), self.is_shutting_down());
         for (id, known) in &self.tasks {
             let task = self.assignment.get::<Task>(*id).map(AsRef::as_ref);
-            let next = request(task.filter(|_| !is_shutting_down), problems.get(id));
+            let next = request(
+                &self.assignment,
+                task.filter(|_| !is_shutting_down),
+                problems.get(id),
+            );
             known
                 .request
                 .send_if_modified(|now| std::mem::replace(now, next) != *now);
@@ -350,10 +357,11 @@ impl Worker {
 }
 
 /// The desired state of a task; of one that has left the assignment with `None`.
-fn request(task: Option<&Task>, problem: Option<&String>) -> Request {
+fn request(assignment: &Assignment, task: Option<&Task>, problem: Option<&String>) -> Request {
+    let is_granted = task.is_none_or(|it| assignment.may_start(it.id));
     let desired = task.map_or(TaskState::Remove, |it| it.desired);
     Request {
-        may_start: desired >= TaskState::Running,
+        may_start: desired >= TaskState::Running && is_granted,
         stop: (desired >= TaskState::Shutdown).then(Stop::default),
         problem: problem.cloned(),
     }

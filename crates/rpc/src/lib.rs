@@ -12,6 +12,8 @@
 //! open_tunnel(), accept_tunnel() ─────► tunnels ─────┘
 //! ```
 //!
+//! Only the files of a volume go directly from node to node: [`pull_volume`], [`VolumeClient`].
+//!
 //! This crate checks the permissions of clients; [`Services`] answers them.
 #![forbid(unsafe_code)]
 
@@ -34,6 +36,7 @@ mod task_logs;
 mod tls;
 mod tunnel;
 mod validity;
+mod volumes;
 
 #[cfg(test)]
 mod testing;
@@ -60,3 +63,4 @@ pub use task_logs::{
 };
 pub use tls::Tls;
 pub use tunnel::{TUNNELS_SINCE, Tunnel, TunnelPart, accept_tunnel, open_tunnel};
+pub use volumes::{Pass, VolumeClient, VolumeOffer, VolumeRequest, pull_volume};

@@ -11,6 +11,7 @@ use crate::error::Denied;
 use crate::session::{FromManager, FromNode};
 use crate::task_logs::{LogEvent, LogPurpose};
 use crate::tunnel::{TunnelPart, TunnelPurpose};
+use crate::volumes::{VolumeAnswer, VolumeRequest};
 
 /// A message, with the name of its type in the schemas of the formats.
 pub trait Message: Serialize + DeserializeOwned {
@@ -48,6 +49,14 @@ impl Message for TunnelPurpose {
 
 impl Message for TunnelPart {
     const NAME: &str = "TunnelPart";
+}
+
+impl Message for VolumeRequest {
+    const NAME: &str = "VolumeRequest";
+}
+
+impl Message for VolumeAnswer {
+    const NAME: &str = "VolumeAnswer";
 }
 
 /// A manager's first message: whether it accepts the client.
@@ -104,6 +113,8 @@ mod tests {
         add::<BlobPart>(&mut tracer);
         add::<TunnelPurpose>(&mut tracer);
         add::<TunnelPart>(&mut tracer);
+        add::<VolumeRequest>(&mut tracer);
+        add::<VolumeAnswer>(&mut tracer);
         let changed = tracer.finish().beyond(Schema::of(Format::NEWEST).unwrap());
         assert!(changed.is_empty(), "{}{changed}", formats::HOW_TO_RECORD);
     }

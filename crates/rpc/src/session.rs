@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use control::ca::KeyId;
 use control::command::ContainerAttachment;
-use control::{Assignment, Description, Difference, Encryption, TaskStatus};
+use control::{Assignment, Description, Difference, Encryption, TaskStatus, VolumeReport};
 use formats::Format;
 use model::Id;
 use serde::{Deserialize, Serialize};
@@ -55,6 +55,8 @@ pub enum FromNode {
     RotateKeys,
     /// Request to attach a container of the node to networks. Its task is in the next assignment.
     Attach(ContainerAttachment),
+    /// Report about a volume of its assignment.
+    Volume(VolumeReport),
 }
 
 /// Messages of a manager.

@@ -107,7 +107,7 @@ impl HealthCheck {
         loop {
             sleep_until(self.next).await;
             let Health { test, timeout, .. } = &self.tests.health;
-            let start = SystemTime::now();
+            let (start, was_frozen) = (SystemTime::now(), self.running.is_frozen());
             let (exit, output) = match self.running.test(test, *timeout).await {
                 Ok((status, output)) => (status.code().unwrap_or(NO_CODE), output),
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => {
@@ -117,6 +117,11 @@ impl HealthCheck {
                 Err(error) => (NO_CODE, error.to_string().into_bytes()),
             };
             let age = age(self.started);
+            // A paused task cannot answer.
+            if exit != 0 && (was_frozen || self.running.is_frozen()) {
+                self.next = Instant::now() + self.tests.pause(age);
+                continue;
+            }
             let before = self.tests.condition;
             self.tests.record(exit == 0, age);
             self.log.tests.push(HealthTest {

@@ -28,7 +28,10 @@ pub use shim::{End, Exec, Exit, FileStat, Status, stream};
 pub use signal::{NoSignal, Signal};
 pub use size::size_bytes;
 pub use usage::{Process, Traffic, Usage};
-pub use volumes::{STANDALONE, TASKS, Volume, VolumeError, VolumeSettings, Volumes};
+pub use volumes::{
+    CopyState, Hold, Marker, STANDALONE, Staging, TASKS, Volume, VolumeError, VolumeSettings,
+    Volumes,
+};
 
 /// Why something could not be done to a task.
 #[derive(Debug, thiserror::Error)]

@@ -4,6 +4,10 @@
 //! |---|---|
 //! | `NAME/_data/` | the files, as in Docker |
 //! | `NAME/volume.json` | options and labels, if there are any |
+//! | `NAME/copy.json` | the [`Marker`] of a volume that has an owner |
+//! | `.incoming/`, `.import/` | volumes that are not complete yet |
+
+mod copies;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -18,6 +22,9 @@ use mounts::is_mounted;
 use nix::mount::umount;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+pub(crate) use copies::await_release;
+pub use copies::{CopyState, Hold, Marker, Staging};
 
 /// Directory of volumes, in the state directory.
 pub(crate) const VOLUMES: &str = "volumes";
@@ -194,6 +201,20 @@ pub enum VolumeError {
         /// Where that is.
         place: PathBuf,
     },
+    /// It is held for one of these.
+    #[error("volume {0} is being moved, exported or imported")]
+    Held(String),
+    /// Its files are those of a device, or of another file system that the operator has mounted.
+    #[error("volume {0} is a mount: netd does not copy or replace its files")]
+    Mount(String),
+    /// The node owns it, and does not have the valid copy.
+    #[error(
+        "the data of volume {0} is missing on this node: check that its disk is mounted, or see `netctl volume recover --help`"
+    )]
+    Missing(String),
+    /// An archive is refused; the volume is unchanged.
+    #[error("the archive is not imported: {0}")]
+    Archive(String),
     /// The host has refused something.
     #[error("{action}")]
     Host {
@@ -321,6 +342,7 @@ impl Volumes {
     ) -> Result<(), VolumeError> {
         let _guard = lock(&self.0.join(name).join(DATA));
         let volume = self.find(name)?;
+        copies::check_released(&volume.directory)?;
         let users = users()?;
         if !users.is_empty() {
             let name = name.to_owned();
@@ -335,7 +357,9 @@ impl Volumes {
             let name = name.to_owned();
             return Err(VolumeError::Mounted { name, place });
         }
-        mounts::remove_tree(&own).map_err(to("remove the volume"))
+        let marker = self.marker(name);
+        mounts::remove_tree(&own).map_err(to("remove the volume"))?;
+        marker.map_or(Ok(()), |it| self.mark(name, it.copy, CopyState::Removed))
     }
 
     /// The volumes whose devices netd has mounted.

@@ -193,6 +193,10 @@ impl Entry {
             if running.is_frozen() {
                 running.freeze(false)?;
             }
+            if stop.signal.is_none() && stop.grace.is_none() {
+                running.stop_as_started().await?;
+                return Ok(before);
+            }
             let signal = stop.signal.unwrap_or(Signal::TERM);
             running
                 .stop(signal, stop.grace.unwrap_or(TASK_GRACE))

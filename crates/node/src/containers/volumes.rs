@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::cluster::MountKind;
-use runtime::{Volume, VolumeError, VolumeSettings};
+use runtime::{Volume, VolumeError, VolumeSettings, Volumes};
 use tokio::task::spawn_blocking;
 
 use super::{Containers, lock};
@@ -17,6 +17,11 @@ impl Containers {
     /// Where it is noted what managers want.
     pub fn assigned(&self) -> Assigned {
         self.0.assigned.clone()
+    }
+
+    /// The files of the volumes.
+    pub fn volume_store(&self) -> Volumes {
+        self.0.volumes.clone()
     }
 
     /// All volumes, with their users.
@@ -103,7 +108,7 @@ impl Containers {
         Ok(users)
     }
 
-    async fn blocking<T: Send + 'static>(
+    pub(crate) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> Result<T, VolumeError> + Send + 'static,
     ) -> Result<T, VolumeError> {

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 
 use control::{
     Assignment, Attachment, BadTemplate, Config, Facts, Network, Node, Secret, Service, Task,
+    Volume, VolumeFiles,
 };
 use dataplane::RESOLVER_ADDRESS;
 use model::Id;
 use model::spec::{Container, DataFile, Process, Source};
-use runtime::{File, Keeping, NoSignal, Signal, TaskFiles};
+use runtime::{File, Keeping, NoSignal, Signal, TaskFiles, VolumeError, Volumes};
 
 /// Where secrets are whose file is not absolute.
 const SECRETS: &str = "/run/secrets";
@@ -183,6 +184,12 @@ fn facts<'a>(assignment: &'a Assignment, task: &'a Task) -> Result<Facts<'a>, Un
         service: service.ok_or_else(|| missing("service", &task.service))?,
         node: node.ok_or_else(|| missing("node", &"of the task"))?,
     })
+}
+
+/// Makes sure that this node has the valid copy of a volume that it owns. This blocks.
+pub(crate) fn open_owned(volumes: &Volumes, volume: &Volume) -> Result<(), VolumeError> {
+    let is_marked = volume.files == VolumeFiles::Marked;
+    volumes.open(&volume.name, (volume.id, volume.copy), is_marked)
 }
 
 /// Volumes of this node's tasks, also of those that do not run just now, with the tasks.

@@ -5,15 +5,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use control::{Slot, Task, TaskState, TaskStatus};
+use control::{Slot, Task, TaskState, TaskStatus, Volume};
 use model::{BackendState, Id, spec};
 use runtime::{Executor, Exit, Root, Running, TaskFiles};
 use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::Host;
-use super::files::Unfit;
+use super::files::{Unfit, open_owned};
 use crate::description;
 use crate::host::lock;
 use crate::lifecycle::driver::{Image, Steps, await_network};
@@ -107,6 +108,14 @@ impl Steps for TaskSteps {
         let files = lock(&self.files)
             .take()
             .context("a task starts only once")??;
+        let (volumes, assignment) = (self.host.volumes.clone(), self.host.assigned.get());
+        let id = self.id;
+        spawn_blocking(move || {
+            let owned = assignment.all::<Volume>().filter(|it| it.owner.is_some());
+            let mut used = owned.filter(|it| it.users.contains_key(&id));
+            used.try_for_each(|it| open_owned(&volumes, it))
+        })
+        .await??;
         Ok(self
             .host
             .executor

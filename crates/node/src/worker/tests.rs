@@ -81,6 +81,7 @@ impl Site {
             live: None,
             agent: None,
             images: Images::new(self.directory.path()),
+            volumes: Volumes::new(self.directory.path()),
             assigned: Assigned::default(),
             attachments: Attachments::default(),
             events: Events::default(),

@@ -189,6 +189,7 @@ fn create(
     };
     // The image's files do not belong at the top of a volume of which only a part is mounted.
     let is_empty = *is_empty || mount.subpath.is_some();
+    stored::await_release(place).map_err(|error| failed(io::Error::other(error)))?;
     // Tasks that start at the same time share it.
     let _guard = stored::lock(place);
     // It appears when it is complete.

@@ -1,0 +1,278 @@
+//! Volumes as tar archives, by tar(1): it keeps holes, extended attributes and ACLs.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use bytes::Bytes;
+use model::Id;
+use model::spec::is_volume_name;
+use runtime::{Hold, Running, Staging, VolumeError};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{Child, Command};
+use tokio::task::JoinHandle;
+use tracing::warn;
+
+use super::{Containers, Entry};
+use crate::host::{random, read_tail};
+use crate::lifecycle::Stop;
+
+/// Has a file for each container that an export has paused, beside the volumes. The next netd resumes them.
+const PAUSED: &str = "paused";
+/// Size of the parts of an export.
+const STEP: usize = 256 << 10;
+/// An archive ends with so many zeros.
+const TRAILER: usize = 1024;
+
+fn to<E>(action: &'static str) -> impl Fn(E) -> VolumeError
+where
+    E: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    move |error| VolumeError::Host {
+        action,
+        source: io::Error::other(error),
+    }
+}
+
+/// A running tar(1).
+#[derive(Debug)]
+struct Tar {
+    child: Child,
+    errors: JoinHandle<String>,
+}
+
+impl Tar {
+    fn start(directory: &Path, arguments: &[&str]) -> Result<Self, VolumeError> {
+        let mut child = Command::new("tar")
+            .args(["--file=-", "--numeric-owner", "--acls"])
+            .args(["--xattrs", "--xattrs-include=*"])
+            .args(arguments)
+            .current_dir(directory)
+            .env_remove("TAR_OPTIONS")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(to("start tar"))?;
+        let errors = child
+            .stderr
+            .take()
+            .ok_or("no pipe")
+            .map_err(to("start tar"))?;
+        let errors = tokio::spawn(read_tail(errors));
+        Ok(Self { child, errors })
+    }
+
+    /// Closes its input and waits; the error is its last output.
+    async fn end(&mut self) -> Result<(), String> {
+        let status = self.child.wait().await.map_err(|it| it.to_string())?;
+        let errors = (&mut self.errors).await.unwrap_or_default();
+        status.success().then_some(()).ok_or(errors)
+    }
+}
+
+/// A container that is paused until this is dropped.
+#[derive(Debug)]
+struct Paused {
+    container: Entry,
+    note: PathBuf,
+}
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        let is_frozen = self.container.process().is_ok_and(|it| it.is_frozen());
+        if is_frozen && let Err(error) = self.container.set_paused(false) {
+            warn!(container = self.container.id(), %error, "cannot resume a container after an export");
+        }
+        // A note that stays only has the container resumed once more.
+        let _ = fs::remove_file(&self.note);
+    }
+}
+
+/// An archive that is being read. The volume's containers are paused until this is dropped.
+#[derive(Debug)]
+pub struct Export {
+    tar: Tar,
+    _paused: Vec<Paused>,
+    _hold: Hold,
+}
+
+impl Export {
+    /// The next part; `None` at the end, after which this must not be called.
+    pub async fn read(&mut self) -> Result<Option<Bytes>, VolumeError> {
+        let failed = "read the volume";
+        let mut part = Vec::with_capacity(STEP);
+        if let Some(output) = &mut self.tar.child.stdout {
+            let read = output.take(STEP as u64).read_to_end(&mut part).await;
+            read.map_err(to(failed))?;
+        }
+        if part.is_empty() {
+            return self.tar.end().await.map(|()| None).map_err(to(failed));
+        }
+        Ok(Some(part.into()))
+    }
+}
+
+/// An archive that is being extracted beside its volume.
+#[derive(Debug)]
+pub struct Import {
+    containers: Containers,
+    name: String,
+    staging: Staging,
+    tar: Tar,
+    /// Number of zeros at the end so far.
+    zeros: usize,
+    is_read: bool,
+}
+
+impl Import {
+    /// Takes the next part. A failure of tar shows at the end.
+    pub async fn write(&mut self, part: &[u8]) {
+        let zeros = part.iter().rev().take_while(|it| **it == 0).count();
+        let before = if zeros == part.len() { self.zeros } else { 0 };
+        self.zeros = before.saturating_add(zeros);
+        if let Some(input) = self.tar.child.stdin.as_mut().filter(|_| self.is_read) {
+            self.is_read = input.write_all(part).await.is_ok();
+        }
+    }
+
+    /// Stops the containers of the volume, and gives it the archive's files. Standalone containers are started again.
+    pub async fn finish(mut self) -> Result<(), VolumeError> {
+        self.tar.end().await.map_err(VolumeError::Archive)?;
+        // tar takes an archive that is cut off between two files.
+        if self.zeros < TRAILER {
+            return Err(VolumeError::Archive("it is truncated".to_owned()));
+        }
+        let (containers, name) = (&self.containers, &self.name);
+        let (staging, own) = (self.staging.clone(), name.clone());
+        let hold = containers.blocking(move |it| {
+            staging.sync()?;
+            it.0.volumes.hold(&own)
+        });
+        let hold = hold.await?;
+        let mut stopped = containers.stop_users(name).await?;
+        let (staging, own) = (self.staging.clone(), name.clone());
+        let replacing = containers.blocking(move |it| it.0.volumes.replace(&own, &staging));
+        let replaced = replacing.await;
+        // One may have been starting.
+        stopped.extend(containers.stop_users(name).await?);
+        drop(hold);
+        for id in stopped {
+            if let Ok(container) = containers.own(&id) {
+                let started = containers.restart(&container, Stop::default()).await;
+                started.map_err(to("start a container again"))?;
+            }
+        }
+        replaced
+    }
+}
+
+impl Drop for Import {
+    fn drop(&mut self) {
+        // It has ended unless the client has gone.
+        let _ = self.tar.child.start_kill();
+        let staging = self.staging.clone();
+        std::thread::spawn(move || staging.discard());
+    }
+}
+
+impl Containers {
+    /// Pauses the containers of a volume, and begins to read it.
+    pub async fn export_volume(&self, name: String) -> Result<Export, VolumeError> {
+        let own = name.clone();
+        let (volume, hold) = self
+            .blocking(move |it| Ok((it.0.volumes.find(&own)?, it.0.volumes.hold(&own)?)))
+            .await?;
+        if !volume.settings.options.is_empty() {
+            return Err(VolumeError::Mount(name));
+        }
+        let users = self.running_users(&name).await?;
+        let notes = self.0.directory.with_file_name(PAUSED);
+        let pause = move |(container, _): (Entry, Running)| {
+            let note = notes.join(container.id());
+            let noted = fs::create_dir_all(&notes).and_then(|()| fs::write(&note, ""));
+            noted.map_err(to("pause a container"))?;
+            let paused = Paused { container, note };
+            let frozen = paused.container.set_paused(true);
+            frozen.map(|_| paused).map_err(to("pause a container"))
+        };
+        let users = users.into_iter().filter(|(_, it)| !it.is_frozen());
+        let paused = self.blocking(move |_| users.map(pause).collect()).await?;
+        let arguments = ["--create", "--format=posix", "--sparse", "."];
+        Ok(Export {
+            tar: Tar::start(&volume.directory, &arguments)?,
+            _paused: paused,
+            _hold: hold,
+        })
+    }
+
+    /// Begins to extract an archive for a volume, which need not exist.
+    pub async fn import_volume(&self, name: String) -> Result<Import, VolumeError> {
+        if !is_volume_name(&name) {
+            return Err(VolumeError::Name(name));
+        }
+        let own = name.clone();
+        let staging = self.blocking(move |it| {
+            let volumes = &it.0.volumes;
+            volumes.check_replaceable(&own)?;
+            let settings = volumes.find(&own).map(|it| it.settings);
+            let staging = volumes.import(Some(Id::new(random())));
+            staging.create(&settings.unwrap_or_default())?;
+            Ok(staging)
+        });
+        let staging = staging.await?;
+        Ok(Import {
+            containers: self.clone(),
+            name,
+            // Into an empty directory tar follows no symbolic link of the archive, and it refuses `..`.
+            tar: Tar::start(&staging.data(), &["--extract", "--same-permissions"])?,
+            staging,
+            zeros: 0,
+            is_read: true,
+        })
+    }
+
+    /// Undoes the exports and imports that an earlier netd has not finished.
+    pub(super) fn end_archives(&self) {
+        self.0.volumes.import(None).discard();
+        let notes = fs::read_dir(self.0.directory.with_file_name(PAUSED));
+        for note in notes.into_iter().flatten().flatten() {
+            let id = note.file_name().to_string_lossy().into_owned();
+            if let Ok(Err(error)) = self
+                .lookup(&id)
+                .and_then(|it| it.process())
+                .map(|it| it.freeze(false))
+            {
+                warn!(container = id, %error, "cannot resume a container after an export");
+            }
+            let _ = fs::remove_file(note.path());
+        }
+    }
+
+    async fn running_users(&self, name: &str) -> Result<Vec<(Entry, Running)>, VolumeError> {
+        let users = match self.volume(name.to_owned()).await {
+            Err(VolumeError::NotFound(_)) => Vec::new(),
+            found => found?.1,
+        };
+        let running = |id: &String| {
+            let container = self.lookup(id).ok()?;
+            let process = container.process().ok()?;
+            let status = process.status().ok()?;
+            (status.pid.is_some() && status.end.is_none()).then_some((container, process))
+        };
+        Ok(users.iter().filter_map(running).collect())
+    }
+
+    /// Stops the containers of a volume, each by its own signal and grace period; returns their identifiers.
+    async fn stop_users(&self, name: &str) -> Result<Vec<String>, VolumeError> {
+        let mut stopped = Vec::new();
+        for (container, _) in self.running_users(name).await? {
+            let stopping = container.stop(Stop::default()).await;
+            stopping.map_err(to("stop a container"))?;
+            stopped.push(container.id());
+        }
+        Ok(stopped)
+    }
+}

@@ -1,0 +1,276 @@
+//! This node's part in the ownership of volumes: it marks those that it owns, sends and fetches those that move, and
+//! reports to managers.
+//!
+//! Each round compares the assignment with the disk, and reports are repeated until the assignment shows their effect.
+//! So netd may end at any moment.
+
+mod rsync;
+mod source;
+mod target;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::{Assignment, Move, Node, Volume, VolumeEvent, VolumeFiles, VolumeReport};
+use model::{Id, Port};
+use rpc::Tls;
+use runtime::{CopyState, VolumeError, Volumes};
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{MissedTickBehavior, interval, sleep};
+use tracing::warn;
+
+use crate::containers::Containers;
+use crate::worker::open_owned;
+
+/// Interval of rounds and of repeated reports.
+const REPEAT: Duration = Duration::from_secs(1);
+/// Reports that may wait for the leader.
+const QUEUE: usize = 64;
+
+/// The parts of a [`Keeper`] that its transfers share.
+#[derive(Clone, Debug)]
+struct Context {
+    node: Id,
+    containers: Containers,
+    tls: Tls,
+    /// TCP port on which an owner listens during a move.
+    port: u16,
+    assignments: watch::Receiver<Arc<Assignment>>,
+    reports: mpsc::Sender<VolumeReport>,
+}
+
+impl Context {
+    fn report(&self, (volume, copy): (Id, Id), event: VolumeEvent) {
+        let report = VolumeReport {
+            volume,
+            copy,
+            event,
+        };
+        // It is repeated.
+        let _ = self.reports.try_send(report);
+    }
+
+    /// Returns a volume when its move, or the lack of one, meets a condition.
+    async fn until(
+        &self,
+        volume: Id,
+        holds: impl Fn(Option<&Move>) -> bool,
+    ) -> Option<Arc<Volume>> {
+        let find = |all: &Assignment| all.get::<Volume>(volume).cloned();
+        let mut assignments = self.assignments.clone();
+        let found =
+            assignments.wait_for(|all| holds(find(all).as_ref().and_then(|it| it.moving.as_ref())));
+        find(&*found.await.ok()?)
+    }
+
+    /// Does work on the disk, off the runtime's threads.
+    async fn disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Volumes) -> Result<T, VolumeError> + Send + 'static,
+    ) -> Result<T, VolumeError> {
+        let work = move |it: &Containers| work(&it.volume_store());
+        self.containers.blocking(work).await
+    }
+
+    /// Refuses a volume that containers have which managers will not stop.
+    async fn check_unused(&self, volume: &Volume) -> anyhow::Result<()> {
+        let mut others = Vec::new();
+        // The worker may not have taken the assignment yet.
+        for _ in 0..20 {
+            let known = self.assignments.borrow().get::<Volume>(volume.id).cloned();
+            let is_user = |id: &String| {
+                let user = known.as_ref().zip(id.parse().ok());
+                user.is_some_and(|(it, id)| it.users.contains_key(&id))
+            };
+            others = match self.containers.volume(volume.name.clone()).await {
+                Err(VolumeError::NotFound(_)) => Vec::new(),
+                found => found?.1,
+            };
+            others.retain(|it| !is_user(it));
+            if others.is_empty() {
+                return Ok(());
+            }
+            sleep(REPEAT / 10).await;
+        }
+        let (name, others) = (&volume.name, others.join(", "));
+        anyhow::bail!("other containers have a volume {name} there: {others}")
+    }
+}
+
+/// Keeps the node's volumes as its assignment says.
+#[derive(Debug)]
+pub struct Keeper {
+    context: Context,
+    /// Open while a volume of this node moves.
+    listener: Option<TcpListener>,
+    /// By the identifiers of volume and move.
+    pulls: BTreeMap<(Id, Id), AbortHandle>,
+    transfers: JoinSet<()>,
+    /// The volumes of the last round; `None` before the first.
+    known: Option<Vec<Arc<Volume>>>,
+    /// The last failure, which is logged once.
+    problem: String,
+}
+
+impl Keeper {
+    /// Follows assignments until their channel closes; returns the reports. Moves use the port after that of gossip.
+    pub fn start(
+        containers: Containers,
+        (tls, gossip_port): (Tls, Port),
+        assignments: watch::Receiver<Arc<Assignment>>,
+    ) -> mpsc::Receiver<VolumeReport> {
+        let (reports, receiver) = mpsc::channel(QUEUE);
+        let keeper = Self {
+            context: Context {
+                node: tls.identity().node,
+                containers,
+                tls,
+                port: gossip_port.get().checked_add(1).unwrap_or(u16::MAX - 1),
+                assignments,
+                reports,
+            },
+            listener: None,
+            pulls: BTreeMap::new(),
+            transfers: JoinSet::new(),
+            known: None,
+            problem: String::new(),
+        };
+        tokio::spawn(keeper.run());
+        receiver
+    }
+
+    async fn run(mut self) {
+        let mut assignments = self.context.assignments.clone();
+        let mut repeat = interval(REPEAT);
+        repeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let accepted = async { self.listener.as_ref()?.accept().await.ok() };
+            let is_due = tokio::select! {
+                changed = assignments.changed() => match changed {
+                    Ok(()) => false,
+                    Err(_) => return,
+                },
+                _ = repeat.tick() => true,
+                Some((tcp, _)) = accepted => {
+                    self.transfers.spawn(source::serve(self.context.clone(), tcp));
+                    continue;
+                }
+                Some(_) = self.transfers.join_next() => continue,
+            };
+            let assignment = assignments.borrow_and_update().clone();
+            let volumes: Vec<_> = assignment.all::<Volume>().cloned().collect();
+            let is_new = self.known.as_ref() != Some(&volumes);
+            if is_new || is_due && !volumes.is_empty() {
+                self.follow_moves(&volumes).await;
+                // Without managers nothing is known about the copies.
+                if assignment.all::<Node>().next().is_some() {
+                    self.settle(volumes, is_new).await;
+                }
+            }
+        }
+    }
+
+    /// Starts and ends the transfers.
+    async fn follow_moves(&mut self, volumes: &[Arc<Volume>]) {
+        let context = &self.context;
+        let moves = volumes
+            .iter()
+            .filter_map(|it| Some((it, it.moving.as_ref()?)));
+        let (incoming, outgoing): (Vec<_>, Vec<_>) =
+            moves.partition(|(_, it)| it.to == context.node);
+        let is_wanted = |ids: &(Id, Id)| {
+            incoming
+                .iter()
+                .any(|(volume, it)| (volume.id, it.id) == *ids)
+        };
+        for (_, pull) in self.pulls.extract_if(.., |ids, _| !is_wanted(ids)) {
+            pull.abort();
+        }
+        for (volume, moving) in incoming {
+            self.pulls.entry((volume.id, moving.id)).or_insert_with(|| {
+                let pull = target::pull(context.clone(), volume.clone(), moving.clone());
+                self.transfers.spawn(pull)
+            });
+        }
+        let Some((volume, moving)) = outgoing.first() else {
+            self.listener = None;
+            return;
+        };
+        if self.listener.is_none() {
+            let any: IpAddr = match moving.source {
+                IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+            };
+            match TcpListener::bind((any, context.port)).await {
+                Ok(listener) => self.listener = Some(listener),
+                Err(error) => {
+                    let reason =
+                        format!("listen at TCP port {} of the owner: {error}", context.port);
+                    context.report((volume.id, moving.id), VolumeEvent::Failed(reason));
+                }
+            }
+        }
+    }
+
+    /// Brings markers and copies in line with the volumes.
+    async fn settle(&mut self, volumes: Vec<Arc<Volume>>, is_new: bool) {
+        let (context, all) = (self.context.clone(), volumes.clone());
+        let settled = self.context.disk(move |store| {
+            let mut results: Vec<_> = all.iter().map(|it| mark(&context, store, it)).collect();
+            let next = |it: &Arc<Volume>| it.moving.as_ref().map(|moving| (it.id, moving.id));
+            let wanted = all.iter().flat_map(|it| [Some((it.id, it.copy)), next(it)]);
+            store.keep_incoming(&wanted.flatten().collect::<Vec<_>>());
+            let is_owned = |name: &str| {
+                all.iter()
+                    .any(|it| it.name == name && it.owner == Some(context.node))
+            };
+            for (name, marker) in if is_new { store.markers() } else { Vec::new() } {
+                // A valid copy may be that of another cluster, or of one that is restored from a backup.
+                if marker.state != CopyState::Valid && !is_owned(&name) {
+                    results.push(store.disown(&name));
+                }
+            }
+            results.into_iter().collect::<Result<(), _>>()
+        });
+        let problem = settled.await.err().map(|it| model::chain(&it));
+        let problem = problem.unwrap_or_default();
+        if !problem.is_empty() && problem != self.problem {
+            warn!("{problem}");
+        }
+        (self.known, self.problem) = (Some(volumes), problem);
+    }
+}
+
+/// Marks a volume of which this node is the owner or a user, and reports what managers do not know yet.
+fn mark(context: &Context, store: &Volumes, volume: &Volume) -> Result<(), VolumeError> {
+    let (name, ids) = (&volume.name, (volume.id, volume.copy));
+    let is_owner = volume.owner == Some(context.node);
+    if is_owner {
+        open_owned(store, volume)?;
+    } else if volume.owner.is_some() {
+        return Ok(());
+    }
+    let marker = store.marker(name).filter(|it| it.copy == volume.copy);
+    let has_device = match store.find(name) {
+        Err(VolumeError::NotFound(_)) => None,
+        found => Some(!found?.settings.options.is_empty()),
+    };
+    match (marker.map(|it| it.state), has_device) {
+        (Some(CopyState::Removed), _) => context.report(ids, VolumeEvent::Removed),
+        (_, Some(true)) if is_owner => context.report(ids, VolumeEvent::Mounted),
+        (_, None | Some(true)) => {}
+        (state, Some(false)) => {
+            if state.is_none() || state == Some(CopyState::Sent) && volume.moving.is_none() {
+                store.mark(name, volume.copy, CopyState::Valid)?;
+            }
+            if volume.files != VolumeFiles::Marked {
+                context.report(ids, VolumeEvent::Marked);
+            }
+        }
+    }
+    Ok(())
+}

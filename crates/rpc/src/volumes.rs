@@ -1,0 +1,143 @@
+//! The files of a volume, directly from its owner to the target of a move.
+//!
+//! ```text
+//! target ── VolumeRequest ──► owner
+//!        ◄── VolumeAnswer ───
+//!        ◄──── TunnelPart ──►        the protocol of rsync(1)
+//! ```
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use control::VOLUMES_SINCE;
+use formats::Format;
+use model::Id;
+use rustls::ServerConfig;
+use rustls::pki_types::ServerName;
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::connection::{TIMEOUT, peer};
+use crate::error::{Denied, Error};
+use crate::frames::{self, FrameReader, FrameWriter};
+use crate::service::Service;
+use crate::session::{NODE_TIMEOUT, Session};
+use crate::tls::{Stream, Tls};
+use crate::tunnel::Tunnel;
+
+/// The protocol name for ALPN, with the format of its messages.
+const PROTOCOL: &[u8] = b"netd-volume/8";
+const FORMAT: Format = VOLUMES_SINCE;
+
+/// A request for one pass over the files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeRequest {
+    pub volume: Id,
+    /// Identifier of the move.
+    pub moving: Id,
+    pub pass: Pass,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pass {
+    /// The owner measures the volume.
+    First,
+    Further,
+    /// No container has the volume any more, and the owner keeps it so.
+    Last,
+}
+
+/// A volume as its owner has it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeOffer {
+    /// Length of all files; 0 unless the pass is the first.
+    pub total_bytes: u64,
+    /// The same without holes.
+    pub allocated_bytes: u64,
+    pub labels: BTreeMap<String, String>,
+}
+
+/// `None` if no task has created the volume yet. The error is the reason for a refusal.
+pub(crate) type VolumeAnswer = Result<Option<VolumeOffer>, String>;
+
+/// Asks the node `owner` for a pass. The inner error is its reason for a refusal; `None` means that it has no files yet.
+///
+/// # Errors
+/// When the owner is unreachable, or another node answers.
+pub async fn pull_volume(
+    (address, owner): (SocketAddr, Id),
+    tls: &Tls,
+    request: &VolumeRequest,
+) -> Result<Result<Option<(VolumeOffer, Tunnel)>, String>, Error> {
+    let mut config = tls.current().client.clone();
+    config.alpn_protocols = vec![PROTOCOL.to_vec()];
+    let name = ServerName::try_from(owner.to_string()).map_err(|_| Error::Malformed)?;
+    let opening = async {
+        let tcp = TcpStream::connect(address).await?;
+        tcp.set_nodelay(true)?;
+        TlsConnector::from(Arc::new(config))
+            .connect(name, tcp)
+            .await
+    };
+    let stream = Stream::from(timeout(TIMEOUT, opening).await??);
+    let (_, (mut reader, mut writer)) = split(stream, tls)?;
+    writer.send(request).await?;
+    // Measuring takes any time. Managers end the move if the owner falls silent.
+    let answer = reader.next::<VolumeAnswer>().await?;
+    let tunnel = Session::new((reader, writer), NODE_TIMEOUT);
+    Ok(answer.map(|offer| offer.map(|it| (it, tunnel))))
+}
+
+/// The peer, which has to be a node of this cluster, and both directions.
+fn split(stream: Stream, tls: &Tls) -> Result<(Id, (FrameReader, FrameWriter)), Error> {
+    let peer = peer(&stream).ok_or(Denied::Role)?.identity;
+    if peer.cluster != tls.identity().cluster {
+        return Err(Error::OtherCluster);
+    }
+    let frames = frames::split(stream, FORMAT, Service::Tunnels.limit());
+    Ok((peer.node, frames))
+}
+
+/// A node that has asked for a pass. The owner decides whether it may.
+#[derive(Debug)]
+pub struct VolumeClient {
+    pub node: Id,
+    pub request: VolumeRequest,
+    frames: (FrameReader, FrameWriter),
+}
+
+impl VolumeClient {
+    /// Reads the request of a new connection.
+    ///
+    /// # Errors
+    /// When the client is no node of this cluster, or too slow.
+    pub async fn accept(tcp: TcpStream, tls: &Tls) -> Result<Self, Error> {
+        tcp.set_nodelay(true)?;
+        let mut config = ServerConfig::clone(&tls.current().server);
+        config.alpn_protocols = vec![PROTOCOL.to_vec()];
+        let accepting = TlsAcceptor::from(Arc::new(config)).accept(tcp);
+        let stream = Stream::from(timeout(TIMEOUT, accepting).await??);
+        let (node, mut frames) = split(stream, tls)?;
+        let request = timeout(TIMEOUT, frames.0.next()).await??;
+        Ok(Self {
+            node,
+            request,
+            frames,
+        })
+    }
+
+    /// Offers the volume, or refuses with a reason.
+    ///
+    /// # Errors
+    /// When the connection is closed.
+    pub async fn answer(
+        mut self,
+        answer: &Result<Option<VolumeOffer>, String>,
+    ) -> Result<Tunnel, Error> {
+        self.frames.1.send(answer).await?;
+        Ok(Session::new(self.frames, NODE_TIMEOUT))
+    }
+}

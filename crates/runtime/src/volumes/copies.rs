@@ -1,0 +1,448 @@
+//! Copies of volumes: which one a directory is, and how another takes its place.
+//!
+//! No files of a user are deleted here. A copy that is replaced becomes a volume of its own, `NAME.old-XXXXXX`.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use model::Id;
+use mounts::{is_mounted, remove_tree};
+use serde::{Deserialize, Serialize};
+use walkdir::WalkDir;
+
+use super::{DATA, VolumeError, VolumeSettings, Volumes, exists, lock, to, write};
+
+const MARKER: &str = "copy.json";
+/// Copies that moves are making, each under its volume's and its own identifier.
+const INCOMING: &str = ".incoming";
+/// Archives that are being extracted.
+const IMPORT: &str = ".import";
+/// How long the start of a container waits for a [`Hold`]. That of a move ends with the news that starts the task.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Identifies the copy in a directory. It shows that the node still has the disk to which its tasks have written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Marker {
+    pub copy: Id,
+    pub state: CopyState,
+    /// Whether the operator has mounted a file system on the files' directory.
+    is_mount: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyState {
+    Valid,
+    /// The last pass of a move has begun: another node may have become the owner.
+    Sent,
+    /// A user has removed the files. The marker stays until managers know that.
+    Removed,
+}
+
+/// A [`Marker`] on disk.
+#[derive(Serialize, Deserialize)]
+struct MarkerFile {
+    copy: String,
+    state: CopyState,
+    is_mount: bool,
+}
+
+/// Directories with a [`Hold`].
+static HELD: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+static RELEASED: Condvar = Condvar::new();
+
+fn held() -> MutexGuard<'static, BTreeSet<PathBuf>> {
+    HELD.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Keeps containers from starting with a volume, and users from removing it.
+#[derive(Debug)]
+pub struct Hold(PathBuf);
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        held().remove(&self.0);
+        RELEASED.notify_all();
+    }
+}
+
+pub(super) fn check_released(data: &Path) -> Result<(), VolumeError> {
+    if !held().contains(data) {
+        return Ok(());
+    }
+    let name = data.parent().and_then(Path::file_name).unwrap_or_default();
+    Err(VolumeError::Held(name.to_string_lossy().into_owned()))
+}
+
+/// Waits a moment for the end of a [`Hold`].
+pub(crate) fn await_release(data: &Path) -> Result<(), VolumeError> {
+    drop(RELEASED.wait_timeout_while(held(), RELEASE_TIMEOUT, |all| all.contains(data)));
+    check_released(data)
+}
+
+/// A directory in which a volume is put together.
+#[derive(Clone, Debug)]
+pub struct Staging(PathBuf);
+
+impl Staging {
+    /// The directory of the files.
+    #[must_use]
+    pub fn data(&self) -> PathBuf {
+        self.0.join(DATA)
+    }
+
+    /// Creates it, unless it exists.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn create(&self, settings: &VolumeSettings) -> Result<(), VolumeError> {
+        let create = || {
+            let parent = self.0.parent().unwrap_or(&self.0);
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(parent)?;
+            fs::create_dir_all(self.data())?;
+            write(&self.data(), settings)
+        };
+        create().map_err(to("create a directory for the copy"))
+    }
+
+    /// Bytes that its file system has room for, including those that it takes already.
+    ///
+    /// # Errors
+    /// When it does not exist.
+    pub fn room_bytes(&self) -> Result<u64, VolumeError> {
+        let system = rustix::fs::statvfs(&self.0).map_err(io::Error::from);
+        let system = system.map_err(to("read the free space"))?;
+        let free = system.f_bavail.saturating_mul(system.f_frsize);
+        Ok(free.saturating_add(measure(&self.data()).1))
+    }
+
+    /// Leaves each file one name. A pass that writes in place would otherwise change files whose link the source has
+    /// broken meanwhile; it links the others again.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn break_links(&self) -> Result<(), VolumeError> {
+        let unlink = |entry: walkdir::Result<walkdir::DirEntry>| -> io::Result<()> {
+            let entry = entry?;
+            if entry.file_type().is_file() && entry.metadata()?.nlink() > 1 {
+                fs::remove_file(entry.path())?;
+            }
+            Ok(())
+        };
+        let mut entries = WalkDir::new(self.data()).into_iter();
+        entries.try_for_each(unlink).map_err(to("prepare the copy"))
+    }
+
+    /// Writes its files to disk.
+    ///
+    /// # Errors
+    /// When the disk has failed, or is full.
+    pub fn sync(&self) -> Result<(), VolumeError> {
+        let sync = || Ok(rustix::fs::syncfs(File::open(&self.0)?)?);
+        sync().map_err(to("write the copy to disk"))
+    }
+
+    /// Declares it complete: [`Volumes::open`] installs it when it is the valid copy.
+    ///
+    /// # Errors
+    /// As [`Self::sync`].
+    pub fn complete(&self, copy: Id) -> Result<(), VolumeError> {
+        self.sync()?;
+        write_marker(&self.0, copy, CopyState::Valid)
+    }
+
+    /// Whether [`Self::complete`] has succeeded. Its files must not change any more.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        read_marker(&self.0).is_some()
+    }
+
+    /// Removes it. A failure is logged.
+    pub fn discard(&self) {
+        if let Err(error) = remove_tree(&self.0) {
+            tracing::warn!(directory = %self.0.display(), %error, "cannot remove an incomplete copy");
+        }
+    }
+}
+
+/// Length of all files below a directory, and the bytes that they take.
+fn measure(directory: &Path) -> (u64, u64) {
+    let mut linked = BTreeSet::new();
+    let entries = WalkDir::new(directory).into_iter();
+    let files = entries.filter_map(|it| it.ok()?.metadata().ok());
+    let files = files.filter(|it| it.is_dir() || it.nlink() == 1 || linked.insert(it.ino()));
+    files.fold((0, 0), |(total, allocated): (u64, u64), it| {
+        let length = if it.is_dir() { 0 } else { it.len() };
+        (total.saturating_add(length), allocated + it.blocks() * 512)
+    })
+}
+
+fn read_marker(own: &Path) -> Option<Marker> {
+    let file: MarkerFile = shim::read(&own.join(MARKER)).ok()?;
+    Some(Marker {
+        copy: file.copy.parse().ok()?,
+        state: file.state,
+        is_mount: file.is_mount,
+    })
+}
+
+fn write_marker(own: &Path, copy: Id, state: CopyState) -> Result<(), VolumeError> {
+    let write = || {
+        fs::create_dir_all(own)?;
+        let marker = MarkerFile {
+            copy: copy.to_string(),
+            state,
+            is_mount: is_mounted(&own.join(DATA))?,
+        };
+        let new = own.join(MARKER).with_extension("new");
+        let mut file = File::create(&new)?;
+        file.write_all(&serde_json::to_vec(&marker)?)?;
+        file.sync_all()?;
+        fs::rename(new, own.join(MARKER))?;
+        File::open(own)?.sync_all()
+    };
+    write().map_err(to("write the volume's marker"))
+}
+
+impl Volumes {
+    /// Holds a volume, whether or not it exists.
+    ///
+    /// # Errors
+    /// When it is held already.
+    pub fn hold(&self, name: &str) -> Result<Hold, VolumeError> {
+        let data = self.0.join(name).join(DATA);
+        if !held().insert(data.clone()) {
+            return Err(VolumeError::Held(name.to_owned()));
+        }
+        let hold = Hold(data);
+        // A start or a removal may be under way.
+        drop(lock(&hold.0));
+        Ok(hold)
+    }
+
+    /// The marker of a volume; `None` if it has none that can be read.
+    #[must_use]
+    pub fn marker(&self, name: &str) -> Option<Marker> {
+        read_marker(&self.0.join(name))
+    }
+
+    /// All markers, with the names of their volumes.
+    #[must_use]
+    pub fn markers(&self) -> Vec<(String, Marker)> {
+        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        let names = entries.filter_map(|it| it.file_name().into_string().ok());
+        let marked = |name: String| self.marker(&name).map(|it| (name, it));
+        names.filter_map(marked).collect()
+    }
+
+    /// Writes the marker of a volume; on disk when this returns.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn mark(&self, name: &str, copy: Id, state: CopyState) -> Result<(), VolumeError> {
+        write_marker(&self.0.join(name), copy, state)
+    }
+
+    /// Length of a volume's files, and the bytes that they take.
+    #[must_use]
+    pub fn measure(&self, name: &str) -> (u64, u64) {
+        measure(&self.0.join(name).join(DATA))
+    }
+
+    /// The directory for a copy of a volume, by their identifiers.
+    #[must_use]
+    pub fn incoming(&self, (volume, copy): (Id, Id)) -> Staging {
+        Staging(self.0.join(INCOMING).join(format!("{volume}-{copy}")))
+    }
+
+    /// Removes the copies of moves, but for those with these identifiers.
+    pub fn keep_incoming(&self, wanted: &[(Id, Id)]) {
+        let entries = fs::read_dir(self.0.join(INCOMING)).into_iter().flatten();
+        for path in entries.flatten().map(|it| it.path()) {
+            if !wanted.iter().any(|it| self.incoming(*it).0 == path) {
+                Staging(path).discard();
+            }
+        }
+    }
+
+    /// The directory for an archive; with `None` that of all archives.
+    #[must_use]
+    pub fn import(&self, id: Option<Id>) -> Staging {
+        let mut path = self.0.join(IMPORT);
+        path.extend(id.map(|it| it.to_string()));
+        Staging(path)
+    }
+
+    /// Makes sure that a volume of this owner is the valid copy, after installing one that has just arrived.
+    /// Any files will do unless managers know that they are marked.
+    ///
+    /// # Errors
+    /// When they are missing, or another copy.
+    pub fn open(&self, name: &str, ids: (Id, Id), is_marked: bool) -> Result<(), VolumeError> {
+        let data = self.0.join(name).join(DATA);
+        let _guard = lock(&data);
+        let incoming = self.incoming(ids);
+        if incoming.is_complete() {
+            self.install(name, &incoming)?;
+        }
+        let is_there = |marker: Marker| {
+            let has_mount = !marker.is_mount || is_mounted(&data).unwrap_or(false);
+            marker.state == CopyState::Removed || has_mount && exists(&data).unwrap_or(false)
+        };
+        let marker = self.marker(name).filter(|it| it.copy == ids.1);
+        if is_marked && !marker.is_some_and(is_there) {
+            return Err(VolumeError::Missing(name.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Refuses a volume whose directory cannot be replaced.
+    ///
+    /// # Errors
+    /// When it is a mount, or has one.
+    pub fn check_replaceable(&self, name: &str) -> Result<(), VolumeError> {
+        let mounts = mounts::below(&self.0.join(name)).map_err(to("look for mounts"))?;
+        let has_device = self
+            .find(name)
+            .is_ok_and(|it| !it.settings.options.is_empty());
+        if has_device || !mounts.is_empty() {
+            return Err(VolumeError::Mount(name.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Replaces the files of a volume by those of an archive. It stays the same copy for managers.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn replace(&self, name: &str, by: &Staging) -> Result<(), VolumeError> {
+        let _guard = lock(&self.0.join(name).join(DATA));
+        if let Some(marker) = self.marker(name).filter(|it| it.state == CopyState::Valid) {
+            write_marker(&by.0, marker.copy, marker.state)?;
+        }
+        self.install(name, by)
+    }
+
+    /// Ends the ownership of a volume. Files that have gone to another node make way for their return.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn disown(&self, name: &str) -> Result<(), VolumeError> {
+        let own = self.0.join(name);
+        let _guard = lock(&own.join(DATA));
+        let is_sent = self
+            .marker(name)
+            .is_some_and(|it| it.state == CopyState::Sent);
+        let disowned = if is_sent && self.check_replaceable(name).is_ok() {
+            self.set_aside(name)
+        } else {
+            // The directory stays if it has anything else.
+            remove_marker(&own).map(|()| drop(fs::remove_dir(&own)))
+        };
+        disowned.map_err(to("set the volume aside"))
+    }
+
+    fn install(&self, name: &str, from: &Staging) -> Result<(), VolumeError> {
+        let install = || {
+            self.set_aside(name)?;
+            fs::rename(&from.0, self.0.join(name))?;
+            File::open(&self.0)?.sync_all()
+        };
+        install().map_err(to("install the volume's new files"))
+    }
+
+    /// Frees the name of a volume.
+    fn set_aside(&self, name: &str) -> io::Result<()> {
+        let own = self.0.join(name);
+        if !exists(&own.join(DATA))? {
+            return remove_tree(&own);
+        }
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let stem = &name[..name.len().min(240)];
+        let mut names = (now.as_secs()..).map(|it| format!("{stem}.old-{:06x}", it & 0xff_ffff));
+        let free = names.find(|it| !self.0.join(it).exists());
+        let old = free.ok_or(ErrorKind::AlreadyExists)?;
+        fs::rename(own, self.0.join(&old))?;
+        tracing::info!(
+            volume = name,
+            copy = old,
+            "the earlier files of a volume are kept"
+        );
+        remove_marker(&self.0.join(old))
+    }
+}
+
+fn remove_marker(own: &Path) -> io::Result<()> {
+    match fs::remove_file(own.join(MARKER)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const IDS: (Id, Id) = (Id::new(1), Id::new(2));
+
+    fn volumes() -> (tempfile::TempDir, Volumes) {
+        let state = tempfile::tempdir().unwrap();
+        let volumes = Volumes::new(state.path());
+        let data = volumes.create("data", &VolumeSettings::default()).unwrap();
+        fs::write(data.directory.join("rows"), "old").unwrap();
+        (state, volumes)
+    }
+
+    fn rows(volumes: &Volumes) -> Vec<String> {
+        let read = |it: crate::Volume| fs::read_to_string(it.directory.join("rows")).unwrap();
+        volumes.list().unwrap().into_iter().map(read).collect()
+    }
+
+    #[test]
+    fn only_the_marked_copy_opens() {
+        let (_state, volumes) = volumes();
+        volumes.open("data", IDS, false).unwrap();
+        volumes.open("data", IDS, true).unwrap_err();
+        volumes.mark("data", IDS.1, CopyState::Valid).unwrap();
+        volumes.open("data", IDS, true).unwrap();
+        volumes.open("data", (IDS.0, Id::new(3)), true).unwrap_err();
+        remove_tree(&volumes.find("data").unwrap().directory).unwrap();
+        let error = volumes.open("data", IDS, true).unwrap_err();
+        assert!(matches!(error, VolumeError::Missing(_)));
+    }
+
+    #[test]
+    fn a_complete_copy_is_installed_and_the_earlier_files_stay() {
+        let (_state, volumes) = volumes();
+        let incoming = volumes.incoming(IDS);
+        incoming.create(&VolumeSettings::default()).unwrap();
+        fs::write(incoming.data().join("rows"), "new").unwrap();
+        volumes.open("data", IDS, true).unwrap_err();
+        assert_eq!(rows(&volumes), ["old"]);
+        incoming.complete(IDS.1).unwrap();
+        volumes.keep_incoming(&[IDS]);
+        volumes.open("data", IDS, true).unwrap();
+        assert_eq!(rows(&volumes), ["new", "old"]);
+    }
+
+    #[test]
+    fn a_held_volume_is_not_removed_and_a_removed_one_leaves_its_marker() {
+        let (_state, volumes) = volumes();
+        volumes.mark("data", IDS.1, CopyState::Valid).unwrap();
+        let hold = volumes.hold("data").unwrap();
+        volumes.hold("data").unwrap_err();
+        volumes.remove("data", || Ok(Vec::new())).unwrap_err();
+        drop(hold);
+        volumes.remove("data", || Ok(Vec::new())).unwrap();
+        assert_eq!(volumes.marker("data").unwrap().state, CopyState::Removed);
+        volumes.disown("data").unwrap();
+        assert_eq!(fs::read_dir(&volumes.0).unwrap().count(), 0);
+    }
+}
