@@ -218,7 +218,7 @@ async fn list(
         List::Processes(name) => show(client.processes(&name).await?, |_| true, style, out),
         List::Changes(name) => show(client.container_changes(&name).await?, |_| true, style, out),
         List::Usage(names) => show(container::usage(client, names).await?, |_| true, style, out),
-        List::Volumes => show(client.volumes().await?, |_| true, style, out),
+        List::Volumes => show(volume::list(client).await?, |_| true, style, out),
         List::Images => show(client.images().await?, |_| true, style, out),
         List::Configs => show(client.list_data(Config).await?, |_| true, style, out),
     }
@@ -305,7 +305,7 @@ async fn inspect_all(
             found.show(format, data::describe, out)
         }
         Named::Volume => {
-            let found = each(names, |name| client.volume(name)).await?;
+            let found = each(names, |name| volume::find(client, name)).await?;
             found.show(format, crate::noun::volume::describe, out)
         }
         Named::Image => {

@@ -81,4 +81,4 @@ pub use streams::{Frames, InputStream, Output, OutputStream, Streams, streams};
 pub use timestamp::Timestamp;
 pub use trace::{Hop, Next, Step, Trace, TraceQuestion, TraceVerdict};
 pub use vip::{Backend, BackendState, PublishedPort, Vip, VipPort};
-pub use volume::{Volume, VolumeSpec};
+pub use volume::{Volume, VolumeMove, VolumeOwner, VolumeSpec};

@@ -41,7 +41,7 @@ pub use crate::{
     FileChange, FileStat, Finding, Flow, Image, ImageOutline, ImagePull, ImageTag, KeyRotation,
     Member, Network, NetworkDetail, Port, ProbeSent, Process, Pruned, PullEvent, RegistryCheck,
     Resource, RestartPolicy, Sighting, Status, Stop, Streams, Timestamp, Trace, TraceQuestion,
-    Usage, Vip, Volume, VolumeSpec, Watched,
+    Usage, Vip, Volume, VolumeOwner, VolumeSpec, Watched,
 };
 
 /// The result of an operation.
@@ -220,7 +220,25 @@ macro_rules! operations {
         /// Creates a volume, unless there is one of the same name and settings.
         fn create_volume(json spec: &'a VolumeSpec) -> json Volume = POST "/volumes" Long;
         /// Removes a volume with its files; 409 if a container has it.
-        fn remove_volume(path name: &'a str) -> json Volume = POST "/volumes/{name}/remove" Long;
+            fn remove_volume(path name: &'a str) -> json Volume = POST "/volumes/{name}/remove" Long;
+            /// Its files as a tar archive. Its containers are paused until the end.
+            fn export_volume(path name: &'a str) -> download Archive = GET "/volumes/{name}/archive" Never;
+            /// Replaces its files by those of a tar archive, after stopping its containers.
+            fn import_volume(path name: &'a str, upload archive: Archive) -> json Volume = POST "/volumes/{name}/archive" Never;
+            /// The volumes of all nodes that answer, and all that have an owner. From here to the containers, only on managers.
+            fn cluster_volumes() -> json Vec<Volume> = GET "/cluster/volumes" Slow;
+            /// The owner of a volume; 404 without one.
+            fn volume_owner(path name: &'a str) -> json VolumeOwner = GET "/cluster/volumes/{name}" Usual;
+            /// Begins to move it to a node.
+            fn move_volume(path name: &'a str, text node: &'a str) -> json VolumeOwner = POST "/cluster/volumes/{name}/move" Usual;
+            /// Gives up its tasks on nodes that are down, and makes the copy on `node` the valid one; with `empty` also if there is none.
+            fn recover_volume(path name: &'a str, option node: Option<String>, option empty: bool) -> json Reference = POST "/cluster/volumes/{name}/recover" Slow;
+            /// Removes a volume from any node.
+            fn remove_volume_on(path name: &'a str, text node: &'a str) -> json Volume = POST "/cluster/volumes/{name}/remove" Long;
+            /// Exports a volume from a node; by default from its owner, else from this node.
+            fn export_volume_on(path name: &'a str, option node: Option<String>) -> download Archive = GET "/cluster/volumes/{name}/archive" Never;
+            /// Imports it likewise.
+            fn import_volume_on(path name: &'a str, option node: Option<String>, upload archive: Archive) -> json Volume = POST "/cluster/volumes/{name}/archive" Never;
 
         /// Standalone containers; with `tasks` also those of tasks, with `ended` even of ended ones.
         fn list_containers(option tasks: bool, option ended: bool) -> json Vec<Container> = GET "/containers" Usual;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::Timestamp;
 
 /// Data that outlives containers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Volume {
     /// Its name.
@@ -24,6 +24,47 @@ pub struct Volume {
     pub labels: BTreeMap<String, String>,
     /// IDs of the containers and tasks that have it.
     pub used_by: Vec<String>,
+    /// The node that has these files. This and the following fields are only in a manager's list of all nodes' volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// Length of its files, if the node has measured them in time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size_bytes: Option<u64>,
+    /// The managers' record, if the name has an owner.
+    #[serde(flatten)]
+    pub ownership: Option<VolumeOwner>,
+}
+
+/// The node whose copy of a volume is the valid one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct VolumeOwner {
+    /// Its name; its ID if it was removed.
+    pub owner: String,
+    /// Names of the services whose tasks have the volume.
+    pub services: Vec<String>,
+    /// The move that is under way.
+    #[serde(rename = "Move", default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<VolumeMove>,
+    /// The reason why the last move has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// A volume on its way to another node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct VolumeMove {
+    /// Name of the target.
+    pub to: String,
+    /// `copying` while tasks run, then `stopping` and `verifying`.
+    pub state: String,
+    /// Bytes of the first pass so far.
+    pub copied_bytes: u64,
+    /// Length of all files.
+    pub total_bytes: u64,
+    /// Estimated duration of `verifying`; 0 before there is an estimate.
+    pub expected_pause_seconds: u64,
 }
 
 /// A volume to create.

@@ -12,6 +12,7 @@ pub(crate) mod node;
 mod own_ports;
 pub(crate) mod service;
 pub(crate) mod task;
+pub(crate) mod volume;
 
 use ::node::spec::{self, BadSpec, timestamp};
 

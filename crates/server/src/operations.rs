@@ -45,6 +45,11 @@ use crate::managed::service::{
     update as update_service,
 };
 use crate::managed::task::{list as list_tasks, show as task};
+use crate::managed::volume::{
+    export as export_volume_on, import as import_volume_on, list as cluster_volumes,
+    move_to as move_volume, owner as volume_owner, recover as recover_volume,
+    remove as remove_volume_on,
+};
 use crate::managed::{references, remove};
 use crate::member::{convergence, drain, leave, list as members, ready, rotate as rotate_key};
 use crate::network::{list as networks, show as network};
@@ -54,8 +59,8 @@ use crate::status::show as status;
 use crate::trace::show as trace;
 use crate::vip::{show as vip, vips};
 use crate::volume::{
-    create as create_volume, list as volumes, remove as remove_volume, show as volume,
-    size as volume_size,
+    create as create_volume, export as export_volume, import as import_volume, list as volumes,
+    remove as remove_volume, show as volume, size as volume_size,
 };
 
 macro_rules! answer {

@@ -91,6 +91,14 @@ pub(super) enum Refusal {
     /// Something cannot be done with a volume.
     #[error("{}", chain(.0))]
     Volume(#[from] VolumeError),
+    /// Another node has refused, or does not answer.
+    #[error("node {node}: {}", chain(.error))]
+    OtherNode {
+        /// Its name.
+        node: String,
+        /// The failure.
+        error: Box<ClientError>,
+    },
     /// Something else needs the object.
     #[error("{0}")]
     InUse(String),
@@ -104,6 +112,7 @@ impl Refusal {
         match self {
             Self::NotFound { .. } => StatusCode::NOT_FOUND,
             Self::InUse(_) => StatusCode::CONFLICT,
+            Self::OtherNode { .. } => StatusCode::BAD_GATEWAY,
             Self::Ambiguous { .. } | Self::Unusable(_) => StatusCode::BAD_REQUEST,
             Self::NoTopology(_) | Self::Unanswered(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NoManager | Self::NoCluster | Self::NotDone(NotDone::Unavailable(_)) => {
@@ -134,13 +143,21 @@ impl Refusal {
             }
             Self::Network(_) => StatusCode::BAD_REQUEST,
             Self::Volume(VolumeError::NotFound(_)) => StatusCode::NOT_FOUND,
-            Self::Volume(VolumeError::Name(_) | VolumeError::Option { .. }) => {
-                StatusCode::BAD_REQUEST
-            }
             Self::Volume(
-                VolumeError::Taken(_) | VolumeError::InUse { .. } | VolumeError::Mounted { .. },
+                VolumeError::Name(_)
+                | VolumeError::Option { .. }
+                | VolumeError::Mount(_)
+                | VolumeError::Archive(_),
+            ) => StatusCode::BAD_REQUEST,
+            Self::Volume(
+                VolumeError::Taken(_)
+                | VolumeError::Held(_)
+                | VolumeError::InUse { .. }
+                | VolumeError::Mounted { .. },
             ) => StatusCode::CONFLICT,
-            Self::Volume(VolumeError::Host { .. }) => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Volume(VolumeError::Host { .. } | VolumeError::Missing(_)) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
             Self::Spec(BadSpec::Find(FindError::NotFound { .. })) => StatusCode::NOT_FOUND,
             Self::Spec(_) => StatusCode::BAD_REQUEST,
             Self::Membership(MembershipError::WrongKey) => StatusCode::UNAUTHORIZED,
@@ -243,8 +260,13 @@ impl From<Refusal> for ClientError {
         } else {
             Reason::Other
         };
+        let foreign = if let Refusal::OtherNode { error, .. } = &refusal {
+            error.status()
+        } else {
+            None
+        };
         Self::Refused {
-            status: refusal.status().as_u16(),
+            status: foreign.unwrap_or(refusal.status().as_u16()),
             reason,
             message: refusal.to_string(),
         }

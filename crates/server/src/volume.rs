@@ -1,13 +1,23 @@
 //! Volumes of this node.
 
+use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use api::{DiskSize, VolumeSpec};
-use runtime::{Volume, VolumeSettings, size_bytes};
+use api::body::Channel;
+use api::{Archive, DiskSize, VolumeSpec};
+use http_body_util::BodyExt as _;
+use runtime::{Volume, VolumeError, VolumeSettings, size_bytes};
+use tokio::time::timeout;
 
 use super::refusal::Refusal;
 use crate::Handle;
 use node::images::blocking;
+
+/// An export ends when its client takes nothing for so long: containers are paused meanwhile.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Parts of an export that may wait for the client.
+const QUEUE: usize = 4;
 
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<api::Volume>, Refusal> {
     let all = agent.containers.volumes().await?;
@@ -47,6 +57,42 @@ pub(crate) async fn remove(agent: &Handle, name: &str) -> Result<api::Volume, Re
     Ok(describe((removed, Vec::new())))
 }
 
+pub(crate) async fn export(agent: &Handle, name: &str) -> Result<Archive, Refusal> {
+    let mut export = agent.containers.export_volume(name.to_owned()).await?;
+    let (mut parts, body) = Channel::new(QUEUE);
+    tokio::spawn(async move {
+        let error = loop {
+            match export.read().await {
+                Ok(Some(part)) => match timeout(STALL_TIMEOUT, parts.send_data(part)).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(_)) | Err(_) => break "the client has stopped reading".to_owned(),
+                },
+                Ok(None) => return,
+                Err(error) => break model::chain(&error),
+            }
+        };
+        tracing::warn!(error, "the export of a volume has failed");
+        parts.abort(io::Error::other(error));
+    });
+    Ok(body.boxed_unsync())
+}
+
+pub(crate) async fn import(
+    agent: &Handle,
+    name: &str,
+    mut archive: Archive,
+) -> Result<api::Volume, Refusal> {
+    let mut import = agent.containers.import_volume(name.to_owned()).await?;
+    while let Some(frame) = archive.frame().await {
+        let frame = frame.map_err(|error| VolumeError::Archive(error.to_string()))?;
+        import.write(&frame.into_data().unwrap_or_default()).await;
+    }
+    // It is completed without the client: containers are stopped.
+    let finished = tokio::spawn(import.finish()).await;
+    finished.map_err(|error| Refusal::Failed(error.to_string()))??;
+    show(agent, name).await
+}
+
 /// Notes what has happened to a volume.
 fn emit(agent: &Handle, action: &str, name: &str) {
     let events = agent.containers.events();
@@ -63,5 +109,6 @@ fn describe((volume, used_by): (Volume, Vec<String>)) -> api::Volume {
         options: volume.settings.options,
         labels: volume.settings.labels,
         used_by,
+        ..api::Volume::default()
     }
 }

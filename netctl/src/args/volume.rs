@@ -1,5 +1,7 @@
 //! Subcommands for volumes.
 
+use std::path::PathBuf;
+
 use api::VolumeSpec;
 use clap::Subcommand;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
@@ -22,15 +24,76 @@ pub(crate) enum VolumeVerb {
         /// Volume names
         #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
+        /// Remove them from this node of the cluster; on managers only [default: the local node]
+        #[arg(long)]
+        node: Option<String>,
+    },
+    /// Move a volume and its tasks to another node
+    ///
+    /// The files are copied while the tasks run. Then the tasks stop until all files have been compared. If anything
+    /// fails, they go on where they were. Volumes that share a task move together. The old node keeps its files as
+    /// NAME.old-XXXXXX. A move to the present owner cancels a move.
+    Move {
+        /// Volume name
+        name: String,
+        /// Name or ID of the new owner
+        node: String,
+        /// Return at once; `netctl volume ls` shows the progress
+        #[arg(short, long)]
+        detach: bool,
+    },
+    /// Let tasks start again after a volume's node or disk is lost
+    ///
+    /// Turn the lost node off first: netd cannot know whether its tasks still write. To restore a backup:
+    /// netctl volume import data --node n3 -i data.tar && netctl volume recover data n3
+    Recover {
+        /// Volume name
+        name: String,
+        /// Node whose copy becomes the valid one; none for a volume on a device, such as NFS
+        node: Option<String>,
+        /// Start with an empty volume if that node has no copy
+        #[arg(long, requires = "node")]
+        empty: bool,
+    },
+    /// Write a volume's files as a tar archive; its containers are paused meanwhile
+    Export {
+        #[command(flatten)]
+        volume: Place,
+        /// Write to this file, which is replaced only by a complete archive [default: standard output]
+        #[arg(short, long, value_name = "FILE")]
+        output: Option<PathBuf>,
+    },
+    /// Replace a volume's files by those of a tar archive
+    ///
+    /// The archive is extracted first; a damaged one changes nothing. Then the volume's containers are stopped, and
+    /// start again with the new files. The earlier files are kept as NAME.old-XXXXXX.
+    Import {
+        #[command(flatten)]
+        volume: Place,
+        /// Read this uncompressed archive [default: standard input]
+        #[arg(short, long, value_name = "FILE")]
+        input: Option<PathBuf>,
     },
     /// Remove all unused volumes and their data
     ///
-    /// This includes volumes of services whose tasks currently run on other nodes.
+    /// On this node only. This includes volumes of services that are scaled to zero or removed, and the copies that
+    /// moves and imports have kept.
     Prune {
         /// Include named volumes; every volume of netd has a name
         #[arg(short, long, required = true)]
         all: bool,
     },
+}
+
+/// A volume on a node.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Place {
+    /// Volume name
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) name: String,
+    /// Node with the volume; on managers only [default: its owner, else the local node]
+    #[arg(long)]
+    pub(crate) node: Option<String>,
 }
 
 /// A new volume.

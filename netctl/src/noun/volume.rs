@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use api::Volume;
+use api::{Volume, VolumeMove, VolumeOwner};
 
 use crate::cell;
 use crate::output::{Row, Shown, Width, align};
@@ -18,25 +18,82 @@ impl Shown for Volume {
             options: BTreeMap::from([("type".to_owned(), "nfs".to_owned())]),
             labels: BTreeMap::new(),
             used_by: vec!["1".to_owned()],
+            node: Some("n1".to_owned()),
+            size_bytes: Some(0),
+            ownership: Some(VolumeOwner {
+                moving: Some(VolumeMove::default()),
+                error: Some(String::new()),
+                ..VolumeOwner::default()
+            }),
         }
     }
 }
 
 impl Row for Volume {
-    const HEADERS: &'static [&'static str] = &["NAME", "DRIVER", "OPTIONS", "CONTAINERS"];
+    const HEADERS: &'static [&'static str] = &[
+        "NAME",
+        "DRIVER",
+        "OPTIONS",
+        "CONTAINERS",
+        "NODE",
+        "OWNER",
+        "SIZE",
+        "SERVICES",
+        "STATUS",
+    ];
 
-    fn cells(&self, _width: Width) -> Vec<String> {
+    fn cells(&self, width: Width) -> Vec<String> {
+        let ownership = self.ownership.as_ref();
         vec![
             self.name.clone(),
             self.driver.clone(),
             cell::list(&pairs(&self.options)),
             self.used_by.len().to_string(),
+            cell::optional(self.node.as_ref()),
+            cell::optional(ownership.map(|it| &it.owner)),
+            cell::optional(self.size_bytes.map(cell::bytes)),
+            cell::list(ownership.map_or(&[], |it| &it.services[..])),
+            cell::shorten(cell::text(&status(self)), width),
         ]
     }
 
     fn reference(&self) -> String {
         self.name.clone()
     }
+}
+
+fn status(volume: &Volume) -> String {
+    let Some(ownership) = &volume.ownership else {
+        return String::new();
+    };
+    if volume
+        .node
+        .as_ref()
+        .is_some_and(|it| *it != ownership.owner)
+    {
+        return "other copy".to_owned();
+    }
+    let is_silent = volume.mountpoint.is_empty();
+    let status = ownership
+        .moving
+        .as_ref()
+        .map(progress)
+        .or(ownership.error.clone());
+    let silent = || is_silent.then(|| "the owner does not list it".to_owned());
+    status.or_else(silent).unwrap_or_default()
+}
+
+/// The state of a move in one line.
+pub(crate) fn progress(moving: &VolumeMove) -> String {
+    let mut text = format!("moving to {}: {}", moving.to, moving.state);
+    if moving.state == "copying" && moving.total_bytes > 0 {
+        let [done, total] = [moving.copied_bytes, moving.total_bytes].map(cell::bytes);
+        text += &format!(", {done} of {total}");
+    }
+    if moving.expected_pause_seconds > 0 {
+        text += &format!("; expected pause {} s", moving.expected_pause_seconds);
+    }
+    text
 }
 
 fn pairs(all: &BTreeMap<String, String>) -> Vec<String> {
@@ -55,5 +112,10 @@ pub(crate) fn describe(volume: &Volume) -> Vec<String> {
         format!("Options:\t{}", cell::list(&pairs(&volume.options))),
         format!("Labels:\t{}", cell::list(&pairs(&volume.labels))),
         format!("Containers:\t{}", cell::list(&volume.used_by)),
+        format!(
+            "Owner:\t{}",
+            cell::optional(volume.ownership.as_ref().map(|it| &it.owner))
+        ),
+        format!("Status:\t{}", cell::text(&status(volume))),
     ])
 }

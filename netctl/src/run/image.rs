@@ -98,7 +98,7 @@ pub(super) async fn write_archive(
 }
 
 /// Opens an archive, or standard input.
-fn archive(file: Option<PathBuf>) -> Result<Box<dyn Read + Send>, Failure> {
+pub(super) fn archive(file: Option<PathBuf>) -> Result<Box<dyn Read + Send>, Failure> {
     match file {
         Some(file) if file.as_os_str() != "-" => {
             if file.is_dir() {

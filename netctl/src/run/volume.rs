@@ -1,13 +1,23 @@
 //! `netctl volume`.
 
-use std::io::Write;
+use std::fs;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
-use api::{Client, NodeApi as _};
+use api::{Client, ClientError, NodeApi as _, Reason, Volume, read_archive};
+use tokio::time::sleep;
 
 use super::each;
+use super::image::{archive, write_archive};
 use super::mutation::say;
-use crate::args::volume::VolumeVerb;
+use crate::args::volume::{Place, VolumeVerb};
 use crate::failure::Failure;
+use crate::noun::volume::progress;
+
+const POLL: Duration = Duration::from_millis(100);
+/// How long a move is followed while managers do not answer: they may be electing a leader.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Does what was asked, and prints the names of volumes.
 pub(super) async fn execute(
@@ -22,17 +32,168 @@ pub(super) async fn execute(
             let volume = client.create_volume(&create.spec()).await?;
             say(&[volume.name], out)
         }
-        VolumeVerb::Rm { names } => remove(client, &names, out).await,
+        VolumeVerb::Rm { names, node } => remove(client, &names, node.as_deref(), out).await,
         VolumeVerb::Prune { all: _ } => {
             let mut all = client.volumes().await?;
             all.retain(|it| it.used_by.is_empty());
             let names: Vec<_> = all.into_iter().map(|it| it.name).collect();
-            remove(client, &names, out).await
+            remove(client, &names, None, out).await
+        }
+        VolumeVerb::Move { name, node, detach } => {
+            let begun = client.move_volume(&name, &node).await?;
+            if let Some(moving) = begun.moving.filter(|_| !detach) {
+                follow(client, &name, &moving.to).await?;
+            }
+            say(&[name], out)
+        }
+        VolumeVerb::Recover { name, node, empty } => {
+            client.recover_volume(&name, node, empty).await?;
+            say(&[name], out)
+        }
+        VolumeVerb::Export { volume, output } => export(client, volume, output, out).await,
+        VolumeVerb::Import { volume, input } => {
+            let archive = read_archive(archive(input)?);
+            let imported = if is_routed(client, &volume).await? {
+                client.import_volume_on(&volume.name, volume.node, archive)
+            } else {
+                client.import_volume(&volume.name, archive)
+            };
+            say(&[imported.await?.name], out)
         }
     }
 }
 
-async fn remove(client: &Client, names: &[String], out: &mut impl Write) -> Result<(), Failure> {
-    let remove = async |name: &str| Ok(client.remove_volume(name).await?.name);
+/// Whether the node is no manager, or runs a release without volumes of the cluster.
+fn is_local(error: &ClientError) -> bool {
+    error.status() == Some(404)
+        || matches!(
+            error,
+            ClientError::Refused {
+                reason: Reason::NoManager | Reason::NoCluster,
+                ..
+            }
+        )
+}
+
+/// The volumes of all nodes on a manager; otherwise those of this node.
+pub(super) async fn list(client: &Client) -> Result<Vec<Volume>, ClientError> {
+    let error = match client.cluster_volumes().await {
+        Err(error @ ClientError::Refused { .. }) => error,
+        answer => return answer,
+    };
+    if !is_local(&error) {
+        let _ = writeln!(
+            io::stderr(),
+            "netctl: only this node's volumes are listed: {error}"
+        );
+    }
+    client.volumes().await
+}
+
+/// This node's copy of a volume, else the owner's.
+pub(super) async fn find(client: &Client, name: &str) -> Result<Volume, ClientError> {
+    let local = client.volume(name).await;
+    let Ok(ownership) = client.volume_owner(name).await else {
+        return local;
+    };
+    let owner = Some(ownership.owner.clone());
+    if let Ok(volume) = local {
+        let ownership = Some(ownership);
+        return Ok(Volume {
+            ownership,
+            ..volume
+        });
+    }
+    let mut all = client.cluster_volumes().await?.into_iter();
+    all.find(|it| it.name == name && it.node == owner)
+        .map_or(local, Ok)
+}
+
+/// Whether managers pick the node. Without a quorum they refuse: this node's copy may be outdated.
+async fn is_routed(client: &Client, volume: &Place) -> Result<bool, ClientError> {
+    match client.volume_owner(&volume.name).await {
+        Err(error) if is_local(&error) => Ok(volume.node.is_some()),
+        answer => answer.map(|_| true),
+    }
+}
+
+async fn remove(
+    client: &Client,
+    names: &[String],
+    node: Option<&str>,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let remove = async |name: &str| {
+        let removed = match node {
+            Some(node) => client.remove_volume_on(name, node),
+            None => client.remove_volume(name),
+        };
+        Ok(removed.await?.name)
+    };
     each(names, remove).await?.report(out)
+}
+
+/// Shows the progress of a move until it has ended.
+async fn follow(client: &Client, name: &str, to: &str) -> Result<(), Failure> {
+    let (mut shown, mut heard) = (String::new(), Instant::now());
+    loop {
+        match client.volume_owner(name).await {
+            Ok(now) => {
+                heard = Instant::now();
+                let Some(moving) = now.moving.filter(|it| it.to == to) else {
+                    let error = now
+                        .error
+                        .unwrap_or_else(|| "the move was cancelled".to_owned());
+                    let error = format!("volume {name} stays on {}: {error}", now.owner);
+                    return (now.owner == to).then_some(()).ok_or(Failure::Over(error));
+                };
+                let line = progress(&moving);
+                if line != shown {
+                    // A closed standard error is no reason to stop.
+                    let _ = writeln!(io::stderr(), "{name}: {line}");
+                    shown = line;
+                }
+            }
+            Err(error) if error.status() == Some(404) || heard.elapsed() > SILENCE_TIMEOUT => {
+                return Err(error.into());
+            }
+            Err(_) => {}
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// A file is replaced only by a complete archive: it may be the last backup.
+async fn export(
+    client: &Client,
+    volume: Place,
+    file: Option<PathBuf>,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let is_routed = is_routed(client, &volume).await?;
+    let is_plain = |it: &PathBuf| fs::symlink_metadata(it).map_or(true, |it| it.is_file());
+    let part = file
+        .clone()
+        .filter(is_plain)
+        .map(|it| it.with_added_extension("part"));
+    let written = write_archive(part.clone().or(file.clone()), out, async |mut to| {
+        let archive = if is_routed {
+            client.export_volume_on(&volume.name, volume.node)
+        } else {
+            client.export_volume(&volume.name)
+        };
+        client.write_archive(archive.await?, &mut to).await
+    });
+    let written = written.await;
+    let Some((part, file)) = part.zip(file) else {
+        return written;
+    };
+    if written.is_err() {
+        // The first error is the one to report.
+        let _ = fs::remove_file(part);
+        return written;
+    }
+    let kept = fs::File::open(&part).and_then(|it| it.sync_all());
+    let kept = kept.and_then(|()| fs::rename(part, &file));
+    kept.map_err(|source| Failure::Write { file, source })
 }

@@ -7,6 +7,7 @@ use formats::Format;
 use model::spec::{Capabilities, Container, Mode};
 
 use super::spec::{self, Same as _};
+use super::volume;
 use super::{BadSpec, own_ports, reference, timestamp};
 use crate::Handle;
 use crate::ThisNode;
@@ -113,7 +114,12 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Ref
     let mut wanted = accept(agent, &state, wanted)?;
     drop(state);
     pin(agent, &mut wanted).await?;
-    let creating = manager.command(|draft| command::create_service(draft, wanted.clone()));
+    let copies = volume::copies(agent, &manager.state(), &wanted).await;
+    let creating = manager.command(|draft| {
+        let id = command::create_service(draft, wanted.clone())?;
+        command::adopt_volumes(draft, id, &copies);
+        Ok(id)
+    });
     Ok(reference(creating.await?))
 }
 
@@ -141,9 +147,12 @@ pub(crate) async fn update(
     }
     keep_login(&mut wanted, &found.spec);
     pin(agent, &mut wanted).await?;
+    let copies = volume::copies(agent, &state, &wanted).await;
     let updating = manager.command(|draft| {
         let (version, spec) = (change.version, wanted.clone());
-        command::update_service(draft, id, version, spec, Rollback::None)
+        command::update_service(draft, id, version, spec, Rollback::None)?;
+        command::adopt_volumes(draft, id, &copies);
+        Ok(())
     });
     updating.await?;
     Ok(reference(id))
