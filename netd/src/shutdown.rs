@@ -8,15 +8,15 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::retry_on_intr;
 use rustix::net::sockopt::socket_peercred;
 use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 
 use crate::config::Config;
 
 /// Has the daemon stop all tasks and containers, and exit.
-pub(crate) const SIGNAL: Signal = Signal::PWR;
+pub(crate) const SIGNAL: Signal = Signal::POWER;
 
 /// Returns when the daemon and all its tasks and containers have ended.
 ///
@@ -24,7 +24,7 @@ pub(crate) const SIGNAL: Signal = Signal::PWR;
 /// When a daemon runs and cannot be reached.
 pub(crate) async fn run(config: &Config) -> Result<()> {
     let (socket, state) = (&config.socket, &config.state_dir);
-    let ended = end_daemon(socket).await;
+    let ended = end_daemon(socket);
     ended.with_context(|| format!("signal the netd at {}", socket.display()))?;
     let directory = match File::open(state) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -42,7 +42,7 @@ pub(crate) async fn run(config: &Config) -> Result<()> {
 }
 
 /// Signals the process that listens at `socket`, if there is one, and waits for its end.
-async fn end_daemon(socket: &Path) -> io::Result<()> {
+fn end_daemon(socket: &Path) -> io::Result<()> {
     let pid = match UnixStream::connect(socket) {
         Err(error)
             if matches!(
@@ -56,6 +56,6 @@ async fn end_daemon(socket: &Path) -> io::Result<()> {
     };
     let process = pidfd_open(pid, PidfdFlags::empty())?;
     pidfd_send_signal(&process, SIGNAL)?;
-    let process = AsyncFd::with_interest(process, Interest::READABLE)?;
-    process.readable().await.map(drop)
+    retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], None))?;
+    Ok(())
 }
