@@ -20,6 +20,12 @@ const REFUSAL: &str = r#"#!/bin/sh
 [ ! -x "$0.before-netd" ] || exec "$0.before-netd" "$@"
 "#;
 
+/// Setting that keeps PostgreSQL's package from creating a database cluster, and its file.
+const NO_CLUSTER: (&str, &str) = (
+    "create_main_cluster = false\n",
+    "/etc/postgresql-common/createcluster.d/netd-setup.conf",
+);
+
 /// Installs packages, and disables the services that come with them.
 ///
 /// # Errors
@@ -29,7 +35,14 @@ pub(super) fn install(packages: &[&str]) -> Result<()> {
     let before = units();
     let _policy = Policy::refuse(Path::new(POLICY))?;
     let options = ["--yes", "--no-install-recommends", "--no-remove"];
+    let (setting, file) = (NO_CLUSTER.0, Path::new(NO_CLUSTER.1));
+    if packages.contains(&"postgresql") {
+        fs::create_dir_all(file.with_file_name(""))
+            .and_then(|()| fs::write(file, setting))
+            .with_context(|| format!("write {}", file.display()))?;
+    }
     let installed = output(apt_get().arg("install").args(options).args(packages));
+    drop(fs::remove_file(file));
     for (unit, state) in units() {
         if state == "enabled" && !before.is_empty() && !before.contains_key(&unit) {
             output(command("systemctl").args(["disable", &unit]))?;

@@ -37,6 +37,7 @@ pub(super) const TESTS: &[Tool] = &[
     ("git", "git"),
     ("musl-gcc", "musl-tools"),
     ("nginx", "nginx"),
+    ("pg_ctlcluster", "postgresql"),
     REGISTRY,
     ("runc", "runc"),
     SKOPEO,
