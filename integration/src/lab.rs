@@ -18,6 +18,7 @@ mod record;
 mod spec;
 mod task;
 pub mod topology;
+mod volumes;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ pub use self::janitor::watch_owner;
 pub use self::record::{Record, directory, names};
 pub use self::spec::{Family, Mode, Outsider, Spec, Underlay};
 use self::topology::Topology;
+pub use self::volumes::Disk;
 use crate::wait;
 pub use cluster::Place;
 

@@ -21,6 +21,7 @@ mod standalone;
 mod subnets;
 mod trust;
 mod under_load;
+mod volumes;
 pub(crate) mod writes;
 
 use std::collections::BTreeSet;

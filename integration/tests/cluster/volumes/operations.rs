@@ -1,0 +1,167 @@
+//! `volume move`, `export`, `import` and `recover`, with full disks, lost files and bad archives.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use integration::lab::Lab;
+use integration::{can_make_labs, wait};
+
+use super::{
+    HeldMove, LIMIT, WRITER, cluster, create_service, had_one_writer, netctl, refused, runs_on,
+    start_writer, tree, wait_down, wait_error, writes_on,
+};
+use crate::cluster::{alone, run_in};
+
+#[test]
+fn last_good_copy_stays_through_moves_archives_and_recovery() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let mut lab = cluster("volumes", 1)?;
+    start_writer(&lab, "data", "n2")?;
+    tree::create(&lab.volume_files("n2", "data").join("tree"))?;
+    second_move_is_refused_and_the_first_is_cancelled(&lab).context("two moves")?;
+    full_disk_fails_a_move(&lab).context("full disk")?;
+    move_keeps_attributes_and_silent_changes(&lab).context("move")?;
+    bad_archives_change_nothing(&lab).context("bad archives")?;
+    wiped_volume_is_restored_from_an_archive(&lab).context("wiped volume")?;
+    node_that_is_down_keeps_its_volumes_until_recovery(&mut lab).context("lost node")?;
+    lab.down()
+}
+
+fn second_move_is_refused_and_the_first_is_cancelled(lab: &Lab) -> Result<()> {
+    let task = runs_on(lab, "data", "n2")?;
+    let held = HeldMove::start(lab, "data", "n3")?;
+    refused(lab, "volume move data n1", "is moving")?;
+    netctl(lab, "volume move data n2")?;
+    held.release(lab)?;
+    writes_on(lab, "data", "n2")?;
+    ensure!(runs_on(lab, "data", "n2")? == task, "the task was replaced");
+    Ok(())
+}
+
+/// The volume has 4 MB from the move before.
+fn full_disk_fails_a_move(lab: &Lab) -> Result<()> {
+    let _disk = lab.mount_disk("n1", &["-t", "tmpfs", "-o", "size=1m", "small"])?;
+    refused(lab, "volume move data n1", "space")?;
+    writes_on(lab, "data", "n2")
+}
+
+fn move_keeps_attributes_and_silent_changes(lab: &Lab) -> Result<()> {
+    let source = lab.volume_files("n2", "data").join("tree");
+    let held = HeldMove::start(lab, "data", "n3")?;
+    held.finish_copying(lab)?;
+    tree::change_silently(&source)?;
+    let expected = tree::describe(&source)?;
+    held.release(lab)?;
+    writes_on(lab, "data", "n3")?;
+    has_tree(lab, ("n3", "data"), &expected)?;
+    has_tree(lab, ("n2", &old_copy(lab, "n2", "data")?), &expected)
+}
+
+fn bad_archives_change_nothing(lab: &Lab) -> Result<()> {
+    let task = runs_on(lab, "data", "n3")?;
+    let expected = tree::describe(&lab.volume_files("n3", "data").join("tree"))?;
+    let script = "
+        netctl volume export data >good.tar
+        tar -tf good.tar | grep -q tree/private/page
+        head -c 2000000 good.tar >truncated.tar
+        mkdir craft; cd craft; echo text >file; ln -s $PWD link
+        tar -cf - file | head -c 1024 >../unfinished.tar
+        tar -cPf ../parent.tar --transform 's|file|../escaped|' file
+        tar -cf ../link.tar --transform 's|^file|link/escaped|' link file";
+    run_in(lab, script)?;
+    for archive in ["truncated", "unfinished", "parent", "link"] {
+        let file = lab.file(&format!("{archive}.tar"));
+        refused(
+            lab,
+            &format!("volume import data -i {}", file.display()),
+            "",
+        )?;
+    }
+    let escaped = run_in(lab, "find n3/volumes craft -name escaped")?;
+    ensure!(escaped.is_empty(), "{escaped}");
+    writes_on(lab, "data", "n3")?;
+    ensure!(runs_on(lab, "data", "n3")? == task, "the task was replaced");
+    has_tree(lab, ("n3", "data"), &expected)
+}
+
+fn wiped_volume_is_restored_from_an_archive(lab: &Lab) -> Result<()> {
+    let expected = tree::describe(&lab.volume_files("n3", "data").join("tree"))?;
+    refused(lab, "volume recover data n1 --empty", "n3")?;
+    fs::rename(lab.volumes_directory("n3").join("data"), lab.file("wiped"))?;
+    netctl(lab, "service update --detach --force data")?;
+    wait_error(lab, "data", "rejected", "is missing on this node")?;
+    refused(lab, "volume recover data n1", "--empty")?;
+    netctl(lab, "volume recover data n1 --empty")?;
+    fs::remove_file(lab.file("gate/data.rows"))?;
+    writes_on(lab, "data", "n1")?;
+
+    let task = runs_on(lab, "data", "n1")?;
+    run_in(lab, "netctl volume import data <good.tar")?;
+    has_tree(lab, ("n1", "data"), &expected)?;
+    let earlier = lab.volume_files("n1", &old_copy(lab, "n1", "data")?);
+    ensure!(earlier.join("rows").exists(), "the earlier files are gone");
+    wait::until(LIMIT, "a new task runs", || {
+        runs_on(lab, "data", "n1").is_ok_and(|it| it != task)
+    })?;
+    had_one_writer(lab)
+}
+
+/// n2 has a volume of its own, `notes`, and the writer of a volume on shared storage.
+fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<()> {
+    lab.netctl("n2", &["volume", "create", "notes"])?;
+    let options = "--mount source=notes,target=/data --stop-signal KILL --image web:1";
+    create_service(lab, "notes", options, "touch /data/note; exec sleep 1d")?;
+    fs::create_dir(lab.file("storage"))?;
+    let share = format!(
+        "--image web:1 --mount source=share,target=/data,volume-opt=type=none,volume-opt=o=bind,\
+         volume-opt=device={} --constraint node.hostname",
+        lab.file("storage").display()
+    );
+    create_service(lab, "share", &format!("{share}==n2"), WRITER)?;
+    runs_on(lab, "notes", "n2")?;
+    runs_on(lab, "share", "n2")?;
+    lab.netctl("n3", &["volume", "create", "notes"])?;
+
+    lab.kill("n2")?;
+    netctl(lab, "service rm share")?;
+    create_service(lab, "share", &format!("{share}==n3"), WRITER)?;
+    wait_down(lab, "n2")?;
+    wait_error(lab, "share", "pending", "may still be written on n2")?;
+    refused(lab, "node rm n2", "notes")?;
+    netctl(lab, "volume recover notes n3")?;
+
+    lab.start("n2")?;
+    runs_on(lab, "share", "n3")?;
+    runs_on(lab, "notes", "n3")?;
+    ensure!(lab.owner("notes")? == "n3");
+    wait::until(LIMIT, "n2 runs no task", || {
+        let tasks = lab.netctl("n2", &["container", "ls", "--tasks", "--quiet"]);
+        tasks.is_ok_and(|it| it.is_empty())
+    })?;
+    let kept = run_in(lab, "find n2/volumes -name note")?;
+    ensure!(!kept.is_empty(), "n2 has deleted its copy");
+    had_one_writer(lab)
+}
+
+fn has_tree(lab: &Lab, (node, volume): (&str, &str), expected: &[String]) -> Result<()> {
+    let found = tree::describe(&lab.volume_files(node, volume).join("tree"))?;
+    ensure!(
+        found == expected,
+        "{volume} on {node}: {found:#?}, not {expected:#?}"
+    );
+    Ok(())
+}
+
+/// Name of the copy of a volume that a node has set aside.
+fn old_copy(lab: &Lab, node: &str, volume: &str) -> Result<String> {
+    let prefix = format!("{volume}.old-");
+    wait::some(LIMIT, &format!("{node} lists {prefix}…"), || {
+        let volumes = lab.volumes().ok()?;
+        let of_node = volumes.iter().filter(|it| it["Node"] == node);
+        let mut names = of_node.filter_map(|it| it["Name"].as_str());
+        names.find(|it| it.starts_with(&prefix)).map(str::to_owned)
+    })
+}
