@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::env;
+use std::fs;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -46,7 +47,8 @@ fn rolling_upgrade_from_616c3d2() -> Result<()> {
     lab.down()
 }
 
-/// With containers of a service on an encrypted network, and a standalone container on each node.
+/// With containers of a service on an encrypted network, a standalone container on each node, and a
+/// service whose volume exists on two nodes.
 #[test]
 fn rolling_upgrade_from_e471fd4() -> Result<()> {
     let release = Release {
@@ -58,6 +60,7 @@ fn rolling_upgrade_from_e471fd4() -> Result<()> {
         return Ok(());
     };
     start_containers(&lab)?;
+    fork_volume(&lab)?;
     let namespace = lab.attach("n2", "app", "debug")?.namespace;
     let lookup = ["+short", "@127.0.0.11", "vault", "A"];
     let vip = wait::some(TIMEOUT, "vault has an address", || {
@@ -75,6 +78,7 @@ fn rolling_upgrade_from_e471fd4() -> Result<()> {
     ensure!(frames.all > 200 && frames.marked == 0, "{frames:?}");
     let after = containers(&lab)?;
     ensure!(after == before, "{before:?} became {after:?}");
+    node_of_the_task_owns_the_volume(&lab)?;
     // The new release ends the containers of the old one, and starts others from its images.
     for node in lab.nodes() {
         lab.netctl(&node, &["container", "rm", "--force", "box"])?;
@@ -113,6 +117,39 @@ fn start_containers(lab: &Lab) -> Result<()> {
         lab.netctl("n1", &line.split(' ').collect::<Vec<_>>())?;
     }
     lab.wait_tasks("vault", 5)
+}
+
+/// Runs the task of `db` on n4 and then on n5, so that each has a volume `rows`.
+fn fork_volume(lab: &Lab) -> Result<()> {
+    let create = "service create --name db --constraint node.hostname==n4 --env NODE={{.Node.Hostname}} \
+                  --mount source=rows,target=/data --stop-signal KILL --update-monitor 100ms --image shop:1 sh -c";
+    let script = "echo $NODE >>/data/starts; exec sleep 10000";
+    lab.netctl("n1", &create.split(' ').chain([script]).collect::<Vec<_>>())?;
+    wait_starts(lab, "n4", "n4\n")?;
+    let update =
+        "service update --constraint-rm node.hostname==n4 --constraint-add node.hostname==n5 db";
+    lab.netctl("n1", &update.split(' ').collect::<Vec<_>>())?;
+    wait_starts(lab, "n5", "n5\n")
+}
+
+fn node_of_the_task_owns_the_volume(lab: &Lab) -> Result<()> {
+    ensure!(lab.owner("rows")? == "n5", "{:?}", lab.volumes());
+    let volumes = lab.volumes()?;
+    let copies = volumes.iter().filter(|it| it["Name"] == "rows");
+    let nodes: BTreeSet<_> = copies.filter_map(|it| it["Node"].as_str()).collect();
+    ensure!(nodes == BTreeSet::from(["n4", "n5"]), "{volumes:?}");
+    // Only the volume keeps the next task on n5.
+    let update = "service update --force --constraint-rm node.hostname==n5 db";
+    lab.netctl("n1", &update.split(' ').collect::<Vec<_>>())?;
+    wait_starts(lab, "n5", "n5\nn5\n")?;
+    wait_starts(lab, "n4", "n4\n")
+}
+
+fn wait_starts(lab: &Lab, node: &str, expected: &str) -> Result<()> {
+    let starts = || fs::read_to_string(lab.volume_files(node, "rows").join("starts"));
+    let what = format!("the volume on {node} has {expected:?}");
+    wait::until(TIMEOUT, &what, || starts().is_ok_and(|it| it == expected))
+        .with_context(|| format!("{:?}", starts()))
 }
 
 /// For each node: the start time of its standalone container's process, and that container's log.
@@ -232,6 +269,9 @@ fn format(lab: &Lab, node: &str) -> Result<Option<u64>> {
 }
 
 fn running_tasks(lab: &Lab) -> Result<BTreeSet<String>> {
-    let tasks = [lab.running_tasks("web")?, lab.running_tasks("vault")?].concat();
+    let mut tasks = Vec::new();
+    for service in ["web", "vault", "db"] {
+        tasks.extend(lab.running_tasks(service)?);
+    }
     Ok(tasks.iter().map(|task| task["ID"].to_string()).collect())
 }
