@@ -1,5 +1,6 @@
 //! The steps of the demo, in order.
 
+mod database;
 mod encryption;
 mod failures;
 mod under_load;
@@ -54,6 +55,7 @@ pub(super) fn run_all(session: &mut Session) -> Result<()> {
     refusals(session)?;
     under_load::scale(session)?;
     under_load::update(session)?;
+    database::drain(session)?;
     under_load::drain(session)?;
     failures::fail_leader(session)?;
     failures::fail_node(session)?;
