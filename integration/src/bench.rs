@@ -27,6 +27,7 @@ mod routed;
 mod scale;
 mod traffic;
 mod vip;
+mod volume;
 
 use std::time::Duration;
 
@@ -114,6 +115,8 @@ pub enum Measurement {
     Encrypted,
     /// Docker's API with 10,000 services and a long log, against dockerd.
     Api,
+    /// A volume of 1 GB moves to another node, against rsync.
+    VolumeMove,
 }
 
 /// How much work is put into a figure.
@@ -164,6 +167,7 @@ pub fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>> {
         Measurement::ShimMemory => containers::memory(),
         Measurement::Encrypted => encrypted::run(effort),
         Measurement::Api => containers::api(),
+        Measurement::VolumeMove => volume::run(effort),
     }
 }
 

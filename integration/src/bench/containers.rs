@@ -168,14 +168,14 @@ fn lab(prefix: &str) -> Result<Lab> {
 }
 
 /// Seconds that something takes.
-fn timed(work: impl FnOnce() -> Result<()>) -> Result<f64> {
+pub(super) fn timed(work: impl FnOnce() -> Result<()>) -> Result<f64> {
     let begin = Instant::now();
     work()?;
     Ok(begin.elapsed().as_secs_f64())
 }
 
 /// Times in milliseconds, and ours ÷ the peer's.
-fn compared(
+pub(super) fn compared(
     (name, variant): (&'static str, &str),
     ours: &[f64],
     (peer, theirs): (&str, &[f64]),
