@@ -82,6 +82,7 @@ impl Member {
         let volumes = Keeper::start(
             context.containers.clone(),
             (node.tls.clone(), context.managed.port),
+            context.config.socket.clone(),
             updates.assignment.subscribe(),
         );
         let manager = ManagerSlot::new(manager);

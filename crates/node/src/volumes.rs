@@ -10,6 +10,7 @@ mod target;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +40,8 @@ struct Context {
     tls: Tls,
     /// TCP port on which an owner listens during a move.
     port: u16,
+    /// The socket of the local API.
+    socket: PathBuf,
     assignments: watch::Receiver<Arc<Assignment>>,
     reports: mpsc::Sender<VolumeReport>,
 }
@@ -121,6 +124,7 @@ impl Keeper {
     pub fn start(
         containers: Containers,
         (tls, gossip_port): (Tls, Port),
+        socket: PathBuf,
         assignments: watch::Receiver<Arc<Assignment>>,
     ) -> mpsc::Receiver<VolumeReport> {
         let (reports, receiver) = mpsc::channel(QUEUE);
@@ -130,6 +134,7 @@ impl Keeper {
                 containers,
                 tls,
                 port: gossip_port.get().checked_add(1).unwrap_or(u16::MAX - 1),
+                socket,
                 assignments,
                 reports,
             },

@@ -3,8 +3,9 @@
 //! The sender is a daemon, since only that changes its root: a container that swaps a directory for a symbolic link
 //! during the pass cannot make it read files of the host.
 
+use std::io::Write as _;
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::{fs, io};
 
@@ -14,7 +15,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::process::Command;
 
-use crate::host::read_tail;
+use crate::host::{random, read_tail};
 
 const CONFIG: &str = "\
 log file = /dev/null
@@ -48,18 +49,27 @@ fn pair() -> io::Result<(UnixStream, OwnedFd)> {
     Ok((UnixStream::from_std(near)?, far.into()))
 }
 
-/// Serves the files of a directory.
-pub(super) async fn send(directory: &Path, tunnel: Tunnel) -> Result<()> {
-    // It is in memory, since a full disk is a reason to move a volume.
-    let config = rustix::fs::memfd_create("rsyncd.conf", rustix::fs::MemfdFlags::CLOEXEC)?;
-    let mut config = fs::File::from(config);
-    io::Write::write_all(&mut config, CONFIG.as_bytes())?;
+/// The daemon's settings, until this is dropped.
+struct ConfigFile(PathBuf);
+
+impl Drop for ConfigFile {
+    fn drop(&mut self) {
+        // It is in a directory for temporary files.
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+/// Serves the files of a directory. The settings go beside netd's `socket`: a full disk is a reason to move a volume.
+pub(super) async fn send(directory: &Path, socket: &Path, tunnel: Tunnel) -> Result<()> {
+    let config = ConfigFile(socket.with_added_extension(format!("rsyncd-{:x}", random())));
+    fs::File::create_new(&config.0)?.write_all(CONFIG.as_bytes())?;
     let (near, far) = pair()?;
-    let _daemon = Command::new("sh")
-        .args(["-c", "exec rsync --daemon --config=/dev/fd/3 3<&1 >&0"])
+    let _daemon = Command::new("rsync")
+        .args(["--daemon", "--config"])
+        .arg(&config.0)
         .env("VOLUME", directory)
+        .stdout(far.try_clone()?)
         .stdin(far)
-        .stdout(config)
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;

@@ -10,7 +10,7 @@ use rpc::{Pass, VolumeClient, VolumeOffer, VolumeRequest};
 use runtime::{CopyState, Hold, VolumeError};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::{Context, rsync};
 use crate::worker::open_owned;
@@ -32,7 +32,7 @@ pub(super) async fn serve(context: Context, tcp: TcpStream) {
         let directory = offered?.map(|(_, directory)| directory);
         let sending = async {
             if let Some(directory) = directory {
-                rsync::send(&directory, tunnel).await?;
+                rsync::send(&directory, &context.socket, tunnel).await?;
             }
             if hold.is_some() {
                 std::future::pending::<()>().await;
@@ -87,7 +87,15 @@ async fn offer(
         match request.pass {
             Pass::First => (offer.total_bytes, offer.allocated_bytes) = store.measure(&found.name),
             Pass::Further => {}
-            Pass::Last => store.mark(&found.name, volume.copy, CopyState::Sent)?,
+            Pass::Last => {
+                if let Err(error) = store.mark(&found.name, volume.copy, CopyState::Sent) {
+                    warn!(
+                        volume = found.name,
+                        error = model::chain(&error),
+                        "the old copy will keep its name"
+                    );
+                }
+            }
         }
         Ok(Some((offer, found.directory)))
     });
