@@ -21,7 +21,12 @@ impl Agent {
         self.0
             .retain(|id, _| assignment.get::<control::Task>(*id).is_some());
         for task in assignment.tasks() {
-            let desired = task.desired;
+            let waits = task.desired == TaskState::Running && !assignment.may_start(task.id);
+            let desired = if waits {
+                TaskState::Ready
+            } else {
+                task.desired
+            };
             let begin = || Life {
                 desired,
                 state: if task.status.state >= TaskState::Starting {

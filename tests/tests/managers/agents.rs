@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use control::ca::KeyId;
+use control::command::report_volume;
 use control::{Description, Origin};
 use gossip::Rng;
 use model::HostNetworks;
@@ -10,6 +11,7 @@ use raft::NodeReport;
 use simulation::Agent;
 use tokio::time::{Instant, sleep};
 
+use crate::volumes;
 use crate::world::{MANAGERS, World, node};
 
 /// Between two steps.
@@ -118,6 +120,20 @@ impl Node {
             return false;
         }
         self.agent.follow(&assignment);
+        for report in assignment
+            .all::<control::Volume>()
+            .filter_map(|it| volumes::report(it, id))
+        {
+            let manager = process.manager.clone();
+            // Heartbeats go on meanwhile, and the next step repeats it.
+            tokio::spawn(async move {
+                let reporting = manager.command(|draft| {
+                    report_volume(draft, id, &report);
+                    Ok(())
+                });
+                drop(reporting.await);
+            });
+        }
         true
     }
 }

@@ -16,7 +16,7 @@ use crate::clients::{self, History, REGISTERS};
 use crate::linear::is_linear;
 use crate::story::Story;
 use crate::world::{AGENTS, MANAGERS, Process, World, node, number};
-use crate::{entropy, fate};
+use crate::{entropy, fate, volumes};
 
 /// How long it may take until all is as it is to be, once nothing goes wrong any more.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -60,7 +60,9 @@ async fn run(world: &World) {
         tokio::spawn(client);
     }
     let operator = tokio::spawn(clients::operate(world.clone()));
+    let mover = tokio::spawn(volumes::operate(world.clone()));
     fate::strike(world).await;
+    mover.abort();
     operator.abort();
     settle(world).await;
     for register in 0..REGISTERS {
@@ -184,6 +186,9 @@ fn unmet(state: &State) -> Option<String> {
         if node.status.state != NodeState::Ready {
             return Some(format!("node {} is {:?}", node.id, node.status));
         }
+    }
+    if state.all::<control::Volume>().any(|it| it.moving.is_some()) {
+        return Some("a volume is still moving".to_owned());
     }
     for service in state.all::<Service>() {
         let Mode::Replicated { replicas } = service.spec.mode else {

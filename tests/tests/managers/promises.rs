@@ -11,6 +11,7 @@ use raft::{Leadership, Log};
 use tokio::time::Instant;
 use xxhash_rust::xxh64::xxh64;
 
+use crate::volumes;
 use crate::world::World;
 
 /// Managers give nobody up who was heard so shortly before.
@@ -58,6 +59,7 @@ impl Promises {
                     .story()
                     .tell(format_args!("state {index} is {hash:016x}"));
                 let found = given_twice(state).or_else(|| too_many_at_a_time(state));
+                let found = found.or_else(|| volumes::misused(state));
                 if let Some(wrong) = found.or_else(|| self.given_up_early(index, state)) {
                     world.story().wrong(wrong);
                 }
