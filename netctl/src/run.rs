@@ -218,6 +218,8 @@ async fn list(
         List::Processes(name) => show(client.processes(&name).await?, |_| true, style, out),
         List::Changes(name) => show(client.container_changes(&name).await?, |_| true, style, out),
         List::Usage(names) => show(container::usage(client, names).await?, |_| true, style, out),
+        // The names are for `volume rm`, which acts on this node.
+        List::Volumes if style.quiet => show(client.volumes().await?, |_| true, style, out),
         List::Volumes => show(volume::list(client).await?, |_| true, style, out),
         List::Images => show(client.images().await?, |_| true, style, out),
         List::Configs => show(client.list_data(Config).await?, |_| true, style, out),

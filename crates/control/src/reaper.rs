@@ -9,6 +9,7 @@ use model::Id;
 use crate::draft::Draft;
 use crate::object::{Kind, Node, NodeState, Service, Slot, Task, TaskState};
 use crate::time::Time;
+use crate::volumes::is_only_trace;
 
 /// Time after which the tasks of a node that is down count as lost.
 const LOST: Duration = Duration::from_secs(24 * 3600);
@@ -103,6 +104,7 @@ fn cut_history(draft: &mut Draft, service: Id, slot: Slot) {
     let (lost, tasks): (Vec<_>, Vec<_>) = tasks
         .into_iter()
         .filter(|task| !task.is_wanted() && !is_under_way(task) && !counts(task))
+        .filter(|task| !is_only_trace(draft, task))
         .partition(|task| task.status.state == TaskState::Orphaned);
     let surplus = surplus.saturating_sub(lost.len());
     for task in lost.iter().chain(tasks.iter().take(surplus)) {

@@ -156,21 +156,37 @@ fn place_with_volumes(draft: &mut Draft, hosts: &mut NodeSet, task: &Arc<Task>) 
     }
 }
 
-/// A node on which all these tasks fit together: `wanted`, or the one with the fewest tasks. The error says why none does.
+/// A node on which all these tasks fit, beside those that are `arriving` there: `wanted`, or the one with the fewest
+/// tasks. The error says why none does.
 pub(crate) fn node_for_all(
     state: &State,
-    tasks: &[Arc<Task>],
+    tasks: &[Task],
     wanted: Option<Id>,
+    arriving: &[(Id, Task)],
 ) -> Result<Id, String> {
     let mut hosts = NodeSet::of(state);
     let mut reasons = BTreeSet::new();
     let mut fitting = Vec::new();
     let hosts = hosts.all_mut().iter_mut();
     for host in hosts.filter(|it| wanted.is_none_or(|wanted| it.node.id == wanted)) {
-        let (rank, node) = (host.rank(), host.node.id);
+        let node = host.node.id;
+        let coming = arriving
+            .iter()
+            .filter(|(to, _)| *to == node)
+            .map(|(_, it)| it);
+        coming.clone().for_each(|it| host.take(it));
+        let rank = host.rank();
         let is_available = host.is_open && host.node.status.state == NodeState::Ready;
         let mut reason = (!is_available).then(|| "1 node not available for new tasks".to_owned());
-        for task in tasks {
+        for (index, task) in tasks.iter().enumerate() {
+            let present = state
+                .tasks_on(node)
+                .filter(|it| is_placed(it) && is_wanted(it));
+            let all = present
+                .map(AsRef::as_ref)
+                .chain(coming.clone())
+                .chain(&tasks[..index]);
+            host.of_service = all.filter(|it| it.service == task.service).count() as u64;
             let misfit = fit::explain(task, std::slice::from_ref(host));
             reason = reason.or((!misfit.is_empty()).then_some(misfit));
             host.take(task);

@@ -84,7 +84,10 @@ fn last<'a>(state: &State, tasks: impl Iterator<Item = &'a Arc<Task>>) -> Option
 }
 
 /// The last task of each slot that writes a volume.
-fn last_writers<'a>(state: &State, tasks: &'a [(Arc<Task>, Claim)]) -> Vec<&'a Arc<Task>> {
+pub(crate) fn last_writers<'a>(
+    state: &State,
+    tasks: &'a [(Arc<Task>, Claim)],
+) -> Vec<&'a Arc<Task>> {
     let slots = tasks.chunk_by(|(a, _), (b, _)| (a.service, a.slot) == (b.service, b.slot));
     let writers = |slot: &'a [(Arc<Task>, Claim)]| {
         let writers = slot.iter().filter(|(_, claim)| claim.writes);
@@ -94,7 +97,8 @@ fn last_writers<'a>(state: &State, tasks: &'a [(Arc<Task>, Claim)]) -> Vec<&'a A
 }
 
 /// Records the volumes of tasks that were placed without a claim: before the upgrade, or as one of several replicas.
-/// Services that write copies on different nodes get no record, and each stays where it is.
+/// Services that write copies on different nodes get no record, and each stays where it is. A last replica that is not
+/// on the recorded owner is replaced.
 fn adopt(draft: &mut Draft) {
     let claimants = claimants(draft);
     for volume in all(draft) {
@@ -115,7 +119,6 @@ fn adopt(draft: &mut Draft) {
     for (name, tasks) in &claimants {
         let writers = last_writers(draft, tasks);
         let nodes: BTreeSet<_> = writers.iter().filter_map(|it| it.node).collect();
-        let runs = writers.iter().any(|it| is_placed(it) && is_wanted(it));
         let is_device = tasks.iter().any(|(_, claim)| claim.is_device);
         let only = nodes.first().copied().filter(|_| nodes.len() == 1);
         match draft.named::<Volume>(name).cloned() {
@@ -123,12 +126,14 @@ fn adopt(draft: &mut Draft) {
                 create(draft, name, None, VolumeFiles::Adopted)
             }
             None if only.is_some() => create(draft, name, only, VolumeFiles::Adopted),
-            Some(it) if runs && only.is_some() && it.users.is_empty() && it.moving.is_none() => {
-                if it.owner.is_some() && it.owner != only {
-                    set_owner(draft, it.id, only);
-                }
+            Some(volume) => {
+                let is_misplaced = |it: &&Arc<Task>| {
+                    is_placed(it) && volume.owner.is_some_and(|owner| it.node != Some(owner))
+                };
+                let misplaced: Vec<_> = writers.into_iter().filter(is_misplaced).cloned().collect();
+                moves::replace(draft, &misplaced);
             }
-            None | Some(_) => {}
+            None => {}
         }
         for (task, claim) in tasks.iter().filter(|(task, _)| is_placed(task)) {
             add_user(draft, task, claim);
@@ -261,9 +266,7 @@ fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, St
         text: format!("volume data is on {} ({name})", state.node_name(node)),
     };
     let Some(volume) = state.named::<Volume>(name) else {
-        let slot = state.tasks_in(task.service, task.slot);
-        let same = slot.filter(|it| claims(state, it).contains(claim));
-        let last = last(state, same).filter(|_| claim.writes && !claim.is_device);
+        let last = last_in_slot(state, task, claim);
         return Ok(last.and_then(|it| it.node).map(|it| home(it, false)));
     };
     let Some(owner) = volume.owner else {
@@ -286,6 +289,22 @@ fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, St
         )),
         None | Some(_) => Ok(Some(home(owner, true))),
     }
+}
+
+/// The last writer of a directory in a task's slot.
+fn last_in_slot<'a>(state: &'a State, task: &Task, claim: &Claim) -> Option<&'a Arc<Task>> {
+    let slot = state.tasks_in(task.service, task.slot);
+    let same = slot.filter(|it| claims(state, it).contains(claim));
+    last(state, same).filter(|_| claim.writes && !claim.is_device)
+}
+
+/// Whether only this task tells where a volume's data is: there is no record.
+pub(crate) fn is_only_trace(state: &State, task: &Task) -> bool {
+    let is_trace = |claim: &Claim| {
+        state.named::<Volume>(&claim.name).is_none()
+            && last_in_slot(state, task, claim).is_some_and(|it| it.id == task.id)
+    };
+    claims(state, task).iter().any(is_trace)
 }
 
 /// The node of a task that already reads a new volume of this one: they have to see the same files.

@@ -250,15 +250,13 @@ impl Keeper {
     }
 }
 
-/// Marks a volume of which this node is the owner or a user, and reports what managers do not know yet.
+/// Marks a volume that this node owns, and reports what managers do not know yet.
 fn mark(context: &Context, store: &Volumes, volume: &Volume) -> Result<(), VolumeError> {
     let (name, ids) = (&volume.name, (volume.id, volume.copy));
-    let is_owner = volume.owner == Some(context.node);
-    if is_owner {
-        open_owned(store, volume)?;
-    } else if volume.owner.is_some() {
+    if volume.owner != Some(context.node) {
         return Ok(());
     }
+    open_owned(store, volume)?;
     let marker = store.marker(name).filter(|it| it.copy == volume.copy);
     let has_device = match store.find(name) {
         Err(VolumeError::NotFound(_)) => None,
@@ -266,8 +264,8 @@ fn mark(context: &Context, store: &Volumes, volume: &Volume) -> Result<(), Volum
     };
     match (marker.map(|it| it.state), has_device) {
         (Some(CopyState::Removed), _) => context.report(ids, VolumeEvent::Removed),
-        (_, Some(true)) if is_owner => context.report(ids, VolumeEvent::Mounted),
-        (_, None | Some(true)) => {}
+        (_, Some(true)) => context.report(ids, VolumeEvent::Mounted),
+        (_, None) => {}
         (state, Some(false)) => {
             if state.is_none() || state == Some(CopyState::Sent) && volume.moving.is_none() {
                 store.mark(name, volume.copy, CopyState::Valid)?;

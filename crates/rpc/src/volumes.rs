@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use control::VOLUMES_SINCE;
 use formats::Format;
@@ -31,6 +32,8 @@ use crate::tunnel::Tunnel;
 /// The protocol name for ALPN, with the format of its messages.
 const PROTOCOL: &[u8] = b"netd-volume/8";
 const FORMAT: Format = VOLUMES_SINCE;
+/// Time for the owner to measure a volume, while its tasks run.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A request for one pass over the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,8 +88,12 @@ pub async fn pull_volume(
     let stream = Stream::from(timeout(TIMEOUT, opening).await??);
     let (_, (mut reader, mut writer)) = split(stream, tls)?;
     writer.send(request).await?;
-    // Measuring takes any time. Managers end the move if the owner falls silent.
-    let answer = reader.next::<VolumeAnswer>().await?;
+    let limit = if request.pass == Pass::First {
+        MEASURE_TIMEOUT
+    } else {
+        2 * NODE_TIMEOUT
+    };
+    let answer = timeout(limit, reader.next::<VolumeAnswer>()).await??;
     let tunnel = Session::new((reader, writer), NODE_TIMEOUT);
     Ok(answer.map(|offer| offer.map(|it| (it, tunnel))))
 }

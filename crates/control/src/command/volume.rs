@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::Id;
-use model::spec::{MAX_REPLICAS, ServiceSpec, Source};
+use model::spec::{MAX_REPLICAS, ServiceSpec};
 
 use super::CommandError;
 use crate::draft::Draft;
@@ -152,15 +152,15 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
     Ok(volume.id)
 }
 
-/// The volumes without a record that a service would write as their only writer.
+/// The volumes without a record that a service claims, and that are on no device.
 #[must_use]
 pub fn unknown_volumes(state: &State, service: &Service) -> Vec<String> {
-    if state.format() < VOLUMES_SINCE || !claim::writes_any(service) {
+    if state.format() < VOLUMES_SINCE || !claim::has_any(service) {
         return Vec::new();
     }
     let slots = 1..=service.spec.mode.tasks_at_a_time(0).clamp(1, MAX_REPLICAS);
     let claims = slots.flat_map(|it| claim::of(service, &service.spec.task, Slot::Number(it)));
-    let new = claims.filter(|it| it.writes && !it.is_device);
+    let new = claims.filter(|it| !it.is_device);
     let new = new.filter(|it| state.named::<Volume>(&it.name).is_none());
     new.map(|it| it.name).collect()
 }
@@ -171,13 +171,22 @@ pub fn adopt_volumes(draft: &mut Draft, service: Id, copies: &BTreeMap<String, V
     let Some(service) = service.cloned() else {
         return;
     };
-    // The node of a task that already has the volume prevails.
-    let used = volumes::claimants(draft);
+    let claimants = volumes::claimants(draft);
+    let writes = claim::writes_any(&service);
+    let tasks = draft.tasks_of(service.id).filter(|it| it.is_wanted());
+    let present: Vec<_> = tasks.filter_map(|it| it.node).collect();
     for name in unknown_volumes(draft, &service) {
-        let nodes = copies.get(&name).into_iter().flatten();
-        let mut nodes = nodes.filter_map(|it| draft.get::<Node>(*it));
-        let owner = nodes.find(|it| meets(it, &service.spec.task.placement.constraints));
-        if let Some(owner) = owner.map(|it| it.id).filter(|_| !used.contains_key(&name)) {
+        let copies = copies.get(&name).map_or(&[][..], Vec::as_slice);
+        // The node of a task that has written it prevails. A reader can run wherever there is a copy.
+        let is_written = claimants
+            .get(&name)
+            .is_some_and(|it| !volumes::last_writers(draft, it).is_empty());
+        if is_written || !writes && copies.len() > 1 {
+            continue;
+        }
+        let nodes = copies.iter().filter_map(|it| draft.get::<Node>(*it));
+        let nodes = nodes.filter(|it| meets(it, &service.spec.task.placement.constraints));
+        if let Some(owner) = nodes.map(|it| it.id).min_by_key(|it| !present.contains(it)) {
             volumes::create(draft, &name, Some(owner), VolumeFiles::Adopted);
         }
     }
@@ -190,7 +199,6 @@ pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
     };
     let (id, is_current) = (volume.id, volume.copy == report.copy);
     let is_owner = is_current && volume.owner == Some(node);
-    let is_user = is_current && volume.owner.is_none() && volume.concerns(node);
     let moving = volume.moving.as_ref();
     let pulled = moving.filter(|it| it.id == report.copy && it.to == node);
     let state = pulled.map(|it| it.state);
@@ -203,9 +211,9 @@ pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
         });
     };
     match &report.event {
-        VolumeEvent::Marked if is_owner || is_user => draft.change(id, |it: &mut Volume| {
-            (it.owner, it.files) = (Some(node), VolumeFiles::Marked);
-        }),
+        VolumeEvent::Marked if is_owner => {
+            draft.change(id, |it: &mut Volume| it.files = VolumeFiles::Marked)
+        }
         VolumeEvent::Mounted | VolumeEvent::Removed if is_owner => {
             if let Some(moving) = moving {
                 moves::end(draft, moving.id, None);
@@ -255,13 +263,8 @@ pub(super) fn check_removal(state: &State, node: Id) -> Result<(), VolumeRefusal
 
 /// Refuses a misspelt scope, which would tie a task to a node without a word.
 pub(super) fn check_scope(spec: &ServiceSpec) -> Result<(), VolumeRefusal> {
-    let containers = spec.task.process.container.iter();
-    for mount in containers.flat_map(|it| &it.mounts) {
-        if let Source::Volume { labels, .. } = &mount.source
-            && let Some(scope) = labels.get(NODE_SCOPE.0).filter(|it| *it != NODE_SCOPE.1)
-        {
-            return Err(VolumeRefusal::Scope(scope.clone()));
-        }
-    }
-    Ok(())
+    let wrong = claim::scopes(&spec.task)
+        .flatten()
+        .find(|it| *it != NODE_SCOPE.1);
+    wrong.map_or(Ok(()), |it| Err(VolumeRefusal::Scope(it.clone())))
 }

@@ -111,7 +111,7 @@ pub struct VolumeReport {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeEvent {
-    /// The volume is a directory of the node, which has stored the copy's identifier.
+    /// The volume is a directory of the owner, which has stored the copy's identifier.
     Marked,
     /// The node mounts a device as this volume.
     Mounted,

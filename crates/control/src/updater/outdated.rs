@@ -5,6 +5,7 @@ use model::spec::{PublishSpec, TaskSpec};
 use crate::object::{Endpoint, Node, Published, Service, Task};
 use crate::scheduler::meets;
 use crate::state::State;
+use crate::volumes::claim::scopes;
 
 /// Whether a task has to be replaced to match the spec.
 #[must_use]
@@ -29,7 +30,7 @@ pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
 }
 
 /// Whether tasks by these specs differ. Another login for the registry changes nothing for a task that has its image, nor do other
-/// labels for volumes that exist.
+/// labels for volumes that exist, but for their scope.
 fn differ(is: &TaskSpec, wanted: &TaskSpec) -> bool {
     let without = |spec: &TaskSpec| {
         let mut spec = spec.clone();
@@ -39,7 +40,7 @@ fn differ(is: &TaskSpec, wanted: &TaskSpec) -> bool {
         }
         spec
     };
-    is != wanted && without(is) != without(wanted)
+    is != wanted && (without(is) != without(wanted) || scopes(is).ne(scopes(wanted)))
 }
 
 /// Whether two endpoints are equal for the tasks behind them. Labels of the service determine the balancing, so a

@@ -60,6 +60,15 @@ pub(crate) fn of(service: &Service, task: &TaskSpec, slot: Slot) -> Vec<Claim> {
     all
 }
 
+/// The value of [`NODE_SCOPE`] for each volume of a task.
+pub(crate) fn scopes(task: &TaskSpec) -> impl Iterator<Item = Option<&String>> {
+    let mounts = task.process.container.iter().flat_map(|it| &it.mounts);
+    mounts.map(|mount| match &mount.source {
+        Source::Volume { labels, .. } => labels.get(NODE_SCOPE.0),
+        Source::Bind { .. } | Source::Memory { .. } => None,
+    })
+}
+
 const fn is_single(spec: &ServiceSpec) -> bool {
     matches!(
         spec.mode,

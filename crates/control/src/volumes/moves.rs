@@ -89,7 +89,7 @@ fn users(state: &State, group: &[Arc<Volume>]) -> Vec<Arc<Task>> {
 }
 
 /// Stops tasks, and creates their successors whatever the restart policy says.
-fn replace(draft: &mut Draft, tasks: &[Arc<Task>]) {
+pub(super) fn replace(draft: &mut Draft, tasks: &[Arc<Task>]) {
     for task in tasks.iter().filter(|it| it.is_wanted()) {
         draft.change(task.id, |it: &mut Task| it.desired = TaskState::Shutdown);
         let service = draft.get::<Service>(task.service);
@@ -185,9 +185,41 @@ pub(crate) fn target(
     group: &[Arc<Volume>],
     wanted: Option<Id>,
 ) -> Result<Id, String> {
-    let mut users = users(state, group);
-    users.retain(|it| is_wanted(it) && it.node != wanted);
-    node_for_all(state, &users, wanted)
+    let mut tasks = successors(state, group);
+    tasks.retain(|it| it.node != wanted);
+    let mut arriving = BTreeMap::new();
+    for volume in state.all::<Volume>() {
+        if let Some(moving) = &volume.moving {
+            let tasks = successors(state, std::slice::from_ref(volume)).into_iter();
+            arriving.extend(tasks.map(|it| (it.id, (moving.to, it))));
+        }
+    }
+    node_for_all(
+        state,
+        &tasks,
+        wanted,
+        &Vec::from_iter(arriving.into_values()),
+    )
+}
+
+/// The tasks that are to run with these volumes, as the present specs of their services would have them.
+fn successors(state: &State, group: &[Arc<Volume>]) -> Vec<Task> {
+    let is_member = |claim: &claim::Claim| group.iter().any(|it| it.name == claim.name);
+    let services = state.all::<Service>().filter(|it| claim::has_any(it));
+    let mut all = Vec::new();
+    for service in services {
+        let mut tasks: Vec<_> = state
+            .tasks_of(service.id)
+            .filter(|it| is_wanted(it))
+            .collect();
+        tasks.dedup_by_key(|it| it.slot);
+        tasks.retain(|it| claim::claims(state, it).iter().any(is_member));
+        all.extend(tasks.into_iter().map(|it| Task {
+            spec: Arc::new(service.spec.task.clone()),
+            ..Task::clone(it)
+        }));
+    }
+    all
 }
 
 pub(crate) fn begin(draft: &mut Draft, group: &[Arc<Volume>], to: Id) {

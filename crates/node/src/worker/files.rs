@@ -10,7 +10,7 @@ use control::{
 };
 use dataplane::RESOLVER_ADDRESS;
 use model::Id;
-use model::spec::{Container, DataFile, Process, Source};
+use model::spec::{Container, DataFile, Mount, Process, Source};
 use runtime::{File, Keeping, NoSignal, Signal, TaskFiles, VolumeError, Volumes};
 
 /// Where secrets are whose file is not absolute.
@@ -190,6 +190,29 @@ fn facts<'a>(assignment: &'a Assignment, task: &'a Task) -> Result<Facts<'a>, Un
 pub(crate) fn open_owned(volumes: &Volumes, volume: &Volume) -> Result<(), VolumeError> {
     let is_marked = volume.files == VolumeFiles::Marked;
     volumes.open(&volume.name, (volume.id, volume.copy), is_marked)
+}
+
+/// Makes sure that a task finds the data of the volumes whose user it is. This blocks.
+pub(super) fn open_volumes(
+    volumes: &Volumes,
+    assignment: &Assignment,
+    (task, container): (Id, Option<&Container>),
+) -> Result<(), VolumeError> {
+    for volume in assignment
+        .all::<Volume>()
+        .filter(|it| it.users.contains_key(&task))
+    {
+        let names_device = |mount: &Mount| matches!(&mount.source, Source::Volume { name: Some(name), options, .. } if *name == volume.name && !options.is_empty());
+        if volume.owner.is_some() {
+            open_owned(volumes, volume)?;
+        } else if !container.iter().flat_map(|it| &it.mounts).any(names_device) {
+            // It is on a device that another node's volume of this name mounts.
+            let found = volumes.find(&volume.name).ok();
+            let found = found.filter(|it| !it.settings.options.is_empty());
+            found.ok_or_else(|| VolumeError::Missing(volume.name.clone()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Volumes of this node's tasks, also of those that do not run just now, with the tasks.

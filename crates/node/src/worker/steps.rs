@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use control::{Slot, Task, TaskState, TaskStatus, Volume};
+use control::{Slot, Task, TaskState, TaskStatus};
 use model::{BackendState, Id, spec};
 use runtime::{Executor, Exit, Root, Running, TaskFiles};
 use tokio::sync::{mpsc, watch};
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::Host;
-use super::files::{Unfit, open_owned};
+use super::files::{Unfit, open_volumes};
 use crate::description;
 use crate::host::lock;
 use crate::lifecycle::driver::{Image, Steps, await_network};
@@ -109,13 +109,9 @@ impl Steps for TaskSteps {
             .take()
             .context("a task starts only once")??;
         let (volumes, assignment) = (self.host.volumes.clone(), self.host.assigned.get());
-        let id = self.id;
-        spawn_blocking(move || {
-            let owned = assignment.all::<Volume>().filter(|it| it.owner.is_some());
-            let mut used = owned.filter(|it| it.users.contains_key(&id));
-            used.try_for_each(|it| open_owned(&volumes, it))
-        })
-        .await??;
+        let (id, container) = (self.id, files.process.container.clone());
+        spawn_blocking(move || open_volumes(&volumes, &assignment, (id, container.as_deref())))
+            .await??;
         Ok(self
             .host
             .executor

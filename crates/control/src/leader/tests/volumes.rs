@@ -260,6 +260,56 @@ fn a_volume_outlives_its_service_until_it_is_removed() {
     assert_eq!(lab.state.all::<Volume>().count(), 0);
 }
 
+#[test]
+fn a_drain_fits_the_present_specs_and_the_moves_under_way() {
+    let mut lab = lab();
+    let mut services = Vec::new();
+    for name in ["a", "b"] {
+        let mut spec = database(name, &[name]);
+        spec.task.placement.max_per_node = 1;
+        spec.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
+        services.push(lab.start(spec));
+    }
+    lab.start(spec("web", 3));
+    for id in &services {
+        lab.edit(*id, |it| it.task.placement.constraints.clear());
+    }
+    lab.set(N1, Availability::Drain);
+    lab.finish_moves();
+    let nodes: BTreeSet<_> = services.iter().flat_map(|it| lab.nodes(*it)).collect();
+    assert_eq!(nodes, [N2, Id::new(3)].into());
+}
+
+#[test]
+fn the_last_replica_returns_to_the_owner() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 2 });
+    lab.pass(SECOND);
+    lab.set(N1, Availability::Drain);
+    lab.pass(SECOND);
+    lab.set(N1, Availability::Active);
+    assert!(!lab.nodes(db).contains(&N1));
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
+    lab.pass(2 * SECOND);
+    assert_eq!(lab.nodes(db), [N1]);
+}
+
+#[test]
+fn a_reader_adopts_the_only_copy_for_the_writer_that_follows() {
+    let mut lab = lab();
+    let mut reader = database("backup", &["data"]);
+    reader.task.process.container.as_mut().unwrap().mounts[0].is_read_only = true;
+    let copies = [("data".to_owned(), vec![N2])].into();
+    let backup = lab.command(|draft| {
+        let id = command::create_service(draft, reader).unwrap();
+        command::adopt_volumes(draft, id, &copies);
+        id
+    });
+    let db = lab.start(database("db", &["data"]));
+    assert_eq!([lab.nodes(backup), lab.nodes(db)], [[N2], [N2]]);
+}
+
 /// Applies one disturbance to the service `db`.
 fn disturb(lab: &mut Lab, spec: &ServiceSpec, (kind, node): (u8, Id)) {
     let db = lab.state.named::<Service>("db").unwrap().id;
