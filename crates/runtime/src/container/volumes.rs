@@ -128,7 +128,12 @@ fn bind_options<'a>(mount: &Mount, propagation: Option<&'a str>) -> Vec<&'a str>
         (Some(Recursion::Writable), true) => vec!["rbind", "ro"],
         (None | Some(Recursion::ReadOnly), true) => vec!["rbind", "ro", RECURSIVE_READ_ONLY],
     };
-    options.push(propagation.unwrap_or("rprivate"));
+    let propagation = propagation.unwrap_or("rprivate");
+    options.push(match mount.recursion {
+        // crun 1.8 applies the MS_REC of a propagation to the bind, too.
+        Some(Recursion::Disabled) => propagation.trim_start_matches('r'),
+        None | Some(Recursion::Writable | Recursion::ReadOnly) => propagation,
+    });
     options
 }
 
