@@ -84,7 +84,7 @@ pub(crate) enum Noun {
     /// Manage this node's images
     #[command(subcommand)]
     Image(ImageVerb),
-    /// Manage this node's volumes
+    /// Manage volumes: list, move, back up, recover
     #[command(subcommand)]
     Volume(VolumeVerb),
     /// Manage networks

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::Timestamp;
 
@@ -24,15 +24,32 @@ pub struct Volume {
     pub labels: BTreeMap<String, String>,
     /// IDs of the containers and tasks that have it.
     pub used_by: Vec<String>,
-    /// The node that has these files. This and the following fields are only in a manager's list of all nodes' volumes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The node that has these files. This and the size are only in a manager's list of all nodes' volumes.
+    #[serde(default)]
     pub node: Option<String>,
     /// Length of its files, if the node has measured them in time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub size_bytes: Option<u64>,
     /// The managers' record, if the name has an owner.
-    #[serde(flatten)]
+    #[serde(flatten, serialize_with = "or_nulls")]
     pub ownership: Option<VolumeOwner>,
+}
+
+impl Volume {
+    /// Whether a prune may remove it: no container has it, and no service keeps its data in it.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        let ownership = self.ownership.as_ref();
+        self.used_by.is_empty() && ownership.is_none_or(|it| it.services.is_empty())
+    }
+}
+
+/// Every volume has the same fields, which templates rely on.
+fn or_nulls<S: Serializer>(ownership: &Option<VolumeOwner>, to: S) -> Result<S::Ok, S::Error> {
+    match ownership {
+        Some(ownership) => ownership.serialize(to),
+        None => to.collect_map(["Owner", "Services", "Move", "Error"].map(|it| (it, ()))),
+    }
 }
 
 /// The node whose copy of a volume is the valid one.
@@ -41,13 +58,13 @@ pub struct Volume {
 pub struct VolumeOwner {
     /// Its name; its ID if it was removed.
     pub owner: String,
-    /// Names of the services whose tasks have the volume.
+    /// Names of the services that keep their data in it.
     pub services: Vec<String>,
     /// The move that is under way.
-    #[serde(rename = "Move", default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "Move", default)]
     pub moving: Option<VolumeMove>,
     /// The reason why the last move has failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub error: Option<String>,
 }
 

@@ -45,6 +45,15 @@ impl Volumes {
             adopt(draft);
             self.has_adopted = true;
         }
+        let mut changed = draft.changed(Kind::Volume).into_iter();
+        let is_new = |id| {
+            draft
+                .get::<Volume>(id)
+                .is_some_and(|it| it.services.is_empty())
+        };
+        if !draft.changed(Kind::Service).is_empty() || changed.any(is_new) {
+            note_services(draft);
+        }
         for volume in all(draft) {
             release(draft, &volume);
         }
@@ -58,6 +67,25 @@ impl Volumes {
 
 fn all(state: &State) -> Vec<Arc<Volume>> {
     state.all::<Volume>().cloned().collect()
+}
+
+fn note_services(draft: &mut Draft) {
+    let mut names = BTreeMap::<_, Vec<_>>::new();
+    for service in draft.all::<Service>() {
+        for claim in claim::of_all_slots(service) {
+            names
+                .entry(claim.name)
+                .or_default()
+                .push(service.spec.name.to_string());
+        }
+    }
+    for volume in all(draft) {
+        let mut services = names.remove(&volume.name).unwrap_or_default();
+        services.sort();
+        if services != volume.services {
+            draft.change(volume.id, |it: &mut Volume| it.services = services);
+        }
+    }
 }
 
 /// Tasks with their claims, including ended ones, by the names of the volumes.
@@ -149,6 +177,7 @@ pub(crate) fn create(draft: &mut Draft, name: &str, owner: Option<Id>, files: Vo
         owner,
         copy: draft.new_id(),
         files,
+        services: Vec::new(),
         users: BTreeMap::new(),
         moving: None,
         failure: None,
@@ -207,7 +236,12 @@ pub(crate) fn grant(draft: &mut Draft) {
             else {
                 continue;
             };
-            if !user.writes || predecessors(draft, now, task).next().is_none() {
+            let nodes: Vec<_> = predecessors(draft, now, task).map(|it| it.node).collect();
+            if user.writes && now.owner.is_none() && nodes.iter().any(|it| draft.is_down(*it)) {
+                // Its successor is pending, and says why.
+                let task = task.clone();
+                moves::replace(draft, &[task]);
+            } else if !user.writes || nodes.is_empty() {
                 let user = VolumeUser {
                     may_start: true,
                     ..*user

@@ -130,7 +130,7 @@ pub(crate) async fn prune(
     let needed = volumes_of_ended_tasks(&containers);
     let (mut removed, mut freed) = (Vec::new(), 0_u64);
     for volume in engine.client.volumes().await? {
-        let is_unused = volume.used_by.is_empty() && !needed.contains(&&volume.name);
+        let is_unused = volume.is_unused() && !needed.contains(&&volume.name);
         let is_meant = is_unused && (has_all || is_anonymous(&volume.name));
         if is_meant && filters.labels("label", &volume.labels) {
             let size = engine.client.volume_size(&volume.name).await;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use api::body::Channel;
-use api::{Archive, DiskSize, VolumeSpec};
+use api::{Archive, DiskSize, VolumeOwner, VolumeSpec};
 use http_body_util::BodyExt as _;
 use runtime::{Volume, VolumeError, VolumeSettings, size_bytes};
 use tokio::time::timeout;
@@ -21,7 +21,22 @@ const QUEUE: usize = 4;
 
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<api::Volume>, Refusal> {
     let all = agent.containers.volumes().await?;
-    Ok(all.into_iter().map(describe).collect())
+    let assignment = agent.containers.assigned().get();
+    let node = assignment.all::<control::Node>().next();
+    let ownership = |name: &str| {
+        let mut owned = assignment.all::<control::Volume>();
+        let volume = owned.find(|it| it.name == name && it.owner == node.map(|it| it.id))?;
+        Some(VolumeOwner {
+            owner: node?.description.hostname.clone(),
+            services: volume.services.clone(),
+            ..VolumeOwner::default()
+        })
+    };
+    let volume = |it: (Volume, _)| api::Volume {
+        ownership: ownership(&it.0.name),
+        ..describe(it)
+    };
+    Ok(all.into_iter().map(volume).collect())
 }
 
 pub(crate) async fn show(agent: &Handle, name: &str) -> Result<api::Volume, Refusal> {

@@ -76,8 +76,8 @@ pub(crate) enum VolumeVerb {
     },
     /// Remove all unused volumes and their data
     ///
-    /// On this node only. This includes volumes of services that are scaled to zero or removed, and the copies that
-    /// moves and imports have kept.
+    /// On this node only. This includes volumes of removed services, and the copies that moves and imports have
+    /// kept. A volume that this node owns for a service stays.
     Prune {
         /// Include named volumes; every volume of netd has a name
         #[arg(short, long, required = true)]

@@ -42,7 +42,7 @@ impl Row for Volume {
         "STATUS",
     ];
 
-    fn cells(&self, width: Width) -> Vec<String> {
+    fn cells(&self, _width: Width) -> Vec<String> {
         let ownership = self.ownership.as_ref();
         vec![
             self.name.clone(),
@@ -53,7 +53,7 @@ impl Row for Volume {
             cell::optional(ownership.map(|it| &it.owner)),
             cell::optional(self.size_bytes.map(cell::bytes)),
             cell::list(ownership.map_or(&[], |it| &it.services[..])),
-            cell::shorten(cell::text(&status(self)), width),
+            cell::text(&status(self)),
         ]
     }
 
@@ -79,7 +79,7 @@ fn status(volume: &Volume) -> String {
         .as_ref()
         .map(progress)
         .or(ownership.error.clone());
-    let silent = || is_silent.then(|| "the owner does not list it".to_owned());
+    let silent = || is_silent.then(|| "its owner is down, or has lost it".to_owned());
     status.or_else(silent).unwrap_or_default()
 }
 

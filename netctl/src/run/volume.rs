@@ -35,7 +35,7 @@ pub(super) async fn execute(
         VolumeVerb::Rm { names, node } => remove(client, &names, node.as_deref(), out).await,
         VolumeVerb::Prune { all: _ } => {
             let mut all = client.volumes().await?;
-            all.retain(|it| it.used_by.is_empty());
+            all.retain(Volume::is_unused);
             let names: Vec<_> = all.into_iter().map(|it| it.name).collect();
             remove(client, &names, None, out).await
         }
@@ -184,7 +184,13 @@ async fn export(
         };
         client.write_archive(archive.await?, &mut to).await
     });
-    let written = written.await;
+    let written = written.await.map_err(|failure| {
+        // The owner, the reader or the disk may be at fault.
+        if let Failure::Client(ClientError::NotAnswering { source, .. }) = &failure {
+            return Failure::Over(format!("the archive is incomplete: {source}"));
+        }
+        failure
+    });
     let Some((part, file)) = part.zip(file) else {
         return written;
     };

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use model::Id;
-use model::spec::{MAX_REPLICAS, ServiceSpec};
+use model::spec::ServiceSpec;
 
 use super::CommandError;
 use crate::draft::Draft;
 use crate::object::{
-    MoveState, Node, Service, Slot, Task, TaskState, Volume, VolumeEvent, VolumeFiles, VolumeReport,
+    MoveState, Node, Service, Task, TaskState, Volume, VolumeEvent, VolumeFiles, VolumeReport,
 };
 use crate::scheduler::meets;
 use crate::state::{FindError, Refusal, State};
@@ -23,7 +23,7 @@ const MAX_REASON: usize = 1024;
 pub enum VolumeRefusal {
     /// No task has claimed it, or it is on a device.
     #[error(
-        "volume {0} has no owner: only a directory that a service with one task, or one task for each slot, writes has one"
+        "no volume {0} has an owner: see `netctl volume ls`; only those of single tasks have one"
     )]
     NoOwner(String),
     #[error("volume {name} is moving to {to}: wait, or cancel by a move to its owner")]
@@ -155,11 +155,10 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
 /// The volumes without a record that a service claims, and that are on no device.
 #[must_use]
 pub fn unknown_volumes(state: &State, service: &Service) -> Vec<String> {
-    if state.format() < VOLUMES_SINCE || !claim::has_any(service) {
+    if state.format() < VOLUMES_SINCE {
         return Vec::new();
     }
-    let slots = 1..=service.spec.mode.tasks_at_a_time(0).clamp(1, MAX_REPLICAS);
-    let claims = slots.flat_map(|it| claim::of(service, &service.spec.task, Slot::Number(it)));
+    let claims = claim::of_all_slots(service).into_iter();
     let new = claims.filter(|it| !it.is_device);
     let new = new.filter(|it| state.named::<Volume>(&it.name).is_none());
     new.map(|it| it.name).collect()

@@ -20,6 +20,8 @@ pub struct Volume {
     /// Identifies the valid copy of the files. The owner stores it beside them.
     pub copy: Id,
     pub files: VolumeFiles,
+    /// Names of the services that claim it, also of those without tasks.
+    pub services: Vec<String>,
     /// Assigned tasks that are not known to have ended.
     pub users: BTreeMap<Id, VolumeUser>,
     pub moving: Option<Move>,

@@ -1,6 +1,8 @@
 //! The mounts of a task that tie it to a volume.
 
-use model::spec::{Mode, ServiceSpec, Source, TaskSpec, is_volume_name};
+use std::collections::BTreeSet;
+
+use model::spec::{MAX_REPLICAS, Mode, ServiceSpec, Source, TaskSpec, is_volume_name};
 
 use crate::object::{Service, Slot, Task};
 use crate::state::State;
@@ -10,7 +12,7 @@ use crate::template;
 pub(crate) const NODE_SCOPE: (&str, &str) = ("netd.scope", "node");
 
 /// A named volume that no other task of the service has at the same time.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Claim {
     pub(crate) name: String,
     pub(crate) writes: bool,
@@ -82,6 +84,15 @@ const fn is_single(spec: &ServiceSpec) -> bool {
 
 fn first(service: &Service) -> Vec<Claim> {
     of(service, &service.spec.task, Slot::Number(1))
+}
+
+/// The claims of all slots that a service has, or of its first.
+pub(crate) fn of_all_slots(service: &Service) -> BTreeSet<Claim> {
+    let slots = service.spec.mode.tasks_at_a_time(0).clamp(1, MAX_REPLICAS);
+    let slots = 1..=if has_any(service) { slots } else { 0 };
+    slots
+        .flat_map(|it| of(service, &service.spec.task, Slot::Number(it)))
+        .collect()
 }
 
 pub(crate) fn has_any(service: &Service) -> bool {

@@ -108,7 +108,11 @@ impl Pull {
             // Verifying reads all files, as the first pass does.
             let estimate = |copied_bytes: u64| {
                 let whole = begin.elapsed().as_millis() * u128::from(total_bytes);
-                let pause_ms = whole.checked_div(copied_bytes.into()).unwrap_or(0);
+                let is_early = copied_bytes < total_bytes / 20;
+                let pause_ms = whole
+                    .checked_div(copied_bytes.into())
+                    .filter(|_| !is_early)
+                    .unwrap_or(0);
                 MoveProgress {
                     copied_bytes: copied_bytes.min(total_bytes),
                     total_bytes,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::cluster::Reference;
 use api::{Archive, Client, ClientError, NodeApi as _, VolumeMove, VolumeOwner};
-use control::{MoveState, Node, NodeState, Service, State, Task, Volume, command};
+use control::{MoveState, Node, NodeState, Service, State, Volume, command};
 use model::Id;
 use model::spec::ServiceSpec;
 use tokio::task::JoinSet;
@@ -135,9 +135,6 @@ fn ownership(state: &State, name: &str) -> Result<VolumeOwner, Refusal> {
         let (noun, name) = ("owner of volume", name.to_owned());
         return Err(Refusal::NotFound { noun, name });
     };
-    let tasks = volume.users.keys().filter_map(|it| state.get::<Task>(*it));
-    let services = tasks.filter_map(|it| state.get::<Service>(it.service));
-    let services: BTreeSet<_> = services.map(|it| it.spec.name.to_string()).collect();
     let moving = volume.moving.as_ref().map(|it| VolumeMove {
         to: state.node_name(it.to),
         state: match it.state {
@@ -153,7 +150,7 @@ fn ownership(state: &State, name: &str) -> Result<VolumeOwner, Refusal> {
     let failure = volume.failure.as_ref().filter(|_| moving.is_none());
     Ok(VolumeOwner {
         owner: state.node_name(owner),
-        services: services.into_iter().collect(),
+        services: volume.services.clone(),
         error: failure.map(|it| it.reason.clone()),
         moving,
     })

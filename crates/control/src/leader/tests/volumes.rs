@@ -135,6 +135,7 @@ fn a_task_waits_for_the_owner_of_its_volume_until_a_person_decides() {
     let mut lab = lab();
     let db = lab.start(database("db", &["data"]));
     assert_eq!(lab.volume("data").owner, Some(N1));
+    assert_eq!(lab.volume("data").services, ["db"]);
     lab.silence(N1);
     lab.pass(20 * SECOND);
     lab.time = lab.time.after(48 * 3600 * SECOND);
