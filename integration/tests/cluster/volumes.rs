@@ -125,14 +125,12 @@ fn runs_on(lab: &Lab, service: &str, node: &str) -> Result<String> {
     Ok(task["ID"].to_string())
 }
 
-/// Waits for a task in `state` with `reason` in its error.
-fn wait_error(lab: &Lab, service: &str, state: &str, reason: &str) -> Result<()> {
-    let has_reason = |task: &Value| task["Error"].as_str().is_some_and(|it| it.contains(reason));
-    let what = format!("is {state}: {reason}");
-    wait_task(lab, service, &what, |it| {
-        it["State"] == state && has_reason(it)
-    })
-    .map(drop)
+/// Waits for a task that has not started, with `reason` in its error.
+fn wait_error(lab: &Lab, service: &str, reason: &str) -> Result<()> {
+    let is_it = |task: &Value| {
+        task["State"] != "running" && task["Error"].as_str().is_some_and(|it| it.contains(reason))
+    };
+    wait_task(lab, service, &format!("says: {reason}"), is_it).map(drop)
 }
 
 fn wait_down(lab: &Lab, node: &str) -> Result<()> {

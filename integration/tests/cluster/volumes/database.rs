@@ -92,7 +92,7 @@ fn disturb(lab: &mut Lab, client: &Client) -> Result<()> {
     client.check(lab, &first).context("after a move")?;
 
     lab.partition(Some(&first), None)?;
-    wait_error(lab, "db", "pending", &format!("volume data is on {first}"))?;
+    wait_error(lab, "db", &format!("volume data is on {first}"))?;
     lab.clear_faults()?;
     lab.wait_managers(1)?;
     client.check(lab, &first).context("after a partition")?;

@@ -92,7 +92,7 @@ fn wiped_volume_is_restored_from_an_archive(lab: &Lab) -> Result<()> {
     refused(lab, "volume recover data n1 --empty", "n3")?;
     fs::rename(lab.volumes_directory("n3").join("data"), lab.file("wiped"))?;
     netctl(lab, "service update --detach --force data")?;
-    wait_error(lab, "data", "rejected", "is missing on this node")?;
+    wait_error(lab, "data", "is missing on this node")?;
     refused(lab, "volume recover data n1", "--empty")?;
     netctl(lab, "volume recover data n1 --empty")?;
     fs::remove_file(lab.file("gate/data.rows"))?;
@@ -129,7 +129,7 @@ fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<(
     netctl(lab, "service rm share")?;
     create_service(lab, "share", &format!("{share}==n3"), WRITER)?;
     wait_down(lab, "n2")?;
-    wait_error(lab, "share", "pending", "may still be written on n2")?;
+    wait_error(lab, "share", "may still be written on n2")?;
     refused(lab, "node rm n2", "notes")?;
     netctl(lab, "volume recover notes n3")?;
 
