@@ -432,7 +432,8 @@ impl Running {
     /// `None` when its shim has ended.
     async fn connect(&self) -> Result<Option<UnixStream>, Error> {
         let path = SocketPath::new(&self.directory, shim::CONTROL);
-        match async { UnixStream::connect(path?).await }.await {
+        // By reference: tokio drops its argument before it connects.
+match async { UnixStream::connect(&path?).await }.await {
             Ok(stream) => Ok(Some(stream)),
             Err(error)
                 if matches!(
