@@ -91,7 +91,7 @@ pub(crate) fn progress(moving: &VolumeMove) -> String {
         text += &format!(", {done} of {total}");
     }
     if moving.expected_pause_seconds > 0 {
-        text += &format!("; expected pause {} s", moving.expected_pause_seconds);
+        text += &format!("; expected pause up to {} s", moving.expected_pause_seconds);
     }
     text
 }
