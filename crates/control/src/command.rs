@@ -7,6 +7,7 @@
 mod cluster;
 mod data;
 mod error;
+mod keys;
 mod network;
 mod node;
 mod service;
@@ -14,13 +15,14 @@ mod volume;
 
 use std::sync::Arc;
 
-pub use crate::keys::{adopt_keys, advance_keys, rotate_keys};
 pub(crate) use cluster::existing;
 pub use cluster::{create_cluster, replace_ca, rotate_secret, rotate_unlock_key, update_cluster};
 pub use data::{
     create_config, create_secret, remove_config, remove_secret, update_config, update_secret,
 };
 pub use error::{CommandError, CommandErrorKind};
+pub(crate) use keys::revoke_keys;
+pub use keys::{adopt_keys, advance_keys, rotate_keys};
 pub use network::{
     ContainerAttachment, attach, attach_container, create_network, detach, encrypt_network,
     remove_network, renumber_network,

@@ -6,8 +6,8 @@ use model::Id;
 use model::spec::Availability;
 
 use crate::draft::Draft;
-use crate::object::{Kind, Node, Service, Task, TaskState};
-use crate::scheduler::{Room, is_placed, is_wanted, meets};
+use crate::object::{Kind, Node, Service, Task, TaskState, is_placed, is_wanted};
+use crate::scheduler::{Room, meets};
 
 /// Checks running tasks against their nodes.
 #[derive(Debug, Default)]

@@ -13,6 +13,7 @@ use crate::enforcer::Enforcer;
 use crate::nodes::{Faults, GossipState, Nodes};
 use crate::object::{Description, Kind, Object, Origin, TaskStatus};
 use crate::orchestrator;
+use crate::ownership::{self, Ownership};
 use crate::parts;
 use crate::reaper::Reaper;
 use crate::reports::Reports;
@@ -23,7 +24,6 @@ use crate::state::{Event, State, Transaction};
 use crate::time::Time;
 use crate::updater::Updater;
 use crate::upgrade;
-use crate::volumes::{self, Volumes};
 
 /// The decisions of one leader during its term. A new leader starts with a new value, which checks the whole state
 /// once, and so does a leader after a refused transaction.
@@ -34,7 +34,7 @@ pub struct Leader {
     reports: Reports,
     allocator: Allocator,
     enforcer: Enforcer,
-    volumes: Volumes,
+    ownership: Ownership,
     restarts: Restarts,
     updater: Updater,
     scheduler: Scheduler,
@@ -53,7 +53,7 @@ impl Leader {
             reports: Reports::default(),
             allocator: Allocator::default(),
             enforcer: Enforcer,
-            volumes: Volumes::default(),
+            ownership: Ownership::default(),
             restarts: Restarts::default(),
             updater: Updater::default(),
             scheduler: Scheduler::default(),
@@ -137,13 +137,13 @@ impl Leader {
         // Services need addresses before their tasks are created.
         self.allocator.decide(&mut draft);
         orchestrator::decide(&mut draft);
-        self.volumes.decide(&mut draft);
+        self.ownership.decide(&mut draft);
         self.restarts.decide(&mut draft);
         self.updater.decide(&mut draft);
         self.allocator.decide(&mut draft);
         self.scheduler.decide(&mut draft);
         self.reaper.decide(&mut draft);
-        volumes::grant(&mut draft);
+        ownership::grant(&mut draft);
         self.rest = parts::of(draft.finish()?, state.format());
         self.rest.pop_front()
     }
@@ -153,7 +153,7 @@ impl Leader {
     pub fn poll_timeout(&self) -> Option<Time> {
         let due = [
             self.nodes.due(),
-            self.volumes.due(),
+            self.ownership.due(),
             self.restarts.due(),
             self.updater.due(),
             self.reaper.due(),

@@ -24,6 +24,7 @@ mod leader;
 mod nodes;
 mod object;
 mod orchestrator;
+mod ownership;
 mod parts;
 mod reaper;
 mod reports;

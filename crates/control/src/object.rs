@@ -18,6 +18,7 @@ pub use network::Network;
 pub use node::{Description, Manager, Node, NodeState, NodeStatus, Origin, Reachability};
 pub use service::{Endpoint, Published, Service, Update, UpdateState, Vip};
 pub use task::{Attachment, Slot, Task, TaskState, TaskStatus};
+pub(crate) use task::{is_placed, is_wanted};
 pub use volume::{
     Move, MoveFailure, MoveProgress, MoveState, Volume, VolumeEvent, VolumeFiles, VolumeReport,
     VolumeUser,

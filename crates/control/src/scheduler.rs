@@ -18,7 +18,7 @@ pub(crate) use constraint::meets;
 pub(crate) use node_info::Room;
 
 use crate::draft::Draft;
-use crate::object::{Kind, NodeState, Task, TaskState, TaskStatus};
+use crate::object::{Kind, Node, NodeState, Task, TaskState, TaskStatus, is_placed, is_wanted};
 use crate::state::State;
 use crate::volumes;
 use crate::volumes::claim::claims;
@@ -87,16 +87,6 @@ impl Scheduler {
     }
 }
 
-/// Whether a task is desired to run, or as a job to complete.
-pub(crate) fn is_wanted(task: &Task) -> bool {
-    task.desired <= TaskState::Complete
-}
-
-/// Whether a task uses resources of its node.
-pub(crate) fn is_placed(task: &Task) -> bool {
-    (TaskState::Assigned..=TaskState::Running).contains(&task.status.state)
-}
-
 fn is_waiting(task: &Task) -> bool {
     task.status.state == TaskState::Pending && is_wanted(task)
 }
@@ -129,7 +119,12 @@ fn place_with_volumes(draft: &mut Draft, hosts: &mut NodeSet, task: &Arc<Task>) 
         Err(reason) => return refuse(draft, task, &reason),
     };
     let node = home.as_ref().map(|it| it.node);
-    let node = node.or_else(|| volumes::reader(draft, task, &claims));
+    let fits = |id: &Id| {
+        draft
+            .get::<Node>(*id)
+            .is_some_and(|it| meets(it, &task.spec.placement.constraints))
+    };
+    let node = node.or_else(|| volumes::readers(draft, &claims).into_iter().find(fits));
     let mut misfit = String::new();
     if let Some(host) = node.and_then(|it| hosts.get_mut(it)) {
         let is_open = host.is_open;

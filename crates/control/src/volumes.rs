@@ -1,13 +1,11 @@
-//! Keeps tasks with their data, and gives each volume one writer.
+//! The records of volumes, and the node that they tie a task to.
 //!
-//! A task with a [`claim`] on a volume is placed on the volume's owner, and is a user of the volume until it is known
-//! to have ended. Its node starts it when its predecessors are no users any more. No time-out ends a use: only the
-//! task's node does, or a command. [`moves`] changes the owner.
+//! A task with a [`claim`] on a volume is placed on the volume's owner, and becomes a user of the volume.
+//! [`crate::ownership`] takes it from there.
 
 pub(crate) mod claim;
-pub(crate) mod moves;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use formats::Format;
@@ -16,77 +14,13 @@ use model::Id;
 use self::claim::{Claim, claims};
 use crate::draft::Draft;
 use crate::object::{
-    Kind, Meta, MoveState, Node, NodeState, Service, Task, TaskState, Volume, VolumeFiles,
-    VolumeUser,
+    Meta, MoveState, Node, NodeState, Service, Task, TaskState, Volume, VolumeFiles, VolumeUser,
+    is_placed, is_wanted,
 };
-use crate::scheduler::{is_placed, is_wanted, meets};
 use crate::state::State;
-use crate::time::Time;
 
 /// The first format with [`Volume`]. Before it, a task only stays on the node of its predecessor.
 pub const VOLUMES_SINCE: Format = Format::new(8);
-
-/// Records volumes and their users.
-#[derive(Debug, Default)]
-pub(crate) struct Volumes {
-    /// Whether all services have been checked for volumes without a record.
-    has_adopted: bool,
-    /// Time of the next attempt to move a volume off a drained node.
-    due: Option<Time>,
-}
-
-impl Volumes {
-    /// The decisions before tasks are replaced and placed.
-    pub(crate) fn decide(&mut self, draft: &mut Draft) {
-        if draft.format() < VOLUMES_SINCE {
-            return;
-        }
-        if !self.has_adopted || !draft.changed(Kind::Service).is_empty() {
-            adopt(draft);
-            self.has_adopted = true;
-        }
-        let mut changed = draft.changed(Kind::Volume).into_iter();
-        let is_new = |id| {
-            draft
-                .get::<Volume>(id)
-                .is_some_and(|it| it.services.is_empty())
-        };
-        if !draft.changed(Kind::Service).is_empty() || changed.any(is_new) {
-            note_services(draft);
-        }
-        for volume in all(draft) {
-            release(draft, &volume);
-        }
-        self.due = moves::decide(draft);
-    }
-
-    pub(crate) const fn due(&self) -> Option<Time> {
-        self.due
-    }
-}
-
-fn all(state: &State) -> Vec<Arc<Volume>> {
-    state.all::<Volume>().cloned().collect()
-}
-
-fn note_services(draft: &mut Draft) {
-    let mut names = BTreeMap::<_, Vec<_>>::new();
-    for service in draft.all::<Service>() {
-        for claim in claim::of_all_slots(service) {
-            names
-                .entry(claim.name)
-                .or_default()
-                .push(service.spec.name.to_string());
-        }
-    }
-    for volume in all(draft) {
-        let mut services = names.remove(&volume.name).unwrap_or_default();
-        services.sort();
-        if services != volume.services {
-            draft.change(volume.id, |it: &mut Volume| it.services = services);
-        }
-    }
-}
 
 /// Tasks with their claims, including ended ones, by the names of the volumes.
 pub(crate) fn claimants(state: &State) -> BTreeMap<String, Vec<(Arc<Task>, Claim)>> {
@@ -124,51 +58,6 @@ pub(crate) fn last_writers<'a>(
     slots.filter_map(writers).collect()
 }
 
-/// Records the volumes of tasks that were placed without a claim: before the upgrade, or as one of several replicas.
-/// Services that write copies on different nodes get no record, and each stays where it is. A last replica that is not
-/// on the recorded owner is replaced.
-fn adopt(draft: &mut Draft) {
-    let claimants = claimants(draft);
-    for volume in all(draft) {
-        let tasks = claimants.get(&volume.name).map_or(&[][..], Vec::as_slice);
-        // A task that has become one of several replicas needs no fence.
-        let is_free = |id: &Id| {
-            let task = draft.get::<Task>(*id).filter(|it| is_wanted(it));
-            task.is_some_and(|it| claims(draft, it).is_empty())
-        };
-        let mut users = volume.users.clone();
-        users.retain(|id, _| !is_free(id));
-        if volume.owner.is_none() && users.is_empty() && tasks.is_empty() {
-            draft.remove::<Volume>(volume.id);
-        } else if users != volume.users {
-            draft.change(volume.id, |it: &mut Volume| it.users = users);
-        }
-    }
-    for (name, tasks) in &claimants {
-        let writers = last_writers(draft, tasks);
-        let nodes: BTreeSet<_> = writers.iter().filter_map(|it| it.node).collect();
-        let is_device = tasks.iter().any(|(_, claim)| claim.is_device);
-        let only = nodes.first().copied().filter(|_| nodes.len() == 1);
-        match draft.named::<Volume>(name).cloned() {
-            None if is_device && !nodes.is_empty() => {
-                create(draft, name, None, VolumeFiles::Adopted)
-            }
-            None if only.is_some() => create(draft, name, only, VolumeFiles::Adopted),
-            Some(volume) => {
-                let is_misplaced = |it: &&Arc<Task>| {
-                    is_placed(it) && volume.owner.is_some_and(|owner| it.node != Some(owner))
-                };
-                let misplaced: Vec<_> = writers.into_iter().filter(is_misplaced).cloned().collect();
-                moves::replace(draft, &misplaced);
-            }
-            None => {}
-        }
-        for (task, claim) in tasks.iter().filter(|(task, _)| is_placed(task)) {
-            add_user(draft, task, claim);
-        }
-    }
-}
-
 pub(crate) fn create(draft: &mut Draft, name: &str, owner: Option<Id>, files: VolumeFiles) {
     let volume = Volume {
         id: draft.new_id(),
@@ -194,7 +83,7 @@ pub(crate) fn set_owner(draft: &mut Draft, volume: Id, owner: Option<Id>) {
     });
 }
 
-fn add_user(draft: &mut Draft, task: &Task, claim: &Claim) {
+pub(crate) fn add_user(draft: &mut Draft, task: &Task, claim: &Claim) {
     let Some((volume, node)) = draft.named::<Volume>(&claim.name).zip(task.node) else {
         return;
     };
@@ -211,51 +100,8 @@ fn add_user(draft: &mut Draft, task: &Task, claim: &Claim) {
     }
 }
 
-/// Removes the users that have ended. A volume whose only task was rejected has no files, and is forgotten.
-fn release(draft: &mut Draft, volume: &Volume) {
-    let task = |id: &Id| draft.get::<Task>(*id);
-    let has_ended = |id: &Id| task(id).is_none_or(|it| !is_placed(it));
-    if !volume.users.keys().any(has_ended) {
-        return;
-    }
-    let is_rejected = |id| task(id).is_some_and(|it| it.status.state == TaskState::Rejected);
-    let is_new = volume.files == VolumeFiles::New && volume.moving.is_none();
-    if is_new && volume.users.keys().all(is_rejected) {
-        return draft.remove::<Volume>(volume.id);
-    }
-    let mut users = volume.users.clone();
-    users.retain(|id, _| !has_ended(id));
-    draft.change(volume.id, |it: &mut Volume| it.users = users);
-}
-
-/// Lets the users start whose predecessors have ended. It is the last decision.
-pub(crate) fn grant(draft: &mut Draft) {
-    for volume in all(draft) {
-        for (id, user) in volume.users.iter().filter(|(_, it)| !it.may_start) {
-            let Some((now, task)) = draft.get::<Volume>(volume.id).zip(draft.get::<Task>(*id))
-            else {
-                continue;
-            };
-            let nodes: Vec<_> = predecessors(draft, now, task).map(|it| it.node).collect();
-            if user.writes && now.owner.is_none() && nodes.iter().any(|it| draft.is_down(*it)) {
-                // Its successor is pending, and says why.
-                let task = task.clone();
-                moves::replace(draft, &[task]);
-            } else if !user.writes || nodes.is_empty() {
-                let user = VolumeUser {
-                    may_start: true,
-                    ..*user
-                };
-                draft.change(volume.id, |it: &mut Volume| {
-                    it.users.insert(*id, user);
-                });
-            }
-        }
-    }
-}
-
 /// Users that may still write: those of the task's service, and of removed ones.
-fn predecessors<'a>(
+pub(crate) fn predecessors<'a>(
     state: &'a State,
     volume: &'a Volume,
     task: &'a Task,
@@ -341,15 +187,13 @@ pub(crate) fn is_only_trace(state: &State, task: &Task) -> bool {
     claims(state, task).iter().any(is_trace)
 }
 
-/// The node of a task that already reads a new volume of this one: they have to see the same files.
-pub(crate) fn reader(state: &State, task: &Task, claims: &[Claim]) -> Option<Id> {
+/// The nodes of tasks that already read a new volume: its writer has to see the same files.
+pub(crate) fn readers(state: &State, claims: &[Claim]) -> Vec<Id> {
     let claimants = claimants(state);
     let new = claims.iter().filter(|it| it.writes && !it.is_device);
     let others = new.filter_map(|it| claimants.get(&it.name)).flatten();
     let readers = others.filter(|(it, claim)| !claim.writes && is_placed(it) && is_wanted(it));
-    let mut nodes = readers.filter_map(|(it, _)| state.get::<Node>(it.node?));
-    let fitting = nodes.find(|it| meets(it, &task.spec.placement.constraints));
-    fitting.map(|it| it.id)
+    readers.filter_map(|(it, _)| it.node).collect()
 }
 
 /// Makes a task that has just been assigned a user of its volumes, and its node the owner of new ones.

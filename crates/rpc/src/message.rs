@@ -11,7 +11,6 @@ use crate::error::Denied;
 use crate::session::{FromManager, FromNode};
 use crate::task_logs::{LogEvent, LogPurpose};
 use crate::tunnel::{TunnelPart, TunnelPurpose};
-use crate::volumes::{VolumeAnswer, VolumeRequest};
 
 /// A message, with the name of its type in the schemas of the formats.
 pub trait Message: Serialize + DeserializeOwned {
@@ -51,14 +50,6 @@ impl Message for TunnelPart {
     const NAME: &str = "TunnelPart";
 }
 
-impl Message for VolumeRequest {
-    const NAME: &str = "VolumeRequest";
-}
-
-impl Message for VolumeAnswer {
-    const NAME: &str = "VolumeAnswer";
-}
-
 /// A manager's first message: whether it accepts the client.
 pub(crate) type Greeting = Result<(), Denied>;
 
@@ -94,6 +85,7 @@ mod tests {
     use formats::{Format, Schema, Tracer};
 
     use super::*;
+    use crate::volumes::{VolumeAnswer, VolumeRequest};
 
     #[test]
     fn types_are_those_of_the_newest_format() {

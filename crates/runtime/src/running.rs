@@ -433,7 +433,7 @@ impl Running {
     async fn connect(&self) -> Result<Option<UnixStream>, Error> {
         let path = SocketPath::new(&self.directory, shim::CONTROL);
         // By reference: tokio drops its argument before it connects.
-match async { UnixStream::connect(&path?).await }.await {
+        match async { UnixStream::connect(&path?).await }.await {
             Ok(stream) => Ok(Some(stream)),
             Err(error)
                 if matches!(

@@ -16,8 +16,7 @@ const KNOWN: &[(&str, &str)] = &[
     ("crates/api", "probe trace"),
     (
         "crates/control",
-        "allocator ca command draft encryption hosts keys object orchestrator parts restart \
-         state template updater",
+        "ca draft encryption object orchestrator restart state updater",
     ),
     (
         "crates/dataplane",

@@ -3,9 +3,8 @@
 use model::Id;
 use model::spec::{NodeSpec, Role};
 
-use super::{CommandError, check_version};
+use super::{CommandError, check_version, revoke_keys};
 use crate::draft::Draft;
-use crate::keys::revoke_keys;
 use crate::object::{Kind, Manager, Node, NodeState, Reachability, Task, TaskState, TaskStatus};
 use crate::state::Refusal;
 

@@ -10,10 +10,11 @@ use crate::draft::Draft;
 use crate::object::{
     MoveState, Node, Service, Task, TaskState, Volume, VolumeEvent, VolumeFiles, VolumeReport,
 };
+use crate::ownership::moves;
 use crate::scheduler::meets;
 use crate::state::{FindError, Refusal, State};
 use crate::volumes::claim::{self, NODE_SCOPE};
-use crate::volumes::{self, VOLUMES_SINCE, moves};
+use crate::volumes::{self, VOLUMES_SINCE};
 
 /// Maximum length of a node's reason in bytes; the rest is cut off.
 const MAX_REASON: usize = 1024;

@@ -64,6 +64,16 @@ impl Task {
     }
 }
 
+/// Whether a task is desired to run, or as a job to complete.
+pub(crate) fn is_wanted(task: &Task) -> bool {
+    task.desired <= TaskState::Complete
+}
+
+/// Whether a task uses resources of its node.
+pub(crate) fn is_placed(task: &Task) -> bool {
+    (TaskState::Assigned..=TaskState::Running).contains(&task.status.state)
+}
+
 /// A task's position in its service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Slot {

@@ -14,15 +14,17 @@ use std::time::Duration;
 use model::Id;
 use model::spec::Availability;
 
-use super::{all, claim, claimants};
+use super::all;
 use crate::draft::Draft;
 use crate::object::{
     Move, MoveFailure, MoveProgress, MoveState, Node, NodeState, Service, Task, TaskState, Volume,
+    is_wanted,
 };
 use crate::orchestrator::NewTasks;
-use crate::scheduler::{is_wanted, node_for_all};
+use crate::scheduler::node_for_all;
 use crate::state::State;
 use crate::time::Time;
+use crate::volumes::{claim, claimants};
 
 /// Delay before a drain tries again. It doubles with each failure, up to about an hour.
 const RETRY: Duration = Duration::from_secs(60);

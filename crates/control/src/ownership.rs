@@ -1,0 +1,170 @@
+//! Gives each volume one writer, and keeps its record true.
+//!
+//! A task is a user of its volumes until it is known to have ended, and its node starts it when its predecessors are no
+//! users any more. No time-out ends a use: only the task's node does, or a command. [`moves`] changes the owner.
+
+pub(crate) mod moves;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::Id;
+
+use crate::draft::Draft;
+use crate::object::{
+    Kind, Service, Task, TaskState, Volume, VolumeFiles, VolumeUser, is_placed, is_wanted,
+};
+use crate::state::State;
+use crate::time::Time;
+use crate::volumes::claim::{self, claims};
+use crate::volumes::{VOLUMES_SINCE, add_user, claimants, create, last_writers, predecessors};
+
+/// Records volumes and their users.
+#[derive(Debug, Default)]
+pub(crate) struct Ownership {
+    /// Whether all services have been checked for volumes without a record.
+    has_adopted: bool,
+    /// Time of the next attempt to move a volume off a drained node.
+    due: Option<Time>,
+}
+
+impl Ownership {
+    /// The decisions before tasks are replaced and placed.
+    pub(crate) fn decide(&mut self, draft: &mut Draft) {
+        if draft.format() < VOLUMES_SINCE {
+            return;
+        }
+        if !self.has_adopted || !draft.changed(Kind::Service).is_empty() {
+            adopt(draft);
+            self.has_adopted = true;
+        }
+        let mut changed = draft.changed(Kind::Volume).into_iter();
+        let is_new = |id| {
+            draft
+                .get::<Volume>(id)
+                .is_some_and(|it| it.services.is_empty())
+        };
+        if !draft.changed(Kind::Service).is_empty() || changed.any(is_new) {
+            note_services(draft);
+        }
+        for volume in all(draft) {
+            release(draft, &volume);
+        }
+        self.due = moves::decide(draft);
+    }
+
+    pub(crate) const fn due(&self) -> Option<Time> {
+        self.due
+    }
+}
+
+fn all(state: &State) -> Vec<Arc<Volume>> {
+    state.all::<Volume>().cloned().collect()
+}
+
+fn note_services(draft: &mut Draft) {
+    let mut names = BTreeMap::<_, Vec<_>>::new();
+    for service in draft.all::<Service>() {
+        for claim in claim::of_all_slots(service) {
+            names
+                .entry(claim.name)
+                .or_default()
+                .push(service.spec.name.to_string());
+        }
+    }
+    for volume in all(draft) {
+        let mut services = names.remove(&volume.name).unwrap_or_default();
+        services.sort();
+        if services != volume.services {
+            draft.change(volume.id, |it: &mut Volume| it.services = services);
+        }
+    }
+}
+
+/// Records the volumes of tasks that were placed without a claim: before the upgrade, or as one of several replicas.
+/// Services that write copies on different nodes get no record, and each stays where it is. A last replica that is not
+/// on the recorded owner is replaced.
+fn adopt(draft: &mut Draft) {
+    let claimants = claimants(draft);
+    for volume in all(draft) {
+        let tasks = claimants.get(&volume.name).map_or(&[][..], Vec::as_slice);
+        // A task that has become one of several replicas needs no fence.
+        let is_free = |id: &Id| {
+            let task = draft.get::<Task>(*id).filter(|it| is_wanted(it));
+            task.is_some_and(|it| claims(draft, it).is_empty())
+        };
+        let mut users = volume.users.clone();
+        users.retain(|id, _| !is_free(id));
+        if volume.owner.is_none() && users.is_empty() && tasks.is_empty() {
+            draft.remove::<Volume>(volume.id);
+        } else if users != volume.users {
+            draft.change(volume.id, |it: &mut Volume| it.users = users);
+        }
+    }
+    for (name, tasks) in &claimants {
+        let writers = last_writers(draft, tasks);
+        let nodes: BTreeSet<_> = writers.iter().filter_map(|it| it.node).collect();
+        let is_device = tasks.iter().any(|(_, claim)| claim.is_device);
+        let only = nodes.first().copied().filter(|_| nodes.len() == 1);
+        match draft.named::<Volume>(name).cloned() {
+            None if is_device && !nodes.is_empty() => {
+                create(draft, name, None, VolumeFiles::Adopted)
+            }
+            None if only.is_some() => create(draft, name, only, VolumeFiles::Adopted),
+            Some(volume) => {
+                let is_misplaced = |it: &&Arc<Task>| {
+                    is_placed(it) && volume.owner.is_some_and(|owner| it.node != Some(owner))
+                };
+                let misplaced: Vec<_> = writers.into_iter().filter(is_misplaced).cloned().collect();
+                moves::replace(draft, &misplaced);
+            }
+            None => {}
+        }
+        for (task, claim) in tasks.iter().filter(|(task, _)| is_placed(task)) {
+            add_user(draft, task, claim);
+        }
+    }
+}
+
+/// Removes the users that have ended. A volume whose only task was rejected has no files, and is forgotten.
+fn release(draft: &mut Draft, volume: &Volume) {
+    let task = |id: &Id| draft.get::<Task>(*id);
+    let has_ended = |id: &Id| task(id).is_none_or(|it| !is_placed(it));
+    if !volume.users.keys().any(has_ended) {
+        return;
+    }
+    let is_rejected = |id| task(id).is_some_and(|it| it.status.state == TaskState::Rejected);
+    let is_new = volume.files == VolumeFiles::New && volume.moving.is_none();
+    if is_new && volume.users.keys().all(is_rejected) {
+        return draft.remove::<Volume>(volume.id);
+    }
+    let mut users = volume.users.clone();
+    users.retain(|id, _| !has_ended(id));
+    draft.change(volume.id, |it: &mut Volume| it.users = users);
+}
+
+/// Lets the users start whose predecessors have ended. It is the last decision.
+pub(crate) fn grant(draft: &mut Draft) {
+    for volume in all(draft) {
+        for (id, user) in volume.users.iter().filter(|(_, it)| !it.may_start) {
+            let Some((now, task)) = draft.get::<Volume>(volume.id).zip(draft.get::<Task>(*id))
+            else {
+                continue;
+            };
+            let nodes: Vec<_> = predecessors(draft, now, task).map(|it| it.node).collect();
+            if user.writes && now.owner.is_none() && nodes.iter().any(|it| draft.is_down(*it)) {
+                // Its successor is pending, and says why.
+                let task = task.clone();
+                moves::replace(draft, &[task]);
+            } else if !user.writes || nodes.is_empty() {
+                let user = VolumeUser {
+                    may_start: true,
+                    ..*user
+                };
+                draft.change(volume.id, |it: &mut Volume| {
+                    it.users.insert(*id, user);
+                });
+            }
+        }
+    }
+}
