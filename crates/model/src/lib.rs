@@ -34,7 +34,8 @@ pub use family::{Family, PerFamily};
 pub use host::{HostNetworks, is_private_range};
 pub use id::{BadId, Id};
 pub use local::{
-    LocalBlocks, LocalConflict, LocalContainer, LocalNetwork, LocalPart, LocalPlace, LocalPort,
+    LocalBlocks, LocalBridge, LocalConflict, LocalContainer, LocalInterface, LocalInterfaces,
+    LocalNetwork, LocalPart, LocalPlace, LocalPort,
 };
 pub use name::{Alias, BadName, EndpointName, NetworkName, NodeName, ServiceName};
 pub use port::{BadPort, Port, Protocol, UnknownProtocol};

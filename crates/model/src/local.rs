@@ -1,7 +1,7 @@
 //! Containers and networks that one node has by itself: it adds them to the topology, and tells no other node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
 use ipnetwork::IpNetwork;
@@ -20,7 +20,7 @@ const WEIGHT: u16 = 1;
 /// Blocks of addresses for containers of this node alone. Other nodes may use the same ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LocalBlocks {
-    /// For their way out.
+    /// For their gateway attachments: the subnets of the default network.
     pub gateway: PerFamily<IpNetwork>,
     /// For published ports.
     pub ingress: PerFamily<IpNetwork>,
@@ -46,8 +46,12 @@ pub struct LocalNetwork {
     pub vni: Vni,
     /// Its subnets.
     pub subnets: PerFamily<IpNetwork>,
-    /// Whether its containers have no way out by it.
+    /// Its own address in each subnet.
+    pub gateways: PerFamily<IpAddr>,
+    /// Whether its containers have no outbound access by it.
     pub internal: bool,
+    /// Upper bound of the MTU in bytes.
+    pub mtu: Option<u16>,
 }
 
 /// A container that belongs to no service.
@@ -65,6 +69,10 @@ pub struct LocalContainer {
     pub ingress: PerFamily<IpAddr>,
     /// Its places on networks, in the order of its interfaces.
     pub places: Vec<LocalPlace>,
+    /// Its place on the default network, which is its gateway attachment.
+    pub bridge: Option<LocalBridge>,
+    /// Settings of its interfaces on networks of the cluster, in their order.
+    pub shared: Vec<LocalInterface>,
     /// Ports that this node answers for it.
     pub published: Vec<LocalPort>,
 }
@@ -78,6 +86,39 @@ pub struct LocalPlace {
     pub addresses: PerFamily<IpAddr>,
     /// Its names there.
     pub aliases: BTreeSet<Alias>,
+    /// Settings of its interface.
+    pub interface: LocalInterface,
+}
+
+/// A container's place on the default network.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LocalBridge {
+    /// How many of the container's places come before it.
+    pub position: usize,
+    /// Settings of its interface.
+    pub interface: LocalInterface,
+}
+
+/// Settings of a container's interface, which concern its node only.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LocalInterface {
+    /// Its Ethernet address; a generated one unless given.
+    pub mac: Option<[u8; 6]>,
+    /// A link-local address, for the neighbours that have one, too.
+    pub link_local: Option<Ipv4Addr>,
+    /// Names that only this container resolves, each with the name that it stands for.
+    pub links: BTreeMap<Alias, Alias>,
+    /// Whether its neighbours cannot reach it.
+    pub is_isolated: bool,
+}
+
+/// The interfaces of this node's own containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LocalInterfaces {
+    /// Those on networks, by endpoint.
+    pub endpoints: BTreeMap<EndpointName, LocalInterface>,
+    /// Those on the default network, by namespace.
+    pub bridge: BTreeMap<PathBuf, LocalInterface>,
 }
 
 /// A port of the node that leads to a container.
@@ -128,6 +169,7 @@ impl Topology {
             data_path_port,
             ingress: None,
             local: LocalBlocks::default(),
+            interfaces: LocalInterfaces::default(),
             nodes: BTreeMap::from([(name, node)]),
             networks: BTreeMap::new(),
             endpoints: BTreeMap::new(),
@@ -166,10 +208,10 @@ impl Topology {
                 name.clone(),
                 Network {
                     vni: network.vni,
-                    gateways: own_addresses(&network.subnets),
+                    gateways: network.gateways,
                     subnets: network.subnets,
                     internal: network.internal,
-                    mtu: None,
+                    mtu: network.mtu,
                     socket_lb: true,
                 },
             );
@@ -250,10 +292,18 @@ impl Topology {
             ingress: PerFamily::default(),
         });
         let mut names = known.endpoints;
-        // The way out has an interface of its own.
+        let settings = names.iter().cloned().zip(container.shared.iter().cloned());
+        self.interfaces.endpoints.extend(settings);
+        // The gateway attachment has an interface of its own: the last one, unless it is the default network's.
         let taken = names.len() + usize::from(known.gateway_interface.is_some());
-        let mut is_open = names.is_empty() && container.places.is_empty();
+        let bridge = container.bridge.as_ref();
+        let position = bridge.filter(|_| known.gateway_interface.is_none());
+        let position = position.map_or(container.places.len(), |it| it.position);
+        let settings = bridge.map(|it| (task.namespace.clone(), it.interface.clone()));
+        self.interfaces.bridge.extend(settings);
+        let mut is_open = false;
         for (number, place) in container.places.iter().enumerate() {
+            let number = number + usize::from(number >= position);
             let name = match names.len() {
                 0 => Some(container.name.clone()),
                 _ => format!("{}.{}", container.name, place.network).parse().ok(),
@@ -269,6 +319,8 @@ impl Topology {
                 aliases: place.aliases.clone(),
             };
             self.endpoints.insert(name.clone(), endpoint);
+            let settings = place.interface.clone();
+            self.interfaces.endpoints.insert(name.clone(), settings);
             names.push(name);
         }
         if names.is_empty() {
@@ -283,8 +335,8 @@ impl Topology {
             names.push(container.name.clone());
         }
         let publishes = !container.published.is_empty();
-        let is_open = is_open && known.gateway.is_empty();
-        let interface = || format!("eth{}", taken + container.places.len());
+        let is_open = bridge.is_some() || (is_open && known.gateway.is_empty());
+        let interface = || format!("eth{}", taken + position);
         let needs_interface = is_open || publishes;
         let interface = known
             .gateway_interface
@@ -402,153 +454,4 @@ fn after(address: IpAddr) -> IpAddr {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Protocol;
-
-    fn part() -> LocalPart {
-        let subnet = |text: &str| PerFamily {
-            v4: Some(text.parse().unwrap()),
-            v6: None,
-        };
-        let at = |last: u8| PerFamily {
-            v4: Some([198, 18, 0, last].into()),
-            v6: None,
-        };
-        let port = |number| LocalPort {
-            mapping: PortMapping {
-                port: Port::try_from(number).unwrap(),
-                target: Port::try_from(80).unwrap(),
-                protocol: Protocol::Tcp,
-            },
-            addresses: BTreeSet::new(),
-        };
-        let container = |name: &str, last, places, published| LocalContainer {
-            name: name.parse().unwrap(),
-            namespace: format!("/run/netns/{name}").into(),
-            is_task: false,
-            gateway: at(last),
-            ingress: at(last + 129),
-            places,
-            published,
-        };
-        let place = LocalPlace {
-            network: "app".parse().unwrap(),
-            addresses: at(200),
-            aliases: BTreeSet::from(["db".parse().unwrap()]),
-        };
-        let network = |internal| LocalNetwork {
-            vni: Vni::try_from(0xff_0001).unwrap(),
-            subnets: subnet("10.9.0.0/24"),
-            internal,
-        };
-        LocalPart {
-            blocks: LocalBlocks {
-                gateway: subnet("198.18.0.0/25"),
-                ingress: subnet("198.18.0.128/25"),
-                own: subnet("198.18.1.0/24"),
-            },
-            networks: BTreeMap::from([("app".parse().unwrap(), network(true))]),
-            containers: vec![
-                container("web.1", 2, Vec::new(), vec![port(8080)]),
-                container("db.2", 3, vec![place], Vec::new()),
-                container("other.3", 4, Vec::new(), vec![port(8080)]),
-            ],
-        }
-    }
-
-    #[test]
-    fn a_node_without_a_cluster_has_its_containers() {
-        let (node, part): (NodeName, _) = ("n1".parse().unwrap(), part());
-        let port = Port::try_from(4789).unwrap();
-        let mut topology = Topology::alone(node.clone(), [192, 0, 2, 1].into(), port);
-        let conflicts = topology.add_local(&node, &part);
-        let refused: Vec<_> = conflicts
-            .iter()
-            .map(|(name, it)| format!("{name}: {it}"))
-            .collect();
-        let expected = "other.3: Bind for 8080/tcp failed: port is already allocated by web.1";
-        assert_eq!(refused, [expected]);
-        // It has its network all the same.
-        assert!(topology.endpoints.contains_key(&"other.3".parse().unwrap()));
-        assert!(!topology.services.contains_key(&"other.3".parse().unwrap()));
-        let own = topology.nodes[&node].ingress.v4.unwrap();
-        assert_eq!(own.to_string(), "198.18.1.2");
-        let web = &topology.services[&"web.1".parse().unwrap()];
-        let backend = &topology.backends[&web.frontends[0].backends[0]];
-        assert_eq!(backend.address.to_string(), "198.18.0.131");
-        let task = |name: &str| topology.task_of(&topology.endpoints[&name.parse().unwrap()]);
-        assert_eq!(task("web.1").gateway_interface.as_deref(), Some("eth0"));
-        // Its only network is internal.
-        assert_eq!(task("db.2").gateway_interface, None);
-    }
-
-    #[test]
-    fn a_container_of_the_cluster_keeps_its_networks_and_gets_ports() {
-        let (node, part): (NodeName, _) = ("n1".parse().unwrap(), part());
-        let port = Port::try_from(4789).unwrap();
-        let alone = Topology::alone(node.clone(), [192, 0, 2, 1].into(), port);
-        let mut container = part.containers[0].clone();
-        container.is_task = true;
-        container.places = part.containers[1].places.clone();
-        let own = LocalPart {
-            containers: vec![container.clone()],
-            ..part
-        };
-        // Its manager has not said anything yet.
-        let mut topology = alone.clone();
-        topology.add_local(&node, &own);
-        assert!(topology.tasks.is_empty() && topology.services.is_empty());
-
-        let mut topology = alone;
-        let task = TaskId {
-            node: node.clone(),
-            namespace: container.namespace.clone(),
-        };
-        let gateway = PerFamily {
-            v4: Some([10, 1, 0, 9].into()),
-            v6: None,
-        };
-        let endpoint = Endpoint {
-            task: task.clone(),
-            network: Some("net".parse().unwrap()),
-            addresses: gateway,
-            interface: "eth0".to_owned(),
-            aliases: BTreeSet::new(),
-        };
-        topology.endpoints.insert(container.name.clone(), endpoint);
-        let known = Task {
-            endpoints: vec![container.name.clone()],
-            gateway_interface: Some("eth1".to_owned()),
-            gateway,
-            ingress: PerFamily::default(),
-        };
-        topology.tasks.insert(task.clone(), known);
-        assert!(topology.add_local(&node, &own).is_empty());
-        let known = &topology.tasks[&task];
-        assert_eq!(known.gateway_interface.as_deref(), Some("eth1"));
-        assert_eq!((known.gateway, known.ingress), (gateway, container.ingress));
-        let interfaces = known.endpoints.iter();
-        let interfaces = interfaces.map(|it| topology.endpoints[it].interface.as_str());
-        assert_eq!(interfaces.collect::<Vec<_>>(), ["eth0", "eth2"]);
-        assert!(topology.services.contains_key(&"web.1".parse().unwrap()));
-    }
-
-    #[test]
-    fn a_network_of_the_cluster_comes_before_that_of_a_node() {
-        let (node, part): (NodeName, _) = ("n1".parse().unwrap(), part());
-        let port = Port::try_from(4789).unwrap();
-        let mut topology = Topology::alone(node.clone(), [192, 0, 2, 1].into(), port);
-        topology.add_local(
-            &node,
-            &LocalPart {
-                containers: Vec::new(),
-                ..part.clone()
-            },
-        );
-        let conflicts = topology.add_local(&node, &part);
-        let refused = &conflicts[&"db.2".parse().unwrap()];
-        assert_eq!(*refused, LocalConflict::Network("app".parse().unwrap()));
-        assert_eq!(topology.endpoints.len(), 2);
-    }
-}
+mod tests;

@@ -1,6 +1,7 @@
 //! What users ask the cluster for. Defaults and refusals are Swarm's, to the letter where clients match them.
 
 mod capabilities;
+mod cgroup;
 mod cluster;
 mod container;
 mod data;
@@ -17,11 +18,12 @@ mod update;
 use std::collections::BTreeMap;
 
 pub use capabilities::{BadCapability, Capabilities};
+pub use cgroup::{BadCgroup, BlockLimit, BlockLimitKind, Cgroup};
 pub use cluster::{BadCluster, ClusterSpec};
 pub use container::{
     BadContainer, Container, Mount, Recursion, RegistryLogin, Source, Ulimit, is_volume_name,
 };
-pub use data::{BadConfig, BadDataName, BadSecret, ConfigSpec, SecretSpec};
+pub use data::{BadConfig, BadDataName, BadSecret, ConfigSpec, SecretSpec, check_data_name};
 pub use host_access::{BadDevice, Device, HostAccess};
 pub use log::{BadLog, LogSpec};
 pub use name::{BadObjectName, parse_name};

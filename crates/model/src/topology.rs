@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Alias, BackendId, BackendState, Balancing, Carrier, EndpointName, Family, LocalBlocks,
-    NetworkName, NodeName, PerFamily, Port, Protocol, ServiceEndpoint, ServiceId, ServiceName,
-    Sources, Vni,
+    LocalInterfaces, NetworkName, NodeName, PerFamily, Port, Protocol, ServiceEndpoint, ServiceId,
+    ServiceName, Sources, Vni,
 };
 
 /// The whole cluster. Made by [`crate::validate`] and [`Topology::add_local`] only, so what it says of itself holds: keys of
@@ -25,6 +25,8 @@ pub struct Topology {
     pub ingress: Option<Ingress>,
     /// Blocks of addresses that only this node's own containers have; see [`Topology::add_local`].
     pub local: LocalBlocks,
+    /// Settings of these containers' interfaces.
+    pub interfaces: LocalInterfaces,
     /// The machines.
     pub nodes: BTreeMap<NodeName, Node>,
     /// The overlay networks, the ingress network excluded.

@@ -37,6 +37,12 @@ pub struct ClusterSpec {
     /// Whether all networks are encrypted, that of published ports included.
     #[serde(default)]
     pub encrypted: bool,
+    /// Settings that only Docker's clients have, in their JSON. Managers only keep them.
+    #[serde(default)]
+    pub docker: String,
+    /// URL of the store in which managers register their addresses; empty if there is none.
+    #[serde(default)]
+    pub discovery: String,
 }
 
 impl Default for ClusterSpec {
@@ -61,6 +67,8 @@ impl Default for ClusterSpec {
             subnet_length: 24,
             data_path_port: Port::try_from(4789).expect("it is from 1 to 65,535"),
             encrypted: false,
+            docker: String::new(),
+            discovery: String::new(),
         }
     }
 }

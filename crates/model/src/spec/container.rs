@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::cgroup::{BadCgroup, Cgroup};
 use super::host_access::{BadDevice, HostAccess};
 use super::log::{BadLog, LogSpec};
 
@@ -60,6 +61,18 @@ pub struct Container {
     /// Size of `/dev/shm` in bytes; 0 for 64 MiB.
     #[serde(default)]
     pub shm_bytes: u64,
+    /// Settings of its cgroup besides the limits of CPU time, memory and processes.
+    #[serde(default)]
+    pub cgroup: Cgroup,
+    /// Its NIS domain name, and the domain of its host name in `/etc/hosts`.
+    #[serde(default)]
+    pub domain_name: String,
+    /// Names in `/etc/hosts` for the node that it runs on: Docker's `host-gateway`.
+    #[serde(default)]
+    pub gateway_hosts: Vec<String>,
+    /// Annotations for the OCI runtime.
+    #[serde(default)]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// User name and password for a registry.
@@ -101,6 +114,12 @@ pub struct Mount {
     /// Treatment of the mounts below the source of a bind mount. By default they are included, and read-only if this one is.
     #[serde(default)]
     pub recursion: Option<Recursion>,
+    /// Options of mount(8) for a tmpfs, besides its size in bytes and its mode: `exec`, `uid=1000`.
+    #[serde(default)]
+    pub tmpfs_options: Vec<String>,
+    /// Whether the missing source of a bind mount is created as a directory at each start.
+    #[serde(default)]
+    pub creates_source: bool,
 }
 
 /// Docker's `bind-recursive`, other than its default.
@@ -199,6 +218,9 @@ pub enum BadContainer {
     /// A device has no path.
     #[error(transparent)]
     Device(#[from] BadDevice),
+    /// A setting of the cgroup is out of range.
+    #[error(transparent)]
+    Cgroup(#[from] BadCgroup),
     /// The score is outside of the kernel's range.
     #[error("Invalid value {0}, range for oom score adj is [-1000, 1000]")]
     OomScore(i32),
@@ -267,6 +289,7 @@ impl Container {
             return Err(BadContainer::OomScore(self.oom_score));
         }
         self.log.check()?;
+        self.cgroup.check()?;
         Ok(self.host_access.check()?)
     }
 }
@@ -287,6 +310,9 @@ impl Mount {
             if subpath.starts_with('/') || subpath.split('/').any(|it| it == "..") {
                 return Err(BadContainer::Subpath(subpath.clone()));
             }
+        }
+        if !self.tmpfs_options.is_empty() && !matches!(self.source, Source::Memory { .. }) {
+            return refuse("an option of tmpfs", "type=tmpfs");
         }
         let Some(recursion) = self.recursion else {
             return self.source.check();
@@ -353,6 +379,8 @@ mod tests {
             source: source.clone(),
             subpath: None,
             recursion: None,
+            tmpfs_options: Vec::new(),
+            creates_source: false,
         });
         Container {
             image: "nginx".to_owned(),

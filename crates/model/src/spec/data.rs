@@ -86,7 +86,7 @@ impl SecretSpec {
     /// # Errors
     /// When Swarm refuses it.
     pub fn check(&self) -> Result<(), BadSecret> {
-        check_name(&self.name)?;
+        check_data_name(&self.name)?;
         let fits = (1..SECRET_BYTES).contains(&self.data.len());
         fits.then_some(()).ok_or(BadSecret::Size)
     }
@@ -98,13 +98,17 @@ impl ConfigSpec {
     /// # Errors
     /// When Swarm refuses it.
     pub fn check(&self) -> Result<(), BadConfig> {
-        check_name(&self.name)?;
+        check_data_name(&self.name)?;
         let fits = (1..CONFIG_BYTES).contains(&self.data.len());
         fits.then_some(()).ok_or(BadConfig::Size)
     }
 }
 
-fn check_name(name: &str) -> Result<(), BadDataName> {
+/// Checks the name of a secret, a config or a token.
+///
+/// # Errors
+/// When Swarm refuses it.
+pub fn check_data_name(name: &str) -> Result<(), BadDataName> {
     let bytes = name.as_bytes();
     let (Some(first), Some(last)) = (bytes.first(), bytes.last()) else {
         return Err(BadDataName::Missing);

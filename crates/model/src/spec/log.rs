@@ -1,13 +1,14 @@
 //! Where the output of containers goes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 /// A log driver by Docker's name, with its options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSpec {
-    /// The name; `json-file` if it is empty.
+    /// The name; the node's default driver if it is empty.
     pub driver: String,
     /// Its options.
     pub options: BTreeMap<String, String>,
@@ -35,23 +36,51 @@ pub enum BadLog {
         /// Its value.
         value: String,
     },
+    /// The driver cannot do without this option.
+    #[error("{0} is a required parameter")]
+    Missing(&'static str),
 }
 
 /// Options of files, which are netd's own log in any case.
-const FILE_OPTIONS: [&str; 3] = ["max-size", "max-file", "compress"];
-/// Options that select attributes of lines, which are added when the log is read.
-const ATTRIBUTES: [&str; 5] = ["labels", "labels-regex", "env", "env-regex", "tag"];
-const SYSLOG_OPTIONS: [&str; 2] = ["syslog-address", "syslog-facility"];
+const FILE_OPTIONS: &str = "max-size max-file compress";
+/// The drivers with their own options.
+const OPTIONS: [(&str, &str); 7] = [
+    ("json-file", FILE_OPTIONS),
+    ("local", FILE_OPTIONS),
+    ("none", ""),
+    ("journald", ""),
+    ("syslog", "syslog-address syslog-facility"),
+    (
+        "fluentd",
+        "fluentd-address fluentd-async fluentd-async-connect fluentd-buffer-limit fluentd-max-retries fluentd-retry-wait
+         fluentd-request-ack fluentd-sub-second-precision fluentd-write-timeout",
+    ),
+    (
+        "gelf",
+        "gelf-address gelf-compression-type gelf-compression-level gelf-tcp-max-reconnect gelf-tcp-reconnect-delay",
+    ),
+];
+/// Options of all drivers: attributes of lines, delivery, and the files that are kept beside another log.
+const COMMON: &str = "labels labels-regex env env-regex tag mode max-buffer-size cache-disabled cache-max-size cache-max-file";
 /// The facilities of syslog.
 const FACILITIES: [&str; 20] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv",
     "ftp", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",
 ];
-/// Options of the way to a driver, which is always a blocking one.
-const DELIVERY: [&str; 2] = ["mode", "max-buffer-size"];
 
 impl LogSpec {
-    /// The driver's name.
+    /// The names of all drivers.
+    pub const DRIVERS: [&str; OPTIONS.len()] = [
+        "fluentd",
+        "gelf",
+        "journald",
+        "json-file",
+        "local",
+        "none",
+        "syslog",
+    ];
+
+    /// The driver's name; `json-file` if none is stated.
     #[must_use]
     pub fn driver(&self) -> &str {
         if self.driver.is_empty() {
@@ -61,69 +90,186 @@ impl LogSpec {
         }
     }
 
+    /// These settings on a node with that default, whose options count only for its own driver. The result names its driver.
+    #[must_use]
+    pub fn or(&self, default: &Self) -> Self {
+        if !self.driver.is_empty() && self.driver != default.driver() {
+            return self.clone();
+        }
+        let mut options = default.options.clone();
+        options.extend(self.options.clone());
+        let driver = default.driver().to_owned();
+        Self { driver, options }
+    }
+
+    /// The value of an option.
+    #[must_use]
+    pub fn option(&self, name: &str) -> Option<&str> {
+        self.options.get(name).map(String::as_str)
+    }
+
+    /// Whether an option is stated and true.
+    #[must_use]
+    pub fn is_on(&self, name: &str) -> bool {
+        self.option(name).and_then(boolean) == Some(true)
+    }
+
+    /// The value of an option that is a duration.
+    #[must_use]
+    pub fn duration(&self, name: &str) -> Option<Duration> {
+        self.option(name).and_then(duration)
+    }
+
+    /// The value of an option that is a count or a size.
+    #[must_use]
+    pub fn number(&self, name: &str) -> Option<u64> {
+        self.option(name).and_then(bytes)
+    }
+
     /// Size in bytes at which a file of the log is put aside, if it is stated.
     #[must_use]
     pub fn max_bytes(&self) -> Option<u64> {
-        self.options.get("max-size").and_then(|text| bytes(text))
+        self.number("max-size").or(self.number("cache-max-size"))
     }
 
     /// Number of files that are kept, if it is stated.
     #[must_use]
     pub fn max_files(&self) -> Option<u32> {
-        let text = self.options.get("max-file")?;
-        text.parse().ok().filter(|count| *count > 0)
+        let text = self.option("max-file").or(self.option("cache-max-file"));
+        text?.parse().ok().filter(|count| *count > 0)
     }
 
-    /// Whether there is such a driver with such options.
+    /// Whether there is such a driver with such options. Without a driver, the options of all drivers pass: only the node
+    /// knows its default, and checks the result of [`Self::or`].
     ///
     /// # Errors
     /// When there is not.
     pub fn check(&self) -> Result<(), BadLog> {
-        let driver = self.driver();
-        let own: &[&str] = match driver {
-            "json-file" | "local" => &FILE_OPTIONS,
-            "journald" | "none" => &[],
-            "syslog" => &SYSLOG_OPTIONS,
-            _ => return Err(BadLog::Driver(driver.to_owned())),
-        };
+        let is_meant = |name: &str| self.driver.is_empty() || self.driver == name;
+        let drivers = || OPTIONS.iter().filter(|(name, _)| is_meant(name));
+        if drivers().next().is_none() {
+            return Err(BadLog::Driver(self.driver.clone()));
+        }
         for (option, value) in &self.options {
-            let is_known = |list: &[&str]| list.contains(&option.as_str());
-            if !is_known(own) && !is_known(&ATTRIBUTES) && !is_known(&DELIVERY) {
-                let (driver, option) = (driver.to_owned(), option.clone());
+            let lists = drivers().map(|(_, own)| *own).chain([COMMON]);
+            if !lists.flat_map(str::split_whitespace).any(|it| it == option) {
+                let (driver, option) = (self.driver().to_owned(), option.clone());
                 return Err(BadLog::Option { driver, option });
             }
-            let is_fine = match option.as_str() {
-                "max-size" => self.max_bytes().is_some(),
-                "max-file" => self.max_files().is_some(),
-                "syslog-address" => ["unix://", "unixgram://", "udp://", "tcp://"]
-                    .iter()
-                    .any(|scheme| value.starts_with(scheme)),
-                "syslog-facility" => FACILITIES.contains(&value.as_str()),
-                _ => true,
-            };
-            if !is_fine {
+            if !is_valid(option, value) {
                 let (option, value) = (option.clone(), value.clone());
                 return Err(BadLog::Value { option, value });
             }
         }
         Ok(())
     }
+
+    /// [`Self::check`] for settings that no default completes.
+    ///
+    /// # Errors
+    /// Also when a required option is missing.
+    pub fn check_complete(&self) -> Result<(), BadLog> {
+        const ADDRESS: &str = "gelf-address";
+        self.or(&Self::default()).check()?;
+        if self.driver == "gelf" && self.option(ADDRESS).is_none() {
+            return Err(BadLog::Missing(ADDRESS));
+        }
+        Ok(())
+    }
 }
 
-/// `10m`: 10 · 2²⁰ bytes.
+fn is_valid(option: &str, value: &str) -> bool {
+    let (scheme, place) = value.split_once("://").unwrap_or(("", value));
+    let port = place.rsplit_once(':').map(|(_, port)| port);
+    let port = port.filter(|it| !it.ends_with(']')).map(str::parse::<u16>);
+    match option {
+        "max-size" | "cache-max-size" | "max-buffer-size" | "fluentd-buffer-limit" => {
+            bytes(value).is_some()
+        }
+        "max-file" | "cache-max-file" => value.parse::<u32>().is_ok_and(|it| it > 0),
+        "mode" => ["", "blocking", "non-blocking"].contains(&value),
+        "syslog-address" => ["unix", "unixgram", "udp", "tcp"].contains(&scheme),
+        "syslog-facility" => FACILITIES.contains(&value),
+        "fluentd-address" if scheme == "unix" => place.starts_with('/'),
+        "fluentd-address" => {
+            ["", "tcp"].contains(&scheme) && !place.contains('/') && !matches!(port, Some(Err(_)))
+        }
+        "gelf-address" => ["udp", "tcp"].contains(&scheme) && matches!(port, Some(Ok(_))),
+        "gelf-compression-type" => ["gzip", "zlib", "none"].contains(&value),
+        "gelf-compression-level" => value.parse::<i8>().is_ok_and(|it| (-1..=9).contains(&it)),
+        "fluentd-max-retries" | "gelf-tcp-max-reconnect" | "gelf-tcp-reconnect-delay" => {
+            value.parse::<u32>().is_ok()
+        }
+        "fluentd-retry-wait" | "fluentd-write-timeout" => duration(value).is_some(),
+        "compress"
+        | "cache-disabled"
+        | "fluentd-async"
+        | "fluentd-async-connect"
+        | "fluentd-request-ack"
+        | "fluentd-sub-second-precision" => boolean(value).is_some(),
+        _ => true,
+    }
+}
+
+fn boolean(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "t" | "true" => Some(true),
+        "0" | "f" | "false" => Some(false),
+        _ => None,
+    }
+}
+
+/// Splits `1.5g` into `1.5` and `g`.
+fn split_number(text: &str) -> (&str, &str) {
+    let rest = text.trim_start_matches(|it: char| it.is_ascii_digit() || it == '.');
+    text.split_at(text.len() - rest.len())
+}
+
+/// Multiplies a decimal number, and rounds down.
+fn scale(number: &str, unit: u64) -> Option<u64> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    (digits.checked_mul(unit.into())? / divisor).try_into().ok()
+}
+
+/// `10m`, `10MB` and `10MiB`: 10 · 2²⁰ bytes.
 fn bytes(text: &str) -> Option<u64> {
-    let lower = text.to_ascii_lowercase();
-    let lower = lower.trim_end_matches('b');
-    let digits = lower.trim_end_matches(['k', 'm', 'g']);
-    let shift = match &lower[digits.len()..] {
-        "" => 0,
-        "k" => 10,
-        "m" => 20,
-        "g" => 30,
+    let (number, unit) = split_number(text);
+    let shift = match unit.trim_start().to_ascii_lowercase().as_str() {
+        "" | "b" => 0,
+        "k" | "kb" | "kib" => 10,
+        "m" | "mb" | "mib" => 20,
+        "g" | "gb" | "gib" => 30,
+        "t" | "tb" | "tib" => 40,
         _ => return None,
     };
-    let number: u64 = digits.parse().ok()?;
-    number.checked_mul(1 << shift).filter(|size| *size > 0)
+    scale(number, 1 << shift).filter(|size| *size > 0)
+}
+
+/// `1m30s` or `0.5s`, as Go reads it.
+fn duration(mut text: &str) -> Option<Duration> {
+    let mut sum = Duration::ZERO;
+    if text == "0" {
+        return Some(sum);
+    }
+    loop {
+        let (number, rest) = split_number(text);
+        text = rest.trim_start_matches(char::is_alphabetic);
+        let nanoseconds = match &rest[..rest.len() - text.len()] {
+            "ns" => 1,
+            "us" | "µs" => 1_000,
+            "ms" => 1_000_000,
+            "s" => 1_000_000_000,
+            "m" => 60_000_000_000,
+            "h" => 3_600_000_000_000,
+            _ => return None,
+        };
+        sum = sum.checked_add(Duration::from_nanos(scale(number, nanoseconds)?))?;
+        if text.is_empty() {
+            return Some(sum);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -146,6 +292,8 @@ mod tests {
             log("", &[("max-size", "10m"), ("max-file", "5")]),
             log("local", &[("compress", "true")]),
             log("none", &[]),
+            log("fluentd", &[("fluentd-address", "[::1]")]),
+            log("gelf", &[("gelf-address", "udp://graylog:12201")]),
             log("journald", &[("tag", "{{.Name}}"), ("mode", "blocking")]),
             log(
                 "syslog",
@@ -158,8 +306,8 @@ mod tests {
             assert_eq!(fine.check(), Ok(()), "{fine:?}");
         }
         let refusal = |it: LogSpec| it.check().unwrap_err().to_string();
-        let text = refusal(log("fluentd", &[]));
-        assert_eq!(text, "logger: no log driver named 'fluentd' is registered");
+        let text = refusal(log("splunk", &[]));
+        assert_eq!(text, "logger: no log driver named 'splunk' is registered");
         let text = refusal(log("journald", &[("max-size", "1m")]));
         assert_eq!(text, "unknown log opt 'max-size' for journald log driver");
         for (option, value) in [("max-size", "x"), ("max-size", "0"), ("max-file", "0")] {
@@ -170,6 +318,20 @@ mod tests {
             );
         }
         assert!(refusal(log("syslog", &[("syslog-address", "host")])).contains("'host'"));
+        assert!(refusal(log("fluentd", &[("fluentd-address", "tls://a")])).contains("tls"));
+        assert!(refusal(log("gelf", &[("gelf-address", "udp://a")])).contains("udp"));
+        assert!(log("gelf", &[]).check_complete().is_err());
+    }
+
+    #[test]
+    fn options_without_a_driver_are_for_the_nodes_default() {
+        let stated = log("", &[("fluentd-async", "true")]);
+        assert_eq!(stated.check(), Ok(()));
+        assert!(stated.or(&LogSpec::default()).check().is_err());
+        let default = log("fluentd", &[("fluentd-async", "false"), ("tag", "a")]);
+        let both = log("fluentd", &[("fluentd-async", "true"), ("tag", "a")]);
+        assert_eq!(stated.or(&default), both);
+        assert_eq!(log("none", &[]).or(&default), log("none", &[]));
     }
 
     #[test]
@@ -179,5 +341,11 @@ mod tests {
             (stated.max_bytes(), stated.max_files()),
             (Some(2048), Some(7))
         );
+        assert_eq!(bytes("10MiB"), Some(10 << 20));
+        assert_eq!(bytes("1.5g"), Some(3 << 29));
+        assert_eq!(duration("1m0.5s"), Some(Duration::from_millis(60_500)));
+        for bad in ["", ".", "1.2.3s", "-1s", "1x"] {
+            assert_eq!((bytes(bad), duration(bad)), (None, None), "{bad}");
+        }
     }
 }

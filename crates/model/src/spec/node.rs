@@ -13,6 +13,9 @@ pub struct NodeSpec {
     pub role: Role,
     /// Whether it takes tasks.
     pub availability: Availability,
+    /// A name that a client of Docker has given it. Only such clients use it.
+    #[serde(default)]
+    pub name: String,
 }
 
 /// What a node does for the cluster.

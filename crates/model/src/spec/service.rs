@@ -1,6 +1,7 @@
 //! What a service is to be.
 
 mod check;
+mod discovery;
 
 use serde::{Deserialize, Serialize};
 

@@ -70,6 +70,7 @@ impl Parts {
                 }
             }),
             local: LocalBlocks::default(),
+            interfaces: crate::LocalInterfaces::default(),
             nodes: self
                 .nodes
                 .all

@@ -92,6 +92,16 @@ pub enum BadService {
     /// It publishes one port twice.
     #[error("EndpointSpec: duplicate published ports provided")]
     SamePort,
+    /// A label that netd reads has an invalid value.
+    #[error("label {label}: `{value}` is not {expected}")]
+    Label {
+        /// Its name.
+        label: &'static str,
+        /// Its value.
+        value: String,
+        /// The valid values.
+        expected: &'static str,
+    },
 }
 
 impl ServiceSpec {
@@ -104,6 +114,7 @@ impl ServiceSpec {
         check_resources(&self.task.resources)?;
         check_process(&self.task.process)?;
         check_mode(self.mode)?;
+        self.check_discovery()?;
         if self.mode.is_job() && self.update != UpdateSpec::default() {
             return Err(BadService::JobUpdate);
         }
