@@ -1,8 +1,8 @@
 //! Packets sent by tasks.
 
 use abi::{
-    DropReason, Endpoint, EndpointKey, EndpointKind, Family, Header, HeaderError, Iface,
-    MeshDirection, NetId, Settings, Verdict, endpoint, icmp, iface, protocol,
+    DropReason, Endpoint, EndpointKind, Family, Header, HeaderError, Iface, MeshDirection, NetId,
+    Settings, Verdict, endpoint, icmp, iface, protocol,
 };
 
 use crate::{
@@ -10,7 +10,6 @@ use crate::{
     answer::{self, ReplyPath},
     deliver, direct, encapsulation,
     flows::FastPath,
-    maps::ENDPOINTS,
     mesh,
     mesh::Client,
     node, recent, rewrite, size,
@@ -147,7 +146,8 @@ fn to_gateway(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict, D
     Err(DropReason::ToGateway)
 }
 
-/// From the gateway attachment: replies of published ports, or traffic to the outside.
+/// From the gateway attachment: replies of published ports, or traffic to the default network or the
+/// outside.
 #[inline(always)]
 fn from_gateway(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict, DropReason> {
     let settings = deliver::settings()?;
@@ -195,12 +195,12 @@ fn to_outside(
     {
         return Err(DropReason::VxlanFromTask);
     }
-    let key = EndpointKey {
-        net: NetId::GATEWAY,
-        address: header.destination,
-    };
-    if ENDPOINTS.get_ptr(key).is_some() {
-        return Err(DropReason::CrossNetwork);
+    if let Some(other) = deliver::endpoint(NetId::GATEWAY, &header.destination) {
+        if iface.flags & iface::BRIDGE == 0 || other.flags & endpoint::BRIDGE == 0 {
+            return Err(DropReason::CrossNetwork);
+        }
+        rewrite::to_task(skb, other.mac)?;
+        return Ok(Verdict::peer(other.ifindex));
     }
     mesh::from_client(skb, settings, header, Client::Task(iface))
 }

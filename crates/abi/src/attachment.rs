@@ -36,6 +36,8 @@ pub mod iface {
     pub const NODE: u32 = 1 << 2;
     /// Not an attachment but an uplink with its own routing table, such as a port of a VRF.
     pub const VRF: u32 = 1 << 3;
+    /// The gateway attachment is on the default network: it reaches the others that are.
+    pub const BRIDGE: u32 = 1 << 4;
 }
 
 /// Key of `endpoints`.
@@ -75,6 +77,8 @@ pub mod endpoint {
     pub const BACKEND: u8 = 1 << 0;
     /// The VIP has at least one backend: echo requests are answered. Never set on a task.
     pub const HAS_BACKENDS: u8 = 1 << 1;
+    /// The address is that of a gateway attachment on the default network.
+    pub const BRIDGE: u8 = 1 << 2;
 }
 
 /// Kind of an endpoint address.

@@ -10,7 +10,7 @@ use crate::encrypted_device::EncryptedDevice;
 use crate::host;
 use crate::kernel::netlink::{Kind, Link, Netlink};
 use crate::kernel::netns::Netns;
-use crate::kernel::{bpf, nft, sysctl};
+use crate::kernel::{bpf, iptables, nft, sysctl};
 use crate::lock::{self, Lock};
 use crate::names::{self, LinkRole, Names};
 use crate::problem::{Problem, ProblemCode};
@@ -60,6 +60,7 @@ pub async fn cleanup(cleanup: &Cleanup) -> CleanupReport {
     cleaner.links().await;
     cleaner.pins();
     cleaner.firewall();
+    cleaner.forwarding_rules();
     cleaner.files();
     cleaner.state().await;
     let skipped = cleaner.busy.into_iter().filter(|busy| busy.was_skipped);
@@ -228,6 +229,24 @@ impl Cleaner<'_> {
             }
             if self.record_removal(format!("nftables table inet {table}")) {
                 self.record_result(nft::delete(&table));
+            }
+        }
+    }
+
+    fn forwarding_rules(&mut self) {
+        let own = self.cleanup.instance.as_deref().map(Names::new);
+        for filter in iptables::filters() {
+            for (rule, prefix) in filter.accepting() {
+                let is_theirs = |names: &Names| names.gateway_prefix() == prefix;
+                let is_ours = own
+                    .as_ref()
+                    .map_or(names::is_gateway_prefix(prefix), is_theirs);
+                if is_ours
+                    && !self.is_busy(is_theirs)
+                    && self.record_removal(format!("rule of {}: {rule}", filter.tool))
+                {
+                    self.record_result(filter.delete(rule));
+                }
             }
         }
     }

@@ -4,10 +4,10 @@
 //! unique. It is independent of service specifications and of where its values come from.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
-use abi::{Algorithm, NetId};
+use abi::{Algorithm, Mac, NetId};
 use ipnetwork::IpNetwork;
 
 /// The desired state of one node.
@@ -166,6 +166,8 @@ pub struct Attachment {
     pub net: NetId,
     /// The task's addresses, each with its subnet's prefix length; at most one for each family.
     pub addresses: Vec<IpNetwork>,
+    /// Ethernet address of the task's end; a generated one unless given.
+    pub mac: Option<Mac>,
 }
 
 /// A task's gateway attachment: a veth pair with the task's default route.
@@ -178,6 +180,11 @@ pub struct Gateway {
     /// The task's addresses in the ingress network, at most one for each family; empty if it serves
     /// no published port.
     pub ingress: Vec<IpAddr>,
+    /// Ethernet address of the task's end; a generated one unless given.
+    pub mac: Option<Mac>,
+    /// The gateway of the default network, if the task is on it: the node's end has this address,
+    /// and all tasks on that network reach each other.
+    pub bridge: Option<Ipv4Addr>,
 }
 
 /// Listening ports of a task's name server at [`crate::RESOLVER_ADDRESS`] in the task's namespace.

@@ -235,7 +235,7 @@ impl Dataplane {
             applied: None,
             watched: Watched::default(),
         };
-        dataplane.status.problems = requirements::warnings();
+        dataplane.status.problems = requirements::warnings(&dataplane.names.gateway_prefix());
         Node::observe(&dataplane.netlink).await.map_err(refused)?;
         Ok(dataplane)
     }

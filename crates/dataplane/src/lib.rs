@@ -52,7 +52,7 @@ pub use handle::{ApplyError, Dataplane, GARBAGE_INTERVAL, OpenError, Report, Set
 pub use host_routes::host_prefixes;
 pub use kernel::bpf::AttachMethod;
 pub use lower::Underlay;
-pub use names::mac_of;
+pub use names::{mac_of, mac_text};
 pub use namespace::{Namespace, NamespaceError, name_servers};
 pub use plan::rejection::Object;
 pub use problem::{Problem, ProblemCode};

@@ -121,6 +121,11 @@ pub(crate) fn parse(name: &str) -> Option<(LinkRole, &str)> {
     (hex && coded).then_some((role, tag))
 }
 
+/// Whether this is the [`Names::gateway_prefix`] of some instance.
+pub(crate) fn is_gateway_prefix(prefix: &str) -> bool {
+    parse(&format!("{prefix}0000000")).is_some_and(|(role, _)| role == LinkRole::Gateway)
+}
+
 /// The Ethernet address of the task's end of an attachment. Locally administered, and stable when
 /// the attachment is recreated.
 #[must_use]
@@ -128,6 +133,12 @@ pub fn mac_of(net: NetId, name: &str) -> Mac {
     let [_, a, b, c] = murmur3_32(name.as_bytes(), net.0).to_be_bytes();
     let [_, _, d, e] = murmur3_32(name.as_bytes(), !net.0).to_be_bytes();
     [0x0a, a, b, c, d, e]
+}
+
+/// An Ethernet address as ip(8) writes it.
+#[must_use]
+pub fn mac_text(mac: Mac) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(":")
 }
 
 fn link(name: &str) -> LinkName {

@@ -75,24 +75,29 @@ impl Namespace {
     /// Whether it has a default route of either family.
     #[must_use]
     pub fn has_default_route(&self) -> bool {
+        !self.outbound_addresses().is_empty()
+    }
+
+    /// The source addresses of its default routes.
+    #[must_use]
+    pub fn outbound_addresses(&self) -> Vec<IpAddr> {
         // Documentation addresses of RFC 5737 and RFC 3849; no packet is sent.
         let destinations = [
             IpAddr::from([192, 0, 2, 1]),
             IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, 1_u16]),
         ];
-        let has_route = |to: &IpAddr| {
+        let source = |to: &IpAddr| {
             let any: IpAddr = match to {
                 IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
                 IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
             };
-            let socket = UdpSocket::bind((any, 0));
-            socket.is_ok_and(|it| it.connect((*to, 9)).is_ok())
+            let socket = UdpSocket::bind((any, 0)).ok()?;
+            socket.connect((*to, 9)).ok()?;
+            Some(socket.local_addr().ok()?.ip())
         };
+        let sources = || destinations.iter().filter_map(source).collect();
         let namespace = Netns::open(&self.0);
-        namespace.is_ok_and(|it| {
-            it.run(|| destinations.iter().any(has_route))
-                .unwrap_or(false)
-        })
+        namespace.and_then(|it| it.run(sources)).unwrap_or_default()
     }
 
     /// Notes which name servers its processes have for names outside of the cluster. Without any, those of the node count.

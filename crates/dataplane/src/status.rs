@@ -9,13 +9,13 @@ use crate::apply::Outcome;
 use crate::desired::{Desired, Encryption};
 use crate::doctor::CheckInput;
 use crate::handle::Dataplane;
-use crate::kernel::{bpf, requirements};
+use crate::kernel::{bpf, iptables, requirements};
 use crate::kernel_state::{Program, SocketHook};
 use crate::lower::encryption::OverlayMtu;
 use crate::lower::{self, Facts, Underlay, direct_return, encapsulation};
 use crate::plan::rejection::Object;
 use crate::ports;
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemCode};
 use crate::watch::link_name;
 
 /// Status of the data plane.
@@ -108,7 +108,7 @@ impl Dataplane {
                 .chain(&outcome.degraded)
                 .cloned()
                 .chain(lower::missing_address(desired))
-                .chain(requirements::warnings())
+                .chain(open_firewalls(&names.gateway_prefix()))
                 .chain(ports::report_conflicts(desired))
                 .chain(direct_return::problems(desired, facts))
                 .collect(),
@@ -136,6 +136,27 @@ impl Dataplane {
         }
         programs
     }
+}
+
+/// Adds netd's rules to iptables where they are missing; returns the warnings that remain.
+fn open_firewalls(gateways: &str) -> Vec<Problem> {
+    let warnings = requirements::warnings(gateways);
+    let is_firewall = |it: &Problem| it.code == ProblemCode::ForeignFirewall;
+    // Most hosts have no such firewall, and each look starts a process.
+    let missing = warnings
+        .iter()
+        .any(is_firewall)
+        .then(|| iptables::missing(gateways));
+    let Some(missing) = missing.filter(|it| !it.is_empty()) else {
+        return warnings;
+    };
+    for (tool, rule) in missing {
+        match iptables::run(tool, &rule) {
+            Ok(_) => tracing::info!(tool, rule, "forwarding rule added"),
+            Err(error) => tracing::warn!(%error, "cannot add a forwarding rule"),
+        }
+    }
+    requirements::warnings(gateways)
 }
 
 fn node_routes(desired: &Desired, facts: &Facts) -> BTreeMap<IpAddr, NodeRoute> {

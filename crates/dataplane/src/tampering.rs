@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::kernel::bpf::Pins;
 use crate::kernel::netlink::{Link, LinkAddress, Netlink, NetlinkError};
 use crate::kernel::notifications::Notifications;
-use crate::kernel::{nft, sysctl};
+use crate::kernel::{iptables, nft, sysctl};
 use crate::kernel_state::{Firewall, Hook, KernelState, LinkName, Program, SocketHook};
 use crate::names::Names;
 use crate::tables::LinkRef;
@@ -74,6 +74,8 @@ pub struct Tampering {
     netlink: Netlink,
     network: Notifications,
     table: Notifications,
+    /// The tables `filter` of iptables-nft. Only audits look at those of the legacy variant.
+    filter: Notifications,
     watched: watch::Receiver<Option<Arc<Expected>>>,
     baseline: Option<Arc<Baseline>>,
     backoff: Backoff,
@@ -101,6 +103,7 @@ struct Network {
 enum Cause {
     Time,
     Table,
+    Filter,
     Network,
 }
 
@@ -111,6 +114,7 @@ impl Tampering {
         Ok(Self {
             network: Notifications::network().map_err(subscribe)?,
             table: Notifications::table(table).map_err(subscribe)?,
+            filter: Notifications::table("filter".to_owned()).map_err(subscribe)?,
             netlink: Netlink::open()?,
             watched: watched.subscribe(),
             baseline: None,
@@ -159,6 +163,7 @@ impl Tampering {
                     return Some(false);
                 }
                 report = self.table.changed() => report.map(|()| Cause::Table)?,
+                report = self.filter.changed() => report.map(|()| Cause::Filter)?,
                 report = self.network.changed() => report.map(|()| Cause::Network)?,
                 () = sleep(interval) => Cause::Time,
             };
@@ -173,6 +178,12 @@ impl Tampering {
                 Cause::Table => {
                     sleep(SETTLE).await;
                     self.has_other_table(&baseline.expected).await
+                }
+                Cause::Filter => {
+                    sleep(SETTLE).await;
+                    let gateways = self.names.gateway_prefix();
+                    let missing = tokio::task::spawn_blocking(move || iptables::missing(&gateways));
+                    missing.await.is_ok_and(|it| !it.is_empty())
                 }
                 Cause::Network => {
                     sleep(SETTLE).await;

@@ -66,14 +66,25 @@ impl Index {
     /// A task's view; `None` if there is no such task.
     #[must_use]
     pub fn asker(&self, task: &TaskId) -> Option<Asker> {
-        let endpoints = &self.topology.tasks.get(task)?.endpoints;
-        let endpoints = endpoints.iter().map(|it| &self.topology.endpoints[it]);
+        let names = &self.topology.tasks.get(task)?.endpoints;
+        let endpoints = names.iter().map(|it| &self.topology.endpoints[it]);
         let mut endpoints: Vec<_> = endpoints.collect();
         // In the order in which VIPs are searched: eth2 before eth10.
         endpoints.sort_by_key(|it| (it.interface.len(), &it.interface));
         let networks = endpoints.iter().filter_map(|it| it.network.as_ref());
         let networks: Vec<_> = networks.collect();
-        Some(self.on(&networks))
+        let mut asker = self.on(&networks);
+        let links = names.iter().filter_map(|name| self.links(name));
+        asker.zones.splice(..0, links);
+        Some(asker)
+    }
+
+    /// The names that only this endpoint's container resolves.
+    fn links(&self, endpoint: &EndpointName) -> Option<Arc<Zone>> {
+        let links = &self.topology.interfaces.endpoints.get(endpoint)?.links;
+        let network = self.topology.endpoints[endpoint].network.as_ref()?;
+        let zone = self.zones.get(network).filter(|_| !links.is_empty())?;
+        Some(Arc::new(zone.with_links(links)))
     }
 
     /// The view of a client on all networks.

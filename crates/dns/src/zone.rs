@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
 use model::{
-    BackendState, Endpoint, EndpointName, Family, Network, NetworkName, PerFamily, Service,
+    Alias, BackendState, Endpoint, EndpointName, Family, Network, NetworkName, PerFamily, Service,
     ServiceEndpoint, ServiceName, Topology,
 };
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,8 @@ use super::ports::{self, Dialled};
 
 /// Name of the gateway address. No task can have it.
 const GATEWAY: &str = "_gateway";
+/// The label behind the name of a node's own network, in wire format. Users leave it out.
+const LOCAL: &[u8] = b"\x05local";
 
 /// The names of one network, and the names of its addresses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -107,7 +109,7 @@ impl Zone {
             }
         };
         self.own(name.as_str(), &service.vips);
-        let aliases = service.aliases.iter().map(model::Alias::as_str);
+        let aliases = service.aliases.iter().map(Alias::as_str);
         let names: BTreeSet<&str> = aliases.chain([name.as_str()]).collect();
         for name in names {
             add(&mut self.services, name, &itself);
@@ -127,10 +129,29 @@ impl Zone {
             offers: Vec::new(),
         };
         self.own(name.as_str(), &endpoint.addresses);
-        let aliases = endpoint.aliases.iter().map(model::Alias::as_str);
+        let aliases = endpoint.aliases.iter().map(Alias::as_str);
         let names: BTreeSet<&str> = aliases.chain([name.as_str()]).collect();
         for name in names {
             add(&mut self.tasks, name, &named);
+        }
+    }
+
+    /// A zone for one container, with its own names for others in this network.
+    pub(super) fn with_links(&self, links: &BTreeMap<Alias, Alias>) -> Self {
+        let mut tasks = BTreeMap::new();
+        for (alias, target) in links {
+            let target = Key::new(target.as_str());
+            if let Some(named) = target.and_then(|it| self.find(it.as_bytes())) {
+                add(&mut tasks, alias.as_str(), named);
+            }
+        }
+        Self {
+            network: self.network.clone(),
+            suffix: self.suffix.clone(),
+            subnets: PerFamily::default(),
+            services: BTreeMap::new(),
+            tasks,
+            owners: BTreeMap::new(),
         }
     }
 
@@ -146,7 +167,9 @@ impl Zone {
 
     /// The same for a name that ends with the network's own.
     pub(super) fn find_full(&self, name: &[u8]) -> Option<&Named> {
-        self.find(name.strip_suffix(self.suffix.as_bytes())?)
+        let suffix = self.suffix.as_bytes();
+        let stated = || name.strip_suffix(suffix.strip_suffix(LOCAL)?);
+        self.find(name.strip_suffix(suffix).or_else(stated)?)
     }
 
     /// The full name of a service or task in this network.

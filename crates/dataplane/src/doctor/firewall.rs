@@ -32,7 +32,7 @@ pub(super) fn foreign(input: &CheckInput) -> Vec<Finding> {
         }
     }
     findings.extend(
-        requirements::legacy_iptables()
+        requirements::legacy_iptables(&input.gateways)
             .into_iter()
             .map(|problem| Finding::fail("firewall", "", problem.message, problem.needed)),
     );

@@ -140,6 +140,7 @@ fn add_task(desired: &mut Desired, task: &Namespace, number: u8) {
                 format!("{address}/24").parse().unwrap(),
                 format!("{v6}/64").parse().unwrap(),
             ],
+            mac: None,
         },
     );
     for address in [address, v6] {
@@ -162,6 +163,8 @@ fn add_task(desired: &mut Desired, task: &Namespace, number: u8) {
                 format!("fd00:6e::{number}").parse().unwrap(),
             ],
             ingress: vec![ingress],
+            mac: None,
+            bridge: None,
         },
     );
     for (id, net, address) in [(0, NET, address), (100, INGRESS, ingress)] {

@@ -11,7 +11,7 @@ use std::process::{Command, Output, Stdio};
 use ipnetwork::IpNetwork;
 use serde_json::{Value, json};
 
-pub(crate) use self::evaluate::{Packet, PacketVerdict, evaluate};
+pub(crate) use self::evaluate::{Packet, PacketVerdict, evaluate, forwards};
 pub(crate) use self::guard::dropped;
 pub(crate) use self::rejected_ports::rejected_ports;
 use crate::kernel_state::{Firewall, Masquerade};

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::kernel::nft;
+use crate::kernel::iptables::{self, Filter};
+use crate::kernel::nft::{self, DroppingChain};
 use crate::problem::{Problem, ProblemCode};
 
 /// Capabilities by their bit in /proc/self/status, from linux/capability.h.
@@ -24,8 +25,9 @@ pub(crate) fn missing() -> Vec<Problem> {
     problems
 }
 
-/// Conditions that will block traffic although setup succeeds.
-pub(crate) fn warnings() -> Vec<Problem> {
+/// Conditions that will block traffic although setup succeeds. `gateways` is the name prefix of
+/// the gateway attachments.
+pub(crate) fn warnings(gateways: &str) -> Vec<Problem> {
     let mut problems = Vec::new();
     if !Path::new("/proc/sys/net/ipv6").exists() {
         problems.push(Problem::new(
@@ -38,6 +40,7 @@ pub(crate) fn warnings() -> Vec<Problem> {
         Ok(chains) => problems.extend(
             chains
                 .into_iter()
+                .filter(|chain| !lets_tasks_pass(chain, gateways))
                 .map(|chain| foreign(&chain.hook, &format!("nftables chain {}", chain.name))),
         ),
         Err(error) => problems.push(Problem::new(
@@ -46,24 +49,22 @@ pub(crate) fn warnings() -> Vec<Problem> {
             "nft(8), to masquerade what tasks send out",
         )),
     }
-    problems.extend(legacy_iptables());
+    problems.extend(legacy_iptables(gateways));
     problems
 }
 
-/// Chains of legacy iptables that drop packets by default.
-pub(crate) fn legacy_iptables() -> Vec<Problem> {
-    let mut problems = Vec::new();
-    for (names, tool) in [
-        ("/proc/net/ip_tables_names", "iptables-legacy"),
-        ("/proc/net/ip6_tables_names", "ip6tables-legacy"),
-    ] {
-        let filter =
-            fs::read_to_string(names).is_ok_and(|text| text.lines().any(|l| l == "filter"));
-        if filter {
-            problems.extend(legacy(tool));
-        }
+/// Whether a chain forwards the packets of tasks in spite of its policy.
+fn lets_tasks_pass(chain: &DroppingChain, gateways: &str) -> bool {
+    match iptables::tool_of(&chain.name).map(Filter::read) {
+        Some(Ok(filter)) => !filter.drops_forwarded(gateways),
+        Some(Err(_)) | None => chain.hook == "forward" && nft::forwards(chain, gateways),
     }
-    problems
+}
+
+/// Chains of legacy iptables that drop the packets of tasks or tunnels.
+pub(crate) fn legacy_iptables(gateways: &str) -> Vec<Problem> {
+    let tools = iptables::legacy_tools();
+    tools.flat_map(|tool| legacy(tool, gateways)).collect()
 }
 
 /// The kernel release, as reported by uname(1).
@@ -106,20 +107,23 @@ fn parse_release(release: &str) -> Option<(u32, u32)> {
 }
 
 /// Chains of legacy iptables, which nft(8) does not list.
-fn legacy(tool: &str) -> Vec<Problem> {
-    let Ok(output) = std::process::Command::new(tool).arg("-S").output() else {
+fn legacy(tool: &'static str, gateways: &str) -> Vec<Problem> {
+    let Ok(filter) = Filter::read(tool) else {
         return vec![Problem::new(
             ProblemCode::ForeignFirewall,
             "there are rules of the old iptables that cannot be read".to_owned(),
             format!("{tool}(8), to see whether they drop what is forwarded"),
         )];
     };
-    let text = String::from_utf8_lossy(&output.stdout);
-    let dropping = |chain: &str| text.lines().any(|line| line == format!("-P {chain} DROP"));
-    [("FORWARD", "forward"), ("INPUT", "input")]
+    let drops_tasks = !gateways.is_empty() && filter.drops_forwarded(gateways);
+    let chains = [
+        ("FORWARD", "forward", drops_tasks),
+        ("INPUT", "input", filter.drops_by_default("INPUT")),
+    ];
+    chains
         .into_iter()
-        .filter(|(chain, _)| dropping(chain))
-        .map(|(chain, hook)| foreign(hook, &format!("{tool} chain {chain}")))
+        .filter(|(.., drops)| *drops)
+        .map(|(chain, hook, _)| foreign(hook, &format!("{tool} chain {chain}")))
         .collect()
 }
 
@@ -127,7 +131,7 @@ fn foreign(hook: &str, name: &str) -> Problem {
     let (what, needed) = if hook == "forward" {
         (
             "forwarded packets: tasks cannot reach the outside",
-            "accept interfaces ng* in it",
+            "accept interfaces ng* in it, both ways",
         )
     } else {
         (

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 
-use abi::{NetId, ROUTER_MAC};
+use abi::{Mac, NetId, ROUTER_MAC};
 use ipnetwork::IpNetwork;
 
 use super::encryption::OverlayMtu;
@@ -75,6 +75,21 @@ pub(super) fn interface(name: &str) -> Result<LinkName, Problem> {
     })
 }
 
+impl Attachment {
+    /// The Ethernet address of the task's end, given the endpoint's name.
+    pub(super) fn task_mac(&self, name: &str) -> Mac {
+        self.mac.unwrap_or_else(|| mac_of(self.net, name))
+    }
+}
+
+impl Gateway {
+    /// The Ethernet address of the task's end, given its namespace.
+    pub(super) fn task_mac(&self, namespace: &Path) -> Mac {
+        let generated = || mac_of(NetId::GATEWAY, &namespace.to_string_lossy());
+        self.mac.unwrap_or_else(generated)
+    }
+}
+
 fn attachment_mtu(desired: &Desired, attachment: &Attachment, mtu: OverlayMtu) -> u32 {
     let mtu = mtu.in_network(desired, attachment.net);
     let network = desired.networks.get(&attachment.net);
@@ -90,7 +105,7 @@ fn attachment_pair(name: &str, attachment: &Attachment, interface: LinkName, mtu
         interface,
         node: node_end(mtu),
         task: End {
-            mac: mac_of(attachment.net, name),
+            mac: attachment.task_mac(name),
             mtu,
             up: true,
             sysctls: task_sysctls(&addresses),
@@ -101,7 +116,8 @@ fn attachment_pair(name: &str, attachment: &Attachment, interface: LinkName, mtu
 }
 
 fn gateway_pair(namespace: &Path, gateway: &Gateway, interface: LinkName, mtu: u32) -> Pair {
-    let mac = mac_of(NetId::GATEWAY, &namespace.to_string_lossy());
+    let mac = gateway.task_mac(namespace);
+    let bridge = gateway.bridge.map(IpAddr::V4);
     let addresses: BTreeSet<IpNetwork> = gateway
         .addresses
         .iter()
@@ -119,11 +135,16 @@ fn gateway_pair(namespace: &Path, gateway: &Gateway, interface: LinkName, mtu: u
         ..End::default()
     };
     task.sysctls.insert("ipv4/rp_filter", "0".to_owned());
-    task.routes
-        .extend(gateway.addresses.iter().map(|address| Route {
+    task.neighbours.extend(bridge.map(|it| (it, ROUTER_MAC)));
+    task.routes.extend(gateway.addresses.iter().map(|address| {
+        let route = default_route(Route::MAIN, *address);
+        Route {
             source: Some(*address),
-            ..default_route(Route::MAIN, *address)
-        }));
+            // Programs look for the host there.
+            gateway: bridge.filter(|_| address.is_ipv4()).or(route.gateway),
+            ..route
+        }
+    }));
     task.routes.extend(
         gateway
             .ingress
@@ -131,6 +152,7 @@ fn gateway_pair(namespace: &Path, gateway: &Gateway, interface: LinkName, mtu: u
             .map(|address| default_route(INGRESS, *address)),
     );
     let node = End {
+        addresses: bridge.map(IpNetwork::from).into_iter().collect(),
         routes: gateway.addresses.iter().copied().map(host_route).collect(),
         neighbours: gateway
             .addresses

@@ -73,6 +73,7 @@ mod tests {
             interface: interface.to_owned(),
             net: NetId(net),
             addresses: Vec::new(),
+            mac: None,
         }
     }
 

@@ -14,7 +14,6 @@ use super::encryption::{self, OverlayMtu};
 use super::{Facts, direct_return, node};
 use crate::backend_table::{self, BackendTable, Candidate};
 use crate::desired::{Desired, Frontend, Location, Published, Service};
-use crate::names::mac_of;
 use crate::problem::{Problem, ProblemCode};
 use crate::tables::{Balancer, FrontendKey, LinkRef, Linked, Tables};
 
@@ -71,7 +70,7 @@ pub(super) fn lower(
         tunnels: encryption::tunnels(desired, &vteps),
         netns: super::sockets::lower(desired, facts),
         ifaces: lowering.ifaces(),
-        addresses: own_addresses(facts),
+        addresses: own_addresses(desired, facts),
         endpoints: lowering.endpoints(problems),
         backends: lowering.backends(problems),
         cursors: frontends
@@ -140,8 +139,13 @@ pub(super) fn by_family(addresses: &[IpAddr]) -> (Address, Address) {
     (first(IpAddr::is_ipv4), first(IpAddr::is_ipv6))
 }
 
-fn own_addresses(facts: &Facts) -> BTreeMap<Address, LinkRef> {
+fn own_addresses(desired: &Desired, facts: &Facts) -> BTreeMap<Address, LinkRef> {
     let mut addresses = BTreeMap::new();
+    // Many interfaces have the gateway of the default network, and they come and go.
+    for bridge in desired.gateways.values().filter_map(|it| it.bridge) {
+        let link = LinkRef::Named(facts.names.tunnel());
+        addresses.insert(Address::from(IpAddr::V4(bridge)), link);
+    }
     for (name, uplink) in &facts.uplinks {
         for address in &uplink.addresses {
             addresses.insert(Address::from(*address), LinkRef::Named(name.clone()));
@@ -175,7 +179,7 @@ impl Lowering<'_> {
                 flags: self.backs(attachment.net, &addresses, iface::BACKEND),
                 v4,
                 v6,
-                mac: mac_of(attachment.net, name),
+                mac: attachment.task_mac(name),
                 ..Iface::default()
             };
             ifaces.insert(LinkRef::Named(self.facts.names.attachment(name)), iface);
@@ -184,14 +188,15 @@ impl Lowering<'_> {
             let (v4, v6) = by_family(&gateway.addresses);
             let (ingress_v4, ingress_v6) = by_family(&gateway.ingress);
             let ingress = self.desired.ingress.unwrap_or_default();
+            let kind = iface::GATEWAY | gateway.bridge.map_or(0, |_| iface::BRIDGE);
             let iface = Iface {
                 net: NetId::GATEWAY,
-                flags: iface::GATEWAY | self.backs(ingress, &gateway.ingress, iface::BACKEND),
+                flags: kind | self.backs(ingress, &gateway.ingress, iface::BACKEND),
                 v4,
                 v6,
                 ingress_v4,
                 ingress_v6,
-                mac: mac_of(NetId::GATEWAY, &namespace.to_string_lossy()),
+                mac: gateway.task_mac(namespace),
                 ..Iface::default()
             };
             ifaces.insert(LinkRef::Named(self.facts.names.gateway(namespace)), iface);
@@ -254,8 +259,10 @@ impl Lowering<'_> {
         for (namespace, gateway) in &self.desired.gateways {
             for address in &gateway.addresses {
                 let location = Location::Gateway(namespace.clone());
-                let found = self.locate(NetId::GATEWAY, *address, &location);
-                endpoints.extend(found.map(|found| (key(NetId::GATEWAY, *address), found)));
+                if let Some(mut found) = self.locate(NetId::GATEWAY, *address, &location) {
+                    found.value.flags |= gateway.bridge.map_or(0, |_| endpoint::BRIDGE);
+                    endpoints.insert(key(NetId::GATEWAY, *address), found);
+                }
             }
         }
         endpoints
@@ -287,15 +294,10 @@ impl Lowering<'_> {
         let (link, mac, vtep) = match at {
             Location::Attachment(name) => {
                 let attachment = self.desired.attachments.get(name)?;
-                (
-                    Some(names.attachment(name)),
-                    mac_of(attachment.net, name),
-                    0,
-                )
+                (Some(names.attachment(name)), attachment.task_mac(name), 0)
             }
             Location::Gateway(namespace) => {
-                self.desired.gateways.get(namespace)?;
-                let mac = mac_of(NetId::GATEWAY, &namespace.to_string_lossy());
+                let mac = self.desired.gateways.get(namespace)?.task_mac(namespace);
                 (Some(names.gateway(namespace)), mac, 0)
             }
             Location::Node(node) => (

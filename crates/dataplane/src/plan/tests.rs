@@ -190,6 +190,7 @@ fn add_task(desired: &mut Desired, task: &Task) {
             interface: format!("eth{}", task.interface),
             net,
             addresses: vec![format!("{address}/24").parse().unwrap()],
+            mac: None,
         };
         desired.attachments.insert(name.clone(), attachment);
         if task.gateway {
@@ -201,6 +202,8 @@ fn add_task(desired: &mut Desired, task: &Task) {
                 } else {
                     vec![]
                 },
+                mac: None,
+                bridge: None,
             };
             desired.gateways.insert(namespace.clone(), gateway);
         }

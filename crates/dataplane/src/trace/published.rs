@@ -76,9 +76,12 @@ impl Simulation<'_> {
             net: NetId::GATEWAY,
             address: destination,
         };
-        if self.tables.endpoint(key.net, key.address).is_some() {
+        if let Some(other) = self.tables.endpoint(key.net, key.address) {
             self.endpoint(key.net, key.address);
-            return Err(DropReason::CrossNetwork.into());
+            if iface.flags & abi::iface::BRIDGE == 0 || other.flags & abi::endpoint::BRIDGE == 0 {
+                return Err(DropReason::CrossNetwork.into());
+            }
+            return Ok(Outcome::Task(other.ifindex));
         }
         self.deliver_to_published(ifindex, settings.ingress_net, false)
     }

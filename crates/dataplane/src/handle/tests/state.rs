@@ -111,17 +111,16 @@ fn events_report_new_addresses_but_not_tasks() {
 #[test]
 fn dropping_chains_are_reported() {
     in_node("192.0.2.1/24", |directory| async move {
-        run("nft add table ip filter");
-        run(
-            "nft add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }",
-        );
+        // Not a table of iptables, where netd would add its rules.
+        run("nft add table ip own");
+        run("nft add chain ip own FORWARD { type filter hook forward priority 0; policy drop; }");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane.apply(&desired(&[])).await.unwrap();
         let problems = dataplane.status().problems;
         assert_eq!(problems.len(), 1, "{problems:?}");
         assert_eq!(problems[0].code, ProblemCode::ForeignFirewall);
         assert!(
-            problems[0].message.contains("ip filter FORWARD"),
+            problems[0].message.contains("ip own FORWARD"),
             "{}",
             problems[0]
         );

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use super::{NftError, items, list};
+use super::{DroppingChain, NftError, items, list};
 
 /// A sample packet, with the fields that rules commonly match.
 #[derive(Clone, Debug)]
@@ -35,6 +35,24 @@ pub(crate) enum PacketVerdict {
 /// Evaluates the current ruleset for a packet.
 pub(crate) fn evaluate(packet: &Packet) -> Result<PacketVerdict, NftError> {
     Ok(evaluate_ruleset(&list(&["list", "ruleset"])?, packet))
+}
+
+/// Whether a chain accepts the packets from the interfaces with this prefix, as far as that is certain.
+pub(crate) fn forwards(chain: &DroppingChain, gateways: &str) -> bool {
+    let [family, table, name] = chain.name.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+        return false;
+    };
+    let packet = &Packet {
+        hook: "forward",
+        is_v4: family != "ip6",
+        incoming: format!("{gateways}*"),
+        outgoing: String::new(),
+        udp_port: None,
+    };
+    list(&["list", "table", family, table]).is_ok_and(|ruleset| {
+        let ruleset = &ruleset;
+        Evaluation { ruleset, packet }.chain(&[family, table, name], 0) == ChainResult::Accepted
+    })
 }
 
 fn evaluate_ruleset(ruleset: &Value, packet: &Packet) -> PacketVerdict {
