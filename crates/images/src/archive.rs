@@ -1,14 +1,12 @@
 //! Archives of images: those that `docker save` writes, in its old and its new form, and OCI image layouts.
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use tar::{Archive, Builder, EntryType, Header};
+use tar::{Builder, EntryType, Header};
 
 use crate::digest::Digest;
 use crate::document::{
@@ -17,6 +15,7 @@ use crate::document::{
 };
 use crate::error::Error;
 use crate::layer::decompress;
+use crate::member;
 use crate::name::Name;
 use crate::store::{Image, Store};
 use crate::tree::clean;
@@ -27,8 +26,6 @@ const MANIFEST: &str = "manifest.json";
 const INDEX: &str = "index.json";
 const LAYOUT: &str = "oci-layout";
 const BLOBS: &str = "blobs/sha256";
-/// Repository of images that have no name in their archive. Their digest tells them apart.
-const UNNAMED: &str = "none";
 /// Links that lead to links.
 const MAX_LINKS: usize = 8;
 
@@ -84,36 +81,28 @@ impl Store {
 
     fn read_files(&self, archive: impl Read + Send + 'static) -> Result<Files, Error> {
         let mut files = Files::default();
-        let mut archive = Archive::new(decompress(archive).map_err(Error::ReadArchive)?);
-        for entry in archive.entries().map_err(Error::ReadArchive)? {
-            let mut entry = entry.map_err(Error::ReadArchive)?;
-            let path = clean(Path::new(OsStr::from_bytes(&entry.path_bytes())));
-            let kind = entry.header().entry_type();
-            if let Some(target) = entry.link_name_bytes() {
-                let target = Path::new(OsStr::from_bytes(&target));
+        let archive = decompress(archive).map_err(Error::ReadArchive)?;
+        member::each(archive, Error::ReadArchive, |entry| {
+            let (path, kind) = (entry.path, entry.header.entry_type());
+            if let Some(target) = entry.link {
                 let directory = path.parent().filter(|_| kind == EntryType::Symlink);
                 let target = clean(&directory.unwrap_or(Path::new("")).join(target));
                 files.links.insert(path, target);
-                continue;
-            }
-            if !kind.is_file() && !kind.is_contiguous() {
-                continue;
-            }
-            if [MANIFEST, INDEX, LAYOUT]
-                .iter()
-                .any(|it| Path::new(it) == path)
-            {
+            } else if !kind.is_file() && !kind.is_contiguous() {
+                // Directories, FIFOs and devices are no part of an image.
+            } else if [MANIFEST, INDEX, LAYOUT].map(Path::new).contains(&&*path) {
                 let mut text = Vec::new();
-                let mut limited = entry.by_ref().take(MAX_DOCUMENT);
+                let mut limited = entry.content.take(MAX_DOCUMENT);
                 limited.read_to_end(&mut text).map_err(Error::ReadArchive)?;
                 files.lists.insert(path, text);
-                continue;
+            } else {
+                let mut blob = self.writer(u64::MAX)?;
+                io::copy(entry.content, &mut blob).map_err(Error::ReadArchive)?;
+                let size = blob.size();
+                files.blobs.insert(path, (blob.finish()?, size));
             }
-            let mut blob = self.writer(u64::MAX)?;
-            io::copy(&mut entry, &mut blob).map_err(Error::ReadArchive)?;
-            let size = blob.size();
-            files.blobs.insert(path, (blob.finish()?, size));
-        }
+            Ok(())
+        })?;
         Ok(files)
     }
 
@@ -145,7 +134,7 @@ impl Store {
                 .map(|it| it.parse())
                 .collect::<Result<Vec<Name>, _>>()?;
             if names.is_empty() {
-                names.push(unnamed(&digest)?);
+                names.push(Name::unnamed(&digest));
             }
             images.extend(names.into_iter().map(|name| (name, digest.clone())));
         }
@@ -260,14 +249,10 @@ fn names(index: &Index) -> Result<Vec<(Name, Digest)>, Error> {
         // Some tools write the tag alone.
         let is_full = |name: &&str| name.contains(['/', ':']);
         let name = full.or_else(|| entry.annotation(REF_NAME).filter(is_full));
-        let name = name.map_or_else(|| unnamed(&entry.digest), |it| Ok(it.parse()?));
+        let name = name.map_or_else(|| Ok(Name::unnamed(&entry.digest)), str::parse);
         Ok((name?, entry.digest.clone()))
     };
     index.manifests.iter().map(name).collect()
-}
-
-pub(crate) fn unnamed(digest: &Digest) -> Result<Name, Error> {
-    Ok(format!("{UNNAMED}@{digest}").parse()?)
 }
 
 fn blob_path(digest: &Digest) -> PathBuf {

@@ -58,7 +58,7 @@ pub fn changes(mut layer: impl Read, lower: &[PathBuf]) -> Result<Vec<Change>, E
         let path = Path::new("/").join(path);
         all.push(Change { path, kind });
     }
-    // Whoever writes it tells a failure behind the last file.
+    // The writer reports a failure after the last file.
     io::copy(&mut layer, &mut io::sink()).map_err(Error::ReadArchive)?;
     all.sort_by(|one, other| one.path.cmp(&other.path));
     Ok(all)

@@ -84,25 +84,30 @@ impl Store {
         Ok(removed)
     }
 
-    /// Adds a document and all that it leads to.
+    /// Adds a document and all that it refers to.
     fn mark(&self, digest: &Digest, marked: &mut BTreeSet<Digest>) -> Result<(), Error> {
-        if !marked.insert(digest.clone()) {
-            return Ok(());
-        }
-        let Some(text) = self.document(digest)? else {
-            return Ok(());
-        };
-        match read(digest, &text)? {
-            Document::Manifest(manifest) => {
-                marked.insert(manifest.config.digest);
-                marked.extend(manifest.layers.into_iter().map(|it| it.digest));
+        let (mut open, mut seen) = (vec![digest.clone()], BTreeSet::new());
+        while let Some(digest) = open.pop() {
+            if !seen.insert(digest.clone()) {
+                continue;
             }
-            Document::Index(index) => {
-                for manifest in index.manifests {
-                    self.mark(&manifest.digest, marked)?;
+            // An index may list anything besides the image of this node.
+            let text = match self.document(&digest) {
+                Err(Error::TooLarge { .. }) => None,
+                text => text?,
+            };
+            match read(&digest, &text.unwrap_or_default()) {
+                Ok(Document::Manifest(manifest)) => {
+                    marked.insert(manifest.config.digest);
+                    marked.extend(manifest.layers.into_iter().map(|it| it.digest));
                 }
+                Ok(Document::Index(index)) => {
+                    open.extend(index.manifests.into_iter().map(|it| it.digest));
+                }
+                Err(_) => {}
             }
         }
+        marked.extend(seen);
         Ok(())
     }
 

@@ -4,24 +4,11 @@ use std::io::Read;
 
 use serde_json::{Value, json};
 
-use crate::document::{Manifest, ProcessDefaults, read};
+use crate::document::{Manifest, read};
 use crate::error::Error;
-use crate::import::now;
+use crate::import::{Commit, now};
 use crate::name::Name;
 use crate::store::{Image, Store};
-
-/// What is said of a new image.
-#[derive(Clone, Debug, Default)]
-pub struct Commit {
-    /// Its name; without one it is known by its ID.
-    pub name: Option<Name>,
-    /// How its containers run.
-    pub defaults: ProcessDefaults,
-    /// Who has made it.
-    pub author: String,
-    /// What has changed.
-    pub comment: String,
-}
 
 impl Store {
     /// Makes an image that has one more layer than another one. Blocks.
@@ -41,12 +28,14 @@ impl Store {
         let text = self.document(&manifest)?.ok_or_else(missing)?;
         let Manifest { mut layers, .. } = read(&manifest, &text)?;
         let text = self.document(&base.id)?.ok_or_else(missing)?;
-        let mut config: Value = read(&base.id, &text)?;
+        let mut config = Value::Object(read(&base.id, &text)?);
 
         let layer = self.add_layer(layer)?;
         let created = now();
         config["created"] = json!(created);
         config["author"] = json!(commit.author);
+        config["comment"] = json!(commit.comment);
+        config["parent"] = json!(base.id);
         // What netd does not know, such as instructions for builds on this image, stays.
         if !config["config"].is_object() {
             config["config"] = json!({});
@@ -56,8 +45,9 @@ impl Store {
         {
             all.extend(known);
         }
-        let contents = config["rootfs"]["diff_ids"].as_array_mut();
-        contents.ok_or_else(missing)?.push(json!(layer.digest));
+        let contents = base.layers.iter().map(|it| &it.content);
+        let contents: Vec<_> = contents.chain([&layer.digest]).collect();
+        config["rootfs"] = json!({"type": "layers", "diff_ids": contents});
         let entry = json!({"created": created, "author": commit.author, "comment": commit.comment});
         match config["history"].as_array_mut() {
             Some(history) => history.push(entry),

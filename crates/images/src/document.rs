@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
 
 use crate::digest::Digest;
 use crate::error::Error;
+use crate::platform::Platform;
 
 pub(crate) const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 pub(crate) const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -56,56 +58,7 @@ impl Descriptor {
     }
 }
 
-/// Operating system and architecture, by the words of Go: `linux/arm64/v8`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Platform {
-    /// The operating system.
-    pub os: String,
-    /// The architecture.
-    pub architecture: String,
-    /// The version of the architecture.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub variant: Option<String>,
-}
-
-impl Platform {
-    /// The platform of this node.
-    #[must_use]
-    pub fn own() -> Self {
-        let (architecture, variant) = match std::env::consts::ARCH {
-            "x86_64" => ("amd64", None),
-            "aarch64" => ("arm64", Some("v8")),
-            "arm" => ("arm", Some("v7")),
-            "x86" => ("386", None),
-            "powerpc64" => ("ppc64le", None),
-            other => (other, None),
-        };
-        Self {
-            os: "linux".to_owned(),
-            architecture: architecture.to_owned(),
-            variant: variant.map(str::to_owned),
-        }
-    }
-
-    /// Whether this node runs programs of `other`.
-    fn runs(&self, other: &Self) -> bool {
-        let variant = |platform: &Self| platform.variant.clone().or_else(|| self.variant.clone());
-        (&self.os, &self.architecture) == (&other.os, &other.architecture)
-            && variant(self) == variant(other)
-    }
-}
-
-impl fmt::Display for Platform {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.os, self.architecture)?;
-        match &self.variant {
-            Some(variant) => write!(f, "/{variant}"),
-            None => Ok(()),
-        }
-    }
-}
-
-/// What a reference to an image leads to.
+/// The document behind the name of an image.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Document {
@@ -122,6 +75,7 @@ pub(crate) struct Manifest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) media_type: Option<String>,
     pub(crate) config: Descriptor,
+    #[serde(default, deserialize_with = "nullable")]
     pub(crate) layers: Vec<Descriptor>,
 }
 
@@ -145,13 +99,20 @@ impl Index {
 
     /// The image for this node.
     pub(crate) fn select(&self) -> Result<&Descriptor, Error> {
-        let own = Platform::own();
-        let fits = |it: &&Descriptor| it.platform.as_ref().is_none_or(|it| own.runs(it));
-        self.manifests.iter().find(fits).ok_or_else(|| {
+        self.select_for(&Platform::own())
+    }
+
+    pub(crate) fn select_for(&self, wanted: &Platform) -> Result<&Descriptor, Error> {
+        let ranked = self.manifests.iter().filter_map(|entry| {
+            let platform = entry.platform.as_ref();
+            Some((platform.map_or(Some(0), |it| wanted.distance(it))?, entry))
+        });
+        let best = ranked.min_by_key(|(distance, _)| *distance);
+        best.map(|(_, entry)| entry).ok_or_else(|| {
             let all = self.manifests.iter().filter_map(|it| it.platform.as_ref());
             let all: Vec<_> = all.map(ToString::to_string).collect();
             Error::Platform {
-                wanted: own.to_string(),
+                wanted: wanted.to_string(),
                 available: all.join(", "),
             }
         })
@@ -159,24 +120,44 @@ impl Index {
 }
 
 /// Configuration of an image.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Config {
-    #[serde(default)]
-    pub(crate) architecture: String,
-    #[serde(default)]
-    pub(crate) os: String,
-    #[serde(default)]
+    architecture: Option<String>,
+    os: Option<String>,
+    variant: Option<String>,
     pub(crate) created: Option<String>,
+    pub(crate) author: Option<String>,
+    pub(crate) comment: Option<String>,
+    pub(crate) parent: Option<String>,
     #[serde(default)]
-    pub(crate) config: Option<ProcessDefaults>,
+    pub(crate) config: Value,
     pub(crate) rootfs: RootFs,
     #[serde(default, deserialize_with = "lenient")]
     pub(crate) history: Vec<BuildStep>,
 }
 
+impl Config {
+    pub(crate) fn platform(&self) -> Platform {
+        Platform {
+            os: self.os.clone().unwrap_or_default(),
+            architecture: self.architecture.clone().unwrap_or_default(),
+            variant: self.variant.clone().filter(|it| !it.is_empty()),
+        }
+    }
+}
+
+/// Reads `null` as Go does.
+fn nullable<'de, D, T>(input: D) -> Result<T, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de> + Default,
+{
+    Ok(Option::deserialize(input)?.unwrap_or_default())
+}
+
 /// Steps of a build; none if they cannot be read. No container needs them.
 fn lenient<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<BuildStep>, D::Error> {
-    let steps = serde_json::Value::deserialize(input)?;
+    let steps = Value::deserialize(input)?;
     Ok(serde_json::from_value(steps).unwrap_or_default())
 }
 
@@ -188,15 +169,16 @@ pub struct BuildStep {
     pub created: Option<String>,
     /// The command.
     pub created_by: Option<String>,
-    /// What somebody has noted.
+    /// The author's note.
     pub comment: Option<String>,
     /// Whether it has changed no files.
+    #[serde(deserialize_with = "nullable")]
     pub empty_layer: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RootFs {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable")]
     pub(crate) diff_ids: Vec<Digest>,
 }
 
@@ -205,6 +187,7 @@ pub(crate) struct RootFs {
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProcessDefaults {
     /// `USER` or `USER:GROUP`, names or numbers; root if empty.
+    #[serde(deserialize_with = "nullable")]
     pub user: String,
     /// Variables, as `NAME=value`.
     pub env: Option<Vec<String>>,
@@ -213,13 +196,14 @@ pub struct ProcessDefaults {
     /// Further arguments, or the program.
     pub cmd: Option<Vec<String>>,
     /// Working directory; `/` if empty.
+    #[serde(deserialize_with = "nullable")]
     pub working_dir: String,
     /// Labels.
     pub labels: Option<BTreeMap<String, String>>,
     /// Ports that the program listens on: `80/tcp`.
-    pub exposed_ports: Option<BTreeMap<String, serde_json::Value>>,
+    pub exposed_ports: Option<BTreeMap<String, Value>>,
     /// Directories whose data outlives a container.
-    pub volumes: Option<BTreeMap<String, serde_json::Value>>,
+    pub volumes: Option<BTreeMap<String, Value>>,
     /// The signal that asks the program to end.
     pub stop_signal: Option<String>,
     /// How to find out whether the program works.
@@ -233,14 +217,19 @@ pub struct HealthCheck {
     /// `["CMD", …]`, `["CMD-SHELL", text]` or `["NONE"]`.
     pub test: Option<Vec<String>>,
     /// Time between two tests.
+    #[serde(deserialize_with = "nullable")]
     pub interval: i64,
     /// Maximum duration of a test.
+    #[serde(deserialize_with = "nullable")]
     pub timeout: i64,
     /// Time after the start during which failures do not count.
+    #[serde(deserialize_with = "nullable")]
     pub start_period: i64,
     /// Time between two tests during the start.
+    #[serde(deserialize_with = "nullable")]
     pub start_interval: i64,
     /// Consecutive failures after which the container is unhealthy.
+    #[serde(deserialize_with = "nullable")]
     pub retries: i64,
 }
 
@@ -287,10 +276,31 @@ mod tests {
     }
 
     #[test]
+    fn the_nearest_variant_that_runs_is_selected() {
+        let all =
+            "linux/arm/v5 linux/arm/v6 linux/arm/v8 linux/arm64/8 linux/amd64/v3 linux/amd64/v1";
+        let all = index(&all.split(' ').collect::<Vec<_>>());
+        for (wanted, expected) in [
+            ("linux/arm/v7", "linux/arm/v6"),
+            ("linux/aarch64", "linux/arm64/8"),
+            ("amd64", "linux/amd64/v1"),
+            ("linux/amd64/v2", "linux/amd64/v1"),
+            ("linux/amd64/v4", "linux/amd64/v3"),
+        ] {
+            let selected = all.select_for(&wanted.parse().unwrap()).unwrap();
+            assert_eq!(selected.digest, Digest::of(expected.as_bytes()), "{wanted}");
+        }
+        assert!(all.select_for(&"linux/arm/v4".parse().unwrap()).is_err());
+        for bad in ["foobar", "linux/", "a/b/c/d"] {
+            assert!(bad.parse::<Platform>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
     fn nulls_of_docker_are_defaults() {
         let text =
-            br#"{"User":"","Env":null,"Cmd":["sh"],"Entrypoint":null,"Labels":null,"WorkingDir":"",
-            "OnBuild":null,"Healthcheck":{"Test":["NONE"]}}"#;
+            br#"{"User":null,"Env":null,"Cmd":["sh"],"Entrypoint":null,"Labels":null,"WorkingDir":"",
+            "OnBuild":null,"Healthcheck":{"Test":["NONE"],"Retries":null}}"#;
         let defaults: ProcessDefaults = read(&"a test", text).unwrap();
         assert_eq!(defaults.cmd, Some(vec!["sh".to_owned()]));
         assert_eq!(defaults.env, None);

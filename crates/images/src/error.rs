@@ -3,11 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use oci_client::errors::OciDistributionError;
+use http::StatusCode;
 
 use crate::digest::Digest;
+use crate::distribution::{MAX_WAIT, RegistryError, is_denied};
 use crate::layer::LayerError;
-use crate::name::BadName;
+use crate::name::{BadName, Name};
 
 /// Why something cannot be done with an image. Nothing has changed then, except that complete blobs are kept for the next
 /// attempt.
@@ -125,7 +126,7 @@ pub enum Error {
         /// What it was asked for.
         image: String,
         /// Why.
-        source: Box<OciDistributionError>,
+        source: Box<RegistryError>,
     },
 }
 
@@ -133,5 +134,29 @@ impl Error {
     pub(crate) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::File { path, source }
+    }
+
+    /// The failure of a request for a manifest, in the words that Docker's clients look for.
+    pub(crate) fn pull(name: &Name) -> impl FnOnce(RegistryError) -> Self {
+        move |source| {
+            let image = name.short();
+            match source.status() {
+                Some(StatusCode::NOT_FOUND) => Self::Missing { image },
+                Some(status) if is_denied(status) => Self::Denied { image },
+                Some(_) | None => Self::registry(name)(source),
+            }
+        }
+    }
+
+    pub(crate) fn registry(name: &Name) -> impl FnOnce(RegistryError) -> Self {
+        move |source| {
+            let (image, wait) = (name.short(), source.retry_after());
+            if wait > MAX_WAIT {
+                let seconds = wait.as_secs();
+                return Self::RateLimit { image, seconds };
+            }
+            let source = Box::new(source);
+            Self::Registry { image, source }
+        }
     }
 }

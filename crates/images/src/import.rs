@@ -5,17 +5,28 @@ use std::io::{self, Read};
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
-use tar::Archive;
 
-use crate::archive::unnamed;
 use crate::blob::BlobWriter;
-use crate::document::{
-    Descriptor, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST, Platform, ProcessDefaults,
-};
+use crate::document::{Descriptor, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST, ProcessDefaults};
 use crate::error::Error;
 use crate::layer::decompress;
+use crate::member;
 use crate::name::Name;
+use crate::platform::Platform;
 use crate::store::{Image, Store};
+
+/// Name and settings of a new image.
+#[derive(Clone, Debug, Default)]
+pub struct Commit {
+    /// Its name; without one it is known by its ID.
+    pub name: Option<Name>,
+    /// How its containers run.
+    pub defaults: ProcessDefaults,
+    /// Its author.
+    pub author: String,
+    /// A note about it.
+    pub comment: String,
+}
 
 impl Store {
     /// Makes an image of an archive with the files of a root directory, which may be compressed. Blocks.
@@ -24,8 +35,7 @@ impl Store {
     /// When it is no archive, or has files that no image can have. No image has the name from it then.
     pub fn import(
         &self,
-        name: Option<Name>,
-        defaults: &ProcessDefaults,
+        wanted: Commit,
         archive: impl Read + Send + 'static,
     ) -> Result<(Name, Image), Error> {
         let usage = self.usage();
@@ -33,16 +43,20 @@ impl Store {
         let layer = self.add_layer(decompress(archive).map_err(Error::ReadArchive)?)?;
         let own = Platform::own();
         let created = now();
+        let comment = match wanted.comment.as_str() {
+            "" => "Imported from -",
+            stated => stated,
+        };
         let config = json!({
             "architecture": own.architecture,
             "os": own.os,
             "variant": own.variant.unwrap_or_default(),
             "created": created,
-            "config": defaults,
+            "config": wanted.defaults,
             "rootfs": {"type": "layers", "diff_ids": [layer.digest]},
-            "history": [{"created": created, "comment": "Imported from an archive"}],
+            "history": [{"created": created, "comment": comment}],
         });
-        self.add_image(name, &config, vec![layer])
+        self.add_image(wanted.name, &config, vec![layer])
     }
 
     /// Adds a layer, which is not compressed.
@@ -51,12 +65,7 @@ impl Store {
             from: archive,
             to: self.writer(u64::MAX)?,
         };
-        for entry in Archive::new(&mut copy)
-            .entries()
-            .map_err(Error::ReadArchive)?
-        {
-            entry.map_err(Error::ReadArchive)?;
-        }
+        member::each(&mut copy, Error::ReadArchive, |_| Ok(()))?;
         // What follows the last file belongs to the digest.
         io::copy(&mut copy, &mut io::sink()).map_err(Error::ReadArchive)?;
         let size = copy.to.size();
@@ -92,7 +101,7 @@ impl Store {
         let image = image.ok_or_else(|| Error::NotFound(digest.to_string()))?;
         // Says whether an image can have these files.
         self.unpack(&image)?;
-        let name = name.map_or_else(|| unnamed(&digest), Ok)?;
+        let name = name.unwrap_or_else(|| Name::unnamed(&digest));
         self.sync()?;
         self.tag(&name, &digest)?;
         Ok((name, image))
@@ -213,8 +222,12 @@ mod tests {
     fn import(store: &Store, archive: Vec<u8>) -> Result<(Name, Image), Error> {
         let mut defaults = ProcessDefaults::default();
         defaults.follow(r#"CMD ["/a"]"#).unwrap();
-        let name = "app:1".parse().unwrap();
-        store.import(Some(name), &defaults, io::Cursor::new(archive))
+        let wanted = Commit {
+            name: "app:1".parse().ok(),
+            defaults,
+            ..Commit::default()
+        };
+        store.import(wanted, io::Cursor::new(archive))
     }
 
     #[test]

@@ -18,9 +18,9 @@ use rustix::fs::{
     linkat, lsetxattr, makedev, mkdirat, mknodat, openat, statat, symlinkat, utimensat,
 };
 use rustix::io::Errno;
-use tar::{Archive, Entry};
 
 use crate::digest::{Digest, Hasher};
+use crate::member::{self, Member};
 use crate::space::{CHECK, SpaceGuard};
 use crate::tree::{Tree, clean, is_name, path_in, remove};
 
@@ -67,6 +67,17 @@ pub enum LayerError {
 
 /// Extracts the layer `blob` into the new directory `into`, and checks the digest of its uncompressed content.
 pub(crate) fn extract(blob: File, into: &Path, content: &Digest) -> Result<(), LayerError> {
+    match extract_archive(blob, into)? {
+        actual if actual == *content => Ok(()),
+        actual => Err(LayerError::WrongDigest(actual)),
+    }
+}
+
+/// Extracts an archive as a layer into the new directory `into`, and returns the digest of its uncompressed content.
+///
+/// # Errors
+/// When it is malformed, or the disk is nearly full.
+pub fn extract_archive(blob: File, into: &Path) -> Result<Digest, LayerError> {
     let written = |source| LayerError::Write {
         path: "/".into(),
         source,
@@ -84,27 +95,24 @@ pub(crate) fn extract(blob: File, into: &Path, content: &Digest) -> Result<(), L
         times: BTreeMap::new(),
         space: SpaceGuard::default(),
     };
-    let mut archive = Archive::new(&mut source);
     let mut count = 0;
-    for entry in archive.entries().map_err(LayerError::Read)? {
+    member::each(&mut source, LayerError::Read, |entry| {
         count += 1;
         if count > MAX_FILES {
             return Err(LayerError::TooManyFiles);
         }
-        extraction.add(entry.map_err(LayerError::Read)?)?;
-    }
+        extraction.add(entry)
+    })?;
     extraction.finish()?;
     // The digest covers what follows the last file.
     io::copy(&mut source, &mut io::sink()).map_err(LayerError::Read)?;
-    let actual = source.hasher.finish();
-    if actual == *content {
-        Ok(())
-    } else {
-        Err(LayerError::WrongDigest(actual))
-    }
+    Ok(source.hasher.finish())
 }
 
 /// Decompresses gzip, zstd, xz and bzip2, which are told by their first bytes: media types are often wrong.
+///
+/// # Errors
+/// When the first bytes cannot be read.
 pub(crate) fn decompress(blob: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
     let mut blob = BufReader::with_capacity(1 << 16, blob);
     let start = blob.fill_buf()?;
@@ -156,11 +164,8 @@ enum Kind {
 }
 
 impl Extraction {
-    fn add<R: Read>(&mut self, mut entry: Entry<'_, R>) -> Result<(), LayerError> {
-        let path = clean(Path::new(OsStr::from_bytes(&entry.path_bytes())));
-        if entry.header().entry_type().is_pax_global_extensions() {
-            return Ok(());
-        }
+    fn add(&mut self, mut entry: Member<'_>) -> Result<(), LayerError> {
+        let path = entry.path.clone();
         self.charge(&path, BLOCK)?;
         let kind = kind(&entry).ok_or_else(|| LayerError::BadFile { path: path.clone() })?;
         let Some(name) = path.file_name() else {
@@ -168,7 +173,7 @@ impl Extraction {
             if !matches!(kind, Kind::Directory) {
                 return Err(LayerError::BadFile { path });
             }
-            return self.finish_file(&path, OsStr::new("."), &mut entry, &kind);
+            return self.finish_file(&path, OsStr::new("."), &entry, &kind);
         };
         let parent = path.parent().unwrap_or(Path::new(""));
         self.enter(parent)?;
@@ -223,12 +228,12 @@ impl Extraction {
             Ok(())
         })?;
         if matches!(kind, Kind::File) {
-            self.copy(&path, name, &mut entry)?;
+            self.copy(&path, name, &mut entry.content)?;
         }
         if matches!(kind, Kind::HardLink(_)) {
             return Ok(());
         }
-        self.finish_file(&path, name, &mut entry, &kind)
+        self.finish_file(&path, name, &entry, &kind)
     }
 
     fn charge(&mut self, path: &Path, bytes: u64) -> Result<(), LayerError> {
@@ -266,12 +271,7 @@ impl Extraction {
         })
     }
 
-    fn copy<R: Read>(
-        &mut self,
-        path: &Path,
-        name: &OsStr,
-        entry: &mut Entry<'_, R>,
-    ) -> Result<(), LayerError> {
+    fn copy(&mut self, path: &Path, name: &OsStr, entry: &mut impl Read) -> Result<(), LayerError> {
         let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let opened = self.at(path, |directory| {
             Ok(openat(directory, name, flags, Mode::empty())?)
@@ -291,32 +291,27 @@ impl Extraction {
     }
 
     /// Sets owner, permissions, attributes and time.
-    fn finish_file<R: Read>(
+    fn finish_file(
         &mut self,
         path: &Path,
         name: &OsStr,
-        entry: &mut Entry<'_, R>,
+        entry: &Member<'_>,
         kind: &Kind,
     ) -> Result<(), LayerError> {
-        let header = entry.header();
-        let number = |value: io::Result<u64>| {
-            // Some archives leave the field empty.
-            u32::try_from(value.unwrap_or(0)).map_err(|_| LayerError::BadFile {
-                path: path.to_owned(),
-            })
-        };
-        let owner = (number(header.uid())?, number(header.gid())?);
+        let header = &entry.header;
+        let owner = entry.owner().ok_or_else(|| LayerError::BadFile {
+            path: path.to_owned(),
+        })?;
         let mode = header.mode().unwrap_or(0o755) & 0o7777;
         let time = header.mtime().unwrap_or_default();
         let mut attributes = Vec::new();
-        let extensions = entry.pax_extensions().map_err(LayerError::Read)?;
-        for extension in extensions.into_iter().flatten().flatten() {
-            let name = extension.key_bytes().strip_prefix(b"SCHILY.xattr.");
+        for (key, value) in &entry.records {
+            let name = key.strip_prefix(b"SCHILY.xattr.");
             // Others would change what overlayfs or this host does.
             let is_kept =
                 |name: &&[u8]| name.starts_with(b"user.") || *name == b"security.capability";
             if let Some(name) = name.filter(is_kept) {
-                attributes.push((name.to_owned(), extension.value_bytes().to_owned()));
+                attributes.push((name, value));
             }
         }
         let is_link = matches!(kind, Kind::SymbolicLink(_));
@@ -333,7 +328,7 @@ impl Extraction {
             }
             for (attribute, value) in &attributes {
                 let file = path_in(directory, name);
-                match lsetxattr(&file, attribute.as_slice(), value, XattrFlags::empty()) {
+                match lsetxattr(&file, *attribute, value, XattrFlags::empty()) {
                     // Not every file system has them, and links have few.
                     Ok(()) | Err(Errno::OPNOTSUPP | Errno::PERM) => {}
                     Err(error) => return Err(error.into()),
@@ -353,7 +348,7 @@ impl Extraction {
     fn finish(mut self) -> Result<(), LayerError> {
         for (path, time) in std::mem::take(&mut self.times) {
             let set = |path: &Path| -> io::Result<()> {
-                let directory = self.tree.directory(path)?;
+                let directory = self.tree.existing_directory(path)?;
                 let name = path_in(directory.as_fd(), OsStr::new("."));
                 Ok(utimensat(
                     rustix::fs::CWD,
@@ -364,7 +359,11 @@ impl Extraction {
             };
             match set(&path) {
                 // A later entry has taken its place.
-                Err(error) if error.kind() == io::ErrorKind::NotADirectory => {}
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        io::ErrorKind::NotADirectory | io::ErrorKind::NotFound
+                    ) => {}
                 done => done.map_err(|source| LayerError::Write { path, source })?,
             }
         }
@@ -372,12 +371,9 @@ impl Extraction {
     }
 }
 
-fn kind<R: Read>(entry: &Entry<'_, R>) -> Option<Kind> {
-    let target = || {
-        let target = entry.link_name_bytes()?;
-        Some(PathBuf::from(OsStr::from_bytes(&target)))
-    };
-    let header = entry.header();
+fn kind(entry: &Member<'_>) -> Option<Kind> {
+    let target = || entry.link.clone();
+    let header = &entry.header;
     let number = || {
         let major = header.device_major().ok()??;
         let minor = header.device_minor().ok()??;

@@ -3,65 +3,97 @@
 use std::fmt;
 use std::str::FromStr;
 
-use oci_client::{ParseError, Reference};
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
+use crate::distribution::DOCKER_HUB;
 
-/// Registry of names without one.
-const DEFAULT_REGISTRY: &str = "docker.io/";
+/// Another name of Docker Hub.
+const DOCKER_INDEX: &str = "index.docker.io";
 /// Repositories of one word there.
 const OFFICIAL: &str = "library/";
+const MAX_REPOSITORY: usize = 255;
+const MAX_TAG: usize = 128;
 
 /// The full name of an image: `docker.io/library/nginx:latest`. A digest determines the content; a tag next to it is only
 /// shown.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Name(Reference);
+pub struct Name {
+    registry: String,
+    repository: String,
+    /// `latest` in a name with neither tag nor digest.
+    tag: Option<String>,
+    digest: Option<Digest>,
+}
 
 /// Not the name of an image. The text is Docker's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid reference format: `{name}`: {reason}")]
 pub struct BadName {
     name: String,
-    reason: String,
+    reason: &'static str,
 }
 
 impl Name {
+    /// The placeholder for an image without a name.
+    pub(crate) fn unnamed(digest: &Digest) -> Self {
+        Self {
+            registry: DOCKER_HUB.to_owned(),
+            repository: format!("{OFFICIAL}none"),
+            tag: None,
+            digest: Some(digest.clone()),
+        }
+    }
+
     /// The digest in it.
     #[must_use]
     pub fn digest(&self) -> Option<Digest> {
-        self.0.digest().and_then(|text| text.parse().ok())
+        self.digest.clone()
     }
 
     /// The same name, for the content with this digest.
     #[must_use]
     pub fn at(&self, digest: &Digest) -> Self {
-        let [registry, repository] = [self.0.registry(), self.0.repository()].map(str::to_owned);
-        let digest = digest.to_string();
-        Self(match self.0.tag() {
-            Some(tag) => Reference::with_tag_and_digest(registry, repository, tag.into(), digest),
-            None => Reference::with_digest(registry, repository, digest),
-        })
+        Self {
+            digest: Some(digest.clone()),
+            ..self.clone()
+        }
     }
 
     /// Host and port of the registry.
     #[must_use]
     pub fn registry(&self) -> &str {
-        self.0.registry()
+        &self.registry
     }
 
     /// The name without what Docker leaves out: `nginx:latest`.
     #[must_use]
     pub fn short(&self) -> String {
         let full = self.to_string();
-        let short = full.strip_prefix(DEFAULT_REGISTRY).unwrap_or(&full);
-        let short = short.strip_prefix(OFFICIAL).unwrap_or(short);
-        short.to_owned()
+        if self.registry != DOCKER_HUB {
+            return full;
+        }
+        let short = &full[DOCKER_HUB.len() + 1..];
+        let official = short.strip_prefix(OFFICIAL).filter(|it| !it.contains('/'));
+        official.unwrap_or(short).to_owned()
     }
 
-    pub(crate) const fn reference(&self) -> &Reference {
-        &self.0
+    pub(crate) fn repository(&self) -> &str {
+        &self.repository
+    }
+
+    pub(crate) fn tag(&self) -> Option<&str> {
+        self.tag.as_deref()
+    }
+
+    /// The name of another image in the repository; `None` if the text is no tag.
+    pub(crate) fn with_tag(&self, tag: &str) -> Option<Self> {
+        is_tag(tag).then(|| Self {
+            tag: Some(tag.to_owned()),
+            digest: None,
+            ..self.clone()
+        })
     }
 }
 
@@ -69,20 +101,85 @@ impl FromStr for Name {
     type Err = BadName;
 
     fn from_str(text: &str) -> Result<Self, BadName> {
-        let reference = text.parse::<Reference>();
-        let reference = reference.map_err(|error: ParseError| BadName {
+        let bad = |reason| BadName {
             name: text.to_owned(),
-            reason: error.to_string(),
-        })?;
-        let name = Self(reference);
-        if name.0.digest().is_some() && name.digest().is_none() {
-            return Err(BadName {
-                name: text.to_owned(),
-                reason: "only SHA-256 digests are supported".to_owned(),
-            });
+            reason,
+        };
+        let (rest, digest) = match text.split_once('@') {
+            Some((rest, digest)) => (rest, Some(digest.parse())),
+            None => (text, None),
+        };
+        let digest = digest.transpose();
+        let digest = digest.map_err(|_| bad("only SHA-256 digests are supported"))?;
+        let (rest, tag) = match rest.rsplit_once(':') {
+            Some((rest, tag)) if !tag.contains('/') => (rest, Some(tag)),
+            _ => (rest, digest.is_none().then_some("latest")),
+        };
+        let is_host = |first: &str| first.contains(['.', ':']) || first == "localhost";
+        let (registry, path) = match rest.split_once('/') {
+            Some((first, path)) if is_host(first) => (first, path),
+            _ => (DOCKER_HUB, rest),
+        };
+        let registry = registry_of(registry).map_err(|error| bad(error.reason))?;
+        if path.bytes().any(|it| it.is_ascii_uppercase()) {
+            return Err(bad("repository name must be lowercase"));
         }
-        Ok(name)
+        if path.len() > MAX_REPOSITORY || !path.split('/').all(is_component) {
+            return Err(bad("invalid repository name"));
+        }
+        if !tag.is_none_or(is_tag) {
+            return Err(bad("invalid tag format"));
+        }
+        let is_official = registry == DOCKER_HUB && !path.contains('/');
+        Ok(Self {
+            registry: registry.to_owned(),
+            repository: [if is_official { OFFICIAL } else { "" }, path].concat(),
+            tag: tag.map(str::to_owned),
+            digest,
+        })
     }
+}
+
+/// Checks the host and port of a registry, and gives Docker Hub its one name.
+pub(crate) fn registry_of(text: &str) -> Result<&str, BadName> {
+    let is_port = |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit());
+    let host = text.rsplit_once(':').filter(|(_, port)| is_port(port));
+    let host = host.map_or(text, |(host, _)| host);
+    let is_label = |label: &str| {
+        let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
+        label.starts_with(|it: char| it.is_ascii_alphanumeric()) && label.bytes().all(is_allowed)
+    };
+    let is_valid = match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
+        None => host.split('.').all(is_label),
+    };
+    if !is_valid {
+        return Err(BadName {
+            name: text.to_owned(),
+            reason: "invalid host of a registry",
+        });
+    }
+    Ok(if text == DOCKER_INDEX {
+        DOCKER_HUB
+    } else {
+        text
+    })
+}
+
+/// Lower-case letters and digits, with `.`, `_`, `__` or hyphens between them.
+fn is_component(text: &str) -> bool {
+    let is_letter = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit();
+    let is_separator = |it: &str| [".", "_", "__"].contains(&it) || it.bytes().all(|it| it == b'-');
+    text.starts_with(is_letter)
+        && text.ends_with(is_letter)
+        && text.split(is_letter).all(is_separator)
+}
+
+fn is_tag(text: &str) -> bool {
+    let is_word = |it: char| it.is_ascii_alphanumeric() || it == '_';
+    text.len() <= MAX_TAG
+        && text.starts_with(is_word)
+        && text.chars().all(|it| is_word(it) || ".-".contains(it))
 }
 
 impl TryFrom<String> for Name {
@@ -101,7 +198,9 @@ impl From<Name> for String {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        write!(f, "{}/{}", self.registry, self.repository)?;
+        self.tag.iter().try_for_each(|it| write!(f, ":{it}"))?;
+        self.digest.iter().try_for_each(|it| write!(f, "@{it}"))
     }
 }
 
@@ -114,6 +213,13 @@ mod tests {
         let digest = Digest::of(b"");
         for (text, full, short) in [
             ("nginx", "docker.io/library/nginx:latest", "nginx:latest"),
+            (
+                "index.docker.io/a__b--c",
+                "docker.io/library/a__b--c:latest",
+                "a__b--c:latest",
+            ),
+            ("[::1]:5000/a:B", "[::1]:5000/a:B", "[::1]:5000/a:B"),
+            ("library/a/b:1", "docker.io/library/a/b:1", "library/a/b:1"),
             ("me/app:1", "docker.io/me/app:1", "me/app:1"),
             (
                 "localhost:5000/a/b",
@@ -135,7 +241,9 @@ mod tests {
         let pinned = "nginx:1".parse::<Name>().unwrap().at(&digest);
         assert_eq!(pinned.short(), format!("nginx:1@{digest}"));
         assert_eq!(pinned.to_string().parse(), Ok(pinned));
-        for bad in ["", "Nginx", "a b", "nginx:", "../x", "nginx@sha512:00"] {
+        let bad =
+            "|Nginx|a b|nginx:|../x|nginx@sha512:00|a//b|a/../b|a..b|a-|a:-b|a.b:c/d|a.b?/c|a:b?c";
+        for bad in bad.split('|') {
             assert!(bad.parse::<Name>().is_err(), "{bad}");
         }
     }

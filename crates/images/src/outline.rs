@@ -1,8 +1,9 @@
 //! Media type and platforms of an image, which are known without its layers.
 
 use crate::digest::Digest;
-use crate::document::{Config, Descriptor, Document, OCI_INDEX, OCI_MANIFEST, Platform, read};
+use crate::document::{Config, Descriptor, Document, OCI_INDEX, OCI_MANIFEST, read};
 use crate::error::Error;
+use crate::platform::Platform;
 use crate::store::Store;
 
 /// The manifest, or index of manifests, that the name of an image stands for.
@@ -45,17 +46,14 @@ impl Store {
                 let config = config.map(|text| read(&manifest.config.digest, &text));
                 let config: Option<Config> = config.transpose()?;
                 let missing = config.is_none().then_some(manifest.config);
-                let platforms = config.and_then(platform).into_iter().collect();
+                let is_stated = |it: &Platform| !it.os.is_empty() && !it.architecture.is_empty();
+                let platforms = config
+                    .iter()
+                    .map(Config::platform)
+                    .filter(is_stated)
+                    .collect();
                 outline(manifest.media_type, OCI_MANIFEST, platforms, missing)
             }
         }))
     }
-}
-
-fn platform(config: Config) -> Option<Platform> {
-    (!config.os.is_empty() && !config.architecture.is_empty()).then_some(Platform {
-        os: config.os,
-        architecture: config.architecture,
-        variant: None,
-    })
 }

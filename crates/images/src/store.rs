@@ -9,31 +9,30 @@
 //! A name appears in `index.json`, and a layer under its own name, after their files are on disk. So a crash leaves complete
 //! images only.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::fs::syncfs;
+use serde::Deserialize as _;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, RwLock};
 
 use crate::blob::BlobWriter;
 use crate::digest::Digest;
 use crate::document::{
     BuildStep, Config, Descriptor, Document, FROM_REGISTRY, Index, MAX_DOCUMENT, Manifest,
-    Platform, ProcessDefaults, REF_NAME, read,
+    ProcessDefaults, REF_NAME, read,
 };
 use crate::error::Error;
-use crate::layer;
 use crate::name::Name;
+use crate::platform::Platform;
 
-/// Digits of a layer's digest in the name of its directory. The mount options of overlayfs are limited to a page, which holds
-/// [`MAX_LAYERS`] such names.
-const DIRECTORY_NAME: usize = 24;
+mod unpack;
+
 /// Maximum number of layers, as in Docker.
 const MAX_LAYERS: usize = 128;
 /// Digits of an abbreviated image ID, at least.
@@ -72,6 +71,14 @@ pub struct Image {
     pub created: Option<String>,
     /// How its containers run unless they are told otherwise.
     pub defaults: ProcessDefaults,
+    /// The same as the image states it, with the fields that netd does not use.
+    pub config: serde_json::Value,
+    /// Its author; may be empty.
+    pub author: String,
+    /// The note of its last build step; may be empty.
+    pub comment: String,
+    /// The ID of the image whose container it was committed from; may be empty.
+    pub parent: String,
     /// Its layers, the lowest first.
     pub layers: Vec<Layer>,
     /// How it was built, the first step first.
@@ -373,9 +380,27 @@ impl Store {
             annotations: Some(annotations),
             ..Descriptor::new(&media_type.unwrap_or_default(), &content)
         };
+        let unnamed = Name::unnamed(digest).to_string();
         self.change_names(|all| {
-            all.retain(|it| it.annotation(REF_NAME) != Some(&full));
+            // The placeholder is there only while the image has no name.
+            if full == unnamed && all.iter().any(|it| it.digest == *digest) {
+                return;
+            }
+            all.retain(|it| ![Some(&*full), Some(&*unnamed)].contains(&it.annotation(REF_NAME)));
             all.push(entry);
+        })
+    }
+
+    /// Notes that the registry has this name now, unless it has moved to another image.
+    pub(crate) fn mark_pushed(&self, name: &Name, digest: &Digest) -> Result<(), Error> {
+        let full = name.to_string();
+        self.change_names(|all| {
+            for entry in all {
+                if entry.annotation(REF_NAME) == Some(&full) && entry.digest == *digest {
+                    let annotations = entry.annotations.get_or_insert_default();
+                    annotations.insert(FROM_REGISTRY.to_owned(), "true".to_owned());
+                }
+            }
         })
     }
 
@@ -422,102 +447,17 @@ impl Store {
         self.note_loaded(&index);
         Ok(())
     }
-
-    /// Extracts the layers of an image that are not extracted yet, and returns the names of their directories in
-    /// [`layers`](Self::layers), the uppermost first. Blocks.
-    ///
-    /// # Errors
-    /// When a layer cannot be extracted. Nothing of the image's new layers is left then.
-    pub fn unpack(&self, image: &Image) -> Result<Vec<String>, Error> {
-        let mut names = Vec::new();
-        let mut layers = Vec::new();
-        // overlayfs takes no directory twice. The upper one of two equal layers has all that the lower one has.
-        for layer in image.layers.iter().rev() {
-            let name = directory_name(&layer.content);
-            if !names.contains(&name) {
-                names.push(name);
-                layers.push(layer);
-            }
-        }
-        let is_missing = |it: &&Layer| !self.layers().join(directory_name(&it.content)).exists();
-        // An extracted image does not wait for the extraction of another one, only for a collection.
-        if let Ok(_kept) = self.0.usage.try_read()
-            && !layers.iter().any(is_missing)
-        {
-            return Ok(names);
-        }
-        let _guard = self.pause_unpacking();
-        layers.retain(is_missing);
-        if !layers.is_empty() {
-            self.extract(&layers)?;
-        }
-        Ok(names)
-    }
-
-    /// Keeps others from extracting layers.
-    pub(crate) fn pause_unpacking(&self) -> MutexGuard<'_, ()> {
-        let guard = self.0.unpacking.lock();
-        guard.unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Extracts layers beside their places, in parallel, and moves them when all are on disk.
-    fn extract(&self, layers: &[&Layer]) -> Result<(), Error> {
-        let next = AtomicUsize::new(0);
-        let work = || {
-            while let Some(layer) = layers.get(next.fetch_add(1, Ordering::Relaxed)) {
-                self.stage(layer)?;
-            }
-            Ok(())
-        };
-        let workers = thread::available_parallelism().map_or(1, usize::from);
-        let staged: Result<(), Error> = thread::scope(|scope| {
-            let workers: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
-            let panicked = |_| Err(Error::Layers("extraction of a layer has panicked"));
-            let results = workers.into_iter();
-            let results = results.map(|worker| worker.join().unwrap_or_else(panicked));
-            results.collect()
-        });
-        let staging = self.staging();
-        if let Err(error) = staged.and_then(|()| self.sync()) {
-            for layer in layers {
-                // The first error says more than one about its remains, which the next start removes.
-                let _ = mounts::remove_tree(&staging.join(directory_name(&layer.content)));
-            }
-            return Err(error);
-        }
-        for layer in layers {
-            let name = directory_name(&layer.content);
-            let place = self.layers().join(&name);
-            fs::rename(staging.join(&name), &place).map_err(Error::file(&place))?;
-        }
-        Ok(())
-    }
-
-    fn stage(&self, layer: &Layer) -> Result<(), Error> {
-        let path = self.blob(&layer.blob);
-        let blob = File::open(&path).map_err(Error::file(&path))?;
-        let place = self.staging().join(directory_name(&layer.content));
-        let extracted = layer::extract(blob, &place, &layer.content);
-        extracted.map_err(|source| Error::Layer {
-            layer: layer.content.clone(),
-            source,
-        })
-    }
-
-    /// The names of the directories of an image's layers.
-    pub(crate) fn directories(&self, digest: &Digest) -> Result<BTreeSet<String>, Error> {
-        let image = self.image(digest)?;
-        let layers = image.into_iter().flat_map(|image| image.layers);
-        Ok(layers.map(|it| directory_name(&it.content)).collect())
-    }
-}
-
-fn directory_name(content: &Digest) -> String {
-    content.hex()[..DIRECTORY_NAME].to_owned()
 }
 
 /// Checks that manifest and configuration fit together.
 pub(crate) fn image(digest: Digest, manifest: Manifest, config: Config) -> Result<Image, Error> {
+    let platform = config.platform();
+    let defaults = Option::<ProcessDefaults>::deserialize(&config.config);
+    let defaults = defaults.map_err(|source| Error::Document {
+        what: manifest.config.digest.to_string(),
+        source,
+    })?;
+    let noted = config.history.last().and_then(|it| it.comment.clone());
     let contents = config.rootfs.diff_ids;
     if contents.len() != manifest.layers.len() {
         return Err(Error::Layers(
@@ -536,13 +476,13 @@ pub(crate) fn image(digest: Digest, manifest: Manifest, config: Config) -> Resul
     Ok(Image {
         id: manifest.config.digest,
         digest,
-        platform: Platform {
-            os: config.os,
-            architecture: config.architecture,
-            variant: None,
-        },
+        platform,
         created: config.created,
-        defaults: config.config.unwrap_or_default(),
+        defaults: defaults.unwrap_or_default(),
+        config: config.config,
+        author: config.author.unwrap_or_default(),
+        comment: config.comment.or(noted).unwrap_or_default(),
+        parent: config.parent.unwrap_or_default(),
         layers: layers.collect(),
         history: config.history,
     })

@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{
-    AtFlags, FileType, Mode, OFlags, ResolveFlags, mkdirat, openat2, statat, unlinkat,
+    AtFlags, FileType, Mode, OFlags, ResolveFlags, fstat, mkdirat, openat2, statat, unlinkat,
 };
 use rustix::io::Errno;
 
@@ -48,13 +48,15 @@ impl Tree {
     /// # Errors
     /// When there is no regular file at the path.
     pub fn read(&self, path: &Path) -> io::Result<File> {
-        // Opening a pipe would wait for a writer.
-        let file = File::from(self.find(path, OFlags::RDONLY | OFlags::NONBLOCK)?);
-        if file.metadata()?.is_file() {
-            Ok(file)
-        } else {
-            Err(io::ErrorKind::InvalidInput.into())
+        // Opening a FIFO waits, and opening a device acts on the host: O_PATH does neither.
+        let found = self.find(path, OFlags::PATH)?;
+        if FileType::from_raw_mode(fstat(&found)?.st_mode) != FileType::RegularFile {
+            let text = "not a regular file";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
+        let same = format!("/proc/self/fd/{}", found.as_raw_fd());
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        Ok(rustix::fs::open(same, flags, Mode::empty())?.into())
     }
 
     /// The path without symbolic links, as far as it exists. It begins with `/`, the root of the tree.
@@ -91,7 +93,8 @@ impl Tree {
                 links.checked_sub(1).ok_or(Errno::LOOP)?,
             );
         }
-        Ok(inside.join(rest))
+        // `join` would end the path of an existing file with a slash, which crun 1.8 takes for a directory.
+        Ok(inside.iter().chain(rest).collect())
     }
 
     /// Whether there is a directory at a path, or nothing. A symbolic link is neither.
@@ -104,6 +107,10 @@ impl Tree {
             Err(Errno::NOENT) => Ok(true),
             Err(error) => Err(error.into()),
         }
+    }
+
+    pub(crate) fn existing_directory(&self, path: &Path) -> io::Result<OwnedFd> {
+        Ok(self.find(path, OFlags::PATH | OFlags::DIRECTORY)?)
     }
 
     /// Opens a directory, which is created if it is missing, with its parents.
@@ -175,6 +182,24 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn special_files_are_not_opened() {
+        let root = tempfile::tempdir().unwrap();
+        let tree = Tree::open(root.path()).unwrap();
+        symlink("/device", root.path().join("link")).unwrap();
+        // No driver has the number 0: `open` would fail with another error.
+        for (name, kind) in [
+            ("fifo", FileType::Fifo),
+            ("device", FileType::CharacterDevice),
+        ] {
+            rustix::fs::mknodat(&tree, name, kind, Mode::RUSR, 0).unwrap();
+        }
+        for name in ["fifo", "device", "link", "."] {
+            let error = tree.read(Path::new(name)).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::InvalidInput, "{name}");
+        }
+    }
 
     #[test]
     fn links_cannot_leave_the_tree() {

@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 use std::io::Cursor;
 
 use serde_json::json;
+use tar::Archive;
 use tempfile::TempDir;
 
 use super::*;
@@ -77,8 +78,11 @@ fn an_archive_of_docker_is_loaded_saved_and_loaded_again() {
 fn an_imported_image_keeps_its_digest_in_an_archive() {
     let (_first, one) = store();
     let files = Cursor::new(layer(&[Entry::File("a", b"1")]));
-    let defaults = crate::ProcessDefaults::default();
-    let (name, image) = one.import("app:1".parse().ok(), &defaults, files).unwrap();
+    let wanted = crate::Commit {
+        name: "app:1".parse().ok(),
+        ..crate::Commit::default()
+    };
+    let (name, image) = one.import(wanted, files).unwrap();
     let mut archive = Vec::new();
     one.save(&[(Some(name), image.clone())], &mut archive)
         .unwrap();
@@ -94,6 +98,12 @@ fn an_image_without_a_name_has_its_digest() {
     let (name, image) = &loaded[0];
     assert_eq!(name.short(), format!("none@{}", image.digest));
     assert_eq!(store.find(&image.id.to_string()).unwrap().id, image.id);
+    // A name takes the place of that for good.
+    let name: Name = "app".parse().unwrap();
+    store.tag(&name, &image.digest).unwrap();
+    store.load(Cursor::new(old_archive(&[]))).unwrap();
+    let names = store.list().unwrap().into_iter().map(|it| it.0);
+    assert_eq!(names.collect::<Vec<_>>(), [name]);
 }
 
 #[test]

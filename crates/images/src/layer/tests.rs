@@ -10,6 +10,9 @@ use tempfile::TempDir;
 use super::*;
 use crate::testing::{Entry, compress, layer, tree};
 
+/// Paths of up to two names.
+const PATH: &str = r"((a|b|\.\.)/)?(a|b|\.\.|\.wh\.a|\.wh\.\.wh\.\.opq)";
+
 fn extract_to(blob: &[u8], content: &Digest, into: &Path) -> Result<(), LayerError> {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(blob).unwrap();
@@ -136,25 +139,50 @@ fn damage_is_told_from_other_content() {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(200) })]
+#[test]
+fn a_directory_that_a_later_entry_removes_stays_away() {
+    let (_directory, root) = extracted(&[
+        Entry::Directory("a/b"),
+        Entry::File("a", b""),
+        Entry::Directory("a"),
+    ]);
+    assert_eq!(tree(&root), ["a"]);
+}
 
-    /// Whatever an archive has, nothing appears outside the directory.
+proptest! {
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        rng_seed: prop::test_runner::RngSeed::Fixed(34),
+        ..ProptestConfig::with_cases(300)
+    })]
+
+    /// Whatever an archive has, and however it is damaged, nothing panics or appears outside the directory.
     #[test]
     fn any_archive_stays_inside(
-        entries in prop::collection::vec((0..4, "[./ab]{1,8}", "[./ab]{1,8}"), 1..12)
+        entries in prop::collection::vec((0..4, PATH, PATH), 1..8),
+        damage in prop::collection::vec((0..8_usize, 100..157_usize, b'0'..=b'x'), 0..3),
     ) {
         let entries: Vec<_> = entries.iter().map(|(kind, path, target)| match kind {
-            0 => Entry::File(path, b"x"),
+            0 => Entry::File(path, b""),
             1 => Entry::Directory(path),
             2 => Entry::SymbolicLink(path, target),
             _ => Entry::HardLink(path, target),
         }).collect();
-        let archive = layer(&entries);
+        let mut archive = layer(&entries);
+        for (number, offset, byte) in damage {
+            let block = &mut archive[number % entries.len() * 512..][..512];
+            block[offset] = byte;
+            let mut header = tar::Header::from_byte_slice(block).clone();
+            header.set_cksum();
+            block.copy_from_slice(header.as_bytes());
+        }
         let directory = tempfile::tempdir().unwrap();
+        let parent = directory.path().join("x/".repeat(16));
+        fs::create_dir_all(&parent).unwrap();
+        let before = tree(directory.path());
         // Many of them are refused.
-        let _ = extract_to(&archive, &Digest::of(&archive), &directory.path().join("x/../root"));
-        let outside = fs::read_dir(directory.path()).unwrap().count();
-        prop_assert!(outside <= 1);
+        let _ = extract_to(&archive, &Digest::of(&archive), &parent.join("root"));
+        fs::remove_dir_all(parent.join("root")).unwrap();
+        prop_assert_eq!(tree(directory.path()), before);
     }
 }

@@ -4,15 +4,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::http::header::{CONTENT_TYPE, RANGE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::routing::{get, post, put};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep};
 
 use super::*;
+use crate::document::OCI_MANIFEST;
 use crate::testing::{Entry, Parts, image, layer};
 
 /// A registry with one image, `app`.
@@ -30,7 +32,11 @@ struct Mock {
     password: Option<&'static str>,
     /// Gives out tokens for the password, and takes only these.
     has_tokens: bool,
+    /// Its token service fails so many requests.
+    outages: AtomicUsize,
     sent: AtomicUsize,
+    manifests_sent: AtomicUsize,
+    uploaded: Mutex<BTreeSet<Digest>>,
 }
 
 impl Mock {
@@ -49,7 +55,13 @@ impl Mock {
         let mock = Arc::new(self);
         let router = Router::new()
             .route("/v2/", get(version))
-            .route("/token", get(token))
+            .route("/token", get(token).post(exchange))
+            .route("/v2/new/blobs/uploads/", post(start_upload))
+            .route("/upload", put(upload))
+            .route(
+                "/v2/new/manifests/latest",
+                put(async || StatusCode::CREATED),
+            )
             .route("/v2/app/manifests/{reference}", get(manifest))
             .route("/v2/app/blobs/{digest}", get(blob))
             .route("/v2/library/app/manifests/{reference}", get(manifest))
@@ -69,10 +81,48 @@ impl Mock {
 
 async fn token(State(mock): State<Arc<Mock>>, headers: HeaderMap) -> Response {
     let given = headers.get("authorization").map(|it| it.to_str().unwrap());
+    if count_down(&mock.outages) {
+        return StatusCode::SERVICE_UNAVAILABLE.into_response();
+    }
     if given != mock.password {
         return StatusCode::UNAUTHORIZED.into_response();
     }
     r#"{"token": "ticket"}"#.into_response()
+}
+
+async fn exchange(form: String) -> Response {
+    let wanted =
+        "grant_type=refresh_token&refresh_token=a%26b&client_id=netd&scope=repository%3Aapp%3Apull";
+    if !form.ends_with(wanted) {
+        return StatusCode::UNAUTHORIZED.into_response();
+    }
+    r#"{"access_token": "ticket"}"#.into_response()
+}
+
+fn count_down(left: &AtomicUsize) -> bool {
+    let order = Ordering::Relaxed;
+    left.fetch_update(order, order, |it| it.checked_sub(1))
+        .is_ok()
+}
+
+async fn start_upload() -> impl IntoResponse {
+    (StatusCode::ACCEPTED, [("location", "/upload?state=1")])
+}
+
+async fn upload(
+    State(mock): State<Arc<Mock>>,
+    Query(query): Query<BTreeMap<String, String>>,
+    headers: HeaderMap,
+    content: Bytes,
+) -> StatusCode {
+    let digest = Digest::of(&content);
+    assert_eq!(
+        (&*query["state"], &query["digest"]),
+        ("1", &digest.to_string())
+    );
+    assert!(headers.contains_key("content-length") && !mock.denies(&headers));
+    mock.uploaded.lock().unwrap().insert(digest);
+    StatusCode::CREATED
 }
 
 async fn redirect(Path(digest): Path<String>) -> Redirect {
@@ -101,20 +151,29 @@ async fn missing(State(mock): State<Arc<Mock>>, headers: HeaderMap) -> StatusCod
     }
 }
 
-async fn manifest(State(mock): State<Arc<Mock>>, headers: HeaderMap) -> Response {
+async fn manifest(State(mock): State<Arc<Mock>>, method: Method, headers: HeaderMap) -> Response {
     if mock.denies(&headers) {
         return StatusCode::UNAUTHORIZED.into_response();
     }
-    let refuse = |left: usize| left.checked_sub(1);
-    let order = Ordering::Relaxed;
-    if mock.refused.fetch_update(order, order, refuse).is_ok() {
+    if count_down(&mock.refused) {
         return (
             StatusCode::TOO_MANY_REQUESTS,
             [("retry-after", mock.retry_after)],
         )
             .into_response();
     }
-    ([(CONTENT_TYPE, OCI_MANIFEST)], mock.manifest.clone()).into_response()
+    let count = usize::from(method == Method::GET);
+    mock.manifests_sent.fetch_add(count, Ordering::Relaxed);
+    let digest = [(
+        "docker-content-digest",
+        Digest::of(&mock.manifest).to_string(),
+    )];
+    (
+        [(CONTENT_TYPE, OCI_MANIFEST)],
+        digest,
+        mock.manifest.clone(),
+    )
+        .into_response()
 }
 
 async fn blob(
@@ -171,10 +230,15 @@ async fn pull(store: &Store, name: &str, password: Option<&str>) -> Result<Image
 async fn mirrors_have_the_images_of_docker_hub() {
     let (mock, name) = Mock::new(parts()).start().await;
     let (_directory, store) = store();
-    let mirror = name.trim_end_matches("/app").to_owned();
+    let mut without_blobs = Mock::new(parts());
+    without_blobs.blobs.clear();
+    let limited = Mock {
+        refused: usize::MAX.into(),
+        ..Mock::new(parts())
+    };
+    let names = [limited.start().await.1, without_blobs.start().await.1, name];
     let settings = Settings {
-        // The first does not answer.
-        mirrors: vec!["127.0.0.1:1".to_owned(), mirror],
+        mirrors: names.map(|it| it.replace("/app", "")).into(),
         ..Settings::default()
     };
     let registry = Registry::new(store.clone(), settings);
@@ -206,6 +270,7 @@ async fn a_broken_download_continues_where_it_ended() {
     let before = mock.sent.load(Ordering::Relaxed);
     pull(&other, &name, None).await.unwrap();
     assert_eq!(mock.sent.load(Ordering::Relaxed), before);
+    assert_eq!(mock.manifests_sent.load(Ordering::Relaxed), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -261,19 +326,57 @@ async fn a_registry_may_ask_for_a_password() {
     assert!(matches!(error, Error::Login(_)), "{error:?}");
 }
 
-#[test]
-fn registries_on_this_host_need_no_tls() {
-    for host in [
-        "localhost",
-        "localhost:5000",
-        "127.0.0.7:5000",
-        "[::1]:5000",
-    ] {
-        assert!(is_loopback(host), "{host}");
-    }
-    for host in ["docker.io", "example.com:5000", "10.0.0.1:5000"] {
-        assert!(!is_loopback(host), "{host}");
-    }
+#[tokio::test(flavor = "multi_thread")]
+async fn an_identity_token_is_exchanged() {
+    let mut mock = Mock::new(parts());
+    (mock.has_tokens, mock.password) = (true, Some("none"));
+    let name = mock.start().await.1.parse().unwrap();
+    let (_directory, store) = store();
+    let login = Credentials {
+        user: "<token>".to_owned(),
+        password: "a&b".to_owned(),
+    };
+    let registry = Registry::new(store, Settings::default());
+    registry.pull(&name, Some(&login), &|_| {}).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failing_token_service_is_asked_again() {
+    let mut mock = Mock::new(parts());
+    (mock.has_tokens, mock.outages) = (true, 1.into());
+    let (_directory, store) = store();
+    pull(&store, &mock.start().await.1, None).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pushed_name_belongs_to_its_registry() {
+    let mut mock = Mock::new(parts());
+    mock.has_tokens = true;
+    let (mock, name) = mock.start().await;
+    let (_directory, store) = store();
+    let image = pull(&store, &name, None).await.unwrap();
+    let new: Name = name.replace("app", "new").parse().unwrap();
+    store.tag(&new, &image.digest).unwrap();
+    assert!(store.loaded(&new).is_some());
+    let registry = Registry::new(store.clone(), Settings::default());
+    assert_eq!(
+        registry.push(&new, None, &|_| {}).await.unwrap(),
+        image.digest
+    );
+    assert!(mock.uploaded.lock().unwrap().iter().eq(mock.blobs.keys()));
+    assert_eq!(store.loaded(&new), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_image_of_another_platform_than_the_wanted_one_is_refused() {
+    let name = Mock::new(parts()).start().await.1.parse().unwrap();
+    let (_directory, store) = store();
+    let registry = Registry::new(store, Settings::default());
+    let other = registry.clone().for_platform("plan9/386".parse().ok());
+    let result = other.pull(&name, None, &|_| {}).await;
+    assert!(matches!(result, Err(Error::Platform { .. })), "{result:?}");
+    let own = registry.for_platform(Some(Platform::own()));
+    own.pull(&name, None, &|_| {}).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
