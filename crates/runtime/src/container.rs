@@ -4,18 +4,23 @@
 //! |---|---|
 //! | `config.json` | the specification of the container |
 //! | `root/` | its root file system: overlayfs of the image's layers and `upper/` |
+//! | `marks/` | the lowest layer, with `/.dockerenv` and `/etc/mtab` |
+//! | `shm/` | `/dev/shm` of the container whose IPC namespace it joins |
 //! | `subpath-N` | the part of a volume that mount N shows |
 //! | `image.json` | what the image says about its containers |
 
 mod apparmor;
+mod cdi;
 mod devices;
 mod exec;
 mod identity;
+mod namespaces;
 mod rootfs;
 mod runtimes;
 mod seccomp;
 mod spec;
 mod subpath;
+mod tmpfs;
 mod volume_device;
 mod volumes;
 
@@ -24,10 +29,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use images::{Digest, ProcessDefaults, Tree};
-use model::spec::{Container, Recursion};
+use model::spec::{BadLog, Container, Process, Recursion, Source};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use cdi::CDI_DIRECTORIES;
 pub use runtimes::{NoRuntime, OciRuntime, RuntimeVersion};
 
 use crate::executor::TaskFiles;
@@ -80,6 +86,35 @@ pub enum BadContainer {
         /// The file of the image.
         file: &'static str,
     },
+    /// A file with users or groups is a device, a pipe or a directory. The runtime would open it, too.
+    #[error("{0} of the container is not a regular file")]
+    Irregular(&'static str),
+    /// A variable has no name, or a null byte.
+    #[error("invalid environment variable: {0:?}")]
+    Variable(String),
+    /// The working directory of a further process is relative.
+    #[error("the working directory {} is not an absolute path", .0.display())]
+    Relative(PathBuf),
+    /// A tmpfs has no such option.
+    #[error("invalid tmpfs option {0:?}")]
+    TmpfsOption(String),
+    /// The seccomp profile is not in Docker's format.
+    #[error("invalid seccomp profile: {0}")]
+    Seccomp(serde_json::Error),
+    /// No specification of the node describes a device.
+    #[error("unresolvable CDI device {name}: {reason}")]
+    Cdi {
+        /// The device.
+        name: String,
+        /// Why.
+        reason: String,
+    },
+    /// A limit would not hold on this host.
+    #[error(transparent)]
+    Cgroup(io::Error),
+    /// The log driver has no such options.
+    #[error(transparent)]
+    Log(#[from] BadLog),
     /// A directory of the host to mount is missing.
     #[error("invalid mount config for type \"bind\": bind source path does not exist: {0}")]
     NoSource(String),
@@ -141,6 +176,35 @@ fn run(command: &mut Command) -> io::Result<()> {
     }
     let text = String::from_utf8_lossy(&output.stderr);
     Err(io::Error::other(text.trim().to_owned()))
+}
+
+/// Checks the settings that need no image, and creates the sources of `-v` mounts.
+pub(crate) fn check(process: &Process, settings: &Container) -> Result<(), BadContainer> {
+    exec::set_all(&mut Vec::new(), &process.environment)?;
+    seccomp::of(&settings.host_access, 0)?;
+    for mount in &settings.mounts {
+        tmpfs::check(&mount.tmpfs_options)?;
+    }
+    for mount in &settings.mounts {
+        if let Source::Bind { path, .. } = &mount.source {
+            volumes::require(Path::new(path), mount)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the runtime can start a further process in the container of a directory: it reads the users, and waits for ever
+/// at a pipe.
+pub(crate) fn check_users(directory: &Path) -> Result<(), BadContainer> {
+    let tree = Tree::open(&directory.join(ROOT));
+    identity::files(&tree.map_err(to("open the root file system"))?).map(drop)
+}
+
+/// The numbers of a user and its group, by the files below `root`.
+pub(crate) fn owner(root: &Path, user: &str) -> Result<(u32, u32), BadContainer> {
+    let tree = Tree::open(root).map_err(to("open the root file system"))?;
+    let identity = identity::Identity::find(&tree, user, &[])?;
+    Ok((identity.user, identity.group))
 }
 
 /// Mounts the root file system of a container that does not run. Returns its volumes, which are not mounted: three words each, as
@@ -247,9 +311,8 @@ pub(crate) fn prepare(
     let spec = spec::spec(&spec::Parts {
         task,
         settings,
-        defaults: &image.defaults,
         tree: &tree,
-        root: &root,
+        directory,
         runtime: &runtime,
         mounts,
     })?;

@@ -17,13 +17,13 @@ use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 use tokio::task::spawn_blocking;
 
-use crate::container::{self, NoRuntime, OciRuntime, Root};
+use crate::container::{self, BadContainer, NoRuntime, OciRuntime, Root};
 use crate::files::{self, Files};
 use crate::log_reader::LogReader;
-use crate::logging;
 use crate::running::{FILES, Running, SUMMARY};
+use crate::settings::{LOGS, NodeSettings};
 use crate::volumes::{self, Use, VOLUMES};
-use crate::{Error, to};
+use crate::{Error, logging, to, tuning, with_image};
 
 /// Directory with the logs and summaries of ended tasks, in the directory of tasks. Task IDs contain no hyphen.
 const ENDED: &str = "ended-tasks";
@@ -35,7 +35,7 @@ pub struct Executor {
     tasks: PathBuf,
     volumes: PathBuf,
     hidden: Vec<PathBuf>,
-    runtime: Option<String>,
+    settings: NodeSettings,
 }
 
 /// What a task is started with. Templates in its spec have been filled in.
@@ -68,12 +68,19 @@ pub struct Keeping {
     pub has_input: bool,
     /// Whether it starts only when a client is attached.
     pub awaits_client: bool,
+    /// The first process, as the host numbers it, of the container whose PID namespace it joins.
+    pub pid_namespace_of: Option<i32>,
+    /// The first process of the container whose IPC namespace and `/dev/shm` it joins.
+    pub ipc_namespace_of: Option<i32>,
 }
 
 impl TaskFiles {
-    /// The name of its control groups.
+    /// The name of its control groups. Tools find a container by Docker's ID there.
     pub(crate) fn group(&self) -> String {
-        format!("netd-{}", self.id)
+        match self.process.container {
+            Some(_) => format!("netd-{}", self.id.container_id()),
+            None => format!("netd-{}", self.id),
+        }
     }
 }
 
@@ -107,7 +114,7 @@ impl Executor {
             volumes: tasks.with_file_name(VOLUMES),
             tasks,
             hidden: Vec::new(),
-            runtime: None,
+            settings: NodeSettings::default(),
         }
     }
 
@@ -119,8 +126,80 @@ impl Executor {
 
     /// Starts containers with the runtime of this name or path, if there is one.
     #[must_use]
-    pub fn with_runtime(self, runtime: Option<String>) -> Self {
-        Self { runtime, ..self }
+    pub fn with_runtime(mut self, runtime: Option<String>) -> Self {
+        self.settings.runtime = runtime;
+        self
+    }
+
+    /// Starts containers with these settings.
+    #[must_use]
+    pub fn with_settings(self, settings: NodeSettings) -> Self {
+        Self { settings, ..self }
+    }
+
+    /// The settings of containers.
+    #[must_use]
+    pub const fn settings(&self) -> &NodeSettings {
+        &self.settings
+    }
+
+    /// The path that the source of a bind mount stands for: Docker's socket and data directory are netd's.
+    #[must_use]
+    pub fn host_path(&self, source: &Path) -> PathBuf {
+        self.settings.host_path(self.state(), source)
+    }
+
+    fn state(&self) -> &Path {
+        self.tasks.parent().unwrap_or(&self.tasks)
+    }
+
+    /// Docker's `LogPath`, once a container with the driver `json-file` has been started.
+    #[must_use]
+    pub fn log_path(&self, id: Id) -> Option<PathBuf> {
+        Some(self.log_link(id)).filter(|it| it.exists())
+    }
+
+    fn log_link(&self, id: Id) -> PathBuf {
+        let name = format!("{}-json.log", id.container_id());
+        self.links(id).join(name)
+    }
+
+    fn links(&self, id: Id) -> PathBuf {
+        let all = self.tasks.with_file_name(LOGS);
+        all.join(id.container_id())
+    }
+
+    /// Checks that a container can run on this node, as each start does, and creates the missing sources of its `-v` mounts.
+    /// Returns a warning for each setting that has no effect here. Blocks.
+    ///
+    /// # Errors
+    /// When it cannot run, or one of its limits would not hold.
+    pub fn check(
+        &self,
+        process: &Process,
+        resources: &Resources,
+    ) -> Result<Vec<String>, BadContainer> {
+        let Some(settings) = &process.container else {
+            return Ok(Vec::new());
+        };
+        logging::complete(&settings.log, &self.settings.log)?;
+        let mut translated = settings.clone();
+        self.settings.translate(self.state(), &mut translated);
+        container::check(process, &translated)?;
+        let probe = || match &*tuning::settings(&settings.cgroup, resources.limit_memory_bytes)? {
+            [] => Ok(Vec::new()),
+            all => shim::cgroup::probe(&limits(resources), all),
+        };
+        probe().map_err(BadContainer::Cgroup)
+    }
+
+    /// A task with the paths of this node as the sources of its bind mounts.
+    fn with_host_paths(&self, task: &TaskFiles) -> TaskFiles {
+        let mut task = task.clone();
+        if let Some(container) = &mut task.process.container {
+            self.settings.translate(self.state(), container);
+        }
+        task
     }
 
     /// The program that starts containers.
@@ -128,14 +207,17 @@ impl Executor {
     /// # Errors
     /// When it is not installed.
     pub fn runtime(&self) -> Result<OciRuntime, NoRuntime> {
-        OciRuntime::find(self.runtime.as_deref())
+        OciRuntime::find(self.settings.runtime.as_deref())
     }
 
     /// Starts a task. One whose command cannot be run has been started too, and has ended as [`crate::Exit::Failed`].
     ///
     /// # Errors
     /// When it has been started before, or the host refuses what is needed; then nothing is left of the attempt.
-    pub async fn start(&self, files: TaskFiles) -> Result<Running, Error> {
+    pub async fn start(&self, mut files: TaskFiles) -> Result<Running, Error> {
+        if let Some(root) = &files.root {
+            files.process = with_image(files.process, &root.defaults);
+        }
         let running = self.running(files.id);
         let directory = running.directory().to_owned();
         private(&directory).map_err(to("make the task's directory"))?;
@@ -196,7 +278,7 @@ impl Executor {
         files::remove(place).map_err(to("unmount the container's files"))?;
         private(place).map_err(to("make a directory for the container's files"))?;
         let uses = self.uses(task);
-        let volumes = container::view(place, &self.volumes, task);
+        let volumes = container::view(place, &self.volumes, &self.with_host_paths(task));
         if volumes.is_err() {
             // The error says more than one about its remains.
             let _ = files::remove(place);
@@ -250,7 +332,7 @@ impl Executor {
     /// When it cannot be removed.
     pub fn remove_ended_log(&self, id: Id) -> Result<(), Error> {
         let ended = self.tasks.join(ENDED);
-        let removed = mounts::remove_tree(&ended.join(id.to_string()));
+        let removed = self.running(id).remove_ended();
         removed.map_err(to("remove the log of a task"))?;
         // Fails unless it is empty.
         let _ = fs::remove_dir(&ended);
@@ -304,10 +386,12 @@ impl Executor {
         for entry in entries {
             let name = entry.map_err(to("list ended tasks"))?.file_name();
             let id = name.to_str().and_then(|name| name.parse::<Id>().ok());
-            if id.is_none_or(|id| !kept.contains(&id)) {
-                let removed = mounts::remove_tree(&ended.join(name));
-                removed.map_err(to("remove the log of a task"))?;
-            }
+            let removed = match id {
+                Some(id) if kept.contains(&id) => continue,
+                Some(id) => self.running(id).remove_ended(),
+                None => mounts::remove_tree(&ended.join(name)),
+            };
+            removed.map_err(to("remove the log of a task"))?;
         }
         // Fails unless it is empty.
         let _ = fs::remove_dir(&ended);
@@ -319,7 +403,12 @@ impl Executor {
     pub fn running(&self, id: Id) -> Running {
         let name = id.to_string();
         let ended = self.tasks.join(ENDED).join(&name);
-        Running::new(self.shim.clone(), self.tasks.join(name), ended)
+        Running::new(
+            self.shim.clone(),
+            self.tasks.join(name),
+            ended,
+            self.links(id),
+        )
     }
 
     /// Keeps the devices of a task's named volumes mounted, once they are.
@@ -367,14 +456,21 @@ fn private(directory: &Path) -> io::Result<()> {
 fn write(executor: &Executor, directory: &Path, files: &TaskFiles) -> Result<(), Error> {
     let mounts = write_files(directory, files).map_err(to("write the task's files"))?;
     let mut task = task(files);
-    if files.process.container.is_some() {
+    if let Some(settings) = &files.process.container {
+        for warning in executor.check(&files.process, &files.resources)? {
+            tracing::warn!(container = files.name, warning, "a setting is not applied");
+        }
+        let log = settings.log.or(&executor.settings.log);
+        task.log = logging::of(&log, files, executor.log_link(files.id));
+        let tuning = tuning::settings(&settings.cgroup, task.limits.memory_bytes);
+        task.tuning = tuning.map_err(BadContainer::Cgroup)?;
         // Until the specification names the volumes.
         let _uses = executor.uses(files);
-        let runtime = executor.runtime().map_err(container::BadContainer::from)?;
+        let runtime = executor.runtime().map_err(BadContainer::from)?;
         task.container = Some(container::prepare(
             directory,
             &executor.volumes,
-            files,
+            &executor.with_host_paths(files),
             &mounts,
             runtime,
         )?);
@@ -402,7 +498,16 @@ fn write_files(directory: &Path, files: &TaskFiles) -> io::Result<Vec<Mount>> {
     mount(kind, &memory, kind, bare, options)?;
     let mut mounts = Vec::new();
     for (number, file) in files.files.iter().enumerate() {
-        let source = memory.join(number.to_string());
+        let mut source = memory.join(number.to_string());
+        if file.path == Path::new("/etc/hostname") {
+            // Programs find the ID of their container by this path in `/proc/self/mountinfo`.
+            let place = memory.join("docker/containers");
+            let place = place.join(files.id.container_id());
+            if !place.exists() {
+                private(&place)?;
+                source = place.join("hostname");
+            }
+        }
         write_file(&source, file)?;
         let target = file.path.clone();
         mounts.push(Mount { source, target });
@@ -446,11 +551,6 @@ fn task(files: &TaskFiles) -> Task {
         stop_signal: process.stop_signal.clone(),
         stop_grace: Some(process.stop_grace),
         capabilities: process.capabilities.limit(),
-        log: process
-            .container
-            .as_ref()
-            .map(|container| logging::of(&container.log, files))
-            .unwrap_or_default(),
         ..Task::default()
     }
 }

@@ -130,9 +130,32 @@ impl Files {
     pub async fn unpack(
         &self,
         path: &str,
+        archive: impl AsyncRead + Unpin,
+    ) -> Result<(), FilesError> {
+        Self::feed(self.command("unpack", path), archive).await
+    }
+
+    /// [`Self::unpack`], with a `USER[:GROUP]` of the container as the owner of all new files.
+    ///
+    /// # Errors
+    /// Also when there is no such user.
+    pub async fn unpack_as(
+        &self,
+        path: &str,
+        archive: impl AsyncRead + Unpin,
+        user: &str,
+    ) -> Result<(), FilesError> {
+        let owner = container::owner(&self.root, user);
+        let (user, group) = owner.map_err(|error| FilesError::Failed(model::chain(&error)))?;
+        let mut command = self.command("unpack", path);
+        command.env(shim::OWNER, format!("{user}:{group}"));
+        Self::feed(command, archive).await
+    }
+
+    async fn feed(
+        mut command: Command,
         mut archive: impl AsyncRead + Unpin,
     ) -> Result<(), FilesError> {
-        let mut command = self.command("unpack", path);
         let mut child = command.stdin(Stdio::piped()).spawn()?;
         if let Some(mut input) = child.stdin.take() {
             // A process that has ended early says why.

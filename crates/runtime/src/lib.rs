@@ -10,20 +10,25 @@ mod files;
 mod health;
 mod log_reader;
 mod logging;
+mod merge;
 mod running;
+mod settings;
 mod signal;
 mod size;
+mod tuning;
 mod usage;
 mod volumes;
 
 use std::io;
 
-pub use container::{BadContainer, NoRuntime, OciRuntime, Root, RuntimeVersion};
+pub use container::{BadContainer, CDI_DIRECTORIES, NoRuntime, OciRuntime, Root, RuntimeVersion};
 pub use executor::{Executor, File, Keeping, TaskFiles};
 pub use files::{Files, FilesError, LayerReader};
 pub use health::{Condition, HealthCheck, HealthLog, HealthTest};
 pub use log_reader::{LogLine, LogReader};
+pub use merge::with_image;
 pub use running::Running;
+pub use settings::NodeSettings;
 pub use shim::{End, Exec, Exit, FileStat, Status, stream};
 pub use signal::{NoSignal, Signal};
 pub use size::size_bytes;

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
@@ -9,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use images::ProcessDefaults;
-use model::spec::Resources;
+use model::spec::{Cgroup, Resources};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shim::{Exec, Exit, SocketPath, Status, cgroup};
@@ -18,14 +19,14 @@ use tokio::join;
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::container::{self, ImageFile};
 use crate::executor::limits;
 use crate::files::Files;
 use crate::health::HealthLog;
 use crate::volumes::Use;
-use crate::{Error, Signal, to};
+use crate::{Error, Signal, to, tuning};
 
 /// What tests of its health have shown, in its directory.
 const HEALTH: &str = "health";
@@ -37,6 +38,8 @@ pub(crate) const SUMMARY: &str = "summary";
 const MAX_OUTPUT: usize = 4096;
 /// Time for the last of it.
 const REST: Duration = Duration::from_millis(50);
+/// Time for the runtime to start a test, as in Docker.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where files for the task are, in its directory.
 pub(crate) const FILES: &str = "files";
@@ -48,14 +51,22 @@ pub struct Running {
     directory: PathBuf,
     /// Where its log is kept when it has ended.
     ended: PathBuf,
+    /// The directory with hard links to its log.
+    links: PathBuf,
 }
 
 impl Running {
-    pub(crate) const fn new(shim: PathBuf, directory: PathBuf, ended: PathBuf) -> Self {
+    pub(crate) const fn new(
+        shim: PathBuf,
+        directory: PathBuf,
+        ended: PathBuf,
+        links: PathBuf,
+    ) -> Self {
         Self {
             shim,
             directory,
             ended,
+            links,
         }
     }
 
@@ -208,7 +219,17 @@ impl Running {
         if self.has_written() || self.directory.join(SUMMARY).exists() {
             return self.keep_log();
         }
+        mounts::remove_tree(&self.links)?;
         mounts::remove_tree(&self.directory)
+    }
+
+    /// Removes the log and the summary that [`Self::remove`] has kept.
+    pub(crate) fn remove_ended(&self) -> io::Result<()> {
+        // Unless it runs again.
+        if !self.directory.exists() {
+            mounts::remove_tree(&self.links)?;
+        }
+        mounts::remove_tree(&self.ended)
     }
 
     fn has_written(&self) -> bool {
@@ -282,13 +303,18 @@ impl Running {
         frozen.map_err(to("pause the task"))
     }
 
-    /// Gives it other limits.
+    /// Gives it other limits. Settings that `settings` does not state stay as they are, but for swap, which has its default.
     ///
     /// # Errors
     /// When it does not run, or the host refuses.
-    pub fn limit(&self, resources: &Resources) -> Result<(), Error> {
-        let limited = cgroup::limit(&self.status()?.groups, &limits(resources));
-        limited.map_err(to("limit the task"))
+    pub fn limit(&self, resources: &Resources, settings: &Cgroup) -> Result<(), Error> {
+        let groups = self.status()?.groups;
+        let apply = || {
+            let tuning = tuning::settings(settings, resources.limit_memory_bytes)?;
+            cgroup::limit(&groups, &limits(resources))?;
+            cgroup::tune(&groups, &tuning).map(drop)
+        };
+        apply().map_err(to("limit the task"))
     }
 
     /// Whether its processes are stopped where they are.
@@ -368,24 +394,29 @@ impl Running {
         Ok(exec)
     }
 
-    /// Runs a command beside it, in its namespaces and as its user, at most for `limit`. Returns its status and the beginning of what
-    /// it has written.
+    /// Runs a command beside it, in its namespaces and as its user, at most for `limit` from its start. Returns its status and the
+    /// beginning of what it has written.
     pub(crate) async fn test(
         &self,
         command: &[String],
         limit: Duration,
     ) -> io::Result<(ExitStatus, Vec<u8>)> {
+        if self.is_container() {
+            container::check_users(&self.directory).map_err(io::Error::other)?;
+        }
+        let (own, other) = std::os::unix::net::UnixStream::pair()?;
+        own.set_nonblocking(true)?;
+        let mut channel = UnixStream::from_std(own)?;
         let mut test = Command::new(&self.shim)
             .arg("enter")
             .arg(&self.directory)
             .args(command)
-            // The shim ends a command in a container when this is closed.
-            .stdin(Stdio::piped())
+            // The shim reports the start there, and ends a command in a container when this is closed.
+            .stdin(OwnedFd::from(other))
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .kill_on_drop(!self.is_container())
             .spawn()?;
-        let _open = test.stdin.take();
         let (output, errors) = (test.stdout.take(), test.stderr.take());
         let written = Mutex::default();
         let mut reading = pin!(async { join!(keep(output, &written), keep(errors, &written)) });
@@ -399,7 +430,15 @@ impl Running {
                 _ = &mut reading => test.wait().await,
             }
         };
-        let status = timeout(limit, waiting).await??;
+        let deadline = async {
+            let _ = timeout(START_TIMEOUT, channel.read_u8()).await;
+            sleep(limit).await;
+        };
+        let status = tokio::select! {
+            biased;
+            status = waiting => status?,
+            () = deadline => return Err(io::ErrorKind::TimedOut.into()),
+        };
         let written = written.lock().unwrap_or_else(PoisonError::into_inner);
         Ok((status, written.clone()))
     }

@@ -183,7 +183,7 @@ pub enum VolumeError {
         option: String,
     },
     /// The name is taken.
-    #[error("create {0}: a volume with this name exists, with other options or labels")]
+    #[error("create {0}: a volume with this name exists, with other options")]
     Taken(String),
     /// Containers have it.
     #[error("remove {name}: volume is in use - [{}]", users.join(", "))]
@@ -298,7 +298,7 @@ impl Volumes {
         })
     }
 
-    /// Creates a volume, unless there is one of the same name and settings.
+    /// Creates a volume, unless there is one of this name. As in Docker, that keeps its labels.
     ///
     /// # Errors
     /// When it cannot be as it is wanted, or there is another one of this name.
@@ -313,7 +313,9 @@ impl Volumes {
         }
         let _guard = lock(&self.0.join(name).join(DATA));
         match self.find(name) {
-            Ok(found) if *settings == VolumeSettings::default() || found.settings == *settings => {
+            Ok(found)
+                if settings.options.is_empty() || found.settings.options == settings.options =>
+            {
                 return Ok(found);
             }
             Ok(_) => return Err(VolumeError::Taken(name.to_owned())),

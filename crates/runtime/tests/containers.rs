@@ -6,6 +6,9 @@
     reason = "clippy takes only functions marked as tests for test code"
 )]
 
+#[path = "containers/runtimes.rs"]
+mod runtimes;
+
 use std::collections::BTreeMap;
 use std::env;
 use std::fs;
@@ -159,13 +162,13 @@ async fn a_container_has_its_own_files_user_and_names() {
         mode: 0o400,
     }];
     let (exit, output) = host.run(task).await;
-    let expected = "box-1\nuid=0(root) gid=0\n/data\nimage task /\nsecret\nbin\ndata\ndev\netc\nproc\nrun\nsys\n";
+    let expected = "box-1\nuid=0(root) gid=0 groups=0\n/data\nimage task /\nsecret\nbin\ndata\ndev\netc\nproc\nrun\nsys\n";
     assert_eq!((exit, output.as_str()), (Exit::Code(0), expected));
     assert!(!host.layer().join("new").exists());
     let mut task = host.task("id; echo $HOME");
     task.process.user = Some("web".to_owned());
     let (_, output) = host.run(task).await;
-    assert_eq!(output, "uid=33(web) gid=34 groups=4(logs)\n/data\n");
+    assert_eq!(output, "uid=33(web) gid=34 groups=4(logs),34\n/data\n");
 }
 
 #[tokio::test]
@@ -246,6 +249,8 @@ async fn volumes_outlive_containers_and_begin_with_the_images_files() {
         source,
         subpath: None,
         recursion: None,
+        tmpfs_options: Vec::new(),
+        creates_source: false,
     };
     let volume = |name: Option<&str>| Source::Volume {
         name: name.map(str::to_owned),
@@ -460,7 +465,7 @@ async fn exec_in(task: &Running, order: Exec, input: &[(u8, &[u8])]) -> (String,
     let mut stdin = exec.stdin.take().unwrap();
     stdin.write_all(&frames(input)).await.unwrap();
     let heard = hear(exec.stdout.take().unwrap()).await;
-    assert!(exec.wait().await.unwrap().success());
+    assert_eq!(exec.wait().await.unwrap().code(), Some(heard.2));
     heard
 }
 
@@ -498,7 +503,7 @@ async fn a_process_ends_with_its_client_and_one_that_cannot_be_run_says_why() {
     let output = lost.stdout.as_mut().unwrap();
     output.read_exact(&mut begun).await.unwrap();
     drop(lost.stdin.take());
-    assert!(lost.wait().await.unwrap().success());
+    assert_eq!(lost.wait().await.unwrap().code(), Some(129));
     let (processes, _, _) = exec_in(&task, exec("ps"), &[]).await;
     assert!(!processes.contains("sleep 50"), "{processes}");
     let order = Exec {

@@ -4,6 +4,8 @@
 //! processes cannot limit those below it: there, tasks have their groups beside the daemon's if systemd has made one for it
 //! alone, and else below a group of their own at the top, as Docker's containers do.
 
+mod tuning;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,13 +16,14 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
 use crate::Limits;
+pub use tuning::{Setting, probe, tune};
 
 /// A group for the daemon alone, which systemd makes by `DelegateSubgroup=`.
 const DAEMON: &str = "supervisor";
 /// The group of all tasks where the daemon's has processes.
 const TASKS: &str = "netd";
 
-const CONTROLLERS: [&str; 3] = ["memory", "cpu", "pids"];
+const CONTROLLERS: [&str; 5] = ["memory", "cpu", "pids", "cpuset", "io"];
 
 /// `cpu.cfs_period_us` of a new group, and the period of `cpu.max`.
 const PERIOD_US: u64 = 100_000;
@@ -37,11 +40,7 @@ pub fn create(name: &str, limits: &Limits) -> io::Result<Vec<PathBuf>> {
     let wanted: Vec<&str> = settings.iter().map(|(controller, _)| *controller).collect();
     let mut groups = Vec::new();
     for parent in parents(&own, &mounts, &wanted) {
-        if parent.ends_with(TASKS) {
-            parent.parent().into_iter().for_each(enable);
-            fs::create_dir_all(&parent)?;
-        }
-        enable(&parent);
+        prepare(&parent)?;
         let group = parent.join(name);
         if let Err(error) = fs::create_dir_all(&group) {
             remove(&groups)?;
@@ -54,6 +53,16 @@ pub fn create(name: &str, limits: &Limits) -> io::Result<Vec<PathBuf>> {
         return Err(error);
     }
     Ok(groups)
+}
+
+/// Gives the groups below `parent` their controllers.
+fn prepare(parent: &Path) -> io::Result<()> {
+    if parent.ends_with(TASKS) {
+        parent.parent().into_iter().for_each(enable);
+        fs::create_dir_all(parent)?;
+    }
+    enable(parent);
+    Ok(())
 }
 
 /// The path of a container's group, as its runtime takes it: from the top of each hierarchy.
@@ -269,7 +278,7 @@ pub fn limit(groups: &[PathBuf], limits: &Limits) -> io::Result<()> {
 }
 
 /// Allows as much swap as memory, as Docker does; 0 is no limit.
-pub fn limit_swap(groups: &[PathBuf], memory_bytes: u64) {
+fn limit_swap(groups: &[PathBuf], memory_bytes: u64) {
     let values = match memory_bytes {
         0 => ["max".to_owned(), "-1".to_owned()],
         bytes => [bytes, bytes.saturating_mul(2)].map(|it| it.to_string()),

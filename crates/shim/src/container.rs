@@ -14,15 +14,15 @@ use anyhow::{Context, Result, bail};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{Pid, dup2_stderr};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
-use rustix::process::{PidfdFlags, pidfd_open};
+use rustix::process::{PidfdFlags, WaitOptions, pidfd_open, waitpid};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use shim::{Container, Exec, Exit, SocketPath, Status, Task, cgroup};
+use shim::{Container, Exec, Exit, Limits, SocketPath, Status, Task, cgroup};
 
 use crate::supervisor::{Files, Workload, ignored_signals};
+use crate::{init, signal};
 
 /// The runtime's own files, in the task's directory.
 const STATE: &str = "runtime";
@@ -45,8 +45,10 @@ pub(crate) struct Running {
 struct Runtime {
     program: PathBuf,
     options: Vec<String>,
-    memory_bytes: u64,
+    limits: Limits,
+    tuning: Vec<cgroup::Setting>,
     directory: PathBuf,
+    log: PathBuf,
     /// The container's name.
     id: String,
 }
@@ -71,7 +73,9 @@ impl Runtime {
         Self {
             program: container.runtime.clone(),
             options: container.options.clone(),
-            memory_bytes: task.limits.memory_bytes,
+            limits: task.limits,
+            tuning: task.tuning.clone(),
+            log: directory.join(LOG),
             directory: directory.to_owned(),
             id: task.group.clone(),
         }
@@ -79,11 +83,11 @@ impl Runtime {
 
     fn command(&self, verb: &str) -> Command {
         let mut command = Command::new(&self.program);
-        let place = |name: &str| self.directory.join(name);
-        command.args(&self.options).arg("--root").arg(place(STATE));
+        let state = self.directory.join(STATE);
+        command.args(&self.options).arg("--root").arg(state);
         command
             .arg("--log")
-            .arg(place(LOG))
+            .arg(&self.log)
             .args(["--log-format", "json", verb]);
         command.stdin(Stdio::null()).current_dir("/");
         for variable in SYSTEMD {
@@ -99,7 +103,7 @@ impl Runtime {
         if status.success() {
             return Ok(());
         }
-        let log = fs::read_to_string(self.directory.join(LOG)).unwrap_or_default();
+        let log = fs::read_to_string(&self.log).unwrap_or_default();
         let mut entries = log
             .lines()
             .filter_map(|line| serde_json::from_str::<LogEntry>(line).ok());
@@ -221,10 +225,11 @@ impl Runtime {
         let pid = fs::read_to_string(pid_file).context("read the container's PID")?;
         let pid = Pid::from_raw(pid.trim().parse()?);
         status.groups = cgroup::of(pid.as_raw(), &self.id).context("find the control groups")?;
-        if self.memory_bytes > 0 {
-            // Not by the specification: runtimes refuse that on kernels without swap accounting.
-            cgroup::limit_swap(&status.groups, self.memory_bytes);
+        if self.limits != Limits::default() {
+            cgroup::limit(&status.groups, &self.limits)?;
         }
+        // netd has given the warnings.
+        cgroup::tune(&status.groups, &self.tuning)?;
         let number = rustix::process::Pid::from_raw(pid.as_raw()).context("read the PID")?;
         let process = pidfd_open(number, PidfdFlags::empty()).context("find the container")?;
         self.run(self.command("start").arg(&self.id).stderr(Stdio::null()))?;
@@ -250,10 +255,7 @@ impl Workload for Running {
     }
 
     fn signal(&mut self, signal: u8) {
-        if let Ok(signal) = Signal::try_from(i32::from(signal)) {
-            // It is not reaped before its end is known here: the number is its own.
-            let _ = kill(self.pid, signal);
-        }
+        signal::send(self.pid, signal);
     }
 
     fn end(&mut self) -> Result<Exit> {
@@ -267,14 +269,11 @@ impl Workload for Running {
 
 /// Waits for the end of a process that has become a child of this one.
 fn wait(pid: Pid) -> Result<Exit> {
-    let ended = waitpid(pid, None)?;
-    if let WaitStatus::Exited(_, code) = ended {
-        return Ok(Exit::Code(code));
-    }
-    if let WaitStatus::Signaled(_, signal, _) = ended {
-        return Ok(Exit::Signal(signal as i32));
-    }
-    bail!("it is {ended:?}")
+    // nix fails on an end by a real-time signal.
+    let pid = rustix::process::Pid::from_raw(pid.as_raw()).context("read the PID")?;
+    let ended = waitpid(Some(pid), WaitOptions::empty())?;
+    let exit = ended.and_then(|(_, status)| init::exit(status));
+    exit.context("it has not ended")
 }
 
 /// Receives the terminal that the runtime has made for a container.
@@ -355,6 +354,7 @@ pub(crate) fn exec(directory: &Path, task: &Task, command: &[&str]) -> Result<Ex
     let (process, ()) = start_exec(directory, task, &process, |runtime, mut exec| {
         runtime.run(exec.arg(&runtime.id))
     })?;
+    crate::enter::report_start();
     let number = rustix::process::Pid::from_raw(process.pid.as_raw());
     let running = pidfd_open(
         number.context("a process has a number")?,
@@ -381,11 +381,12 @@ fn start_exec<T>(
     start: impl FnOnce(&Runtime, Command) -> Result<T>,
 ) -> Result<(Detached, T)> {
     let container = task.container.as_ref().context("it is no container")?;
-    let runtime = Runtime::new(directory, task, container);
+    let mut runtime = Runtime::new(directory, task, container);
     set_child_subreaper(true).context("adopt the process")?;
     let number = std::process::id();
     let place = |end: &str| directory.join(format!("exec-{number}.{end}"));
     let (settings, pid_file) = (place("json"), place("pid"));
+    runtime.log = place("log");
     shim::write(&settings, process).context("write the process's settings")?;
     // Options such as --user are read differently by some versions of crun.
     let mut exec = runtime.command("exec");
@@ -396,7 +397,7 @@ fn start_exec<T>(
         .arg(&pid_file);
     let started = start(&runtime, exec);
     let pid = fs::read_to_string(&pid_file);
-    for file in [settings, pid_file] {
+    for file in [settings, pid_file, runtime.log] {
         // There is none if the runtime has failed early.
         let _ = fs::remove_file(file);
     }

@@ -20,7 +20,14 @@ pub(crate) fn execute(directory: &str, command: &[&str]) -> Result<ExitCode> {
     if task.container.is_some() {
         return container::exec(directory, &task, command);
     }
+    report_start();
     run(directory, &task, command, Stdio::null())
+}
+
+/// Tells netd, which is at stdin, that the time of a health check begins.
+pub(crate) fn report_start() {
+    // Release 0.8 has a pipe there, and does not wait for this.
+    let _ = rustix::io::write(std::io::stdin(), b"\n");
 }
 
 /// Name of the variable with an [`Exec`]: other users cannot read it, as they can arguments.
@@ -33,6 +40,7 @@ pub(crate) fn beside(directory: &Path) -> Result<ExitCode> {
     task.environment.extend(exec.environment);
     task.directory = exec.directory.or(task.directory);
     task.user = exec.user.or(task.user);
+    task.capabilities = task.capabilities.filter(|_| !exec.is_privileged);
     let command: Vec<&str> = exec.command.iter().map(String::as_str).collect();
     run(directory, &task, &command, Stdio::inherit())
 }

@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::{Child, ExitCode, Stdio};
 use std::thread;
 
 use anyhow::{Context, Result};
@@ -39,20 +39,21 @@ enum Process {
     Detached(Detached),
 }
 
-/// Runs the process, and tells its end or why there is none.
-pub(crate) fn execute(directory: &Path) -> Result<()> {
+/// Runs the process, and tells its end or why there is none. Returns its exit code, or 126.
+pub(crate) fn execute(directory: &Path) -> Result<ExitCode> {
     let order = stream::read(&mut io::stdin().lock())?;
     let (_, order) = order.context("the stream ended before the command")?;
     let order: Exec = serde_json::from_slice(&order).context("read what to run")?;
     let ended = Session::start(directory, &order).and_then(Session::serve);
     let mut stdout = io::stdout().lock();
-    let told = match ended {
+    let told = match &ended {
         Ok(code) => stream::write(&mut stdout, stream::END, &code.to_be_bytes()),
         Err(error) => stream::write(&mut stdout, stream::FAILED, format!("{error:#}").as_bytes()),
     };
     // The client may have gone.
     drop(told);
-    Ok(())
+    let code = ended.ok().and_then(|it| u8::try_from(it).ok());
+    Ok(code.unwrap_or(126).into())
 }
 
 impl Session {

@@ -1,25 +1,36 @@
 //! What is in a container's root directory, which this process makes its own first, as in `pack`.
 
 use std::fs;
-use std::io;
+use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, chroot};
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, Result};
-use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
-use rustix::fs::{CWD, FileType};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
+use rustix::fs::{CWD, FileType, Mode, OFlags, openat};
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, move_mount, open_tree};
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use shim::FileStat;
 use tar::Archive;
 
 /// Enters a root directory. `mounts` are volumes of a container that does not run: three arguments each, what is mounted, where in
 /// the container, and `ro` or `rw`. Only this process sees them, so that nothing that is done with the root directory on the host
-/// reaches a volume.
-pub(crate) fn enter(root: &str, mounts: &[&str]) -> Result<()> {
+/// reaches a volume. `/proc/PID/root` stands for a copy of that process's mounts.
+pub(crate) fn enter(mut root: &str, mounts: &[&str]) -> Result<()> {
+    let own = fs::File::open("/proc/self").context("open /proc")?;
+    let process = root.strip_suffix("/root");
+    let process = process.filter(|it| Path::new(it).parent() == Some(Path::new("/proc")));
+    if let Some(process) = process {
+        let namespace = fs::File::open(format!("{process}/ns/mnt"))?;
+        setns(namespace, CloneFlags::CLONE_NEWNS).context("enter the container's mounts")?;
+        root = "/";
+    }
+    let has_mounts = process.is_some() || !mounts.is_empty();
     let mut opened = Vec::new();
-    if !mounts.is_empty() {
+    if has_mounts {
         unshare(CloneFlags::CLONE_NEWNS).context("leave the host's mounts")?;
         let (none, flags) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE);
         mount(none, "/", none, flags, none).context("leave the host's mounts")?;
@@ -38,7 +49,28 @@ pub(crate) fn enter(root: &str, mounts: &[&str]) -> Result<()> {
         attach(&source, target, is_read_only)
             .with_context(|| format!("mount the volume at {}", target.display()))?;
     }
+    if has_mounts {
+        hide_processes(&own).context("unmount /proc")?;
+    }
     Ok(())
+}
+
+/// Unmounts each procfs: its links `root`, `cwd` and `fd/N` lead out of any root directory. `own` is this process's directory there.
+fn hide_processes(own: &fs::File) -> Result<()> {
+    let mut mounts = Vec::new();
+    let file = openat(own, "mountinfo", OFlags::RDONLY, Mode::empty())?;
+    fs::File::from(file).read_to_end(&mut mounts)?;
+    let mounts = String::from_utf8_lossy(&mounts);
+    let lines = mounts.lines().rev().filter(|it| it.contains(" - proc "));
+    for place in lines.filter_map(|it| it.split(' ').nth(4)) {
+        let flags = MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW;
+        // Fails for one that another mount covers.
+        let _ = umount2(place.replace("\\040", " ").as_str(), flags);
+    }
+    // For one that the container has moved meanwhile: these links need the capabilities of their process.
+    let mut sets = capabilities(None)?;
+    sets.effective.remove(CapabilitySet::SYS_PTRACE);
+    Ok(set_capabilities(None, sets)?)
 }
 
 fn attach(source: &OwnedFd, target: &Path, is_read_only: bool) -> Result<()> {
@@ -91,7 +123,15 @@ pub(crate) fn unpack(root: &str, path: &str, mounts: &[&str]) -> Result<()> {
     }
     let mut archive = Archive::new(io::stdin().lock());
     archive.set_preserve_permissions(true);
-    archive.set_preserve_ownerships(true);
+    let owner = std::env::var(shim::OWNER).unwrap_or_default();
+    archive.set_preserve_ownerships(owner.is_empty());
+    if let Some((user, group)) = owner.split_once(':') {
+        let sets = capabilities(None)?;
+        setfsgid(Gid::from_raw(group.parse()?));
+        setfsuid(Uid::from_raw(user.parse()?));
+        // That has cleared those for files.
+        set_capabilities(None, sets)?;
+    }
     archive.set_preserve_mtime(true);
     archive.set_overwrite(true);
     archive.unpack(path)?;

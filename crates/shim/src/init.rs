@@ -14,7 +14,7 @@ use nix::mount::{MsFlags, mount};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::prctl::set_name;
-use nix::sys::signal::{SigSet, Signal, kill};
+use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{Pid, sethostname};
@@ -206,7 +206,7 @@ fn none_left(
     }
 }
 
-fn exit(status: WaitStatus) -> Option<Exit> {
+pub(crate) fn exit(status: WaitStatus) -> Option<Exit> {
     let code = status.exit_status().map(Exit::Code);
     code.or_else(|| status.terminating_signal().map(Exit::Signal))
 }
@@ -216,10 +216,7 @@ fn pass(channel: &mut UnixStream, command: Pid) -> bool {
     let mut buffer = [0; 16];
     let count = channel.read(&mut buffer).unwrap_or(0);
     for number in &buffer[..count] {
-        if let Ok(signal) = Signal::try_from(i32::from(*number)) {
-            // It may have ended just now.
-            let _ = kill(command, signal);
-        }
+        crate::signal::send(command, *number);
     }
     count > 0
 }

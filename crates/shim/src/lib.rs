@@ -10,6 +10,7 @@ mod socket_path;
 pub mod stream;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -39,7 +40,7 @@ pub const SPEC: &str = "config.json";
 pub struct Task {
     /// The program and its arguments; not empty.
     pub command: Vec<String>,
-    /// `NAME=value`, the last of a name counts.
+    /// `NAME=value`, or `NAME` to remove it; the last of a name counts.
     pub environment: Vec<String>,
     /// Where it starts; `/` unless given.
     pub directory: Option<PathBuf>,
@@ -53,6 +54,8 @@ pub struct Task {
     pub group: String,
     /// What it may use.
     pub limits: Limits,
+    /// Further settings of a container's control groups.
+    pub tuning: Vec<cgroup::Setting>,
     /// Files that only it sees.
     pub files: Vec<Mount>,
     /// Directories of the host to hide.
@@ -65,8 +68,7 @@ pub struct Task {
     pub stop_signal: Option<String>,
     /// Time from that signal to SIGKILL; missing if an earlier release has started the task.
     pub stop_grace: Option<Duration>,
-    /// The container that it is; a process on the host's file system unless given. All settings but `group` are those of
-    /// [`SPEC`] then.
+    /// The container that it is; a process on the host's file system unless given. Its process is that of [`SPEC`] then.
     pub container: Option<Container>,
 }
 
@@ -82,6 +84,57 @@ pub struct Logging {
     pub max_files: Option<u32>,
     /// Another place that gets each line.
     pub copy: Option<LogCopy>,
+    /// A collector that gets each line. It is no [`LogCopy`], as release 0.8 must be able to read this.
+    pub collector: Option<Collector>,
+    /// Bytes that may wait for either; 8 MiB unless given.
+    pub buffer_bytes: Option<u64>,
+    /// Lines that may wait.
+    pub buffer_lines: Option<u64>,
+    /// A hard link to the current file; those to older ones end in `.1`, `.2` and so on.
+    pub link: Option<PathBuf>,
+    /// The member `attrs` of each entry, unless it is empty.
+    pub attributes: BTreeMap<String, String>,
+}
+
+/// A server that collects logs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Collector {
+    /// `tcp://HOST:PORT`, `udp://HOST:PORT` or `unix://PATH`.
+    pub address: String,
+    /// The format of messages.
+    pub protocol: Protocol,
+    /// Fields of each message.
+    pub fields: BTreeMap<String, String>,
+    /// Whether the task starts although the server cannot be reached.
+    pub is_optional: bool,
+    /// Further attempts to send a line.
+    pub retries: u64,
+    /// Time between them.
+    pub retry_wait: Duration,
+    /// Time for a write or an acknowledgement; no limit unless given.
+    pub timeout: Option<Duration>,
+}
+
+/// The protocol of a [`Collector`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Protocol {
+    /// Fluentd's Forward protocol.
+    Forward {
+        /// The tag of each event.
+        tag: String,
+        /// Whether times have nanoseconds.
+        is_precise: bool,
+        /// Whether the server acknowledges each event.
+        wants_ack: bool,
+    },
+    /// Graylog's GELF.
+    Gelf {
+        /// Of datagrams: `gzip`, `zlib` or `none`.
+        compression: String,
+        /// Its level, from 0 to 9.
+        level: u32,
+    },
 }
 
 /// A log of the host, or of another one.
@@ -132,6 +185,8 @@ pub struct Exec {
     pub user: Option<String>,
     /// Whether it has a terminal. Processes on the host's file system have none.
     pub has_terminal: bool,
+    /// Whether it has all capabilities.
+    pub is_privileged: bool,
     /// For a container: the process by the OCI runtime specification, in the place of all this.
     pub process: Option<serde_json::Value>,
 }
@@ -231,6 +286,9 @@ pub const STDERR: &str = "stderr";
 pub const NOT_FOUND: u8 = 3;
 /// The same when there is no directory.
 pub const NO_DIRECTORY: u8 = 4;
+
+/// Name of the variable that gives `netd-shim unpack` an owner for all files, as `UID:GID`.
+pub const OWNER: &str = "NETD_OWNER";
 
 /// A file of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

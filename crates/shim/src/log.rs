@@ -1,11 +1,14 @@
 //! What a task says, as lines of JSON: `{"log":"text\n","stream":"stdout","time":"…"}`.
 
-use std::fs::{self, File};
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use serde::Serialize;
 use shim::{Entry, Logging, log_name, stream};
 
 use crate::log_copy::Copy;
@@ -30,6 +33,15 @@ pub(crate) struct Log {
     copy: Option<Copy>,
 }
 
+/// An entry as Docker's `json-file` writes it.
+#[derive(Serialize)]
+struct Attributed<'a> {
+    #[serde(flatten)]
+    entry: Entry<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attrs: Option<&'a BTreeMap<String, String>>,
+}
+
 impl Log {
     pub(crate) fn open(directory: &Path, settings: &Logging) -> io::Result<Self> {
         let mut log = Self {
@@ -37,7 +49,7 @@ impl Log {
             settings: settings.clone(),
             file: None,
             size: 0,
-            copy: settings.copy.as_ref().map(Copy::open).transpose()?,
+            copy: Copy::open(settings)?,
         };
         if !settings.is_off {
             log.open_file()?;
@@ -50,6 +62,28 @@ impl Log {
         let file = File::options().append(true).create(true).open(path)?;
         self.size = file.metadata()?.len();
         self.file = Some(file);
+        // The other directory may be on another file system; the log works without it.
+        let _ = self.link();
+        Ok(())
+    }
+
+    /// Gives each file its second name. Unlike a symbolic link, that works in a container that mounts only its directory.
+    fn link(&self) -> io::Result<()> {
+        let Some(link) = &self.settings.link else {
+            return Ok(());
+        };
+        let directory = link.parent().unwrap_or(link);
+        let mut builder = DirBuilder::new();
+        builder.recursive(true).mode(0o700).create(directory)?;
+        let inode = |path: &Path| fs::metadata(path).map(|it| it.ino()).ok();
+        for (age, name) in (0..).zip(shim::log_names(&self.directory)) {
+            let (file, link) = (self.directory.join(name), aged(link, age));
+            if inode(&file).is_some_and(|it| inode(&link) != Some(it)) {
+                // There is one only after an earlier run.
+                let _ = fs::remove_file(&link);
+                fs::hard_link(file, link)?;
+            }
+        }
         Ok(())
     }
 
@@ -78,8 +112,9 @@ impl Log {
                 stream: stream.into(),
                 time: time.as_str().into(),
             };
+            let attrs = Some(&self.settings.attributes).filter(|it| !it.is_empty());
             // Strings can always be written as JSON, and to memory.
-            let _ = serde_json::to_writer(&mut entries, &entry);
+            let _ = serde_json::to_writer(&mut entries, &Attributed { entry, attrs });
             entries.push(b'\n');
         }
         file.write_all(&entries)?;
@@ -88,18 +123,35 @@ impl Log {
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        let place = |age: u32| self.directory.join(log_name(age));
         let count = self.settings.max_files.unwrap_or(MAX_FILES);
-        if count == 1 {
-            fs::remove_file(place(0))?;
+        if let Some(link) = &self.settings.link {
+            // Shippers follow a rename. Links that are missing are made again.
+            let _ = put_aside(link, count);
         }
-        for age in (1..count).rev() {
-            if place(age - 1).exists() {
-                fs::rename(place(age - 1), place(age))?;
-            }
-        }
+        put_aside(&self.directory.join(shim::LOG), count)?;
         self.open_file()
     }
+}
+
+/// The path of an older file, by that of the current one.
+fn aged(current: &Path, age: u32) -> PathBuf {
+    let mut path = current.as_os_str().to_owned();
+    path.push(&log_name(age)[shim::LOG.len()..]);
+    path.into()
+}
+
+/// Makes each of `count` files one step older, and drops the oldest.
+fn put_aside(current: &Path, count: u32) -> io::Result<()> {
+    if count == 1 {
+        fs::remove_file(current)?;
+    }
+    for age in (1..count).rev() {
+        let younger = aged(current, age - 1);
+        if younger.exists() {
+            fs::rename(younger, aged(current, age))?;
+        }
+    }
+    Ok(())
 }
 
 /// One of the two ways in which a task speaks.
@@ -208,6 +260,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let settings = Logging {
             max_bytes: Some(1),
+            link: Some(directory.path().join("id/id-json.log")),
             ..settings
         };
         let mut log = Log::open(directory.path(), &settings).unwrap();
@@ -220,7 +273,10 @@ mod tests {
             Some(entry.log.into_owned())
         };
         let names = shim::log_names(directory.path());
-        names.iter().filter_map(text).collect()
+        let texts: Vec<_> = names.iter().filter_map(text).collect();
+        let links = names.iter().map(|it| format!("id/id-json.{it}"));
+        assert_eq!(links.filter_map(|it| text(&it)).collect::<Vec<_>>(), texts);
+        texts
     }
 
     #[test]

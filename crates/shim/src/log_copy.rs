@@ -1,59 +1,79 @@
-//! Lines of tasks in other logs: that of systemd-journald, or of a syslog daemon.
+//! Lines of tasks in other logs: that of systemd-journald, of a syslog daemon, or of a collector.
 
 use std::io::{self, BufWriter};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::os::unix::net::UnixDatagram;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::SystemTime;
 
-use shim::LogCopy;
+use shim::{LogCopy, Logging};
 use syslog::{Facility, Formatter3164, Logger, LoggerBackend};
+
+use crate::collector::{Client, ERROR, INFO, Line, TIMEOUT, connect};
 
 /// Where journald receives messages in its own format.
 const JOURNAL: &str = "/run/systemd/journal/socket";
 
-/// Priorities of syslog for standard output and standard error.
-const INFO: u8 = 6;
-const ERROR: u8 = 3;
-
-/// Lines that may wait for a log. Further ones are lost there.
-const QUEUE: usize = 4096;
-/// How long a log may take for a connection, for a line, and for the last lines of a task.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// Bytes that may wait for a log. Further lines are lost there.
+const BUFFER_BYTES: u64 = 8 << 20;
 
 /// Another log that gets each line. It cannot hold the task up: a thread of its own writes to it.
 #[derive(Debug)]
 pub(crate) struct Copy {
-    lines: Option<SyncSender<(String, bool)>>,
+    lines: Option<Sender<Line>>,
+    /// Bytes and lines for which the queue has room; both threads count.
+    room: Arc<Mutex<(u64, u64)>>,
     /// Hears when the last line is written.
     ended: Receiver<()>,
 }
 
 impl Copy {
-    /// Connects to the log.
-    pub(crate) fn open(to: &LogCopy) -> io::Result<Self> {
-        let mut target = Target::open(to)?;
-        let (lines, queue) = sync_channel::<(String, bool)>(QUEUE);
+    /// Connects to the log, if there is one.
+    pub(crate) fn open(settings: &Logging) -> io::Result<Option<Self>> {
+        let mut target = match (&settings.copy, &settings.collector) {
+            (Some(copy), _) => Target::open(copy)?,
+            (_, Some(collector)) => Target::Collector(Client::open(collector)?),
+            (None, None) => return Ok(None),
+        };
+        let bytes = settings.buffer_bytes.unwrap_or(BUFFER_BYTES);
+        let room = (bytes, settings.buffer_lines.unwrap_or(u64::MAX));
+        let room = Arc::new(Mutex::new(room));
+        let (lines, queue) = channel::<Line>();
         let (last, ended) = sync_channel(1);
-        thread::Builder::new()
-            .stack_size(256 << 10)
-            .spawn(move || {
-                for (line, is_error) in queue {
-                    target.write(&line, is_error);
-                }
-                let _ = last.send(());
-            })?;
+        let freed = room.clone();
+        let send = move || {
+            for line in queue {
+                target.write(&line);
+                let mut room = freed.lock().unwrap_or_else(PoisonError::into_inner);
+                *room = (room.0 + size(&line), room.1 + 1);
+            }
+            let _ = last.send(());
+        };
+        // Compression needs this much.
+        thread::Builder::new().stack_size(1 << 20).spawn(send)?;
         let lines = Some(lines);
-        Ok(Self { lines, ended })
+        Ok(Some(Self { lines, room, ended }))
     }
 
     /// Sends a line, unless too many wait.
     pub(crate) fn write(&self, line: &str, is_error: bool) {
-        if let Some(lines) = &self.lines {
-            let _ = lines.try_send((line.to_owned(), is_error));
+        let line = Line {
+            text: line.trim_end_matches('\n').to_owned(),
+            is_error,
+            time: SystemTime::now(),
+        };
+        let mut room = self.room.lock().unwrap_or_else(PoisonError::into_inner);
+        let left = room.0.checked_sub(size(&line)).zip(room.1.checked_sub(1));
+        if let (Some(lines), Some(left)) = (&self.lines, left) {
+            *room = left;
+            let _ = lines.send(line);
         }
     }
+}
+
+fn size(line: &Line) -> u64 {
+    (size_of::<Line>() + line.text.len()) as u64
 }
 
 /// The last lines of a task are sent before this process ends.
@@ -65,6 +85,7 @@ impl Drop for Copy {
 }
 
 enum Target {
+    Collector(Client),
     Journal {
         socket: UnixDatagram,
         /// Fields of each message, as the journal takes them.
@@ -123,9 +144,10 @@ impl Target {
     }
 
     /// Sends a line. One that the log does not take is lost there.
-    fn write(&mut self, line: &str, is_error: bool) {
-        let line = line.trim_end_matches('\n');
+    fn write(&mut self, whole: &Line) {
+        let (line, is_error) = (whole.text.as_str(), whole.is_error);
         match self {
+            Self::Collector(client) => client.write(whole),
             Self::Journal { socket, fields } => {
                 let priority = if is_error { ERROR } else { INFO };
                 let mut message = fields.clone();
@@ -209,14 +231,6 @@ impl Syslog {
     }
 }
 
-fn connect(place: &str) -> io::Result<TcpStream> {
-    let address = place.to_socket_addrs()?.next();
-    let address = address.ok_or(io::ErrorKind::NotFound)?;
-    let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    Ok(stream)
-}
-
 /// Adds a field in the journal's native format. Values with line feeds have their length before them.
 fn add_field(message: &mut Vec<u8>, name: &str, value: &str) {
     message.extend(name.as_bytes());
@@ -234,8 +248,17 @@ fn add_field(message: &mut Vec<u8>, name: &str, value: &str) {
 mod tests {
     use std::io::Read;
     use std::net::{TcpListener, UdpSocket};
+    use std::time::Duration;
 
     use super::*;
+
+    fn open(to: LogCopy) -> Copy {
+        let settings = Logging {
+            copy: Some(to),
+            ..Logging::default()
+        };
+        Copy::open(&settings).unwrap().unwrap()
+    }
 
     #[test]
     fn fields_of_the_journal_may_have_several_lines() {
@@ -255,7 +278,7 @@ mod tests {
             facility: "local0".to_owned(),
             tag: "web.1".to_owned(),
         };
-        let copy = Copy::open(&to).unwrap();
+        let copy = open(to);
         let heard = |line: &str, is_error| {
             copy.write(line, is_error);
             let mut buffer = [0; 512];
@@ -280,7 +303,7 @@ mod tests {
             facility: "daemon".to_owned(),
             tag: "web.1".to_owned(),
         };
-        let copy = Copy::open(&to).unwrap();
+        let copy = open(to);
         copy.write("one\n", false);
         copy.write("two\n", false);
         drop(copy);

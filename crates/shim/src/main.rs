@@ -15,6 +15,7 @@
 //! HIDDEN…` its changes.
 #![forbid(unsafe_code)]
 
+mod collector;
 mod container;
 mod enter;
 mod exec;
@@ -26,6 +27,7 @@ mod pack;
 mod process;
 mod run;
 mod setup;
+mod signal;
 mod supervisor;
 mod viewers;
 
@@ -65,7 +67,7 @@ fn act(arguments: &[String]) -> Result<ExitCode> {
         ["init", directory] => init::execute(Path::new(directory))?,
         ["run", settings, command @ ..] => return Err(run::become_command(settings, command)),
         ["delete", directory] => container::delete(Path::new(directory))?,
-        ["exec", directory] => exec::execute(Path::new(directory))?,
+        ["exec", directory] => return exec::execute(Path::new(directory)),
         ["beside", directory] => return enter::beside(Path::new(directory)),
         ["enter", directory, command @ ..] => return enter::execute(directory, command),
         ["stat", root, path, mounts @ ..] => files::stat(root, path, mounts)?,

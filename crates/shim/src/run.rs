@@ -113,11 +113,12 @@ fn environment(task: &Task, identity: &Identity) -> BTreeMap<String, String> {
     if let Some(hostname) = &task.hostname {
         all.insert("HOSTNAME".to_owned(), hostname.clone());
     }
-    let given = task.environment.iter().map(|entry| {
-        let (name, value) = entry.split_once('=').unwrap_or((entry, ""));
-        (name.to_owned(), value.to_owned())
-    });
-    all.extend(given);
+    for entry in &task.environment {
+        match entry.split_once('=') {
+            Some((name, value)) => all.insert(name.to_owned(), value.to_owned()),
+            None => all.remove(entry),
+        };
+    }
     all
 }
 
@@ -196,11 +197,12 @@ mod tests {
     #[test]
     fn the_last_value_of_a_name_counts() {
         let task = Task {
-            environment: vec!["A=1".into(), "PATH=/x".into(), "A=2=3".into()],
+            environment: ["A=1", "PATH=/x", "A=2=3", "HOME"].map(Into::into).into(),
             ..Task::default()
         };
         let all = environment(&task, &Identity::find("0").unwrap());
         assert_eq!(all["A"], "2=3");
         assert_eq!(all["PATH"], "/x");
+        assert!(!all.contains_key("HOME"));
     }
 }

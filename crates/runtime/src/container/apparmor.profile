@@ -4,14 +4,20 @@ profile netd-default flags=(attach_disconnected, mediate_deleted) {
   capability,
   file,
   network,
+  deny network alg,
   unix,
   umount,
   deny mount,
 
   signal receive,
+  # With no-new-privileges, this profile is stacked on that of the runtime.
   signal send peer=netd-default,
+  signal send peer=crun//&netd-default,
+  signal send peer=netd-default//&runc,
   ptrace (readby, tracedby),
   ptrace (read, trace) peer=netd-default,
+  ptrace (read, trace) peer=crun//&netd-default,
+  ptrace (read, trace) peer=netd-default//&runc,
 
   deny /proc/{kcore,kmem,mem,sysrq-trigger} rwlk,
   deny /proc/{acpi,bus,fs,irq,scsi}/** w,

@@ -40,6 +40,7 @@ pub(super) fn of(access: &HostAccess) -> io::Result<(Vec<Value>, Vec<Value>)> {
     rules.extend(USUAL.iter().map(|(kind, major, minor, access)| {
         json!({"allow": true, "type": kind, "major": major, "minor": minor, "access": access})
     }));
+    rules.extend(access.device_rules.iter().flat_map(|it| stated_rules(it)));
     let mut devices = Vec::new();
     for wanted in &access.devices {
         let (source, target) = (Path::new(&wanted.source), Path::new(&wanted.target));
@@ -72,8 +73,21 @@ pub(super) fn of(access: &HostAccess) -> io::Result<(Vec<Value>, Vec<Value>)> {
     Ok((devices, rules))
 }
 
+/// Translates a valid `TYPE MAJOR:MINOR ACCESS`. Runtimes ignore the rest of a rule for the type `a`, so that becomes two.
+fn stated_rules(text: &str) -> Vec<Value> {
+    let [kind, major, minor, access] = text.split([' ', ':']).collect::<Vec<_>>()[..] else {
+        return Vec::new();
+    };
+    let [major, minor] = [major, minor].map(|it| it.parse::<u32>().ok());
+    let kinds = ["b", "c"]
+        .into_iter()
+        .filter(|it| ["a", it].contains(&kind));
+    let rule = |kind| json!({"allow": true, "type": kind, "major": major, "minor": minor, "access": access});
+    kinds.map(rule).collect()
+}
+
 /// A device as it is to be created, and the rule that allows its use.
-fn device(source: &Path, target: &Path) -> io::Result<(Value, Value)> {
+pub(super) fn device(source: &Path, target: &Path) -> io::Result<(Value, Value)> {
     let metadata = fs::metadata(source)?;
     let kind = match metadata.file_type() {
         it if it.is_char_device() => "c",
@@ -135,6 +149,9 @@ mod tests {
         assert_eq!(devices[0]["path"], "/dev/nothing");
         let rule = rules.last().unwrap();
         assert_eq!((&rule["major"], &rule["access"]), (&json!(1), &json!("r")));
+        let rule = json!({"allow": true, "type": "c", "major": 60, "minor": null, "access": "r"});
+        assert_eq!(stated_rules("a 60:* r")[1], rule);
+        assert_eq!(stated_rules("c 60:* r"), [rule]);
         // A directory stands for all of its devices.
         let (devices, _) = of(&device("/dev")).unwrap();
         let mut paths = devices.iter().map(|it| &it["path"]);

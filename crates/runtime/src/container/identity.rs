@@ -1,6 +1,6 @@
 //! Users and groups by the files of an image.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use images::Tree;
@@ -24,7 +24,8 @@ pub(super) struct Identity {
 impl Identity {
     /// Finds `USER` or `USER:GROUP`, each a name or a number, and further groups.
     pub(super) fn find(tree: &Tree, text: &str, others: &[String]) -> Result<Self, BadContainer> {
-        Self::parse(text, others, &read(tree, PASSWD), &read(tree, GROUP))
+        let (passwd, groups) = files(tree)?;
+        Self::parse(text, others, &passwd, &groups)
     }
 
     fn parse(
@@ -69,6 +70,8 @@ impl Identity {
         }
         let own = entry.as_ref().and_then(|it| number(it, 3)).unwrap_or(0);
         let group = group.map_or(Ok(own), find_group)?;
+        // Else a setgid program could shed it (CVE-2022-36109).
+        all.push(group);
         all.sort_unstable();
         all.dedup();
         let home = entry.and_then(|it| it.get(5).map(|home| (*home).to_owned()));
@@ -83,14 +86,20 @@ impl Identity {
     }
 }
 
+/// The texts of the files with users and with groups.
+pub(super) fn files(tree: &Tree) -> Result<(String, String), BadContainer> {
+    Ok((read(tree, PASSWD)?, read(tree, GROUP)?))
+}
+
 /// The text of a file; empty if the image has none.
-fn read(tree: &Tree, path: &str) -> String {
+fn read(tree: &Tree, path: &'static str) -> Result<String, BadContainer> {
     let mut text = Vec::new();
-    if let Ok(file) = tree.read(Path::new(path)) {
+    let file = tree.read(Path::new(path));
+    match file.and_then(|it| it.take(MAX_SIZE).read_to_end(&mut text)) {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => Err(BadContainer::Irregular(path)),
         // A file that cannot be read has no users.
-        let _ = file.take(MAX_SIZE).read_to_end(&mut text);
+        Ok(_) | Err(_) => Ok(String::from_utf8_lossy(&text).into_owned()),
     }
-    String::from_utf8_lossy(&text).into_owned()
 }
 
 fn entries(text: &str) -> impl Iterator<Item = Vec<&str>> {
@@ -115,14 +124,17 @@ mod tests {
     #[test]
     fn names_and_numbers_are_those_of_the_image() {
         let home = |text: &str| text.to_owned();
-        assert_eq!(find("", &[]), Ok((0, 0, vec![], home("/root"))));
+        assert_eq!(find("", &[]), Ok((0, 0, vec![0], home("/root"))));
         assert_eq!(
             find("web", &["ssl", "77"]),
-            Ok((33, 34, vec![4, 5, 77], home("/var/www")))
+            Ok((33, 34, vec![4, 5, 34, 77], home("/var/www")))
         );
-        assert_eq!(find("33", &[]), Ok((33, 34, vec![4], home("/var/www"))));
-        assert_eq!(find("web:ssl", &[]), Ok((33, 5, vec![], home("/var/www"))));
-        assert_eq!(find("1000:1001", &[]), Ok((1000, 1001, vec![], home("/"))));
+        assert_eq!(find("33", &[]), Ok((33, 34, vec![4, 34], home("/var/www"))));
+        assert_eq!(find("web:ssl", &[]), Ok((33, 5, vec![5], home("/var/www"))));
+        assert_eq!(
+            find("1000:1001", &[]),
+            Ok((1000, 1001, vec![1001], home("/")))
+        );
         let error = "unable to find user nobody: no matching entries in /etc/passwd";
         assert_eq!(find("nobody", &[]), Err(error.to_owned()));
         let error = "unable to find group x: no matching entries in /etc/group";

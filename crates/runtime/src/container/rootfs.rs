@@ -1,12 +1,13 @@
 //! The root file system of a container: overlayfs.
 
 use std::env::set_current_dir;
-use std::fs::DirBuilder;
+use std::fs::{self, DirBuilder, Permissions};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::thread;
 
+use nix::errno::Errno;
 use nix::mount::MsFlags;
 use nix::sched::{CloneFlags, unshare};
 
@@ -31,10 +32,12 @@ pub(crate) fn mount(directory: &Path, image: &Root, changes: Option<&Path>) -> i
     }
     // The changes of a task's container do not outlive a crash of the host: overlayfs need not sync them.
     let volatile = if changes.is_none() { ",volatile" } else { "" };
+    let mut lower = image.names.clone();
+    lower.push(marks(directory)?.display().to_string().replace(':', "\\:"));
     // A directory that is renamed is copied, as images have no other form for it.
     let options = format!(
         "lowerdir={},upperdir={},workdir={},redirect_dir=off{volatile}",
-        image.names.join(":"),
+        lower.join(":"),
         upper.display(),
         work.display()
     );
@@ -44,17 +47,32 @@ pub(crate) fn mount(directory: &Path, image: &Root, changes: Option<&Path>) -> i
         unshare(CloneFlags::CLONE_FS)?;
         set_current_dir(&image.layers)?;
         let (kind, flags) = (Some("overlay"), MsFlags::empty());
-        Ok(nix::mount::mount(
-            kind,
-            &root,
-            kind,
-            flags,
-            Some(&*options),
-        )?)
+        match nix::mount::mount(kind, &root, kind, flags, Some(&*options)) {
+            Err(Errno::EINVAL) => Err(io::Error::other(format!(
+                "overlayfs refuses {}: state_dir must be on a file system such as ext4, XFS or btrfs, not on overlayfs, NFS or \
+                 ZFS before 2.2; `dmesg` has the reason",
+                kept.display()
+            ))),
+            mounted => Ok(mounted?),
+        }
     };
     let mounted = thread::scope(|scope| scope.spawn(mount).join());
     mounted.unwrap_or_else(|_| Err(io::Error::other("the thread that mounts has panicked")))?;
     Ok(root)
+}
+
+/// Makes the lowest layer, with the files that Docker adds. They are no changes of the container then, and overlayfs has the
+/// lower layer that it needs also for an image without any.
+fn marks(directory: &Path) -> io::Result<PathBuf> {
+    let layer = directory.join("marks");
+    let (etc, mark) = (layer.join("etc"), layer.join(".dockerenv"));
+    fs::create_dir_all(&etc)?;
+    fs::write(&mark, "")?;
+    symlink("/proc/mounts", etc.join("mtab"))?;
+    for path in [etc, mark] {
+        fs::set_permissions(path, Permissions::from_mode(0o755))?;
+    }
+    Ok(layer)
 }
 
 /// Where overlayfs has the files that a container has changed.

@@ -1,14 +1,24 @@
 //! The system calls of containers: those that programs need, without those that reach the host.
 //!
-//! An unlisted call fails with `EPERM`, so that a new one of the kernel is refused until it is known here.
+//! A call that is known here and not allowed fails with `EPERM`. Any other fails with `ENOSYS`, as on an older kernel, so that
+//! programs fall back: runc would arrange that by itself, crun would not.
 
+mod custom;
+
+use model::spec::HostAccess;
 use serde_json::{Value, json};
+
+use super::BadContainer;
 
 const EPERM: u32 = 1;
 const ENOSYS: u32 = 38;
 /// `CLONE_NEWNS`, `…CGROUP`, `…UTS`, `…IPC`, `…USER`, `…PID` and `…NET` of `clone(2)`.
 const CLONE_NAMESPACES: u64 = 0x7e02_0000;
+const AF_ALG: u64 = 38;
 const AF_VSOCK: u64 = 40;
+/// The last address family of Linux 6.
+const AF_MCTP: u64 = 45;
+const ADDR_NO_RANDOMIZE: u64 = 0x4_0000;
 /// Values for `personality(2)` without those that switch off address space randomisation.
 const PERSONALITIES: [u64; 5] = [0x0, 0x0008, 0x2_0000, 0x2_0008, 0xffff_ffff];
 
@@ -47,11 +57,18 @@ const ALLOWED: &str = "
     timer_settime64 timerfd_create timerfd_gettime timerfd_gettime64 timerfd_settime timerfd_settime64 times tkill truncate
     truncate64 ugetrlimit umask uname unlink unlinkat uretprobe utime utimensat utimensat_time64 utimes vfork vmsplice wait4
     waitid waitpid write writev
+    getxattrat listmount listxattrat mseal removexattrat riscv_flush_icache riscv_hwprobe setxattrat statmount
     arm_fadvise64_64 arm_sync_file_range breakpoint cacheflush set_tls sync_file_range2
 ";
 
+/// Calls that no container has.
+const REFUSED: &str = "
+    add_key bdflush io_uring_enter io_uring_register io_uring_setup kexec_file_load kexec_load keyctl migrate_pages move_pages
+    nfsservctl pivot_root request_key swapoff swapon _sysctl sysfs uselib userfaultfd ustat vm86 vm86old
+";
+
 /// Calls that need a capability, by its number in `linux/capability.h`.
-const WITH_CAPABILITY: [(u32, &str); 12] = [
+const WITH_CAPABILITY: [(u32, &str); 15] = [
     (2, "open_by_handle_at"),
     (14, "mlock mlock2 mlockall"),
     (16, "delete_module init_module finit_module"),
@@ -68,51 +85,76 @@ const WITH_CAPABILITY: [(u32, &str); 12] = [
     (23, "get_mempolicy mbind set_mempolicy set_mempolicy_home_node"),
     (25, "settimeofday stime clock_settime clock_settime64"),
     (26, "vhangup"),
+    (34, "syslog"),
+    (38, "perf_event_open"),
+    (39, "bpf"),
 ];
 /// `CAP_SYS_ADMIN`
 const ADMIN: u32 = 21;
 
-/// The profile of a container with these capabilities.
-pub(super) fn profile(capabilities: u64) -> Value {
+/// The filter of a container with these capabilities, if it has one.
+pub(super) fn of(access: &HostAccess, capabilities: u64) -> Result<Option<Value>, BadContainer> {
+    if access.is_unfiltered {
+        return Ok(None);
+    }
+    if access.seccomp.is_empty() {
+        return Ok((!access.is_privileged).then(|| profile(capabilities)));
+    }
+    let profile = custom::translate(&access.seccomp, capabilities, architectures());
+    profile.map(Some).map_err(BadContainer::Seccomp)
+}
+
+/// netd's own profile.
+fn profile(capabilities: u64) -> Value {
     let has = |number: u32| capabilities >> number & 1 == 1;
     let mut names: Vec<_> = ALLOWED.split_whitespace().collect();
     let further = WITH_CAPABILITY.iter().filter(|(number, _)| has(*number));
     names.extend(further.flat_map(|(_, names)| names.split_whitespace()));
     names.sort_unstable();
     names.dedup();
+    let lists = WITH_CAPABILITY.iter().map(|(_, names)| *names);
+    let mut refused: Vec<_> = lists
+        .chain([REFUSED])
+        .flat_map(str::split_whitespace)
+        .collect();
+    // The flags of clone3 are in memory, where a filter cannot see them. After ENOSYS, C libraries use clone.
+    refused.retain(|it| !names.contains(it) && !it.starts_with("clone"));
+    refused.sort_unstable();
+    refused.dedup();
+    let allow = |call: &str, test: Value| json!({"names": [call], "action": "SCMP_ACT_ALLOW", "args": [test]});
+    let refuse = |call: &str, test: Value| json!({"names": [call], "action": "SCMP_ACT_ERRNO", "errnoRet": EPERM, "args": [test]});
+    let equals = |value: u64| json!({"index": 0, "value": value, "op": "SCMP_CMP_EQ"});
+    let masked = |mask: u64, value: u64| json!({"index": 0, "value": mask, "valueTwo": value, "op": "SCMP_CMP_MASKED_EQ"});
     let mut rules = vec![
         json!({"names": names, "action": "SCMP_ACT_ALLOW"}),
-        json!({
-            "names": ["socket"],
-            "action": "SCMP_ACT_ALLOW",
-            "args": [{"index": 0, "value": AF_VSOCK, "op": "SCMP_CMP_NE"}],
-        }),
+        json!({"names": refused, "action": "SCMP_ACT_ERRNO", "errnoRet": EPERM}),
+        allow(
+            "socket",
+            json!({"index": 0, "value": AF_ALG, "op": "SCMP_CMP_LT"}),
+        ),
+        refuse("personality", equals(ADDR_NO_RANDOMIZE)),
     ];
-    rules.extend(PERSONALITIES.map(|value| {
-        json!({
-            "names": ["personality"],
-            "action": "SCMP_ACT_ALLOW",
-            "args": [{"index": 0, "value": value, "op": "SCMP_CMP_EQ"}],
-        })
+    // One by one: a filter compares 64 bits, of which the kernel reads 32.
+    rules.extend((AF_ALG..=AF_MCTP).map(|family| match family {
+        AF_ALG | AF_VSOCK => refuse("socket", equals(family)),
+        _ => allow("socket", equals(family)),
     }));
+    rules.extend(PERSONALITIES.map(|value| allow("personality", equals(value))));
     if !has(ADMIN) {
-        rules.push(json!({
-            "names": ["clone"],
-            "action": "SCMP_ACT_ALLOW",
-            "args": [{"index": 0, "value": CLONE_NAMESPACES, "valueTwo": 0, "op": "SCMP_CMP_MASKED_EQ"}],
-        }));
-        // Its flags are in memory, where a filter cannot see them. C libraries then use the older call.
-        rules.push(json!({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS}));
+        rules.push(allow("clone", masked(CLONE_NAMESPACES, 0)));
+        let flags = (0..u32::BITS).map(|bit| CLONE_NAMESPACES & (1 << bit));
+        let flags = flags.filter(|flag| *flag != 0);
+        rules.extend(flags.map(|flag| refuse("clone", masked(flag, flag))));
     }
     json!({
         "defaultAction": "SCMP_ACT_ERRNO",
-        "defaultErrnoRet": EPERM,
+        "defaultErrnoRet": ENOSYS,
         "architectures": architectures(),
         "syscalls": rules,
     })
 }
 
-/// Those whose programs the kernel runs.
+/// Those whose programs the kernel runs, its own first.
 fn architectures() -> &'static [&'static str] {
     match std::env::consts::ARCH {
         "x86_64" => &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
@@ -164,6 +206,25 @@ mod tests {
         ] {
             assert!(!all.contains(&call.to_owned()), "{call}");
         }
+    }
+
+    #[test]
+    fn known_calls_are_refused_and_others_are_missing() {
+        let profile = profile(1 << 39);
+        assert_eq!(profile["defaultErrnoRet"], ENOSYS);
+        let rules = profile["syscalls"].as_array().unwrap();
+        let errors = |call: &str, value: Value| {
+            let has_call = |it: &&Value| it["names"].as_array().unwrap().contains(&json!(call));
+            let found = rules.iter().filter(has_call);
+            let found = found.filter(|it| it["args"][0]["value"] == value);
+            found.map(|it| it["errnoRet"].as_u64()).collect::<Vec<_>>()
+        };
+        assert_eq!(errors("mount", Value::Null), [Some(1)]);
+        assert_eq!(errors("bpf", Value::Null), [None]);
+        assert_eq!(errors("clone3", Value::Null), []);
+        assert_eq!(errors("socket", json!(AF_VSOCK)), [Some(1)]);
+        // The first rule is for the families below it.
+        assert_eq!(errors("socket", json!(AF_ALG)), [None, Some(1)]);
     }
 
     /// The file is in Debian's golang-github-containers-common, on which skopeo depends.

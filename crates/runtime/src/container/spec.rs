@@ -1,18 +1,19 @@
 //! The specification of a container, `config.json`, with Docker's defaults.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::Path;
 
-use images::{ProcessDefaults, Tree};
+use images::Tree;
 use model::spec::{Container, Source};
 use nix::sys::resource::{Resource, getrlimit};
 use serde_json::{Value, json};
 
-use super::exec::set;
+use super::exec::{GROUPS_KEY, capabilities, set_all};
 use super::identity::Identity;
 use super::runtimes::{Hierarchy, OciRuntime, find_init};
 use super::volumes::{bind, resolve};
-use super::{BadContainer, apparmor, devices, seccomp, to};
+use super::{BadContainer, ROOT, apparmor, cdi, devices, namespaces, seccomp, tmpfs, to};
 use crate::executor::TaskFiles;
 
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -49,9 +50,9 @@ const PERIOD_US: u64 = 100_000;
 pub(super) struct Parts<'a> {
     pub(super) task: &'a TaskFiles,
     pub(super) settings: &'a Container,
-    pub(super) defaults: &'a ProcessDefaults,
     pub(super) tree: &'a Tree,
-    pub(super) root: &'a Path,
+    /// The task's directory.
+    pub(super) directory: &'a Path,
     pub(super) runtime: &'a OciRuntime,
     /// Mounts besides the kernel's file systems.
     pub(super) mounts: Vec<Value>,
@@ -74,58 +75,72 @@ pub(super) fn spec(parts: &Parts<'_>) -> Result<Value, BadContainer> {
     let Parts { task, settings, .. } = parts;
     let access = &settings.host_access;
     let mut sysctls = BTreeMap::new();
-    let mut namespaces = vec![json!({"type": "uts"}), json!({"type": "mount"})];
-    if !access.has_host_processes {
-        namespaces.push(json!({"type": "pid"}));
-    }
-    if !access.has_host_ipc {
-        namespaces.push(json!({"type": "ipc"}));
-    }
-    if let Some(network) = &task.network {
-        namespaces.push(json!({"type": "network", "path": network}));
+    if task.network.is_some() {
         // Any user may listen on port 80 and ping: the namespace is the task's own.
         sysctls.extend([
             ("net.ipv4.ip_unprivileged_port_start", "0"),
             ("net.ipv4.ping_group_range", "0 2147483647"),
         ]);
     }
-    if parts.runtime.groups == Hierarchy::V2 {
-        namespaces.push(json!({"type": "cgroup"}));
+    if !settings.domain_name.is_empty() && !access.has_host_uts {
+        // runc 1.1 does not know the specification's `domainname`.
+        sysctls.insert("kernel.domainname", settings.domain_name.as_str());
     }
     let stated = settings.sysctls.iter();
     sysctls.extend(stated.map(|(name, value)| (name.as_str(), value.as_str())));
     let mut mounts = kernel_mounts(parts.runtime.groups, settings);
+    mounts.push(shared_memory(parts)?);
     mounts.extend(parts.mounts.iter().cloned());
     let (process, init) = process(parts)?;
     mounts.extend(init);
-    let limit = task.process.capabilities.limit().unwrap_or(u64::MAX);
-    let is_filtered = !access.is_privileged && !access.is_unfiltered;
-    let hidden = |paths: &[&str]| {
-        if access.is_privileged {
-            json!([])
-        } else {
-            json!(paths)
-        }
+    let hidden = |stated: &Option<Vec<String>>, usual: Vec<String>| {
+        let usual = (!access.is_privileged).then_some(usual);
+        stated.clone().or(usual).unwrap_or_default()
     };
     let (devices, rules) = devices::of(access).map_err(to("look at the host's devices"))?;
-    Ok(json!({
+    let mut spec = json!({
         "ociVersion": "1.0.2",
         "process": process,
-        "root": {"path": parts.root, "readonly": settings.is_read_only},
-        "hostname": task.process.hostname,
+        "root": {"path": parts.directory.join(ROOT), "readonly": settings.is_read_only},
+        "hostname": task.process.hostname.as_ref().filter(|_| !access.has_host_uts),
         "mounts": mounts,
+        "annotations": settings.annotations,
+        GROUPS_KEY: settings.groups,
         "linux": {
-            "namespaces": namespaces,
+            "namespaces": namespaces::of(task, access, parts.runtime.groups),
             "cgroupsPath": shim::cgroup::container_path(&task.group()),
             "devices": devices,
             "resources": resources(task, rules),
             "sysctl": sysctls,
-            "maskedPaths": hidden(&MASKED),
-            "readonlyPaths": hidden(&READ_ONLY),
+            "maskedPaths": hidden(&access.masked_paths, masked()),
+            "readonlyPaths": hidden(&access.read_only_paths, READ_ONLY.map(String::from).into()),
             "rootfsPropagation": propagation(settings),
-            "seccomp": is_filtered.then(|| seccomp::profile(limit)),
+            "seccomp": seccomp::of(access, bounding_set(parts))?,
         },
-    }))
+    });
+    cdi::add(&mut spec, &access.cdi_devices, parts.tree)?;
+    Ok(spec)
+}
+
+/// [`MASKED`], and the counters of thermal throttling, which are a side channel.
+fn masked() -> Vec<String> {
+    let cpus = fs::read_dir("/sys/devices/system/cpu")
+        .into_iter()
+        .flatten();
+    let counters = cpus.flatten().map(|it| it.path().join("thermal_throttle"));
+    let counters = counters.filter(|it| it.exists());
+    let counters = counters.map(|it| it.display().to_string());
+    MASKED
+        .map(String::from)
+        .into_iter()
+        .chain(counters)
+        .collect()
+}
+
+fn bounding_set(parts: &Parts<'_>) -> u64 {
+    let limit = parts.task.process.capabilities.limit();
+    let limit = limit.filter(|_| !parts.settings.host_access.is_privileged);
+    limit.unwrap_or(u64::MAX)
 }
 
 /// The propagation of the root file system, which limits that of other mounts.
@@ -151,14 +166,10 @@ fn propagation(settings: &Container) -> &'static str {
 
 /// The process, and the mount of its process 1.
 fn process(parts: &Parts<'_>) -> Result<(Value, Option<Value>), BadContainer> {
-    let Parts {
-        task,
-        settings,
-        defaults,
-        ..
-    } = parts;
+    let Parts { task, settings, .. } = parts;
     let process = &task.process;
-    let mut command = command(settings, &process.command, defaults);
+    let mut command = settings.entrypoint.clone().unwrap_or_default();
+    command.extend_from_slice(&process.command);
     if command.is_empty() {
         return Err(BadContainer::NoCommand);
     }
@@ -169,17 +180,9 @@ fn process(parts: &Parts<'_>) -> Result<(Value, Option<Value>), BadContainer> {
         command.splice(0..0, [INIT.to_owned(), "--".to_owned()]);
         init = Some(bind(&program, &target, &["ro", "rprivate"]));
     }
-    let user = process.user.as_deref().unwrap_or(&defaults.user);
+    let user = process.user.as_deref().unwrap_or_default();
     let identity = Identity::find(parts.tree, user, &settings.groups)?;
-    let directory = [process.directory.as_deref(), Some(&*defaults.working_dir)];
-    let mut directory = directory.into_iter().flatten().filter(|it| !it.is_empty());
-    let limit = process.capabilities.limit().unwrap_or(u64::MAX);
-    let limit = if settings.host_access.is_privileged {
-        u64::MAX
-    } else {
-        limit
-    };
-    let capabilities = capabilities(limit);
+    let capabilities = capabilities(bounding_set(parts));
     // As for any process that changes its user.
     let effective = (identity.user == 0).then_some(&capabilities);
     let process = json!({
@@ -190,8 +193,8 @@ fn process(parts: &Parts<'_>) -> Result<(Value, Option<Value>), BadContainer> {
             "additionalGids": identity.others,
         },
         "args": command,
-        "env": environment(parts, &identity),
-        "cwd": directory.next().unwrap_or("/"),
+        "env": environment(parts, &identity)?,
+        "cwd": Path::new("/").join(process.directory.as_deref().unwrap_or_default()),
         "capabilities": {
             "bounding": capabilities,
             "effective": effective,
@@ -205,44 +208,16 @@ fn process(parts: &Parts<'_>) -> Result<(Value, Option<Value>), BadContainer> {
     Ok((process, init))
 }
 
-/// The task's command, or the image's. Another entrypoint takes the image's arguments with it.
-fn command(settings: &Container, arguments: &[String], defaults: &ProcessDefaults) -> Vec<String> {
-    let entrypoint = settings
-        .entrypoint
-        .as_ref()
-        .or(defaults.entrypoint.as_ref());
-    let mut command = entrypoint.cloned().unwrap_or_default();
-    if !arguments.is_empty() {
-        command.extend_from_slice(arguments);
-    } else if settings.entrypoint.is_none() {
-        command.extend(defaults.cmd.iter().flatten().cloned());
-    }
-    command
-}
-
-/// Variables of the image, then those of the task.
-fn environment(parts: &Parts<'_>, identity: &Identity) -> Vec<String> {
+/// Docker's variables, then those of the task.
+fn environment(parts: &Parts<'_>, identity: &Identity) -> Result<Vec<String>, BadContainer> {
     let process = &parts.task.process;
     let mut own = vec![PATH.to_owned(), format!("HOME={}", identity.home)];
     own.extend(process.hostname.iter().map(|it| format!("HOSTNAME={it}")));
     if parts.settings.has_terminal {
         own.push("TERM=xterm".to_owned());
     }
-    let image = parts.defaults.env.iter().flatten();
-    let stated = image.chain(&process.environment);
-    let mut all: Vec<String> = Vec::new();
-    for variable in own.iter().chain(stated) {
-        set(&mut all, variable.clone());
-    }
-    all
-}
-
-/// The names of capabilities. netd cannot give what it does not have itself.
-fn capabilities(bits: u64) -> Vec<String> {
-    let own = rustix::thread::capabilities(None);
-    let own = own.map_or(u64::MAX, |own| own.permitted.bits());
-    let names = model::spec::Capabilities::names(bits & own);
-    names.map(|name| format!("CAP_{name}")).collect()
+    set_all(&mut own, &process.environment)?;
+    Ok(own)
 }
 
 /// Resource limits of the process. One above netd's own limit cannot be set without `CAP_SYS_RESOURCE`.
@@ -281,22 +256,11 @@ fn can_raise_limits() -> bool {
 fn kernel_mounts(groups: Hierarchy, settings: &Container) -> Vec<Value> {
     let is_privileged = settings.host_access.is_privileged;
     let access = if is_privileged { "rw" } else { "ro" };
-    let shm = match settings.shm_bytes {
-        0 => "size=65536k".to_owned(),
-        bytes => format!("size={bytes}"),
-    };
     let mount = |target: &str, kind: &str, options: &[&str]| json!({"destination": target, "type": kind, "source": kind, "options": options});
     let [nosuid, noexec, nodev] = BARE;
     let group = match groups {
         Hierarchy::V1 => vec![access, nosuid, noexec, nodev],
         Hierarchy::V2 => vec![access, nosuid, noexec, nodev, "relatime"],
-    };
-    let memory = if settings.host_access.has_host_ipc {
-        let shared = Path::new("/dev/shm");
-        bind(shared, shared, &["rw", "rprivate"])
-    } else {
-        let options = [nosuid, noexec, nodev, "mode=1777", &shm];
-        mount("/dev/shm", "tmpfs", &options)
     };
     vec![
         mount("/proc", "proc", &BARE),
@@ -320,8 +284,27 @@ fn kernel_mounts(groups: Hierarchy, settings: &Container) -> Vec<Value> {
         mount("/sys", "sysfs", &[nosuid, noexec, nodev, access]),
         mount("/sys/fs/cgroup", "cgroup", &group),
         mount("/dev/mqueue", "mqueue", &BARE),
-        memory,
     ]
+}
+
+fn shared_memory(parts: &Parts<'_>) -> Result<Value, BadContainer> {
+    let target = Path::new(namespaces::SHM);
+    if let Some(pid) = parts.task.keeping.ipc_namespace_of {
+        let source = namespaces::borrow_shm(pid, parts.directory);
+        let source = source.map_err(to("share /dev/shm with the other container"))?;
+        return Ok(bind(&source, target, &["rw", "rprivate"]));
+    }
+    if parts.settings.host_access.has_host_ipc {
+        return Ok(bind(target, target, &["rw", "rprivate"]));
+    }
+    let size = Some(parts.settings.shm_bytes).filter(|it| *it > 0);
+    Ok(tmpfs::mount(
+        target,
+        size.unwrap_or(64 << 20),
+        0o1777,
+        "rw",
+        &[],
+    ))
 }
 
 fn resources(task: &TaskFiles, devices: Vec<Value>) -> Value {
@@ -339,39 +322,4 @@ fn resources(task: &TaskFiles, devices: Vec<Value>) -> Value {
         resources["pids"] = json!({"limit": limits.limit_pids});
     }
     resources
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn words(text: &str) -> Vec<String> {
-        text.split_whitespace().map(str::to_owned).collect()
-    }
-
-    #[test]
-    fn commands_are_put_together_as_docker_does() {
-        let image = |entrypoint: Option<&str>, cmd: Option<&str>| ProcessDefaults {
-            entrypoint: entrypoint.map(words),
-            cmd: cmd.map(words),
-            ..ProcessDefaults::default()
-        };
-        let nginx = image(Some("/entry"), Some("nginx -g x"));
-        let container = |entrypoint: Option<&str>| Container {
-            entrypoint: entrypoint.map(words),
-            ..Container::default()
-        };
-        for (entrypoint, arguments, expected) in [
-            (None, "", "/entry nginx -g x"),
-            (None, "sh -c y", "/entry sh -c y"),
-            (Some("/other a"), "", "/other a"),
-            (Some("/other"), "b", "/other b"),
-            (Some(""), "sh", "sh"),
-        ] {
-            let command = command(&container(entrypoint), &words(arguments), &nginx);
-            assert_eq!(command, words(expected), "{entrypoint:?} {arguments}");
-        }
-        let none = command(&container(None), &[], &image(None, None));
-        assert!(none.is_empty());
-    }
 }

@@ -14,7 +14,7 @@ use model::spec::{Container, Mount, Recursion, Source, is_volume_name};
 use mounts::{is_mounted, remove_tree};
 use serde_json::{Value, json};
 
-use super::{BadContainer, run, subpath, volume_device};
+use super::{BadContainer, run, subpath, tmpfs, to, volume_device};
 use crate::executor::TaskFiles;
 use crate::volumes::{self as stored, DATA, VolumeSettings};
 
@@ -42,13 +42,17 @@ pub(super) fn mounts(
         let place = directory.join(format!("volume-{number}"));
         let (source, propagation) = match &mount.source {
             Source::Memory { size, mode } => {
-                all.push(memory(&target, *size, *mode, access));
+                all.push(tmpfs::mount(
+                    &target,
+                    *size,
+                    *mode,
+                    access,
+                    &mount.tmpfs_options,
+                ));
                 continue;
             }
             Source::Bind { path, propagation } => {
-                if !Path::new(path).exists() {
-                    return Err(BadContainer::NoSource(path.clone()));
-                }
+                require(Path::new(path), mount)?;
                 (PathBuf::from(path), propagation.as_deref())
             }
             Source::Volume { name, .. } => {
@@ -69,7 +73,15 @@ pub(super) fn mounts(
                 (source, None)
             }
         };
-        let options = bind_options(mount, propagation);
+        let mut options = bind_options(mount, propagation);
+        let shown = mount
+            .subpath
+            .iter()
+            .fold(source.clone(), |all, it| all.join(it));
+        if !shown.is_dir() {
+            // A file has no submounts, and crun 1.8 opens the target of this option as a directory.
+            options.retain(|it| *it != RECURSIVE_READ_ONLY);
+        }
         let mut entry =
             json!({"destination": target, "type": "bind", "source": source, "options": options});
         if let Some(path) = &mount.subpath {
@@ -99,6 +111,8 @@ pub(super) fn mounts(
             target: path.clone(),
             subpath: None,
             recursion: None,
+            tmpfs_options: Vec::new(),
+            creates_source: false,
             is_read_only: false,
             source: Source::Volume {
                 name: None,
@@ -164,13 +178,17 @@ pub(super) fn bind(source: &Path, target: &Path, options: &[&str]) -> Value {
     json!({"destination": target, "type": "bind", "source": source, "options": options})
 }
 
-fn memory(target: &Path, size: u64, mode: u32, access: &str) -> Value {
-    let mut options = vec![access.to_owned(), format!("mode={mode:o}")];
-    options.extend(["nosuid", "nodev", "noexec"].map(str::to_owned));
-    if size > 0 {
-        options.push(format!("size={size}"));
+/// Checks that the source of a bind mount exists, or creates it for `-v`.
+pub(super) fn require(source: &Path, mount: &Mount) -> Result<(), BadContainer> {
+    if source.exists() {
+        return Ok(());
     }
-    json!({"destination": target, "type": "tmpfs", "source": "tmpfs", "options": options})
+    // A directory in the place of Docker's socket would keep each daemon from listening there.
+    if !mount.creates_source || source.ends_with("docker.sock") {
+        return Err(BadContainer::NoSource(source.display().to_string()));
+    }
+    let created = DirBuilder::new().recursive(true).mode(0o755).create(source);
+    created.map_err(to("create the source of a bind mount"))
 }
 
 /// Creates a volume unless it is there. A new one gets the files that the image has at its place.

@@ -19,6 +19,10 @@ fn a_volume_is_there_until_it_is_removed() {
         made
     );
     let other = volumes.create("data", &settings("b"));
+    assert_eq!(other.unwrap(), made);
+    let mut device = settings("a");
+    device.options.insert("type".into(), "tmpfs".into());
+    let other = volumes.create("data", &device);
     assert!(matches!(other, Err(VolumeError::Taken(_))), "{other:?}");
     assert_eq!(volumes.list().unwrap(), [made]);
     let used = volumes.remove("data", || Ok(vec!["box".to_owned()]));
