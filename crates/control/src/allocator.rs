@@ -144,7 +144,13 @@ impl Allocator {
             Kind::Node => self.provide_node(draft, id),
             Kind::Service => self.provide_service(draft, id),
             Kind::Task => self.provide_task(draft, id),
-            Kind::Cluster | Kind::Secret | Kind::Config | Kind::Volume => Ok(()),
+            Kind::Cluster
+            | Kind::Secret
+            | Kind::Config
+            | Kind::Volume
+            | Kind::ApiToken
+            | Kind::StackHistory
+            | Kind::NodeContainers => Ok(()),
         };
         let freed = self.ledger.trim(holder, &claims::of(draft, holder));
         // An object that gets nothing releases what it has tried to get: retrying others for that would never end.

@@ -11,6 +11,9 @@ mod keys;
 mod network;
 mod node;
 mod service;
+mod stack;
+mod standalone;
+mod token;
 mod volume;
 
 use std::sync::Arc;
@@ -31,7 +34,13 @@ pub use node::{
     Removal, add_node, register_manager, remove_node, remove_other_managers, reset_other_nodes,
     set_node_role, update_node,
 };
-pub use service::{Rollback, create_service, remove_service, update_service};
+pub use service::{Rollback, create_service, remove_service, roll_back_service, update_service};
+pub use stack::{
+    DeployStep, StackMember, StackRefusal, StackRemarks, VERSION_LABEL, deploy_stack,
+    remove_stack_resources, remove_stack_services, roll_back_stack, stack_members,
+};
+pub use standalone::report_containers;
+pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 pub use volume::{
     VolumeRefusal, adopt_volumes, move_volume, recover_volume, report_volume, unknown_volumes,
 };

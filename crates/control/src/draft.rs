@@ -14,7 +14,7 @@ use crate::state::{Change, State, Transaction};
 use crate::time::Time;
 
 /// The state after a decision: later decisions see the earlier ones. All changes are proposed as one transaction.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Draft {
     base: State,
     /// The new version of each changed object; `None` if it is removed.
@@ -131,7 +131,9 @@ impl Draft {
                 (None, None) => None,
             }
         };
-        let changes: Vec<_> = self.changes.into_iter().filter_map(change).collect();
+        let mut changes: Vec<_> = self.changes.into_iter().filter_map(change).collect();
+        // A stack may replace a service by another one with its name.
+        changes.sort_by_key(|it| !matches!(it, Change::Remove(Kind::Service, ..)));
         (!changes.is_empty() || self.format.is_some()).then_some(Transaction {
             id,
             time: self.time,

@@ -12,10 +12,12 @@
 #![forbid(unsafe_code)]
 
 mod allocator;
+mod api_socket;
 mod assignment;
 pub mod ca;
 pub mod command;
 mod draft;
+mod encoded;
 mod encryption;
 mod enforcer;
 mod hosts;
@@ -41,6 +43,7 @@ mod updater;
 mod upgrade;
 mod volumes;
 
+pub use api_socket::{API_LABEL, has_api_socket};
 pub use assignment::{Assignment, Difference};
 pub use draft::Draft;
 pub use encryption::{ENCRYPTION_SINCE, EncryptingNode, Encryption, TunnelEnd};
@@ -48,10 +51,12 @@ pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
 pub use nodes::{Faults, GossipState};
 pub use object::{
-    Attachment, Cluster, Config, Description, Endpoint, Kind, Manager, Meta, Move, MoveFailure,
-    MoveProgress, MoveState, Network, Node, NodeState, NodeStatus, Object, Origin, Published,
-    Reachability, Secret, Service, Slot, Stored, Task, TaskState, TaskStatus, Update, UpdateState,
-    Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser,
+    ApiToken, Attachment, BadGenericResource, CONTAINERS_SINCE, Cluster, Config, Description,
+    Endpoint, GenericResources, Kind, Manager, Meta, Move, MoveFailure, MoveProgress, MoveState,
+    Network, Node, NodeContainers, NodeState, NodeStatus, Object, Origin, Published, Reachability,
+    Revision, STACK_LABEL, Secret, Service, Slot, StackHistory, StandaloneContainer,
+    StandalonePort, Stored, Task, TaskState, TaskStatus, TokenRole, Update, UpdateState, Vip,
+    Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use roles::{Step, next_step};
 pub use state::{Change, Event, FindError, Refusal, State, Table, Transaction};

@@ -1,10 +1,14 @@
 //! Objects of the replicated state.
 
+mod generic;
 mod network;
 mod node;
 mod report;
 mod service;
+mod stack;
+mod standalone;
 mod task;
+mod token;
 mod volume;
 
 use std::fmt;
@@ -14,11 +18,15 @@ use model::Id;
 use model::spec::{ClusterSpec, ConfigSpec, SecretSpec};
 use serde::{Deserialize, Serialize};
 
+pub use generic::{BadGenericResource, GenericResources};
 pub use network::Network;
 pub use node::{Description, Manager, Node, NodeState, NodeStatus, Origin, Reachability};
 pub use service::{Endpoint, Published, Service, Update, UpdateState, Vip};
+pub use stack::{Revision, STACK_LABEL, StackHistory, stack_of};
+pub use standalone::{CONTAINERS_SINCE, NodeContainers, StandaloneContainer, StandalonePort};
 pub use task::{Attachment, Slot, Task, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
+pub use token::{ApiToken, TokenRole};
 pub use volume::{
     Move, MoveFailure, MoveProgress, MoveState, Volume, VolumeEvent, VolumeFiles, VolumeReport,
     VolumeUser,
@@ -173,6 +181,12 @@ objects! {
     Config configs "config" |it| Some(&it.spec.name);
     /// A volume with one writer.
     Volume volumes "volume" |it| Some(&it.name);
+    /// A token of API clients.
+    ApiToken tokens "token" |it| Some(&it.name);
+    /// The previous revision of a stack.
+    StackHistory stacks "stack" |it| Some(&it.name);
+    /// The standalone containers of a node.
+    NodeContainers containers "list of containers" |_| None;
 }
 
 /// Settings of the whole cluster.

@@ -6,10 +6,10 @@
 
 use std::collections::VecDeque;
 
-use formats::{Format, Unknown};
+use formats::Format;
 use model::Id;
-use serde::Serialize;
 
+use crate::encoded;
 use crate::object::Object;
 use crate::state::{Change, Transaction};
 
@@ -58,14 +58,8 @@ pub(crate) fn of(whole: Transaction, log: Format) -> VecDeque<Transaction> {
                 format: None,
             });
         }
-        size += self::size(&change).max(LEAST);
+        size += encoded::size(&change).max(LEAST);
         all.back_mut().expect("there is one").changes.push(change);
     }
     all
-}
-
-/// Size of a value in the log before compression, in bytes.
-pub(crate) fn size(value: &impl Serialize) -> usize {
-    let encoded = formats::encode(Format::NEWEST, "", value, Unknown::Drop);
-    encoded.map_or(0, |it| it.len())
 }

@@ -1,4 +1,4 @@
-//! Removes ended tasks from the state.
+//! Removes ended tasks from the state, and the records of nodes and stacks that are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +7,9 @@ use std::time::Duration;
 use model::Id;
 
 use crate::draft::Draft;
-use crate::object::{Kind, Node, NodeState, Service, Slot, Task, TaskState};
+use crate::object::{
+    Kind, Node, NodeContainers, NodeState, Service, Slot, StackHistory, Task, TaskState, stack_of,
+};
 use crate::time::Time;
 use crate::volumes::is_only_trace;
 
@@ -24,6 +26,8 @@ pub(crate) struct Reaper {
 impl Reaper {
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
         self.give_up_lost(draft);
+        remove_containers(draft);
+        remove_histories(draft);
         let mut slots = BTreeSet::new();
         for id in draft.changed(Kind::Task) {
             let Some(task) = draft.get::<Task>(id) else {
@@ -77,6 +81,35 @@ impl Reaper {
                 "node is lost".clone_into(&mut task.status.message);
             });
         }
+    }
+}
+
+/// Removes the containers of removed nodes.
+fn remove_containers(draft: &mut Draft) {
+    for id in [Kind::Node, Kind::NodeContainers]
+        .map(|it| draft.changed(it))
+        .concat()
+    {
+        if draft.get::<Node>(id).is_none() && draft.get::<NodeContainers>(id).is_some() {
+            draft.remove::<NodeContainers>(id);
+        }
+    }
+}
+
+/// Removes the history of stacks without services: `docker stack rm` does not know it, and it holds secrets.
+fn remove_histories(draft: &mut Draft) {
+    let has_changed = |kind| !draft.changed(kind).is_empty();
+    if draft.stacks.is_empty() || !has_changed(Kind::Service) && !has_changed(Kind::StackHistory) {
+        return;
+    }
+    let services = draft.all::<Service>();
+    let stacks: BTreeSet<_> = services
+        .filter_map(|it| stack_of(&it.spec.labels))
+        .collect();
+    let histories = draft.all::<StackHistory>();
+    let stale = histories.filter(|it| !stacks.contains(it.name.as_str()));
+    for id in stale.map(|it| it.id).collect::<Vec<_>>() {
+        draft.remove::<StackHistory>(id);
     }
 }
 

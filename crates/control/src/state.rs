@@ -8,7 +8,8 @@ use model::Id;
 use serde::{Deserialize, Serialize};
 
 use crate::object::{
-    Cluster, Config, Kind, Meta, Network, Node, Object, Secret, Service, Slot, Stored, Task, Volume,
+    ApiToken, Cluster, Config, Kind, Meta, Network, Node, NodeContainers, Object, Secret, Service,
+    Slot, StackHistory, Stored, Task, Volume,
 };
 use crate::time::Time;
 
@@ -33,6 +34,9 @@ pub struct State {
     pub(crate) secrets: Table<Secret>,
     pub(crate) configs: Table<Config>,
     pub(crate) volumes: Table<Volume>,
+    pub(crate) tokens: Table<ApiToken>,
+    pub(crate) stacks: Table<StackHistory>,
+    pub(crate) containers: Table<NodeContainers>,
     names: OrdMap<(Kind, Arc<str>), Id>,
     tasks_of_services: OrdSet<(Id, Slot, Id)>,
     tasks_on_nodes: OrdSet<(Id, Id)>,
@@ -136,6 +140,9 @@ impl State {
             .chain(each(&self.secrets))
             .chain(each(&self.configs))
             .chain(each(&self.volumes))
+            .chain(each(&self.tokens))
+            .chain(each(&self.stacks))
+            .chain(each(&self.containers))
     }
 
     /// The cluster's settings, once it is created.
@@ -254,6 +261,9 @@ impl State {
             Kind::Secret => self.get(id).cloned().map(Secret::wrap),
             Kind::Config => self.get(id).cloned().map(Config::wrap),
             Kind::Volume => self.get(id).cloned().map(Volume::wrap),
+            Kind::ApiToken => self.get(id).cloned().map(ApiToken::wrap),
+            Kind::StackHistory => self.get(id).cloned().map(StackHistory::wrap),
+            Kind::NodeContainers => self.get(id).cloned().map(NodeContainers::wrap),
         }
     }
 
@@ -280,6 +290,9 @@ impl State {
             Object::Secret(_) => drop(self.secrets.remove(&id)),
             Object::Config(_) => drop(self.configs.remove(&id)),
             Object::Volume(_) => drop(self.volumes.remove(&id)),
+            Object::ApiToken(_) => drop(self.tokens.remove(&id)),
+            Object::StackHistory(_) => drop(self.stacks.remove(&id)),
+            Object::NodeContainers(_) => drop(self.containers.remove(&id)),
             Object::Task(task) => {
                 self.tasks.remove(&id);
                 self.tasks_of_services
@@ -304,6 +317,9 @@ impl State {
             Object::Secret(it) => drop(self.secrets.insert(id, it.clone())),
             Object::Config(it) => drop(self.configs.insert(id, it.clone())),
             Object::Volume(it) => drop(self.volumes.insert(id, it.clone())),
+            Object::ApiToken(it) => drop(self.tokens.insert(id, it.clone())),
+            Object::StackHistory(it) => drop(self.stacks.insert(id, it.clone())),
+            Object::NodeContainers(it) => drop(self.containers.insert(id, it.clone())),
             Object::Task(task) => {
                 self.tasks.insert(id, task.clone());
                 self.tasks_of_services.insert((task.service, task.slot, id));
@@ -323,9 +339,9 @@ const fn named(kind: Kind) -> &'static str {
     }
 }
 
-/// DNS ignores case; the directories of volumes do not.
+/// DNS ignores case; the directories of volumes and the labels of stacks do not.
 fn name_key(kind: Kind, name: &str) -> (Kind, Arc<str>) {
-    if kind == Kind::Volume {
+    if matches!(kind, Kind::Volume | Kind::StackHistory) {
         return (kind, name.into());
     }
     (kind, name.to_ascii_lowercase().into())
@@ -370,7 +386,10 @@ impl From<State> for Contents {
             .chain(each(state.tasks))
             .chain(each(state.secrets))
             .chain(each(state.configs))
-            .chain(each(state.volumes));
+            .chain(each(state.volumes))
+            .chain(each(state.tokens))
+            .chain(each(state.stacks))
+            .chain(each(state.containers));
         Self {
             objects: objects.collect(),
             recent,

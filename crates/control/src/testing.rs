@@ -55,6 +55,15 @@ impl World {
         self.state.apply(transaction, self.index).unwrap()
     }
 
+    /// Commits the first decision of a new leader.
+    pub(crate) fn lead(&mut self) {
+        self.index += 1;
+        let mut leader = crate::Leader::new(&self.state);
+        if let Some(transaction) = leader.decide(&self.state, self.time, self.index.into()) {
+            self.state.apply(transaction, self.index).unwrap();
+        }
+    }
+
     /// Executes a command of a user; commits it unless it is refused.
     pub(crate) fn ask<R>(
         &mut self,
@@ -113,6 +122,7 @@ pub(crate) fn node(number: u128) -> Node {
             labels: Labels::new(),
             role: Role::Worker,
             availability: Availability::Active,
+            name: String::new(),
         },
         role: Role::Worker,
         description: Description {

@@ -41,19 +41,35 @@ pub async fn join(
     token: &JoinToken,
     availability: Availability,
 ) -> Result<Credentials, Error> {
-    let service = (Service::Certificate, Format::known());
-    let opening = async {
-        let stream = dial(address, &tls::joining(token.digest), service).await?;
-        let root = root(&stream, token).ok_or(Error::Fingerprint)?;
-        Ok::<_, Error>((root, wait_for_greeting(stream).await?))
-    };
-    let (root, connection) = timeout(TIMEOUT, opening).await??;
+    let (root, connection) = open_by_token(address, token).await?;
     if availability != Availability::Active && connection.1.format() < AVAILABILITY_SINCE {
         return Err(Error::Availability);
     }
     let key = Key::generate();
     let chain = ask(connection, Some((token.secret.clone(), availability)), &key).await?;
     Credentials::new(root, chain, key).map_err(|_| Error::Malformed)
+}
+
+/// Checks that a manager of the token's cluster answers, without sending the secret.
+///
+/// # Errors
+/// When there is none at the address.
+pub async fn probe(address: &str, token: &JoinToken) -> Result<(), Error> {
+    open_by_token(address, token).await.map(drop)
+}
+
+/// Connects to a manager; also returns the certificate of its CA.
+async fn open_by_token(
+    address: &str,
+    token: &JoinToken,
+) -> Result<(Vec<u8>, (FrameReader, FrameWriter)), Error> {
+    let service = (Service::Certificate, Format::known());
+    let opening = async {
+        let stream = dial(address, &tls::joining(token.digest), service).await?;
+        let root = root(&stream, token).ok_or(Error::Fingerprint)?;
+        Ok((root, wait_for_greeting(stream).await?))
+    };
+    timeout(TIMEOUT, opening).await?
 }
 
 /// Requests the next certificate of this node, for a new key.

@@ -9,7 +9,8 @@
 //! manager: LogTransport ──────────────► log ─────────┤
 //! both: query_logs(), deliver_logs() ─► task-logs ───┤
 //! both: query_blob(), deliver_blob() ─► blobs ───────┤
-//! open_tunnel(), accept_tunnel() ─────► tunnels ─────┘
+//! open_tunnel(), accept_tunnel() ─────► tunnels ─────┤
+//! node: open_api() ───────────────────► api ─────────┘
 //! ```
 //!
 //! Only the files of a volume go directly from node to node: [`pull_volume`], [`VolumeClient`].
@@ -49,7 +50,7 @@ pub use credentials::{BadCredentials, Chain, Credentials, Key, pem, read_pem};
 pub use error::{Denied, Error};
 pub use external::{ExternalError, sign};
 pub use frames::refused_messages;
-pub use join::{Applicant, join, renew};
+pub use join::{Applicant, join, probe, renew};
 pub use log_transport::LogTransport;
 pub use message::Message;
 pub use root_ca::{BadRequest, BadRootCa, RootCa};
@@ -62,5 +63,5 @@ pub use task_logs::{
     LOGS_SINCE, LogEvent, LogLine, LogQuery, LogRequest, LogSource, deliver_logs, query_logs,
 };
 pub use tls::Tls;
-pub use tunnel::{TUNNELS_SINCE, Tunnel, TunnelPart, accept_tunnel, open_tunnel};
+pub use tunnel::{TUNNELS_SINCE, Tunnel, TunnelPart, accept_tunnel, open_api, open_tunnel};
 pub use volumes::{Pass, VolumeClient, VolumeOffer, VolumeRequest, pull_volume};

@@ -123,6 +123,9 @@ pub trait Services: Send + Sync + 'static {
         request: u64,
         tunnel: Tunnel,
     ) -> impl Future<Output = ()> + Send;
+
+    /// Connects a node with the part of this manager's API that it may use.
+    fn serve_api(&self, node: Identity, tunnel: Tunnel) -> impl Future<Output = ()> + Send;
 }
 
 /// Accepts connections. When this is dropped, all connections are closed.
@@ -201,6 +204,10 @@ async fn handle_connection(
         (Service::Tunnels, Some(certificate)) => {
             tunnel::serve(certificate.identity, (reader, writer), services).await?;
         }
+        (Service::Api, Some(certificate)) => {
+            let tunnel = Session::new((reader, writer), NODE_TIMEOUT);
+            services.serve_api(certificate.identity, tunnel).await;
+        }
         (_, None) => {}
     }
     Ok(())
@@ -219,7 +226,8 @@ fn admit(
             | Service::Session
             | Service::TaskLogs
             | Service::Blobs
-            | Service::Tunnels => services.knows(node),
+            | Service::Tunnels
+            | Service::Api => services.knows(node),
         };
         node.cluster == current.identity.cluster && is_known
     };

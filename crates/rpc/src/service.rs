@@ -20,16 +20,19 @@ pub(crate) enum Service {
     Blobs,
     /// Managers reach the API of any node by the leader.
     Tunnels,
+    /// Nodes use a part of a manager's API.
+    Api,
 }
 
 impl Service {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Certificate,
         Self::Log,
         Self::Session,
         Self::TaskLogs,
         Self::Blobs,
         Self::Tunnels,
+        Self::Api,
     ];
 
     const fn word(self) -> &'static str {
@@ -40,6 +43,7 @@ impl Service {
             Self::TaskLogs => "task-logs",
             Self::Blobs => "blobs",
             Self::Tunnels => "tunnels",
+            Self::Api => "api",
         }
     }
 
@@ -73,9 +77,9 @@ impl Service {
     pub(crate) const fn admits(self, role: Option<Role>) -> Result<(), Denied> {
         match (self, role) {
             (Self::Certificate, _)
-            | (Self::Session | Self::TaskLogs | Self::Blobs | Self::Tunnels, Some(_))
+            | (Self::Session | Self::TaskLogs | Self::Blobs | Self::Tunnels | Self::Api, Some(_))
             | (Self::Log, Some(Role::Manager)) => Ok(()),
-            (Self::Session | Self::TaskLogs | Self::Blobs | Self::Tunnels, None)
+            (Self::Session | Self::TaskLogs | Self::Blobs | Self::Tunnels | Self::Api, None)
             | (Self::Log, None | Some(Role::Worker)) => Err(Denied::Role),
         }
     }
@@ -86,7 +90,7 @@ impl Service {
             // Nodes send descriptions and statuses.
             Self::Session => 128 << 10,
             Self::TaskLogs | Self::Blobs | Self::Tunnels => 4 << 10,
-            Self::Certificate | Self::Log => self.limit(),
+            Self::Certificate | Self::Log | Self::Api => self.limit(),
         }
     }
 
@@ -94,6 +98,8 @@ impl Service {
     pub(crate) const fn limit(self) -> usize {
         match self {
             Self::Certificate => 64 << 10,
+            // One part of a tunnel.
+            Self::Api => 128 << 10,
             Self::TaskLogs | Self::Blobs | Self::Tunnels => 4 << 20,
             Self::Log | Self::Session => 256 << 20,
         }

@@ -57,6 +57,8 @@ pub enum FromNode {
     Attach(ContainerAttachment),
     /// Report about a volume of its assignment.
     Volume(VolumeReport),
+    /// All its standalone containers with published ports, repeated when they change.
+    Containers(Vec<control::StandaloneContainer>),
 }
 
 /// Messages of a manager.

@@ -256,4 +256,6 @@ impl Services for Manager {
     }
 
     async fn accept_tunnel(&self, _: Identity, _: u64, _: crate::Tunnel) {}
+
+    async fn serve_api(&self, _: Identity, _: crate::Tunnel) {}
 }

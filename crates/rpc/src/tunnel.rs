@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, sp
 use tokio::time::{sleep, timeout};
 
 use crate::certificate::Identity;
-use crate::connection::TIMEOUT;
+use crate::connection::{TIMEOUT, open};
 use crate::error::{Denied, Error};
 use crate::frames::{FrameReader, FrameWriter};
 use crate::server::Services;
@@ -73,6 +73,16 @@ pub async fn accept_tunnel(address: &str, tls: &Tls, request: u64) -> Result<Tun
     let greeting = TunnelPart::Data(Bytes::new());
     tunnel.sender.send(&greeting).await?;
     Ok(tunnel)
+}
+
+/// Opens a tunnel to a manager's API. Every node may; the manager limits its operations.
+///
+/// # Errors
+/// When the manager is unreachable; [`Error::Version`] when it runs an earlier release.
+pub async fn open_api(address: &str, tls: &Tls) -> Result<Tunnel, Error> {
+    let formats = Format::known().filter(|format| *format >= TUNNELS_SINCE);
+    let frames = open(address, &tls.current(), (Service::Api, formats)).await?;
+    Ok(Session::new(frames, NODE_TIMEOUT))
 }
 
 async fn connect(address: &str, tls: &Tls, purpose: &TunnelPurpose) -> Result<Tunnel, Error> {

@@ -20,7 +20,13 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
             task.map(|it| attached(&it.attachments).collect())
                 .unwrap_or_default()
         }
-        Kind::Cluster | Kind::Secret | Kind::Config | Kind::Volume => Vec::new(),
+        Kind::Cluster
+        | Kind::Secret
+        | Kind::Config
+        | Kind::Volume
+        | Kind::ApiToken
+        | Kind::StackHistory
+        | Kind::NodeContainers => Vec::new(),
     }
 }
 

@@ -204,6 +204,13 @@ fn move_user(
             let here = vips.filter(|vip| vip.network == network);
             here.map(|vip| &mut vip.address).for_each(shift);
         }),
-        Kind::Cluster | Kind::Network | Kind::Secret | Kind::Config | Kind::Volume => {}
+        Kind::Cluster
+        | Kind::Network
+        | Kind::Secret
+        | Kind::Config
+        | Kind::Volume
+        | Kind::ApiToken
+        | Kind::StackHistory
+        | Kind::NodeContainers => {}
     }
 }

@@ -75,9 +75,10 @@ impl Allocator {
             let addresses = self.addresses(state, holder, network)?;
             attachments.push(Attachment { network, addresses });
         }
-        // Also where another service has the port: it may become free.
+        // Also where another service has the port: it may become free. Ports in host mode are translated to this
+        // address, too; without it nodes would derive one that changes as other tasks come and go.
         let mut ports = service.iter().flat_map(|it| &it.spec.endpoint.ports);
-        if ports.any(|port| port.mode == PublishMode::Ingress) {
+        if ports.any(|port| port.mode == PublishMode::Ingress || self.ingress.is_some()) {
             attachments.push(self.attach_ingress(state, holder)?);
         }
         Ok(attachments)

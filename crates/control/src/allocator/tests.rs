@@ -278,6 +278,19 @@ fn a_task_has_an_address_on_each_network_and_on_that_of_published_ports() {
 }
 
 #[test]
+fn a_task_with_ports_in_host_mode_has_its_own_ingress_address() {
+    let mut world = World::new();
+    let mut service = publishing(200, Some(8080));
+    service.spec.endpoint.ports[0].mode = PublishMode::Host;
+    world.decide(|draft| draft.put(service));
+    world.task(300, 200);
+    assert_eq!(world.task_addresses(300), ["10.0.1.2", "10.0.0.2"]);
+    world.remove::<Network>(INGRESS);
+    world.task(301, 200);
+    assert_eq!(world.task_addresses(301), ["10.0.1.3"]);
+}
+
+#[test]
 fn an_automatic_port_survives_updates() {
     let mut world = World::new();
     world.decide(|draft| draft.put(publishing(200, None)));

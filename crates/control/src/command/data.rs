@@ -6,15 +6,24 @@ use model::spec::{ConfigSpec, DataFile, Process, SecretSpec};
 use super::{CommandError, check_releases, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Meta, Secret, Service, Stored};
+use crate::template::{self, Syntax};
 
 /// First release whose nodes fill in templates: major and minor version.
 const TEMPLATES_SINCE: (u32, u32) = (0, 4);
+/// First release whose nodes know all of Go's syntax.
+const GO_SYNTAX_SINCE: (u32, u32) = (0, 9);
 
-fn check_template(draft: &Draft, is_template: bool) -> Result<(), CommandError> {
-    if !is_template {
-        return Ok(());
+fn check_template(draft: &Draft, name: &str, data: &[u8]) -> Result<(), CommandError> {
+    check_releases(draft, TEMPLATES_SINCE, "a secret or config with a template")?;
+    check_syntax(draft, template::check_data(name, data)?)
+}
+
+/// Refuses a template that some node cannot expand.
+pub(super) fn check_syntax(draft: &Draft, syntax: Syntax) -> Result<(), CommandError> {
+    match syntax {
+        Syntax::Placeholders => Ok(()),
+        Syntax::Go => check_releases(draft, GO_SYNTAX_SINCE, "this template"),
     }
-    check_releases(draft, TEMPLATES_SINCE, "a secret or config with a template")
 }
 
 /// Creates a secret and returns its identifier.
@@ -23,7 +32,9 @@ fn check_template(draft: &Draft, is_template: bool) -> Result<(), CommandError> 
 /// When the spec is invalid, or its name is taken.
 pub fn create_secret(draft: &mut Draft, spec: SecretSpec) -> Result<Id, CommandError> {
     spec.check()?;
-    check_template(draft, spec.is_template)?;
+    if spec.is_template {
+        check_template(draft, &spec.name, &spec.data)?;
+    }
     let (id, meta) = (draft.new_id(), Meta::default());
     draft.check_name((Kind::Secret, id), &spec.name)?;
     draft.put(Secret { id, meta, spec });
@@ -64,7 +75,9 @@ pub fn remove_secret(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
 /// When the spec is invalid, or its name is taken.
 pub fn create_config(draft: &mut Draft, spec: ConfigSpec) -> Result<Id, CommandError> {
     spec.check()?;
-    check_template(draft, spec.is_template)?;
+    if spec.is_template {
+        check_template(draft, &spec.name, &spec.data)?;
+    }
     let (id, meta) = (draft.new_id(), Meta::default());
     draft.check_name((Kind::Config, id), &spec.name)?;
     draft.put(Config { id, meta, spec });

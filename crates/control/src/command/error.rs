@@ -1,10 +1,10 @@
 //! Errors of commands.
 
 use ipnetwork::IpNetwork;
-use model::spec::{BadCluster, BadConfig, BadNetwork, BadSecret, BadService};
+use model::spec::{BadCluster, BadConfig, BadDataName, BadNetwork, BadSecret, BadService};
 use model::{BadName, Family, Id, Port, PublishMode, ServiceName};
 
-use super::VolumeRefusal;
+use super::{StackRefusal, VolumeRefusal};
 use crate::object::Kind;
 use crate::state::{FindError, Refusal};
 use crate::template::BadTemplate;
@@ -33,10 +33,19 @@ pub enum CommandError {
     /// The config's spec is invalid.
     #[error(transparent)]
     Config(#[from] BadConfig),
+    /// The token's name is invalid.
+    #[error(transparent)]
+    TokenName(BadDataName),
+    /// The label `netd.api` cannot be applied.
+    #[error("invalid label netd.api: {0}")]
+    ApiLabel(&'static str),
     /// No node could expand a template in the service's spec.
     #[error(transparent)]
     Template(#[from] BadTemplate),
 
+    /// A stack cannot be deployed or rolled back.
+    #[error(transparent)]
+    Stack(#[from] StackRefusal),
     /// The command would lose data, or allow a second writer.
     #[error(transparent)]
     Volume(#[from] VolumeRefusal),
@@ -57,6 +66,11 @@ pub enum CommandError {
     /// The service has not changed yet.
     #[error("service {service} does not have a previous spec")]
     NoPrevious { service: Id },
+    /// The previous spec of a service has secrets or configs that were removed since.
+    #[error(
+        "the previous spec cannot be restored: {0}; if a deploy has replaced it, run `netctl stack rollback`"
+    )]
+    PreviousMissing(Box<Self>),
     /// Another service publishes the port.
     #[error(
         "port '{port}' is already in use by service '{name}' ({service}) as {}",
@@ -238,6 +252,7 @@ impl CommandError {
             Self::Refused(Refusal::NameTaken { .. }) | Self::SecondIngress { .. } => {
                 CommandErrorKind::AlreadyExists
             }
+            Self::Stack(refusal) => refusal.kind(),
             Self::ModeChange | Self::Rename => CommandErrorKind::Unimplemented,
             Self::NoPrevious { .. }
             | Self::NoIngress
@@ -263,10 +278,13 @@ impl CommandError {
             | Self::Cluster(_)
             | Self::Secret(_)
             | Self::Config(_)
+            | Self::TokenName(_)
+            | Self::ApiLabel(_)
             | Self::Limit { .. }
             | Self::PortTaken { .. }
             | Self::NoClient { .. }
             | Self::Missing { .. }
+            | Self::PreviousMissing(_)
             | Self::ExplicitIngress { .. }
             | Self::SameNetwork { .. }
             | Self::Template(_)

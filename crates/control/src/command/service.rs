@@ -1,5 +1,6 @@
 //! Services.
 
+mod api_label;
 mod clients;
 mod limits;
 
@@ -36,8 +37,8 @@ pub fn create_service(draft: &mut Draft, spec: ServiceSpec) -> Result<Id, Comman
     Ok(id)
 }
 
-/// Changes a service's spec. An update in progress ends. A job runs again if its tasks change, for which raising
-/// [`model::spec::TaskSpec::force`] is enough.
+/// Changes a service's spec. An update in progress ends. As in Swarm, a job runs again even if its spec stays the same, so
+/// this is only for requests of clients.
 ///
 /// # Errors
 /// As for [`create_service`], and when the name or the kind of mode would change.
@@ -56,6 +57,7 @@ pub fn update_service(
             previous.ok_or(CommandError::NoPrevious { service: id })?
         }
     };
+    let spec = api_label::replacing_tasks(&before.spec, spec);
     check(draft, id, &spec)?;
     if discriminant(&spec.mode) != discriminant(&before.spec.mode) {
         return Err(CommandError::ModeChange);
@@ -73,16 +75,30 @@ pub fn update_service(
     });
     draft.change(id, |service: &mut Service| {
         service.update = update;
+        service.iteration += u64::from(spec.mode.is_job());
         if spec == service.spec {
             return;
-        }
-        if spec.mode.is_job() && spec.task != service.spec.task {
-            service.iteration += 1;
         }
         service.generation += 1;
         service.previous = Some(Box::new(replace(&mut service.spec, spec)));
     });
     Ok(())
+}
+
+/// Gives a service its spec before the last change.
+///
+/// # Errors
+/// As for [`update_service`], and when it has not changed yet.
+pub fn roll_back_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
+    let now = draft.existing::<Service>(id)?;
+    let (version, spec) = (now.meta.version, now.spec.clone());
+    update_service(draft, id, version, spec, Rollback::Previous).map_err(|error| {
+        if matches!(error, CommandError::Missing { .. }) {
+            CommandError::PreviousMissing(Box::new(error))
+        } else {
+            error
+        }
+    })
 }
 
 /// Removes a service. Its tasks end.
@@ -101,7 +117,8 @@ const IMAGE_HEALTH_SINCE: (u32, u32) = (0, 4);
 fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     spec.check()?;
     limits::check(draft, id, spec)?;
-    template::check(&spec.task.process)?;
+    api_label::check(draft, spec)?;
+    super::data::check_syntax(draft, template::check(spec)?)?;
     super::volume::check_scope(spec)?;
     check_networks(draft, spec)?;
     check_ports(draft, id, spec)?;

@@ -5,7 +5,7 @@ use formats::Format;
 use model::HostNetworks;
 use model::spec::Labels;
 
-use super::Description;
+use super::{Description, GenericResources};
 use crate::encryption::TunnelEnd;
 use crate::time::Time;
 
@@ -15,6 +15,7 @@ const PROBLEM: &str = "netd.problem";
 const REJECTIONS: &str = "netd.rejections";
 const FORMAT: &str = "netd.format";
 const RUNTIME: &str = "netd.runtime";
+const GENERIC: &str = "netd.generic-resources";
 const TUNNEL: &str = "netd.tunnel";
 const TUNNEL_SINCE: &str = "netd.tunnel-since";
 const TUNNEL_IMPLEMENTATION: &str = "netd.tunnel-implementation";
@@ -78,6 +79,24 @@ impl Description {
     #[must_use]
     pub fn runtime(&self) -> &str {
         self.labels.get(RUNTIME).map_or("", String::as_str)
+    }
+
+    /// Adds the node's generic resources. The scheduler needs only their counts.
+    pub fn set_generic_resources(&mut self, all: &GenericResources) {
+        self.generic = all.counts.clone();
+        if !all.names.is_empty() {
+            self.labels.insert(GENERIC.to_owned(), all.to_string());
+        }
+    }
+
+    /// The node's generic resources, with their names.
+    #[must_use]
+    pub fn generic_resources(&self) -> GenericResources {
+        let named = self.labels.get(GENERIC).and_then(|it| it.parse().ok());
+        GenericResources {
+            counts: self.generic.clone(),
+            ..named.unwrap_or_default()
+        }
     }
 
     /// Adds the node's end of the encrypted underlay, or the reason why it does not work.

@@ -134,6 +134,11 @@ pub struct TaskStatus {
     pub pid: Option<u32>,
 }
 
+impl TaskStatus {
+    /// The message of a running task that its node stops on its own: it is unhealthy, or the host powers off.
+    pub const STOPPING: &str = "stopping";
+}
+
 /// States of a task in order: it never goes back. The numbers are Swarm's.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

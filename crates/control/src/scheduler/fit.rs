@@ -1,7 +1,7 @@
 //! Filters of nodes for a task, and their explanations.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::spec::Platform;
 
@@ -78,7 +78,10 @@ pub(super) fn explain(task: &Task, hosts: &[NodeInfo]) -> String {
         let nodes = if count == 1 { "node" } else { "nodes" };
         match misfit {
             Misfit::Unavailable => format!("{count} {nodes} not available for new tasks"),
-            Misfit::Resources => format!("insufficient resources on {count} {nodes}"),
+            Misfit::Resources => {
+                let kinds = missing_resources(task, hosts);
+                format!("insufficient resources on {count} {nodes}: {kinds}")
+            }
             Misfit::Constraints => {
                 format!("scheduling constraints not satisfied on {count} {nodes}")
             }
@@ -92,4 +95,12 @@ pub(super) fn explain(task: &Task, hosts: &[NodeInfo]) -> String {
         }
     });
     texts.collect::<Vec<_>>().join("; ")
+}
+
+/// The kinds of resources that the available nodes lack.
+fn missing_resources(task: &Task, hosts: &[NodeInfo]) -> String {
+    let is_short = |host: &&NodeInfo| misfit(task, host) == Some(Misfit::Resources);
+    let hosts = hosts.iter().filter(is_short);
+    let kinds = hosts.flat_map(|host| host.room.missing(&task.spec.resources));
+    Vec::from_iter(kinds.collect::<BTreeSet<_>>()).join(", ")
 }

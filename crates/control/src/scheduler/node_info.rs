@@ -33,10 +33,21 @@ impl Room {
     }
 
     pub(crate) fn has(&self, wanted: &Resources) -> bool {
-        let has = |(kind, count)| self.generic.get(kind).is_some_and(|left| left >= count);
-        wanted.reserve_nano_cpus <= self.nano_cpus
-            && wanted.reserve_memory_bytes <= self.memory_bytes
-            && wanted.reserve_generic.iter().all(has)
+        self.missing(wanted).next().is_none()
+    }
+
+    /// The kinds of resources of which too little is free.
+    pub(super) fn missing<'a>(&'a self, wanted: &'a Resources) -> impl Iterator<Item = &'a str> {
+        let generic = wanted.reserve_generic.iter().map(|(kind, count)| {
+            let left = self.generic.get(kind).copied().unwrap_or_default();
+            (kind.as_str(), *count, left)
+        });
+        let own = [
+            ("CPU", wanted.reserve_nano_cpus, self.nano_cpus),
+            ("memory", wanted.reserve_memory_bytes, self.memory_bytes),
+        ];
+        let all = own.into_iter().chain(generic);
+        all.filter_map(|(kind, count, left)| (count > left).then_some(kind))
     }
 
     /// Reserves resources. A node that has shrunk may have less than its tasks reserve.

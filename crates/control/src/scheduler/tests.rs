@@ -68,21 +68,21 @@ fn nodes_that_take_no_tasks_are_left_out() {
 
 #[test]
 fn nodes_without_enough_to_set_aside_are_left_out() {
-    let why = "no suitable node (insufficient resources on 1 node)";
+    let why = |kind| format!("no suitable node (insufficient resources on 1 node: {kind})");
     let mut web = service(10, "web", 1);
     web.spec.task.resources.reserve_nano_cpus = 2 * CPU + 1;
-    assert_eq!(refusal(&mut web, |_| {}), why);
+    assert_eq!(refusal(&mut web, |_| {}), why("CPU"));
     let mut web = service(10, "web", 1);
     web.spec.task.resources.reserve_memory_bytes = (4 << 30) + 1;
-    assert_eq!(refusal(&mut web, |_| {}), why);
+    assert_eq!(refusal(&mut web, |_| {}), why("memory"));
     let mut web = service(10, "web", 1);
     web.spec.task.resources.reserve_generic = [("gpu".to_owned(), 2)].into();
-    assert_eq!(refusal(&mut web, |_| {}), why);
+    assert_eq!(refusal(&mut web, |_| {}), why("gpu"));
     let mut gpus = |count| {
         let gpus = [("gpu".to_owned(), count)];
         refusal(&mut web, |node| node.description.generic = gpus.into())
     };
-    assert_eq!((gpus(1).as_str(), gpus(2).as_str()), (why, ""));
+    assert_eq!((gpus(1), gpus(2)), (why("gpu"), String::new()));
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn what_holds_for_most_nodes_is_told_first() {
     add(&mut world, &web, 1);
     schedule(&mut world);
     let why = "no suitable node (scheduling constraints not satisfied on 2 nodes; \
-               insufficient resources on 1 node)";
+               insufficient resources on 1 node: CPU)";
     assert_eq!(errors(&world, &web), [why]);
 }
 
@@ -275,7 +275,7 @@ fn a_task_that_was_made_for_a_node_runs_there_if_it_fits() {
     };
     let confirmed = "scheduler confirmed task can run on preassigned node";
     assert_eq!(status(101), (TaskState::Assigned, confirmed, ""));
-    let why = "insufficient resources on 1 node";
+    let why = "insufficient resources on 1 node: CPU";
     assert_eq!(status(102), (TaskState::Pending, "", why));
 }
 

@@ -47,7 +47,12 @@ impl Object {
                     change(&mut failure.time);
                 }
             }
-            Self::Network(_) | Self::Secret(_) | Self::Config(_) => {}
+            Self::Network(_)
+            | Self::Secret(_)
+            | Self::Config(_)
+            | Self::ApiToken(_)
+            | Self::StackHistory(_)
+            | Self::NodeContainers(_) => {}
         }
     }
 }

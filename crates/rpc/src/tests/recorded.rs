@@ -71,8 +71,9 @@ fn node() -> Object {
 
 #[test]
 fn messages_of_the_first_release_are_read_and_written_as_they_were() {
-    // No later format has changed these messages.
-    Format::known().for_each(check);
+    // Format 8 adds the name of a node.
+    let unchanged = Format::known().filter(|it| *it < Format::new(8));
+    unchanged.for_each(check);
 }
 
 fn check(format: Format) {

@@ -7,8 +7,8 @@ use model::Id;
 use model::spec::ServiceSpec;
 
 use crate::command::CommandError;
+use crate::encoded::size;
 use crate::object::Service;
-use crate::parts::size;
 use crate::state::State;
 
 /// The name of a quantity, its maximum, and its value for a spec in a cluster of so many nodes.
@@ -47,7 +47,7 @@ const OF_CLUSTER: [Limit; 4] = [
         100_000,
         |it, nodes| {
             let networks = it.task.networks.len() as u64;
-            let each = networks + u64::from(it.endpoint.needs_ingress());
+            let each = networks + u64::from(!it.endpoint.ports.is_empty());
             let tasks = it.mode.tasks_at_a_time(nodes);
             tasks.saturating_mul(each).saturating_add(networks)
         },

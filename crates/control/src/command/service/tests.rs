@@ -132,7 +132,7 @@ fn a_rollback_leads_back_and_forth() {
 }
 
 #[test]
-fn a_job_runs_again_when_it_is_forced() {
+fn every_update_of_a_job_runs_it_again() {
     let (mut world, _) = world();
     let mut job = spec("job");
     job.mode = Mode::GlobalJob;
@@ -141,7 +141,8 @@ fn a_job_runs_again_when_it_is_forced() {
     change(&mut world, id, |spec| {
         spec.labels.insert("a".to_owned(), "b".to_owned());
     });
-    assert_eq!(world.state.get::<Service>(id).unwrap().iteration, 1);
+    change(&mut world, id, |_| {});
+    assert_eq!(world.state.get::<Service>(id).unwrap().iteration, 3);
 }
 
 #[test]
@@ -352,7 +353,7 @@ fn templates_are_checked_before_there_is_a_task() {
     let mut wanted = spec("web");
     wanted.task.process.environment = vec!["A={{.Task.Slot}}{{.Service.Labels.b}}".to_owned()];
     wanted.task.process.hostname = Some("{{.Nope}}".to_owned());
-    let text = r#"template "{{.Nope}}": there is no ".Nope""#.to_owned();
+    let text = r#"template "{{.Nope}}": no field `Nope`"#.to_owned();
     assert_eq!(create_refused(&mut world, wanted.clone()), (INVALID, text));
     wanted.task.process.hostname = None;
     create(&mut world, wanted);

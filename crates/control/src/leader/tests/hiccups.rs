@@ -157,6 +157,8 @@ fn a_task_with_a_volume_is_replaced_later() {
             source,
             subpath: None,
             recursion: None,
+            tmpfs_options: Vec::new(),
+            creates_source: false,
         }];
         spec.task.process.container = Some(Box::new(Container {
             image: "db".to_owned(),

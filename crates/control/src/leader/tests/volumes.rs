@@ -24,6 +24,8 @@ fn database(name: &str, volumes: &[&str]) -> ServiceSpec {
         },
         subpath: None,
         recursion: None,
+        tmpfs_options: Vec::new(),
+        creates_source: false,
     };
     let mut spec = spec(name, 1);
     spec.task.restart.delay = Duration::ZERO;

@@ -1,0 +1,394 @@
+//! Stacks: the services, networks, secrets and configs that have one value of [`STACK_LABEL`](crate::STACK_LABEL).
+//!
+//! A deploy and a rollback both bring them to a [`Revision`], whose identifiers are valid only within it: objects are
+//! matched by their names. Both are made of the commands for single objects, and change the draft wholly or not at all.
+
+mod data;
+mod network;
+mod service;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use formats::Format;
+use model::Id;
+use model::spec::{Labels, ServiceSpec};
+
+use super::{CommandError, CommandErrorKind, remove_network};
+use crate::draft::Draft;
+use crate::encoded;
+use crate::object::{
+    Config, Kind, Meta, Network, Revision, Secret, Service, StackHistory, Stored, stack_of,
+};
+use crate::state::State;
+use data::Data;
+
+pub use data::VERSION_LABEL;
+
+/// The first format with [`StackHistory`].
+const HISTORY_SINCE: Format = Format::new(8);
+/// Maximum size of a stack in bytes. A transaction may have it and the previous revision, and must reach a quorum in 3 s.
+const MAX_BYTES: usize = 8 << 20;
+/// Maximum size of a saved revision, which may have several versions of a secret or config.
+const MAX_SAVED_BYTES: usize = 2 * MAX_BYTES;
+
+/// One step of a deploy.
+#[derive(Clone, Debug, Default)]
+pub struct DeployStep {
+    /// The services to create or update, with the objects that they use.
+    pub services: BTreeSet<String>,
+    /// Those of them that get new tasks although they have not changed.
+    pub rerun: BTreeSet<String>,
+    /// Whether objects that the wanted stack lacks are removed.
+    pub prune: bool,
+    /// Whether this step completes the deploy.
+    pub finish: bool,
+}
+
+/// The remarks on a change of a stack that has been made.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackRemarks {
+    pub warnings: Vec<String>,
+    /// A sentence for each object that was left out.
+    pub failures: Vec<String>,
+}
+
+/// The reason why a command about a stack was refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StackRefusal {
+    /// The command for one of its objects was refused.
+    #[error("{} {name}: {error}", kind.as_str())]
+    Object {
+        kind: Kind,
+        name: String,
+        error: Box<CommandError>,
+    },
+    /// A later removal of the stack would take the object with it.
+    #[error("{} {name} exists and belongs to {owner}: remove it, or use another name", kind.as_str())]
+    Foreign {
+        kind: Kind,
+        name: String,
+        /// `no stack`, or `stack` and a name.
+        owner: String,
+    },
+    /// It was deployed only once, by another client, or before the cluster's format had revisions.
+    #[error("stack {0} has no previous revision")]
+    NoRevision(String),
+    #[error("pruning would leave stack {0} without services: run `netctl stack rm {0}`")]
+    PruneAll(String),
+}
+
+impl StackRefusal {
+    pub(super) const fn kind(&self) -> CommandErrorKind {
+        match self {
+            Self::Object { error, .. } => error.kind(),
+            Self::Foreign { .. } => CommandErrorKind::AlreadyExists,
+            Self::NoRevision(_) => CommandErrorKind::FailedPrecondition,
+            Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
+        }
+    }
+}
+
+/// An object that can belong to a stack.
+pub trait StackMember: Stored + 'static {
+    fn labels(&self) -> &Labels;
+
+    /// The name in the stack's files, which all versions of a secret or config share.
+    fn plain_name(&self) -> &str {
+        let first = self.labels().get(VERSION_LABEL).map(String::as_str);
+        first.or(self.name()).unwrap_or_default()
+    }
+}
+
+macro_rules! members {
+    ($($kind:ident)*) => {$(
+        impl StackMember for $kind {
+            fn labels(&self) -> &Labels {
+                &self.spec.labels
+            }
+        }
+    )*};
+}
+
+members!(Service Network Secret Config);
+
+/// The objects of a kind in a stack, by name.
+#[must_use]
+pub fn stack_members<T: StackMember>(state: &State, stack: &str) -> Vec<Arc<T>> {
+    let all = state.all::<T>();
+    let own = all.filter(|it| stack_of(it.labels()) == Some(stack));
+    let mut own: Vec<_> = own.cloned().collect();
+    own.sort_by(|one, other| one.name().cmp(&other.name()));
+    own
+}
+
+/// Takes a step towards `wanted`, whose own objects have the stack's label, and returns warnings. Without services in
+/// `wanted`, a finishing step removes the objects that a rollback had to leave to running tasks.
+///
+/// # Errors
+/// When the stack is too large, an object is refused, or one with its name belongs to another stack or to none.
+pub fn deploy_stack(
+    draft: &mut Draft,
+    name: &str,
+    wanted: &Revision,
+    step: &DeployStep,
+) -> Result<Vec<String>, CommandError> {
+    let size = encoded::size(wanted);
+    if size > MAX_BYTES {
+        return Err(CommandError::Limit {
+            owner: "a stack",
+            limit: MAX_BYTES as u64,
+            what: "bytes of services, secrets and configs",
+            wanted: size as u64,
+        });
+    }
+    if step.prune && wanted.services.is_empty() {
+        return Err(StackRefusal::PruneAll(name.to_owned()).into());
+    }
+    let mut change = Transition::new(draft, name, wanted, Direction::Deploy);
+    change.deploy(step)?;
+    change.record_deploy(draft, step);
+    *draft = change.draft;
+    Ok(change.remarks.warnings)
+}
+
+/// Restores the previous revision of a stack, but for the objects in the returned failures. The replaced state becomes
+/// the previous revision.
+///
+/// # Errors
+/// When there is no previous revision.
+pub fn roll_back_stack(draft: &mut Draft, name: &str) -> Result<StackRemarks, CommandError> {
+    let history = history(draft, name);
+    let wanted = history.as_ref().and_then(|it| it.previous.as_ref());
+    let wanted = wanted.ok_or_else(|| StackRefusal::NoRevision(name.to_owned()))?;
+    let mut change = Transition::new(draft, name, wanted, Direction::Rollback);
+    change.roll_back();
+    let replaced = change.snapshot(draft);
+    change.save(replaced, Progress::Finished);
+    *draft = change.draft;
+    Ok(change.remarks)
+}
+
+/// Removes the services of a stack, and its history.
+pub fn remove_stack_services(draft: &mut Draft, name: &str) {
+    for service in stack_members::<Service>(draft, name) {
+        draft.remove::<Service>(service.id);
+    }
+    if let Some(id) = draft.named::<StackHistory>(name).map(|it| it.id) {
+        draft.remove::<StackHistory>(id);
+    }
+}
+
+/// Removes the networks, secrets and configs of a stack; returns the refusals for those that others use.
+pub fn remove_stack_resources(draft: &mut Draft, name: &str) -> Vec<CommandError> {
+    fn each<T: StackMember>(
+        draft: &mut Draft,
+        stack: &str,
+        remove: fn(&mut Draft, Id) -> Result<(), CommandError>,
+    ) -> Vec<CommandError> {
+        let all = stack_members::<T>(draft, stack).into_iter();
+        all.filter_map(|it| remove(draft, it.id()).map_err(about(&*it)).err())
+            .collect()
+    }
+    let mut refusals = each::<Network>(draft, name, remove_network);
+    refusals.extend(each::<Secret>(draft, name, Secret::remove));
+    refusals.extend(each::<Config>(draft, name, Config::remove));
+    refusals
+}
+
+/// The history of a stack, unless the leader is about to remove it.
+fn history(state: &State, name: &str) -> Option<Arc<StackHistory>> {
+    let history = state.named::<StackHistory>(name).cloned();
+    history.filter(|_| !stack_members::<Service>(state, name).is_empty())
+}
+
+/// Adds the name of the refused object to an error.
+fn about<T: Stored>(object: &T) -> impl FnOnce(CommandError) -> CommandError {
+    about_name(T::KIND, object.name().unwrap_or_default())
+}
+
+fn about_name(kind: Kind, name: &str) -> impl FnOnce(CommandError) -> CommandError {
+    move |error| {
+        let (name, error) = (name.to_owned(), Box::new(error));
+        StackRefusal::Object { kind, name, error }.into()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    Deploy,
+    Rollback,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    Deploying,
+    Finished,
+}
+
+/// A change of a stack, on a copy of the draft.
+struct Transition<'a> {
+    draft: Draft,
+    name: &'a str,
+    wanted: &'a Revision,
+    direction: Direction,
+    remarks: StackRemarks,
+    /// Whether the stack has become another revision. New tasks, a new login and the removal of old versions make none.
+    is_revised: bool,
+}
+
+impl<'a> Transition<'a> {
+    fn new(draft: &Draft, name: &'a str, wanted: &'a Revision, direction: Direction) -> Self {
+        Self {
+            draft: draft.clone(),
+            name,
+            wanted,
+            direction,
+            remarks: StackRemarks::default(),
+            is_revised: false,
+        }
+    }
+
+    fn deploy(&mut self, step: &DeployStep) -> Result<(), CommandError> {
+        // First, so that a renamed service can keep its ports.
+        if step.prune {
+            self.prune_services();
+        } else if !self.wanted.services.is_empty() {
+            self.warn_of_surplus();
+        }
+        self.warn_of_shared_volumes();
+        let all = self.wanted.services.iter();
+        let listed = all.filter(|it| step.services.contains(it.name.as_str()));
+        for spec in self.hand_over_ports(listed.collect()) {
+            self.provide_service(spec, step)?;
+        }
+        if step.finish {
+            self.provide_unused_networks()?;
+            self.provide_unused_data::<Secret>()?;
+            self.provide_unused_data::<Config>()?;
+        }
+        self.sweep(step);
+        Ok(())
+    }
+
+    /// An object that cannot be restored does not keep the others from it.
+    fn roll_back(&mut self) {
+        let step = DeployStep {
+            prune: true,
+            ..DeployStep::default()
+        };
+        self.prune_services();
+        for spec in self.hand_over_ports(self.wanted.services.iter().collect()) {
+            self.attempt(|it| it.provide_service(spec, &step));
+        }
+        self.attempt(Self::provide_unused_networks);
+        self.attempt(Self::provide_unused_data::<Secret>);
+        self.attempt(Self::provide_unused_data::<Config>);
+        self.sweep(&step);
+    }
+
+    fn attempt(&mut self, change: impl FnOnce(&mut Self) -> Result<(), CommandError>) {
+        let before = self.draft.clone();
+        if let Err(error) = change(self) {
+            self.draft = before;
+            self.remarks.failures.push(format!("not restored: {error}"));
+        }
+    }
+
+    /// Removes the networks, secrets and configs that are not needed any more.
+    fn sweep(&mut self, step: &DeployStep) {
+        let is_after_rollback = step.finish && self.wanted.services.is_empty();
+        let history = history(&self.draft, self.name).filter(|_| is_after_rollback);
+        let replaced = history.as_ref().and_then(|it| it.previous.as_ref());
+        let replaced = replaced.map_or(&[][..], |it| it.services.as_slice());
+        self.sweep_networks(step, replaced);
+        self.sweep_data::<Secret>(step, replaced);
+        self.sweep_data::<Config>(step, replaced);
+    }
+
+    /// Saves the stack as it was `before` at the first change of a deploy.
+    fn record_deploy(&mut self, before: &State, step: &DeployStep) {
+        let progress = if step.finish {
+            Progress::Finished
+        } else {
+            Progress::Deploying
+        };
+        if self.draft.format() < HISTORY_SINCE {
+            if self.is_revised {
+                let text = "no revision is saved for `netctl stack rollback` until every node runs this release of netd";
+                self.warn(text.to_owned());
+            }
+        } else if let Some(history) = history(before, self.name).filter(|it| it.is_deploying) {
+            if step.finish {
+                self.save(history.previous.clone(), progress);
+            }
+        } else if self.is_revised {
+            let previous = self.snapshot(before);
+            self.save(previous, progress);
+        }
+    }
+
+    /// The stack in a state; `None` if it has no services, or is too large.
+    fn snapshot(&mut self, state: &State) -> Option<Revision> {
+        fn copies<T: StackMember>(state: &State, stack: &str) -> Vec<T> {
+            let all = stack_members::<T>(state, stack).into_iter();
+            all.map(Arc::unwrap_or_clone).collect()
+        }
+        let services = stack_members::<Service>(state, self.name);
+        let services: Vec<ServiceSpec> = services.iter().map(|it| it.spec.clone()).collect();
+        let used = network::used_by(&services);
+        let networks = state.all::<Network>();
+        let networks = networks.filter(|it| self.owns::<Network>(it) || used.contains(&it.id));
+        let revision = Revision {
+            networks: networks.map(|it| Network::clone(it)).collect(),
+            secrets: copies(state, self.name),
+            configs: copies(state, self.name),
+            services,
+        };
+        if encoded::size(&revision) > MAX_SAVED_BYTES {
+            let limit = MAX_SAVED_BYTES >> 20;
+            self.warn(format!("no revision is saved for `netctl stack rollback`: the stack has more than {limit} MiB"));
+            return None;
+        }
+        Some(revision).filter(|it| !it.services.is_empty())
+    }
+
+    fn save(&mut self, previous: Option<Revision>, progress: Progress) {
+        let known = self.draft.named::<StackHistory>(self.name);
+        let known = known.map(|it| (it.id, it.meta));
+        let (id, meta) = known.unwrap_or_else(|| (self.draft.new_id(), Meta::default()));
+        self.draft.put(StackHistory {
+            id,
+            meta,
+            name: self.name.to_owned(),
+            previous,
+            is_deploying: progress == Progress::Deploying,
+        });
+    }
+
+    fn owns<T: StackMember>(&self, object: &T) -> bool {
+        stack_of(object.labels()) == Some(self.name)
+    }
+
+    /// The stack's object with this name; one of another owner is refused.
+    fn own<T: StackMember>(&self, name: &str) -> Result<Option<Arc<T>>, StackRefusal> {
+        match self.draft.named::<T>(name) {
+            Some(other) if !self.owns::<T>(other) => Err(StackRefusal::Foreign {
+                kind: T::KIND,
+                name: name.to_owned(),
+                owner: stack_of(other.labels())
+                    .map_or_else(|| "no stack".to_owned(), |it| format!("stack {it}")),
+            }),
+            own => Ok(own.cloned()),
+        }
+    }
+
+    fn warn(&mut self, warning: String) {
+        if !self.remarks.warnings.contains(&warning) {
+            self.remarks.warnings.push(warning);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

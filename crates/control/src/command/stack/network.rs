@@ -1,0 +1,127 @@
+//! The networks of a stack.
+
+use std::collections::BTreeSet;
+
+use model::Id;
+use model::spec::{NetworkSpec, ServiceSpec};
+
+use super::{DeployStep, Transition, about, stack_members};
+use crate::command::{CommandError, create_network, encrypt_network, remove_network};
+use crate::object::{Network, Service, Task};
+use crate::state::State;
+
+impl Transition<'_> {
+    /// Brings about a network of the wanted revision, and returns its identifier in the cluster.
+    pub(super) fn provide_network(&mut self, id: Id) -> Result<Id, CommandError> {
+        let Some(wanted) = self.wanted.networks.iter().find(|it| it.id == id) else {
+            return Ok(id);
+        };
+        let name = wanted.spec.name.as_str();
+        if !self.owns(wanted) {
+            return Ok(self.draft.find::<Network>(name)?.id);
+        }
+        let outcome = if let Some(now) = self.own::<Network>(name)? {
+            self.update_network(&now, &wanted.spec).map(|()| now.id)
+        } else {
+            self.is_revised = true;
+            create_network(&mut self.draft, wanted.spec.clone())
+        };
+        outcome.map_err(about(wanted))
+    }
+
+    /// Brings about the stack's networks that none of its services use: containers and other stacks may.
+    pub(super) fn provide_unused_networks(&mut self) -> Result<(), CommandError> {
+        let used = used_by(&self.wanted.services);
+        for network in &self.wanted.networks {
+            if self.owns(network) && !used.contains(&network.id) {
+                self.provide_network(network.id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the settings that can change, and warns of the others.
+    fn update_network(&mut self, now: &Network, wanted: &NetworkSpec) -> Result<(), CommandError> {
+        let name = &wanted.name;
+        let mut spec = NetworkSpec {
+            labels: wanted.labels.clone(),
+            attachable: wanted.attachable,
+            driver_options: wanted.driver_options.clone(),
+            ..now.spec.clone()
+        };
+        if wanted.is_encrypted() && !now.spec.is_encrypted() {
+            encrypt_network(&mut self.draft, now.id, true)?;
+        } else if now.spec.is_encrypted() && !wanted.is_encrypted() {
+            // An operator may have switched it on by hand.
+            spec.encrypt(true);
+            self.warn(format!(
+                "network {name} stays encrypted: see `netctl network update --help`"
+            ));
+        }
+        spec.check()?;
+        let fixed = fixed_differences(now, wanted).join(", ");
+        if !fixed.is_empty() {
+            self.warn(format!("network {name} exists, and these settings of it are not changed: {fixed}; give it another name, or remove the stack first"));
+        }
+        if spec != now.spec {
+            self.is_revised = true;
+            self.draft.change(now.id, |it: &mut Network| it.spec = spec);
+        }
+        Ok(())
+    }
+
+    /// Removes the networks that are pruned, or that only the `replaced` services have used. Until the deploy finishes,
+    /// stopping tasks keep them.
+    pub(super) fn sweep_networks(&mut self, step: &DeployStep, replaced: &[ServiceSpec]) {
+        let replaced = used_by(replaced);
+        let present = stack_members::<Service>(&self.draft, self.name);
+        let present = present.iter().flat_map(|it| &it.spec.task.networks);
+        let present: BTreeSet<_> = present.map(|it| it.network).collect();
+        for network in stack_members::<Network>(&self.draft, self.name) {
+            let (id, mut wanted) = (network.id, self.wanted.networks.iter());
+            let is_pruned = step.prune && wanted.all(|it| it.spec.name != network.spec.name);
+            let is_left_over = replaced.contains(&id) && !present.contains(&id);
+            if !is_pruned && !is_left_over || !step.finish && has_tasks(&self.draft, id) {
+                continue;
+            }
+            match remove_network(&mut self.draft, id) {
+                Ok(()) => self.is_revised |= is_pruned,
+                Err(error) if step.finish => {
+                    self.warn(format!("network {} stays: {error}", network.spec.name));
+                }
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+/// The networks of services.
+pub(super) fn used_by(services: &[ServiceSpec]) -> BTreeSet<Id> {
+    let uses = services.iter().flat_map(|it| &it.task.networks);
+    uses.map(|it| it.network).collect()
+}
+
+fn has_tasks(state: &State, network: Id) -> bool {
+    let mut tasks = state
+        .all::<Task>()
+        .filter(|it| !it.status.state.has_ended());
+    tasks.any(|task| task.attachments.iter().any(|it| it.network == network))
+}
+
+/// The settings that differ, and that a deploy cannot change.
+fn fixed_differences(now: &Network, wanted: &NetworkSpec) -> Vec<&'static str> {
+    let spec = &now.spec;
+    let has_subnets = wanted.subnets.iter().all(|it| {
+        spec.subnets.contains(it) || it.range.is_none() && now.subnets.contains(&it.subnet)
+    });
+    let all = [
+        ("subnets", has_subnets),
+        ("IPv6", spec.ipv6 == wanted.ipv6),
+        ("internal", spec.internal == wanted.internal),
+        ("ingress", spec.ingress == wanted.ingress),
+        ("MTU", spec.mtu == wanted.mtu),
+        ("VNI", wanted.vni.is_none() || spec.vni == wanted.vni),
+    ];
+    let differing = all.into_iter().filter(|(_, is_same)| !is_same);
+    differing.map(|(name, _)| name).collect()
+}

@@ -1,0 +1,277 @@
+//! The services of a stack.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+use std::sync::Arc;
+
+use model::spec::{Mode, RegistryLogin, RestartCondition, ServiceSpec};
+use model::{Id, Port, Protocol};
+
+use super::{DeployStep, Direction, Transition, about_name, stack_members};
+use crate::command::{CommandError, Rollback, create_service, update_service};
+use crate::object::{Config, Kind, Secret, Service, Task, TaskState};
+use crate::state::State;
+use crate::volumes::{VOLUMES_SINCE, claim};
+
+impl<'a> Transition<'a> {
+    /// The stack's services that the wanted revision lacks.
+    fn surplus(&self) -> Vec<Arc<Service>> {
+        let mut all = stack_members::<Service>(&self.draft, self.name);
+        let wanted = &self.wanted.services;
+        all.retain(|it| wanted.iter().all(|spec| spec.name != it.spec.name));
+        all
+    }
+
+    pub(super) fn prune_services(&mut self) {
+        for service in self.surplus() {
+            self.draft.remove::<Service>(service.id);
+            self.is_revised = true;
+        }
+    }
+
+    pub(super) fn warn_of_surplus(&mut self) {
+        for service in self.surplus() {
+            let name = &service.spec.name;
+            self.warn(format!(
+                "service {name} is not in the files and stays: remove it with --prune"
+            ));
+        }
+    }
+
+    /// Without the records of volumes, nothing brings the services that share one to the same node.
+    pub(super) fn warn_of_shared_volumes(&mut self) {
+        if self.draft.format() >= VOLUMES_SINCE {
+            return;
+        }
+        let mut users = BTreeMap::<_, BTreeSet<_>>::new();
+        for spec in &self.wanted.services {
+            let claims = claim::of_all_slots(&Service::new(Id::new(0), spec.clone()));
+            for claim in claims.into_iter().filter(|it| !it.is_device) {
+                users
+                    .entry(claim.name)
+                    .or_default()
+                    .insert(spec.name.as_str());
+            }
+        }
+        for (volume, services) in users.into_iter().filter(|(_, it)| it.len() > 1) {
+            let services = Vec::from_iter(services).join(", ");
+            self.warn(format!("services {services} may get different copies of volume {volume} until every node runs this release of netd: constrain them to one node"));
+        }
+    }
+
+    /// Releases the ports that move from one of these services to another, which otherwise only the leader would do
+    /// afterwards. Returns the services, those that give up ports first.
+    pub(super) fn hand_over_ports(
+        &mut self,
+        mut specs: Vec<&'a ServiceSpec>,
+    ) -> Vec<&'a ServiceSpec> {
+        let all: BTreeSet<_> = specs.iter().flat_map(|it| ports(it)).collect();
+        let mut giving = BTreeSet::new();
+        for spec in &specs {
+            let now = self.draft.named::<Service>(spec.name.as_str());
+            let Some(now) = now.filter(|it| self.owns::<Service>(it)) else {
+                continue;
+            };
+            let moves =
+                |port: &(Port, Protocol)| all.contains(port) && ports(spec).all(|it| it != *port);
+            let moving: BTreeSet<_> = ports(&now.spec).filter(moves).collect();
+            if !moving.is_empty() {
+                let id = now.id;
+                giving.insert(spec.name.clone());
+                self.draft.change(id, |service: &mut Service| {
+                    let ports = &mut service.endpoint.ports;
+                    ports.retain(|it| !moving.contains(&(it.port, it.spec.protocol)));
+                });
+            }
+        }
+        specs.sort_by_key(|it| !giving.contains(&it.name));
+        specs
+    }
+
+    /// Brings a service, and the objects that it uses, to a spec of the wanted revision.
+    pub(super) fn provide_service(
+        &mut self,
+        wanted: &ServiceSpec,
+        step: &DeployStep,
+    ) -> Result<(), CommandError> {
+        let name = wanted.name.as_str();
+        let now = self.own::<Service>(name)?;
+        let mut spec = wanted.clone();
+        for used in &mut spec.task.networks {
+            used.network = self.provide_network(used.network)?;
+        }
+        self.provide_files::<Secret>(&mut spec.task.process.secrets)?;
+        self.provide_files::<Config>(&mut spec.task.process.configs)?;
+        let outcome = match now {
+            Some(now) if is_same(&now.spec, &spec) => self.keep(&now, &spec, step),
+            now if self.direction == Direction::Rollback && spec.mode.is_job() => {
+                self.restore_job(now.as_deref(), spec)
+            }
+            now => self.put(now.as_deref(), spec),
+        };
+        outcome.map_err(about_name(Kind::Service, name))
+    }
+
+    /// Leaves an unchanged service alone, unless it is to run again or has a new login. A job that still runs is not
+    /// started again: the two runs would overlap.
+    fn keep(
+        &mut self,
+        now: &Service,
+        wanted: &ServiceSpec,
+        step: &DeployStep,
+    ) -> Result<(), CommandError> {
+        if self.direction == Direction::Rollback {
+            return Ok(());
+        }
+        let mut spec = now.spec.clone();
+        if let Some((container, login)) = spec.task.process.container.as_mut().zip(login(wanted)) {
+            container.login = Some(login.clone());
+        }
+        let is_job = spec.mode.is_job();
+        let is_due =
+            step.rerun.contains(spec.name.as_str()) || is_job && has_failed(&self.draft, now);
+        let is_busy = is_job && last_run(&self.draft, now).iter().any(|it| is_live(it));
+        if is_due && !is_busy {
+            spec.task.force = spec.task.force.wrapping_add(u64::from(!is_job));
+            return update_service(
+                &mut self.draft,
+                now.id,
+                now.meta.version,
+                spec,
+                Rollback::None,
+            );
+        }
+        if spec != now.spec {
+            self.draft.change(now.id, |it: &mut Service| it.spec = spec);
+        }
+        Ok(())
+    }
+
+    /// Creates or updates a service.
+    fn put(&mut self, now: Option<&Service>, mut spec: ServiceSpec) -> Result<(), CommandError> {
+        self.is_revised = true;
+        let Some(now) = now else {
+            return create_service(&mut self.draft, spec).map(drop);
+        };
+        if discriminant(&now.spec.mode) != discriminant(&spec.mode) {
+            let name = &spec.name;
+            self.warn(format!(
+                "service {name} gets another mode, so it is removed and created again"
+            ));
+            self.draft.remove::<Service>(now.id);
+            return create_service(&mut self.draft, spec).map(drop);
+        }
+        spec.task.force = now.spec.task.force;
+        let rollback = match self.direction {
+            Direction::Deploy => Rollback::None,
+            // As a rollback it follows the service's rule for those, and a failure does not bring the bad spec back.
+            Direction::Rollback => {
+                let previous = Some(Box::new(spec.clone()));
+                self.draft
+                    .change(now.id, |it: &mut Service| it.previous = previous);
+                Rollback::Previous
+            }
+        };
+        update_service(&mut self.draft, now.id, now.meta.version, spec, rollback)
+    }
+
+    /// Restores the spec of a job only if that does not run it: an old migration may damage newer data.
+    fn restore_job(
+        &mut self,
+        now: Option<&Service>,
+        spec: ServiceSpec,
+    ) -> Result<(), CommandError> {
+        if let Some(job) = now.filter(|it| it.spec.mode.is_job()) {
+            self.stop_job(job);
+        }
+        let is_alike =
+            |it: &&Service| it.spec.mode == spec.mode && self.draft.get::<Service>(it.id).is_some();
+        let Some(now) = now.filter(is_alike) else {
+            let name = &spec.name;
+            self.remarks.failures.push(format!("job {name} is not restored, since that would run it: deploy its earlier files to do so"));
+            return Ok(());
+        };
+        update_service(
+            &mut self.draft,
+            now.id,
+            now.meta.version,
+            spec,
+            Rollback::None,
+        )?;
+        self.draft
+            .change(now.id, |it: &mut Service| it.iteration = now.iteration);
+        Ok(())
+    }
+
+    /// Ends the run of a job for good. One with slots that have not begun is removed, since the leader would fill them.
+    fn stop_job(&mut self, job: &Service) {
+        let tasks = last_run(&self.draft, job);
+        let begun = tasks.chunk_by(|one, next| one.slot == next.slot).count() as u64;
+        if matches!(job.spec.mode, Mode::ReplicatedJob { total, .. } if begun < total) {
+            self.draft.remove::<Service>(job.id);
+            let name = &job.spec.name;
+            self.warn(format!(
+                "job {name} is removed, so that its remaining tasks do not start"
+            ));
+            return;
+        }
+        let time = self.draft.time();
+        for task in tasks
+            .iter()
+            .filter(|it| it.status.state != TaskState::Complete)
+        {
+            self.draft.change(task.id, |task: &mut Task| {
+                // The policy of a slot's last task determines whether it is filled again.
+                Arc::make_mut(&mut task.spec).restart.condition = RestartCondition::None;
+                task.desired = TaskState::Shutdown;
+                // No node will report its end.
+                if task.status.state < TaskState::Assigned {
+                    (task.status.state, task.status.since) = (TaskState::Shutdown, time);
+                }
+            });
+        }
+    }
+}
+
+/// Whether a task runs, or is going to.
+pub(super) fn is_live(task: &Task) -> bool {
+    task.is_wanted() && !task.status.state.has_ended()
+}
+
+/// The tasks of a job's last run, by slot.
+fn last_run(state: &State, job: &Service) -> Vec<Arc<Task>> {
+    let tasks = state.tasks_of(job.id);
+    let tasks = tasks.filter(|it| it.iteration == job.iteration && it.desired != TaskState::Remove);
+    tasks.cloned().collect()
+}
+
+/// Whether a slot of a job has used up its attempts in the last run.
+fn has_failed(state: &State, job: &Service) -> bool {
+    let tasks = last_run(state, job);
+    let is_in_vain = |task: &Arc<Task>| !is_live(task) && task.status.state != TaskState::Complete;
+    let mut slots = tasks.chunk_by(|one, next| one.slot == next.slot);
+    slots.any(|slot| slot.iter().all(is_in_vain))
+}
+
+/// Whether two specs are equal in all that a stack's files can state.
+fn is_same(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let stated = |spec: &ServiceSpec| {
+        let mut spec = spec.clone();
+        spec.docker.clear();
+        spec.task.force = 0;
+        if let Some(container) = &mut spec.task.process.container {
+            container.login = None;
+        }
+        spec
+    };
+    stated(one) == stated(other)
+}
+
+fn login(spec: &ServiceSpec) -> Option<&RegistryLogin> {
+    spec.task.process.container.as_ref()?.login.as_ref()
+}
+
+fn ports(spec: &ServiceSpec) -> impl Iterator<Item = (Port, Protocol)> {
+    let ports = spec.endpoint.ports.iter();
+    ports.filter_map(|it| Some((it.published?, it.protocol)))
+}
