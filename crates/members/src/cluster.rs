@@ -9,6 +9,7 @@ use gossip::{Mark, OwnerState};
 use model::NodeName;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
+use crate::discovery::Registration;
 use crate::driver::{End, Request};
 use crate::key_manager::{KeyRequest, RotateError, Rotation};
 use crate::member_table::{Presence, Roster};
@@ -58,6 +59,8 @@ pub(crate) struct Handle {
     pub(crate) applied: watch::Sender<Mark>,
     /// Locked during a survey: the engine stores the answers to one only.
     pub(crate) survey: Mutex<()>,
+    /// This node's entry in the store of seeds.
+    pub(crate) registration: Option<Registration>,
 }
 
 impl Cluster {
@@ -226,14 +229,26 @@ impl Cluster {
         self.0.wire.traffic.total()
     }
 
+    /// The error of the store of seeds, while it fails.
+    #[must_use]
+    pub fn store_problem(&self) -> Option<String> {
+        self.0.registration.as_ref()?.problem()
+    }
+
     /// Leaves gossip: the other members remove the node's records.
     pub async fn leave(&self) {
         self.0.end(End::Leave).await;
+        if let Some(registration) = &self.0.registration {
+            registration.withdraw().await;
+        }
     }
 
     /// Stops gossip: the other members consider the node dead, and keep its records until it returns.
     pub async fn stop(&self) {
         self.0.end(End::Stop).await;
+        if let Some(registration) = &self.0.registration {
+            registration.stop();
+        }
     }
 }
 

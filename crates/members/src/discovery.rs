@@ -1,17 +1,29 @@
-//! Discovery of seeds: from a list, a file that is watched, or a name that is resolved repeatedly.
+//! Discovery of seeds: from a list, a file that is watched, a name that is resolved repeatedly, or a store.
 
-use std::fmt;
+mod registration;
+mod seed;
+mod store;
+
 use std::fs;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Timeout of a name server: the node starts without seeds whose names do not resolve.
-const LOOK_UP: Duration = Duration::from_secs(2);
+pub use registration::Registration;
+use registration::StoreClient;
+pub use seed::{BadSeed, Seed, resolve};
+pub use store::{BadStore, Group, Store, StoreError};
+
+/// How long an attempt to join waits for the store.
+const STORE_WAIT: Duration = Duration::from_millis(250);
+/// Limit of a file of managers.
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Source of seeds.
 #[derive(Clone, Debug)]
@@ -22,69 +34,64 @@ pub enum Discovery {
     File(PathBuf),
     /// All addresses of a name, which is resolved repeatedly.
     Dns(Seed),
+    /// The addresses that nodes have registered in a store.
+    Store(Store),
 }
 
-/// Address of a possible member: `ADDRESS[:PORT]` or `NAME[:PORT]`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seed {
-    host: String,
-    /// `None` for the port on which this node listens.
-    port: Option<u16>,
-}
-
-/// A text is not a seed.
+/// A text is not a source of seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a seed is an address or a name, with `:PORT` if it is not the usual one")]
-pub struct BadSeed;
+pub enum BadDiscovery {
+    #[error("addresses, `file:PATH`, `dns:NAME` or the URL of a store are needed")]
+    Unknown,
+    #[error(transparent)]
+    Store(#[from] BadStore),
+}
 
-impl FromStr for Seed {
-    type Err = BadSeed;
+impl FromStr for Discovery {
+    type Err = BadDiscovery;
 
-    fn from_str(text: &str) -> Result<Self, BadSeed> {
-        let seed = |host: &str, port| Self {
-            host: host.to_owned(),
-            port,
+    fn from_str(text: &str) -> Result<Self, BadDiscovery> {
+        let parsed = match text.split_once(':') {
+            Some(("file", path)) if !path.is_empty() => Ok(Self::File(path.into())),
+            Some(("dns", name)) => name.parse().map(Self::Dns),
+            Some((_, rest)) if rest.starts_with("//") => Ok(Self::Store(text.parse()?)),
+            Some(_) | None => Self::list(text),
         };
-        if let Ok(address) = text.parse::<SocketAddr>() {
-            return Ok(seed(&address.ip().to_string(), Some(address.port())));
-        }
-        let bare = text
-            .strip_prefix('[')
-            .and_then(|text| text.strip_suffix(']'));
-        if let Ok(address) = bare.unwrap_or(text).parse::<IpAddr>() {
-            return Ok(seed(&address.to_string(), None));
-        }
-        let (host, port) = match text.split_once(':') {
-            Some((host, port)) => (host, Some(port.parse().map_err(|_| BadSeed)?)),
-            None => (text, None),
-        };
-        let named = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-        if host.is_empty() || !host.bytes().all(named) {
-            return Err(BadSeed);
-        }
-        Ok(seed(host, port))
+        parsed.map_err(|BadSeed| BadDiscovery::Unknown)
     }
 }
 
-impl From<SocketAddr> for Seed {
-    fn from(address: SocketAddr) -> Self {
-        Self {
-            host: address.ip().to_string(),
-            port: Some(address.port()),
-        }
+impl Discovery {
+    /// Parses addresses and names that are separated by commas.
+    ///
+    /// # Errors
+    /// When one is neither.
+    pub fn list(text: &str) -> Result<Self, BadSeed> {
+        let seeds = text.split(',').map(|seed| seed.trim().parse());
+        seeds.collect::<Result<_, _>>().map(Self::Static)
+    }
+
+    /// Reads the source once, for the addresses of managers; `port` is the default.
+    ///
+    /// # Errors
+    /// When the file or the store is unusable.
+    pub async fn managers(&self, port: u16) -> Result<Vec<SocketAddr>, SeedsError> {
+        Ok(match self {
+            Self::Static(seeds) => resolve(seeds, port).await,
+            Self::File(file) => {
+                let is_list = |it: fs::Metadata| it.is_file() && it.len() <= MAX_FILE_BYTES;
+                if !file.is_absolute() || !fs::metadata(file).is_ok_and(is_list) {
+                    return Err(SeedsError::NoList { file: file.clone() });
+                }
+                resolve(&read(file)?, port).await
+            }
+            Self::Dns(name) => resolve(std::slice::from_ref(name), port).await,
+            Self::Store(store) => store.list(Group::Managers).await?,
+        })
     }
 }
 
-impl fmt::Display for Seed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.port {
-            Some(port) => write!(f, "{}:{port}", self.host),
-            None => f.write_str(&self.host),
-        }
-    }
-}
-
-/// A file of seeds is unusable. The previous list stays in use.
+/// A source of seeds is unusable. The previous list stays in use.
 #[derive(Debug, thiserror::Error)]
 pub enum SeedsError {
     #[error("read seeds from {}", file.display())]
@@ -97,6 +104,11 @@ pub enum SeedsError {
         line: usize,
         source: BadSeed,
     },
+    /// The client's directory is not netd's, and reading a pipe or a device might never end.
+    #[error("{} is not the absolute path of a regular file of at most 1 MiB", file.display())]
+    NoList { file: PathBuf },
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
 
 /// The present seeds.
@@ -110,6 +122,13 @@ pub(crate) struct Seeds {
     /// Content of the file and time of its last change.
     listed: Vec<Seed>,
     changed: Option<SystemTime>,
+    /// Members before a restart.
+    former: Vec<Seed>,
+    store: Option<Arc<StoreClient>>,
+    /// The request to the store, while one is under way.
+    asking: JoinSet<Option<Vec<SocketAddr>>>,
+    /// The last answer of the store.
+    registered: Vec<SocketAddr>,
 }
 
 impl Seeds {
@@ -120,9 +139,39 @@ impl Seeds {
             own: vec![own],
             listed: Vec::new(),
             changed: None,
+            former: Vec::new(),
+            store: None,
+            asking: JoinSet::new(),
+            registered: Vec::new(),
         };
         seeds.refresh()?;
         Ok(seeds)
+    }
+
+    /// Adds the members before a restart: the configured seeds may be gone, or the store.
+    pub(crate) fn remember(&mut self, former: Vec<Seed>) {
+        self.former = former;
+    }
+
+    /// Registers this node, if the seeds come from a store.
+    pub(crate) fn register(&mut self, address: SocketAddr) -> Option<Registration> {
+        let Discovery::Store(store) = &self.discovery else {
+            return None;
+        };
+        let registration = Registration::start(store.clone(), Group::Members, address);
+        self.store = Some(registration.client());
+        Some(registration)
+    }
+
+    /// Reads the store again. While it fails, its last answer stays in use. A later call takes a late answer, so that a
+    /// slow store does not delay attempts at known addresses.
+    pub(crate) async fn ask_store(&mut self) {
+        if let Some(store) = self.store.clone().filter(|_| self.asking.is_empty()) {
+            self.asking.spawn(async move { store.list().await });
+        }
+        if let Ok(Some(Ok(Some(registered)))) = timeout(STORE_WAIT, self.asking.join_next()).await {
+            self.registered = registered;
+        }
     }
 
     /// Reads the file again if it has changed. A file that does not exist has no seeds.
@@ -150,44 +199,15 @@ impl Seeds {
             Discovery::Static(seeds) => seeds.as_slice(),
             Discovery::File(_) => &self.listed,
             Discovery::Dns(seed) => std::slice::from_ref(seed),
+            Discovery::Store(_) => &[],
         };
-        let mut addresses = resolve(seeds, self.port).await;
+        let mut addresses = resolve(&[seeds, &self.former].concat(), self.port).await;
+        addresses.extend(&self.registered);
         addresses.sort_unstable();
         addresses.dedup();
         addresses.retain(|address| !self.own.contains(address));
         addresses
     }
-}
-
-/// The addresses of seeds in order, with `port` as the default. A seed that does not resolve within two seconds has
-/// none.
-pub async fn resolve(seeds: &[Seed], port: u16) -> Vec<SocketAddr> {
-    let look_up = |seed: &Seed| {
-        let (host, port) = (seed.host.clone(), seed.port.unwrap_or(port));
-        async move { Ok(tokio::net::lookup_host((host, port)).await?.collect()) }
-    };
-    resolve_by(look_up, seeds, LOOK_UP).await
-}
-
-async fn resolve_by<L>(
-    look_up: impl Fn(&Seed) -> L,
-    seeds: &[Seed],
-    limit: Duration,
-) -> Vec<SocketAddr>
-where
-    L: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
-{
-    let look_ups = seeds.iter().map(|seed| timeout(limit, look_up(seed)));
-    let look_ups: Vec<_> = look_ups.map(tokio::spawn).collect();
-    let mut addresses = Vec::new();
-    for (seed, look_up) in seeds.iter().zip(look_ups) {
-        let found = look_up.await.expect("a look-up does not panic");
-        match found.map_err(io::Error::from).flatten() {
-            Ok(found) => addresses.extend(found),
-            Err(error) => tracing::debug!(%seed, %error, "resolve a seed"),
-        }
-    }
-    addresses
 }
 
 fn read(file: &Path) -> Result<Vec<Seed>, SeedsError> {
@@ -218,39 +238,6 @@ fn read(file: &Path) -> Result<Vec<Seed>, SeedsError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn seeds_are_addresses_or_names_with_or_without_a_port() {
-        let read = |text: &str| text.parse::<Seed>().map(|seed| (seed.host, seed.port));
-        let is = |host: &str, port| Ok((host.to_owned(), port));
-        assert_eq!(read("192.0.2.1"), is("192.0.2.1", None));
-        assert_eq!(read("192.0.2.1:80"), is("192.0.2.1", Some(80)));
-        assert_eq!(read("2001:db8::1"), is("2001:db8::1", None));
-        assert_eq!(read("[2001:db8::1]"), is("2001:db8::1", None));
-        assert_eq!(read("[2001:db8::1]:80"), is("2001:db8::1", Some(80)));
-        assert_eq!(read("n1.example"), is("n1.example", None));
-        assert_eq!(read("n1.example:80"), is("n1.example", Some(80)));
-        for text in ["", ":80", "n1:", "n1:x", "n 1", "n1:99999"] {
-            assert_eq!(read(text), Err(BadSeed), "{text}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_name_that_does_not_resolve_delays_no_other() {
-        let address = |seed: &Seed| SocketAddr::new(seed.host.parse().unwrap(), 1);
-        let look_up = |seed: &Seed| {
-            let found = (seed.host != "slow").then(|| Ok(vec![address(seed)]));
-            async {
-                match found {
-                    Some(found) => found,
-                    None => std::future::pending().await,
-                }
-            }
-        };
-        let seeds = ["192.0.2.2", "slow", "192.0.2.1", "slow"].map(|seed| seed.parse().unwrap());
-        let found = resolve_by(look_up, &seeds, Duration::from_millis(20)).await;
-        assert_eq!(found, [address(&seeds[0]), address(&seeds[2])]);
-    }
 
     #[tokio::test]
     async fn a_file_is_read_again_when_it_changes_and_names_a_bad_line() {

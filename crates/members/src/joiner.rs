@@ -21,6 +21,8 @@ const LAST_RETRY: Duration = Duration::from_secs(3);
 const LOOK_AROUND: Duration = Duration::from_secs(10);
 /// How long a starting node waits until the previous member with its name is confirmed dead.
 const SUCCESSION: Duration = Duration::from_secs(10);
+/// Limit of simultaneous attempts, each of which takes a socket.
+const AT_ONCE: usize = 512;
 
 /// The task that looks for members.
 #[derive(Debug)]
@@ -37,6 +39,7 @@ impl Joiner {
     /// Joins all seeds once. Without an answer the node is alone, which is not an error.
     async fn first(&mut self) -> Result<(), JoinError> {
         let deadline = Instant::now() + SUCCESSION;
+        self.seeds.ask_store().await;
         loop {
             let addresses = self.seeds.addresses().await;
             match self.join(addresses).await {
@@ -96,6 +99,7 @@ impl Joiner {
         if let Err(error) = self.seeds.refresh() {
             self.complain(&error);
         }
+        self.seeds.ask_store().await;
         let live = self.live();
         let mut addresses = self.seeds.addresses().await;
         addresses.retain(|address| !live.contains(address));
@@ -108,9 +112,12 @@ impl Joiner {
         }
     }
 
-    /// Joins the nodes at all these addresses at once. `Err(None)` means that there was no answer, another error that a
-    /// node has refused.
-    async fn join(&mut self, addresses: Vec<SocketAddr>) -> Result<(), Option<JoinError>> {
+    /// Joins the nodes at these addresses at once, or at a random sample of too many. `Err(None)` means that there was
+    /// no answer, another error that a node has refused.
+    async fn join(&mut self, mut addresses: Vec<SocketAddr>) -> Result<(), Option<JoinError>> {
+        while addresses.len() > AT_ONCE {
+            addresses.swap_remove(self.rng.below(addresses.len()));
+        }
         let mut attempts = JoinSet::new();
         for address in addresses {
             let membership = self.membership.clone();

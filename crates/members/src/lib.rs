@@ -36,7 +36,10 @@ mod transport;
 mod wire;
 
 pub use cluster::{Cluster, Ended, WriteError};
-pub use discovery::{BadSeed, Discovery, Seed, SeedsError, resolve};
+pub use discovery::{
+    BadDiscovery, BadSeed, BadStore, Discovery, Group, Registration, Seed, SeedsError, Store,
+    StoreError, resolve,
+};
 pub use key_manager::{RotateError, Rotation};
 pub use keys::{Key, KeyRing, KeyRingError};
 pub use member_table::Presence;

@@ -18,6 +18,7 @@ pub async fn own_address(seeds: &Discovery) -> Result<IpAddr, NoAddress> {
     let seeds = match seeds {
         Discovery::Static(seeds) => seeds.as_slice(),
         Discovery::Dns(name) => std::slice::from_ref(name),
+        Discovery::Store(store) => &store.servers,
         Discovery::File(_) => &[],
     };
     // One that cannot be resolved is tried again when it is to be joined.

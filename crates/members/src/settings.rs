@@ -7,7 +7,7 @@ use gossip::record;
 use memberlist::Options;
 use model::NodeName;
 
-use crate::discovery::Discovery;
+use crate::discovery::{Discovery, Seed};
 use crate::keys::KeyRing;
 use crate::snapshot::Change;
 
@@ -32,6 +32,8 @@ pub struct Settings {
     pub advertise: SocketAddr,
     /// Source of seeds.
     pub seeds: Discovery,
+    /// Members before a restart, which are seeds, too.
+    pub former_members: Vec<Seed>,
     /// Gossip keys.
     pub keys: KeyRing,
     /// How it detects failures.
@@ -54,6 +56,7 @@ impl Settings {
             bind: address,
             advertise: address,
             seeds: Discovery::Static(Vec::new()),
+            former_members: Vec::new(),
             keys,
             tuning: Tuning::default(),
         }

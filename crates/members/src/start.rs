@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::cluster::Handle;
-use crate::discovery::{Seeds, SeedsError};
+use crate::discovery::{Registration, Seeds, SeedsError};
 use crate::driver::{Driver, End, Inputs};
 use crate::joiner::Joiner;
 use crate::key_manager::{KeyManager, KeyRequest};
@@ -83,7 +83,8 @@ pub(crate) async fn prepare(
     let address = settings.bind;
     let bind = |source| StartError::Bind { address, source };
     let sockets = transport::bind(address).map_err(bind)?;
-    let seeds = Seeds::new(settings.seeds.clone(), settings.advertise)?;
+    let mut seeds = Seeds::new(settings.seeds.clone(), settings.advertise)?;
+    seeds.remember(settings.former_members.clone());
     let (roster, members) = watch::channel(Arc::default());
     let seals = Seals::new(&settings.keys);
     let wire = Arc::new(Wire::new(seals, faults, members));
@@ -105,6 +106,7 @@ pub(crate) async fn prepare(
         received,
         differences,
         digest,
+        registration: seeds.register(settings.advertise),
         seeds,
         roster,
     };
@@ -118,6 +120,7 @@ struct Outside {
     differences: mpsc::Receiver<SocketAddr>,
     digest: Arc<AtomicU64>,
     seeds: Seeds,
+    registration: Option<Registration>,
     roster: watch::Sender<Arc<Roster>>,
 }
 
@@ -140,6 +143,7 @@ fn assemble(
         queue: Arc::new(queue),
         key_requests,
         roster: outside.roster.subscribe(),
+        registration: outside.registration,
     };
     let mut rng = Rng::new(process);
     let gossip = node.engine(rng.number());
@@ -176,6 +180,7 @@ struct Node {
     queue: Arc<MessageQueue>,
     key_requests: mpsc::Sender<KeyRequest>,
     roster: watch::Receiver<Arc<Roster>>,
+    registration: Option<Registration>,
 }
 
 impl Node {
@@ -254,6 +259,7 @@ impl Node {
             key_requests: self.key_requests,
             applied,
             survey: Default::default(),
+            registration: self.registration,
         };
         (driver, handle)
     }

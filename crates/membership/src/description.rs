@@ -74,6 +74,7 @@ impl NodeContext {
             problem => problem,
         };
         let mut description = description.reporting(&observed.host, problem);
+        description.set_generic_resources(&self.managed.generic_resources);
         description.set_rejections(&observed.rejections);
         description.set_runtime(&observed.runtime.0);
         let implementation = observed.tunnel.clone().and_then(Result::ok);

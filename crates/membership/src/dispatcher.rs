@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use control::command::{attach_container, register_manager, report_volume, rotate_keys};
+use control::command::{
+    attach_container, register_manager, report_containers, report_volume, rotate_keys,
+};
 use control::{
-    Assignment, ENCRYPTION_SINCE, Encryption, GossipKey, Node, NodeState, Origin, State,
+    Assignment, CONTAINERS_SINCE, ENCRYPTION_SINCE, Encryption, GossipKey, Node, NodeState, Origin,
+    StandaloneContainer, State,
 };
 use formats::Format;
 use members::KeyRing;
@@ -58,6 +61,7 @@ pub(super) async fn attend(
         assignment: None,
         keys: None,
         kept_logs: None,
+        containers: None,
     };
     let mut leadership = manager.leadership();
     let (mut index, mut resume) = (0, Instant::now());
@@ -136,6 +140,8 @@ struct NodeSession<'a> {
     keys: Option<Vec<GossipKey>>,
     /// Tasks whose logs the node keeps.
     kept_logs: Option<BTreeSet<Id>>,
+    /// The node's report about its standalone containers, until it is committed.
+    containers: Option<Vec<StandaloneContainer>>,
 }
 
 impl NodeSession<'_> {
@@ -150,6 +156,11 @@ impl NodeSession<'_> {
                 let report = NodeReport::Heartbeat(self.node);
                 self.manager.report(report).await;
                 self.sender.send(&FromManager::Heartbeat).await?;
+                self.store_containers().await;
+            }
+            FromNode::Containers(containers) => {
+                self.containers = Some(containers);
+                self.store_containers().await;
             }
             FromNode::Status(task, status) => {
                 let report = NodeReport::Status(self.node, task, status);
@@ -191,6 +202,24 @@ impl NodeSession<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Commits the report about standalone containers, as soon as the cluster's format has them.
+    async fn store_containers(&mut self) {
+        let Some(containers) = &self.containers else {
+            return;
+        };
+        if self.manager.state().format() < CONTAINERS_SINCE {
+            return;
+        }
+        let reporting = self.manager.command(|draft| {
+            report_containers(draft, self.node, containers.clone());
+            Ok(())
+        });
+        match reporting.await {
+            Ok(()) => self.containers = None,
+            Err(error) => debug!(node = %self.node, %error, "containers are not stored yet"),
+        }
     }
 
     /// Registers the node's manager whenever the node has that role and no manager: a node that was a worker for a

@@ -69,6 +69,24 @@ pub enum MembershipError {
         address: String,
         source: rpc::Error,
     },
+    /// The file or the store that lists managers cannot be read.
+    #[error("{}", chain(.0))]
+    Discovery(#[from] members::SeedsError),
+    /// A name, a file or a store has no addresses.
+    #[error(
+        "{list} lists no manager (managers register in a store after `netctl cluster update --discovery URL`)"
+    )]
+    NoneListed { list: String },
+    /// No address of a list is that of a live manager with the token's CA.
+    #[error(
+        "no manager of the token's cluster answers at the addresses of {list} ({count} listed; {example})"
+    )]
+    AllStale {
+        list: String,
+        count: usize,
+        /// One address, and its error.
+        example: String,
+    },
     /// The node has its certificate, and no assignment in time.
     #[error(
         "Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use \
@@ -90,4 +108,17 @@ pub enum MembershipError {
     /// netd is stopping.
     #[error("netd is stopping")]
     Ending,
+}
+
+impl MembershipError {
+    /// Whether a node that joins may succeed with another manager, or another list of them.
+    pub(super) const fn is_about_one_source(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreached { .. }
+                | Self::Discovery(_)
+                | Self::NoneListed { .. }
+                | Self::AllStale { .. }
+        )
+    }
 }

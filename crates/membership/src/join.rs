@@ -1,9 +1,14 @@
 //! Joining a cluster with a join token, which determines the role.
 
+mod search;
+
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use control::ca::JoinToken;
+use members::{BadDiscovery, Discovery, Seed};
+use model::chain;
 use model::spec::{Availability, Role};
 use rpc::{Credentials, Denied};
 
@@ -12,6 +17,7 @@ use super::manager_runtime::random_member_id;
 use super::member::Member;
 use super::state_dir::{LocalNode, NodeRecord, StateDir};
 use super::{MembershipError, NodeContext, ports};
+use search::Search;
 
 /// Timeout of a request to join, until the node has its first assignment.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
@@ -19,13 +25,36 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 /// Request to join a cluster.
 #[derive(Clone, Debug)]
 pub struct JoinRequest {
-    /// Addresses of managers, of which one is enough; the default port is 2377.
-    pub managers: Vec<String>,
+    /// Tried in order; the default port is 2377.
+    pub managers: Vec<ManagerSource>,
     pub token: JoinToken,
     pub address: RequestedAddresses,
     /// Whether the node takes tasks.
     pub availability: Availability,
 }
+
+/// The address of one manager, or a place that lists managers.
+#[derive(Clone, Debug)]
+pub struct ManagerSource {
+    text: String,
+    /// `None` if the text is an address.
+    discovery: Option<Discovery>,
+}
+
+impl FromStr for ManagerSource {
+    type Err = BadDiscovery;
+
+    fn from_str(text: &str) -> Result<Self, BadDiscovery> {
+        let is_address = text.parse::<Seed>().is_ok();
+        Ok(Self {
+            text: text.to_owned(),
+            discovery: (!is_address).then(|| text.parse()).transpose()?,
+        })
+    }
+}
+
+/// A certificate, and the address of the manager that has issued it.
+type Issued = (Credentials, String);
 
 pub(super) async fn join(
     context: &Arc<NodeContext>,
@@ -33,15 +62,14 @@ pub(super) async fn join(
     request: &JoinRequest,
 ) -> Result<Member, MembershipError> {
     let host = |error: anyhow::Error| MembershipError::Host(error);
-    let managers: Vec<_> = request.managers.iter().map(|it| with_port(it)).collect();
-    // Managers list the node as soon as it has a certificate.
-    let first = managers.first().map(String::as_str);
-    if let Ok(addresses) = Addresses::choose(context, request.address, first).await {
-        ports::check(context, addresses.advertise.ip(), None).await?;
-    }
-    let (credentials, manager) = request_credentials(&managers, request).await?;
+    let (credentials, manager) = ask_in_order(context, request).await?;
     let addresses = Addresses::choose(context, request.address, Some(&manager)).await?;
     context.observe_host().await;
+    let given = request.managers.iter().filter(|it| it.discovery.is_none());
+    let mut managers: Vec<_> = given.map(|it| with_port(&it.text)).collect();
+    if !managers.contains(&manager) {
+        managers.insert(0, manager);
+    }
     let is_manager = credentials.certificate().identity.role == Role::Manager;
     let record = NodeRecord::new(addresses, is_manager.then(random_member_id), managers);
     let node = LocalNode::new(record, credentials).map_err(|error| host(error.into()))?;
@@ -50,23 +78,70 @@ pub(super) async fn join(
     Member::start(context, dir, node, None).map_err(host)
 }
 
-/// Requests a certificate from one manager after the other; returns it with the address of its manager.
-async fn request_credentials(
-    managers: &[String],
+/// Requests a certificate by one source after the other.
+async fn ask_in_order(
+    context: &NodeContext,
     request: &JoinRequest,
-) -> Result<(Credentials, String), MembershipError> {
+) -> Result<Issued, MembershipError> {
     let mut last = MembershipError::Nowhere;
-    for address in managers {
-        match rpc::join(address, &request.token, request.availability).await {
-            Ok(credentials) => return Ok((credentials, address.clone())),
-            Err(rpc::Error::Denied(Denied::Token(refusal))) => return Err(refusal.into()),
-            Err(source) => {
-                let address = address.clone();
-                last = MembershipError::Unreached { address, source };
-            }
+    for source in &request.managers {
+        let issued = match &source.discovery {
+            None => ask(context, request, with_port(&source.text)).await,
+            Some(discovery) => ask_listed(context, request, &source.text, discovery).await,
+        };
+        match issued {
+            Err(error) if error.is_about_one_source() => last = error,
+            issued => return issued,
         }
     }
     Err(last)
+}
+
+/// Requests a certificate from the managers in a list, in the order in which they answer.
+async fn ask_listed(
+    context: &NodeContext,
+    request: &JoinRequest,
+    list: &str,
+    discovery: &Discovery,
+) -> Result<Issued, MembershipError> {
+    let (list, addresses) = (list.to_owned(), discovery.managers(PORT).await?);
+    let count = addresses.len();
+    if count == 0 {
+        return Err(MembershipError::NoneListed { list });
+    }
+    let mut search = Search::new(addresses, &request.token);
+    let mut last = None;
+    while let Some(address) = search.next().await {
+        match ask(context, request, address).await {
+            Err(error) if error.is_about_one_source() => last = Some(error),
+            issued => return issued,
+        }
+    }
+    let example = match search.failure {
+        Some((address, error)) => format!("{address}: {}", chain(&error)),
+        None => rpc::Error::Timeout.to_string(),
+    };
+    Err(last.unwrap_or(MembershipError::AllStale {
+        list,
+        count,
+        example,
+    }))
+}
+
+async fn ask(
+    context: &NodeContext,
+    request: &JoinRequest,
+    address: String,
+) -> Result<Issued, MembershipError> {
+    // Managers list the node as soon as it has a certificate.
+    if let Ok(addresses) = Addresses::choose(context, request.address, Some(&address)).await {
+        ports::check(context, addresses.advertise.ip(), None).await?;
+    }
+    match rpc::join(&address, &request.token, request.availability).await {
+        Ok(credentials) => Ok((credentials, address)),
+        Err(rpc::Error::Denied(Denied::Token(refusal))) => Err(refusal.into()),
+        Err(source) => Err(MembershipError::Unreached { address, source }),
+    }
 }
 
 /// The address with port 2377, unless it has one.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::ca::KeyId;
-use control::{Assignment, Encryption, TaskStatus, VOLUMES_SINCE, VolumeReport};
+use control::{Assignment, CONTAINERS_SINCE, Encryption, TaskStatus, VOLUMES_SINCE, VolumeReport};
 use model::Id;
 use raft::NodeReport;
 use rpc::{ATTACH_SINCE, Denied, Error, FromManager, FromNode, Session, Tls};
@@ -18,6 +18,7 @@ use tracing::{debug, info, warn};
 
 use super::NodeContext;
 use super::leader_search::LeaderSearch;
+use super::standalone::ContainerReports;
 use super::state_dir::GossipSettings;
 use super::{blobs, task_logs, tunnels};
 
@@ -243,6 +244,7 @@ impl LeaderSession {
         let issuer = self.tls.issuer();
         let attachments = self.context.containers.attachments();
         let (mut changes, mut attached) = (attachments.changes(), BTreeSet::new());
+        let mut containers = ContainerReports::new(self.context.containers.clone());
         loop {
             for wanted in attachments.requested() {
                 let task = wanted.task;
@@ -282,6 +284,9 @@ impl LeaderSession {
                 Some(report) = self.reports.recv() => progress.collect(report),
                 Some(report) = self.volumes.recv(), if sender.format() >= VOLUMES_SINCE => {
                     sender.send(&FromNode::Volume(report)).await?;
+                }
+                all = containers.next(), if sender.format() >= CONTAINERS_SINCE => {
+                    sender.send(&FromNode::Containers(all)).await?;
                 }
                 Ok(()) = self.manager.changed() => {}
                 Ok(()) = observed.changed() => {
@@ -346,7 +351,7 @@ impl LeaderSession {
                 .assignment
                 .send_modify(|known| Arc::make_mut(known).apply(difference)),
             FromManager::KeepLogs(tasks) => {
-                if let Err(error) = self.executor.remove_ended_logs(&tasks) {
+                if let Err(error) = self.context.containers.remove_ended_tasks(&tasks) {
                     warn!(%error, "remove old logs of tasks");
                 }
             }

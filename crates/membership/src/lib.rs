@@ -28,18 +28,21 @@ mod manager_runtime;
 mod member;
 mod membership_state;
 mod ports;
+mod registration;
 mod roles;
 mod services;
 mod settings;
+mod standalone;
 mod state_dir;
 mod task_logs;
 mod tunnels;
 
 pub use address::{RequestedAddresses, parse_address};
+pub use control::GenericResources;
 pub use encryption::TunnelStatus;
 pub use error::MembershipError;
 pub use init::{InitRequest, RestoreRequest, external_signer, signer};
-pub use join::JoinRequest;
+pub use join::{JoinRequest, ManagerSource};
 pub use settings::{Config, Managed};
 
 use std::sync::Arc;
@@ -69,6 +72,7 @@ pub struct Membership {
     tls: watch::Receiver<Option<Tls>>,
     rotation: Arc<KeyRotation>,
     tunnel: watch::Receiver<TunnelStatus>,
+    registration: watch::Receiver<Option<members::Registration>>,
     settings: Arc<Managed>,
 }
 
@@ -134,6 +138,8 @@ struct NodeContext {
     /// The nodes of the encrypted underlay; `None` while no network is encrypted.
     tunnel: watch::Sender<Option<Tunnel>>,
     tunnel_status: watch::Sender<TunnelStatus>,
+    /// The entry of this node's manager in the cluster's store.
+    registration: watch::Sender<Option<members::Registration>>,
     /// `None` before the first observation of the host.
     observed: watch::Sender<Option<Observed>>,
     agent: watch::Receiver<Arc<State>>,
@@ -180,11 +186,13 @@ pub fn start(
         tunnel_key,
         tunnel: watch::Sender::default(),
         tunnel_status: watch::Sender::default(),
+        registration: watch::Sender::default(),
         observed: watch::Sender::default(),
         agent: agent.clone(),
     });
     tokio::spawn(description::observe(context.clone(), agent));
     tokio::spawn(encryption::keep(context.clone()));
+    tokio::spawn(registration::keep(context.clone()));
     let handles = Handles {
         membership: Membership {
             requests,
@@ -193,6 +201,7 @@ pub fn start(
             tls: context.tls.subscribe(),
             rotation: context.rotation.clone(),
             tunnel: context.tunnel_status.subscribe(),
+            registration: context.registration.subscribe(),
             settings: Arc::new(context.managed.clone()),
         },
         desired_state: context.desired_state.subscribe(),
@@ -211,6 +220,11 @@ impl Membership {
     /// Status of the encrypted underlay.
     pub fn tunnel(&self) -> TunnelStatus {
         self.tunnel.borrow().clone()
+    }
+
+    /// The error of the store in which this manager registers, while it fails.
+    pub fn store_problem(&self) -> Option<String> {
+        self.registration.borrow().as_ref()?.problem()
     }
 
     /// The present status; `None` outside a cluster.

@@ -62,7 +62,7 @@ impl Member {
         let executor = Executor::new(shim(), context.config.state_dir.join(TASKS));
         let executor = executor
             .hiding(context.config.hidden.clone())
-            .with_runtime(context.config.oci_runtime.clone());
+            .with_settings(context.containers.settings().clone());
         let host = Host {
             node: id,
             instance: context.config.instance.clone(),

@@ -2,7 +2,7 @@
 
 use control::ca::BadToken;
 use control::command::add_node;
-use control::{Node, Origin, State};
+use control::{Node, Origin, Service, State};
 use formats::Format;
 use model::Id;
 use model::spec::Role;
@@ -161,6 +161,32 @@ impl Services for ManagerServices {
     async fn accept_tunnel(&self, node: Identity, request: u64, tunnel: Tunnel) {
         self.tunnels.accept(node.node, request, tunnel);
     }
+
+    async fn serve_api(&self, node: Identity, tunnel: Tunnel) {
+        let has_api_task = runs_api_task(&self.manager.state(), node.node);
+        let is_allowed = |state: &State| {
+            state.get::<Node>(node.node).is_some()
+                && (!has_api_task || runs_api_task(state, node.node))
+        };
+        let forbidden = async {
+            let mut index = 0;
+            while is_allowed(&self.manager.state()) {
+                index = self.manager.changed(index).await;
+            }
+        };
+        tokio::select! {
+            () = self.images.others().serve_client(tunnel, has_api_task) => {}
+            () = forbidden => {}
+        }
+    }
+}
+
+/// Whether a node has a task that gets a socket of the API.
+fn runs_api_task(state: &State, node: Id) -> bool {
+    let mut alive = state
+        .tasks_on(node)
+        .filter(|it| !it.status.state.has_ended());
+    alive.any(|task| control::has_api_socket(state.get::<Service>(task.service), task))
 }
 
 fn has_manager(state: &State, node: Id) -> bool {

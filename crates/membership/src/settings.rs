@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use control::GenericResources;
 use model::spec::Labels;
 use model::{NodeName, Port};
 
@@ -21,8 +22,6 @@ pub struct Config {
     pub hidden: Vec<PathBuf>,
     /// Configured resolvers for names outside the cluster.
     pub dns: Vec<SocketAddr>,
-    /// Name or path of the program that starts containers.
-    pub oci_runtime: Option<String>,
 }
 
 /// Local settings of a node that managers otherwise configure.
@@ -36,4 +35,6 @@ pub struct Managed {
     pub tunnel_port: Port,
     /// `label`: notes about the node, which constraints can refer to as `engine.labels.NAME`.
     pub labels: Labels,
+    /// `generic_resources`: resources that tasks can reserve by kind.
+    pub generic_resources: GenericResources,
 }

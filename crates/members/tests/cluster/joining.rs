@@ -58,6 +58,21 @@ async fn a_file_of_seeds_is_read_again() {
 }
 
 #[tokio::test]
+async fn a_silent_store_keeps_no_node_from_its_former_members() {
+    let site = Site::new(77);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    // Asking them all takes a minute, longer than `all_see` waits.
+    let servers = vec![silent.local_addr().unwrap().to_string(); 20];
+    let mut settings = site.settings(2);
+    settings.seeds = format!("zk://{}", servers.join(",")).parse().unwrap();
+    settings.former_members = vec![site.address(1).into()];
+    let started = tokio::time::timeout(Duration::from_secs(15), Cluster::start(settings));
+    let second = started.await.unwrap().unwrap();
+    let first = site.start(1).await;
+    all_see(&[first, second], 2).await;
+}
+
+#[tokio::test]
 async fn who_leaves_is_forgotten_at_once() {
     let nodes = Site::new(5).cluster(4).await;
     nodes[3].write(vec![set("a", "1")]).await.unwrap();

@@ -157,6 +157,35 @@ async fn a_node_gets_its_task_once_it_has_no_problem_and_reports_its_status() {
 }
 
 #[tokio::test]
+async fn containers_that_are_reported_during_an_upgrade_are_stored_after_it() {
+    let leader = Leader::start().await;
+    assert!(leader.manager.state().format() < CONTAINERS_SINCE);
+    let mut session = leader.session().await.unwrap();
+    let container = StandaloneContainer {
+        id: Id::new(9),
+        name: "web".to_owned(),
+        labels: [].into(),
+        ports: Vec::new(),
+        is_healthy: true,
+    };
+    let has_containers = |it: &State| it.get::<control::NodeContainers>(WORKER).is_some();
+    let sender = &mut session.sender;
+    sender
+        .send(&FromNode::Containers(vec![container]))
+        .await
+        .unwrap();
+    sender.send(&description("")).await.unwrap();
+    leader.until(|it| it.format() >= CONTAINERS_SINCE).await;
+    sender.send(&FromNode::Heartbeat).await.unwrap();
+    leader.until(has_containers).await;
+    sender
+        .send(&FromNode::Containers(Vec::new()))
+        .await
+        .unwrap();
+    leader.until(|it| !has_containers(it)).await;
+}
+
+#[tokio::test]
 async fn a_removed_node_loses_its_session_and_gets_no_other() {
     let leader = Leader::start().await;
     let mut session = leader.session().await.unwrap();

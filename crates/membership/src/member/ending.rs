@@ -55,7 +55,7 @@ impl MemberTask {
         if timeout(LEAVE_TIMEOUT, self.tasks_end()).await.is_err() {
             error!("some tasks of this node have not ended: the next start ends them");
         }
-        if let Err(error) = self.executor.remove_ended_logs(&BTreeSet::new()) {
+        if let Err(error) = self.context.containers.remove_ended_tasks(&BTreeSet::new()) {
             error!(%error, "remove the logs of tasks");
         }
         self.manager.close().await;
