@@ -12,6 +12,7 @@
 //! The data plane gets its addresses and ports as a
 //! [`LocalPart`](model::LocalPart) (`network`).
 
+mod admission;
 mod archive;
 mod change;
 mod connection;
@@ -22,6 +23,7 @@ mod lenient;
 mod names;
 mod network;
 mod networks;
+mod published;
 mod record;
 mod registry;
 mod shutdown;
@@ -39,7 +41,7 @@ use api::{ContainerSpec, ContainerState};
 use control::command::ContainerAttachment;
 use images::{Image, Name};
 use model::{Id, LocalPart};
-use runtime::{Executor, Running, Volumes};
+use runtime::{Executor, NodeSettings, Running, Volumes};
 use tokio::sync::{oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -87,6 +89,7 @@ struct Shared {
     network: Network,
     attachments: Attachments,
     events: Events,
+    changes: watch::Sender<()>,
     all: Mutex<BTreeMap<Id, Arc<Container>>>,
     agent: OnceLock<watch::Receiver<Arc<State>>>,
 }
@@ -100,10 +103,10 @@ impl Containers {
         state: &Path,
         instance: &str,
         images: Images,
-        runtime: Option<String>,
+        settings: NodeSettings,
     ) -> Result<Self> {
         let directory = state.join(CONTAINERS);
-        let executor = Executor::new(shim(), state.join(RUNNING)).with_runtime(runtime);
+        let executor = Executor::new(shim(), state.join(RUNNING)).with_settings(settings.clone());
         let mut running: BTreeMap<Id, Running> = executor.adopt()?.into_iter().collect();
         let mut all = BTreeMap::new();
         for (id, record) in record::load(&directory)? {
@@ -111,7 +114,11 @@ impl Containers {
             if let Err(error) = Executor::remove_stopped_files(&directory.join(VIEW)) {
                 warn!(%id, error = model::chain(&error), "files of a container are still mounted");
             }
-            let container = Container::new(id, directory, record);
+            let digest = record.image.parse().ok();
+            let image = digest.and_then(|it| images.store().ok()?.image(&it).ok()?);
+            // Without its image it cannot start, and is described as it was stated.
+            let image = image.map(|it| it.defaults).unwrap_or_default();
+            let container = Container::new(id, directory, record, image);
             *lock(&container.running) = running.remove(&id);
             all.insert(id, Arc::new(container));
         }
@@ -123,13 +130,14 @@ impl Containers {
         let containers = Self(Arc::new(Shared {
             directory,
             executor,
-            tasks: Executor::new(shim(), state.join(TASKS)),
+            tasks: Executor::new(shim(), state.join(TASKS)).with_settings(settings),
             images,
             volumes: Volumes::new(state),
-            assigned: Assigned::default(),
+            assigned: Assigned::new(state),
             network,
             attachments: Attachments::default(),
             events: Events::default(),
+            changes: watch::Sender::default(),
             all: Mutex::new(all),
             agent: OnceLock::new(),
         }));
@@ -149,6 +157,11 @@ impl Containers {
         self.0.executor.runtime()
     }
 
+    /// The node's settings for all containers.
+    pub fn settings(&self) -> &NodeSettings {
+        self.0.executor.settings()
+    }
+
     /// Gives a container that runs the networks that it had before.
     fn restore(&self, id: Id, record: &Record) {
         if let Some(place) = &record.place {
@@ -166,6 +179,7 @@ impl Containers {
 
     fn emit(&self, action: &str, container: &Container) {
         self.0.events.container(action, container.stored());
+        self.note_change();
     }
 
     /// Places of containers on networks of the cluster.
@@ -182,7 +196,12 @@ impl Containers {
             task: who.task?,
             name: who.host_name(),
             networks: networks
-                .map(|it| (it.network.clone(), who.aliases(it).collect()))
+                .map(|it| {
+                    (
+                        it.network.clone(),
+                        Vec::from_iter(who.aliases(&record.spec, it)),
+                    )
+                })
                 .collect(),
         })
     }
@@ -246,18 +265,19 @@ impl Containers {
         }
     }
 
-    /// Makes a container, which does not run yet.
-    pub async fn create(&self, mut spec: ContainerSpec) -> Result<Arc<Container>, ContainerError> {
+    /// Makes a container, which does not run yet. Returns it with warnings.
+    pub async fn create(
+        &self,
+        mut spec: ContainerSpec,
+    ) -> Result<(Arc<Container>, Vec<String>), ContainerError> {
         record::check(&spec).map_err(ContainerError::Spec)?;
-        crate::spec::local_task(&spec.task)
-            .map_err(|error| ContainerError::Spec(error.to_string()))?;
-        record::prepare_sources(&mut spec).map_err(ContainerError::Spec)?;
-        let image = spec.task.container.as_ref().map(|it| it.image.clone());
-        let image = image.unwrap_or_default();
-        let found = self.image(&image).await?;
-        let digest = found
-            .ok_or_else(|| ContainerError::NoImage(image.clone()))?
-            .digest;
+        self.check_networks(&spec).map_err(ContainerError::Spec)?;
+        self.complete(&mut spec)?;
+        let name = spec.task.container.as_ref().map(|it| it.image.clone());
+        let name = name.unwrap_or_default();
+        let found = self.image(&name).await?;
+        let image = found.ok_or(ContainerError::NoImage(name))?;
+        let warnings = self.check_host(&spec, &image.defaults).await?;
         let id = Id::new(random());
         let container = {
             let mut all = lock(&self.0.all);
@@ -268,9 +288,9 @@ impl Containers {
                 }
                 None => names::free(|name| change::check_name(&all, name).is_ok()),
             };
-            let record = Record::new(name, &digest, SystemTime::now().into(), spec);
+            let record = Record::new(name, &image.digest, SystemTime::now().into(), spec);
             let directory = self.0.directory.join(id.to_string());
-            let container = Arc::new(Container::new(id, directory, record));
+            let container = Arc::new(Container::new(id, directory, record, image.defaults));
             // The name is its own from here on.
             all.insert(id, container.clone());
             container
@@ -280,7 +300,7 @@ impl Containers {
             return Err(ContainerError::Write(error));
         }
         self.emit("create", &container);
-        Ok(container)
+        Ok((container, warnings))
     }
 
     /// An image that this node has or copies from another one.
@@ -362,6 +382,7 @@ impl Containers {
         }
         lock(&self.0.all).remove(&container.id);
         self.emit("destroy", container);
+        self.remove_anonymous_volumes(container.record().spec).await;
         container.phase.send_modify(|phase| {
             phase.state = ContainerState::Exited;
             phase.is_gone = true;
@@ -372,12 +393,18 @@ impl Containers {
     fn other_namespace(&self, record: &Record) -> Result<PathBuf, StartError> {
         let mut networks = record.spec.task.networks.iter();
         let name = networks.find_map(|it| connection::other(&it.network));
-        let name = name.unwrap_or_default();
-        let running = self.lookup(name).and_then(|it| it.process()).ok();
-        let status = running.and_then(|it| it.status().ok());
-        let pid = status.filter(|it| it.end.is_none()).and_then(|it| it.pid);
-        let pid = pid.ok_or_else(|| StartError::NoOther(name.to_owned()))?;
+        let pid = self.first_process("network", name.unwrap_or_default())?;
         Ok(format!("/proc/{pid}/ns/net").into())
+    }
+
+    /// The first process of a container, or task, whose namespace of this kind is to be joined.
+    fn first_process(&self, kind: &'static str, name: &str) -> Result<i32, StartError> {
+        let running = self.lookup(name).and_then(|it| it.process()).ok();
+        let status = running
+            .filter(Running::has_shim)
+            .and_then(|it| it.status().ok());
+        let pid = status.filter(|it| it.end.is_none()).and_then(|it| it.pid);
+        pid.ok_or_else(|| StartError::NoOther(kind, name.to_owned()))
     }
 
     /// Networks that only this node has.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use api::{Event, Timestamp};
-use runtime::Signal;
+use runtime::{Condition, Signal};
 use tokio::sync::broadcast::{self, Receiver};
 
 pub use cluster::follow;
@@ -77,11 +77,31 @@ impl Events {
         });
     }
 
+    /// The same with further attributes.
+    pub fn container_with(
+        &self,
+        action: &str,
+        mut container: api::Container,
+        more: &[(&str, &str)],
+    ) {
+        let more = more
+            .iter()
+            .map(|&(name, value)| (name.into(), value.into()));
+        container.spec.task.labels.extend(more);
+        self.container(action, container);
+    }
+
     /// Notes that a container is sent a signal.
-    pub(crate) fn kill(&self, mut container: api::Container, signal: Signal) {
-        let attributes = &mut container.spec.task.labels;
-        attributes.insert("signal".to_owned(), signal.number().to_string());
-        self.container("kill", container);
+    pub(crate) fn kill(&self, container: api::Container, signal: Signal) {
+        let number = signal.number().to_string();
+        self.container_with("kill", container, &[("signal", &number)]);
+    }
+
+    /// Notes the result of a container's health check.
+    pub(crate) fn health(&self, container: api::Container, condition: Condition) {
+        if condition != Condition::Starting {
+            self.container(&format!("health_status: {}", condition.as_str()), container);
+        }
     }
 
     /// Notes that a container's process has ended.

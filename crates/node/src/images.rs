@@ -3,28 +3,24 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
 
-use images::{
-    Credentials, Digest, Error, Image, Name, Outline, Progress, Registry, Settings, Store,
-};
+use images::{Credentials, Digest, Error, Image, Name, Progress, Registry, Settings, Store};
 use model::spec::{Container, RegistryLogin};
 use raft::Manager;
 use rpc::Tls;
 use runtime::{Executor, Root};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 use tracing::info;
 
 use crate::host::{CONTAINERS, RECORD, TASKS, shim};
 use crate::other_nodes::OtherNodes;
 use model::chain;
 
+mod resolve;
+
 /// Where images are, in the state directory.
 const DIRECTORY: &str = "images";
-/// Timeout for the digest of an image, while a client waits for its service.
-const REGISTRY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The images of this node. The store is opened when it is first needed.
 #[derive(Clone, Debug)]
@@ -101,6 +97,14 @@ impl Images {
         Ok(opened)
     }
 
+    /// The client for registries.
+    ///
+    /// # Errors
+    /// As [`store`](Self::store).
+    pub fn registry(&self) -> Result<Registry, Error> {
+        Ok(Registry::new(self.store()?, self.registries.clone()))
+    }
+
     /// Pulls an image from its registry.
     ///
     /// # Errors
@@ -111,17 +115,7 @@ impl Images {
         credentials: Option<&Credentials>,
         progress: &(dyn Fn(Progress) + Send + Sync),
     ) -> Result<Image, Error> {
-        let registry = Registry::new(self.store()?, self.registries.clone());
-        registry.pull(name, credentials, progress).await
-    }
-
-    /// Asks a registry whether it accepts a login.
-    ///
-    /// # Errors
-    /// When it does not, or does not answer.
-    pub async fn check_login(&self, registry: &str, login: &Credentials) -> Result<(), Error> {
-        let asked = Registry::new(self.store()?, self.registries.clone());
-        asked.check_login(registry, login).await
+        self.registry()?.pull(name, credentials, progress).await
     }
 
     /// Uploads an image.
@@ -135,8 +129,7 @@ impl Images {
         progress: &(dyn Fn(Progress) + Send + Sync),
     ) -> Result<Image, Error> {
         let store = self.store()?;
-        let registry = Registry::new(store.clone(), self.registries.clone());
-        let digest = registry.push(name, credentials, progress).await?;
+        let digest = self.registry()?.push(name, credentials, progress).await?;
         let found = blocking(move || store.image(&digest)).await?;
         found.ok_or_else(|| Error::NotFound(name.short()))
     }
@@ -144,105 +137,6 @@ impl Images {
     /// Asks this leader for the images of other nodes from now on.
     pub fn set_leader(&self, leader: (String, Tls)) {
         self.others.set_leader(leader);
-    }
-
-    /// The name of an image with the digest that all tasks of a service get. An image that was loaded on a manager comes before
-    /// the registry's, and that before those of other nodes: a worker must not replace the image of a service. The name stays as
-    /// it is if no node and no registry knows it.
-    ///
-    /// # Errors
-    /// When the name cannot be one, or the store cannot be read.
-    pub async fn pin(
-        &self,
-        name: &str,
-        credentials: Option<&Credentials>,
-    ) -> Result<String, Error> {
-        let name: Name = name.parse()?;
-        if name.digest().is_some() {
-            return Ok(name.short());
-        }
-        let digest = match self.store()?.loaded(&name) {
-            Some(digest) => Some(digest),
-            None => self.look_up(&name, credentials).await?,
-        };
-        Ok(digest.map_or_else(|| name.short(), |digest| name.at(&digest).short()))
-    }
-
-    /// The result of [`pin`](Self::pin), if that needs neither the disk nor the network. This never blocks.
-    pub fn try_pin(&self, name: &str) -> Option<String> {
-        let name: Name = name.parse().ok()?;
-        if name.digest().is_some() {
-            return Some(name.short());
-        }
-        let digest = self.store.try_lock().ok()?.as_ref()?.loaded(&name)?;
-        Some(name.at(&digest).short())
-    }
-
-    /// The digest of an image that was not loaded on this node.
-    async fn look_up(
-        &self,
-        name: &Name,
-        credentials: Option<&Credentials>,
-    ) -> Result<Option<Digest>, Error> {
-        if let Some(loaded) = self.others.resolve(name, false).await {
-            return Ok(Some(loaded));
-        }
-        if let Some(newest) = self.newest(name, credentials).await {
-            return Ok(Some(newest));
-        }
-        let (store, wanted) = (self.store()?, name.clone());
-        match blocking(move || store.resolve(&wanted)).await? {
-            Some(pulled) => Ok(Some(pulled)),
-            None => Ok(self.others.resolve(name, true).await),
-        }
-    }
-
-    /// Media type and platforms of the image with this digest, as far as this node or the registry knows them.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub async fn outline(
-        &self,
-        (name, digest): (&Name, &Digest),
-        credentials: Option<&Credentials>,
-    ) -> Result<Option<Outline>, Error> {
-        let store = self.store()?;
-        let read = || {
-            let (store, digest) = (store.clone(), digest.clone());
-            blocking(move || store.outline(&digest))
-        };
-        // `pin` has not asked the registry for such a name.
-        if name.digest().is_some() && !store.blob(digest).exists() {
-            self.newest(name, credentials).await;
-        }
-        let Some(outline) = read().await? else {
-            return Ok(None);
-        };
-        let registry = Registry::new(store.clone(), self.registries.clone());
-        // Without an answer the image is for all platforms.
-        let completing = registry.complete((name, &outline), credentials);
-        let _ = timeout(REGISTRY_TIMEOUT, completing).await;
-        read().await
-    }
-
-    /// The digest that a name stands for in its registry, if that answers in time.
-    async fn newest(&self, name: &Name, credentials: Option<&Credentials>) -> Option<Digest> {
-        let registry = Registry::new(self.store().ok()?, self.registries.clone());
-        match timeout(REGISTRY_TIMEOUT, registry.resolve(name, credentials)).await {
-            Ok(Ok(digest)) => Some(digest),
-            Ok(Err(error)) => {
-                let error = chain(&error);
-                info!(
-                    image = name.short(),
-                    error, "the registry does not know the image"
-                );
-                None
-            }
-            Err(_) => {
-                info!(image = name.short(), "the registry does not answer");
-                None
-            }
-        }
     }
 
     /// Makes an image ready for a container: copies it from another node or its registry if this node does not have it, and
@@ -270,9 +164,14 @@ impl Images {
         /// Pulls of other nodes to wait for: they may fail, or be for another platform.
         const MAX_WAITS: u32 = 3;
         let (mut lease, mut waits) = (None, 0);
+        let newer = self.newer(name, credentials).await?;
         loop {
             // Also with the lease: that of another node may have ended just before.
-            if let Some(image) = self.find(name, credentials).await? {
+            let found = match &newer {
+                Some(digest) => self.copy(name, digest).await?,
+                None => self.find(name, credentials).await?,
+            };
+            if let Some(image) = found {
                 return Ok(image);
             }
             if lease.is_some() || waits == MAX_WAITS {
@@ -356,31 +255,22 @@ impl Images {
         if let Some(image) = own.await? {
             return Ok(Some(image));
         }
-        self.make_room().await;
-        let digest = match name.digest() {
-            Some(digest) => Some(digest),
-            None => self.elsewhere(name, credentials).await,
-        };
-        match digest {
-            Some(digest) => self.store()?.copy(name, &digest, &self.others).await,
-            None => Ok(None),
+        match self.current_or_known(name, credentials).await? {
+            (Some(digest), _) => self.copy(name, &digest).await,
+            (None, _) => {
+                self.make_room().await;
+                Ok(None)
+            }
         }
     }
 
-    /// The digest that a name stands for outside this node: for an image that was loaded on a manager, in the registry, and on any
-    /// other node only if neither knows it. A worker must not choose what others run.
-    async fn elsewhere(&self, name: &Name, credentials: Option<&Credentials>) -> Option<Digest> {
-        if let Some(digest) = self.others.resolve(name, false).await {
-            return Some(digest);
-        }
-        match self.newest(name, credentials).await {
-            Some(digest) => Some(digest),
-            None => self.others.resolve(name, true).await,
-        }
+    async fn copy(&self, name: &Name, digest: &Digest) -> Result<Option<Image>, Error> {
+        self.make_room().await;
+        self.store()?.copy(name, digest, &self.others).await
     }
 
     /// On a manager, the images of all services and of their previous versions: no registry may have them.
-    fn of_services(&self) -> BTreeSet<Digest> {
+    pub fn of_services(&self) -> BTreeSet<Digest> {
         let manager = self.manager.get().and_then(|it| it.borrow().clone());
         let state = manager.map(|it| it.state()).unwrap_or_default();
         let services = state.all::<control::Service>();

@@ -5,11 +5,13 @@
 #![forbid(unsafe_code)]
 
 pub mod agent;
+pub mod build;
 mod cleanup;
 pub mod containers;
 mod description;
 pub mod events;
 pub mod gateway;
+mod generic;
 pub mod host;
 pub mod images;
 mod lifecycle;
@@ -20,3 +22,5 @@ pub mod worker;
 
 pub use cleanup::clean;
 pub use runtime::Volumes;
+
+pub use runtime::NodeSettings;

@@ -1,18 +1,21 @@
 //! Requests to other nodes, through the leader: images, leases for pulls, and their API.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use images::{Digest, Name, Peers};
-use model::Id;
-use rpc::{BlobPart, BlobQuery, MessageReceiver, Tls};
+use rpc::{BlobPart, BlobQuery, MessageReceiver, Tls, Tunnel};
+use tokio::io::{DuplexStream, duplex};
 use tokio::net::UnixStream;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::debug;
 
-/// Capacity of the queue for the parts of a blob.
+/// Capacity of the queues for the parts of a blob, and for clients.
 const QUEUE: usize = 16;
+/// Bytes that may wait in each direction of a client's connection.
+const BUFFER: usize = 64 << 10;
 
 /// Keeps other nodes from pulling an image until it is dropped.
 #[derive(Debug, Default)]
@@ -20,12 +23,34 @@ pub struct Lease(JoinSet<()>);
 
 /// Other nodes of the cluster: the leader and this node's credentials, while there is a session.
 #[derive(Clone, Debug, Default)]
-pub struct OtherNodes(watch::Sender<Option<(String, Tls)>>);
+pub struct OtherNodes {
+    leader: watch::Sender<Option<(String, Tls)>>,
+    clients: Arc<Clients>,
+}
+
+/// A connection of another node to the API of this manager.
+#[derive(Debug)]
+pub struct NodeClient {
+    pub stream: DuplexStream,
+    /// Whether the node runs a task with the label `netd.api`. The connection ends with the last such task.
+    pub has_api_task: bool,
+}
+
+/// Queue from the manager's server to that of the API.
+#[derive(Debug)]
+struct Clients(mpsc::Sender<NodeClient>, Mutex<mpsc::Receiver<NodeClient>>);
+
+impl Default for Clients {
+    fn default() -> Self {
+        let (sender, receiver) = mpsc::channel(QUEUE);
+        Self(sender, Mutex::new(receiver))
+    }
+}
 
 impl OtherNodes {
     /// Asks this leader from now on.
     pub fn set_leader(&self, leader: (String, Tls)) {
-        self.0.send_replace(Some(leader));
+        self.leader.send_replace(Some(leader));
     }
 
     /// The digest that the name of an image stands for on another node. Images from a registry count only if that is wanted.
@@ -41,9 +66,46 @@ impl OtherNodes {
     /// Connects with the API of a node, by its identifier. Only managers may.
     pub async fn connect(&self, node: &str) -> io::Result<UnixStream> {
         let node = node.parse().map_err(io::Error::other)?;
-        let leader = self.0.borrow().clone();
-        let (leader, tls) = leader.ok_or_else(|| io::Error::other("the leader is not known"))?;
-        open(leader, tls, node).await
+        let (leader, tls) = self.leader()?;
+        let tunnel = rpc::open_tunnel(&leader, &tls, node).await;
+        stream(tunnel.map_err(|error| io::Error::other(format!("reach the node: {error}")))?)
+    }
+
+    /// Connects with the part of the leader's API that this node may use.
+    pub async fn connect_manager(&self) -> io::Result<UnixStream> {
+        let (leader, tls) = self.leader()?;
+        match rpc::open_api(&leader, &tls).await {
+            Ok(tunnel) => stream(tunnel),
+            Err(rpc::Error::Version) => Err(io::Error::other(format!(
+                "the manager at {leader} runs a release of netd without an API for workers: upgrade it"
+            ))),
+            Err(error) => Err(io::Error::other(format!("reach {leader}: {error}"))),
+        }
+    }
+
+    /// Passes the other end of [`Self::connect_manager`] to [`Self::next_client`], and returns when it has ended.
+    pub async fn serve_client(&self, tunnel: Tunnel, has_api_task: bool) {
+        let (stream, far) = duplex(BUFFER);
+        let client = NodeClient {
+            stream,
+            has_api_task,
+        };
+        // The receiver lives as long as the sender.
+        let _ = self.clients.0.send(client).await;
+        if let Err(error) = tunnel.join(far).await {
+            debug!(%error, "a connection of a node with the API has broken off");
+        }
+    }
+
+    /// The next connection of another node.
+    pub async fn next_client(&self) -> NodeClient {
+        let next = self.clients.1.lock().await.recv().await;
+        next.expect("the sender lives as long as the receiver")
+    }
+
+    fn leader(&self) -> io::Result<(String, Tls)> {
+        let leader = self.leader.borrow().clone();
+        leader.ok_or_else(|| io::Error::other("the leader is not known"))
     }
 
     /// Takes the lease for an image; `None` after waiting for that of another node. Without an answer of the leader,
@@ -67,7 +129,7 @@ impl OtherNodes {
     }
 
     async fn ask(&self, query: BlobQuery) -> Option<MessageReceiver<BlobPart>> {
-        let (leader, tls) = self.0.borrow().clone()?;
+        let (leader, tls) = self.leader.borrow().clone()?;
         let asked = rpc::query_blob(&leader, &tls, query).await;
         asked
             .inspect_err(|error| debug!(leader, %error, "no images from other nodes"))
@@ -101,14 +163,12 @@ impl Peers for OtherNodes {
     }
 }
 
-/// Connects with the API of another node.
-async fn open(leader: String, tls: Tls, node: Id) -> io::Result<UnixStream> {
-    let tunnel = rpc::open_tunnel(&leader, &tls, node).await;
-    let tunnel = tunnel.map_err(|error| io::Error::other(format!("reach the node: {error}")))?;
+/// A tunnel as a stream.
+fn stream(tunnel: Tunnel) -> io::Result<UnixStream> {
     let (near, far) = UnixStream::pair()?;
     tokio::spawn(async move {
         if let Err(error) = tunnel.join(far).await {
-            debug!(%node, %error, "a connection with a node has broken off");
+            debug!(%error, "a connection with a node has broken off");
         }
     });
     Ok(near)

@@ -63,6 +63,7 @@ same! {
     api::cluster::Availability, model::spec::Availability: Active Pause Drain;
     api::cluster::RestartCondition, model::spec::RestartCondition: None OnFailure Any;
     api::cluster::FailureAction, model::spec::FailureAction: Pause Continue Rollback;
+    api::cluster::BlockLimitKind, model::spec::BlockLimitKind: Weight ReadBytes WriteBytes Reads Writes;
     api::cluster::UpdateOrder, model::spec::UpdateOrder: StopFirst StartFirst;
 }
 

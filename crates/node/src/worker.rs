@@ -18,14 +18,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use control::{Assignment, Slot, Task, TaskState, TaskStatus};
+use control::{Assignment, Difference, Object, Service, Slot, Task, TaskState, TaskStatus};
 use dataplane::Namespace;
 use model::{Id, NAMESPACES, raw};
 use raft::NodeReport;
 use runtime::{Executor, Volumes};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep_until};
 use tracing::error;
 
 use crate::agent::{Live, State};
@@ -35,8 +35,9 @@ use crate::images::Images;
 use crate::lifecycle::{Lifecycle, Owner, Request, Stop, Workload, driver};
 pub use assigned::Assigned;
 pub use attachments::Attachments;
+pub(crate) use files::etc;
 pub(crate) use files::open_owned;
-pub use files::{host_files, hostname_file, hosts_file, resolver, volumes};
+pub use files::volumes;
 pub use part::{full_name, part};
 use steps::TaskSteps;
 
@@ -66,7 +67,7 @@ pub struct Host {
     pub assigned: Assigned,
     /// Places of this node's own containers.
     pub attachments: Attachments,
-    /// Receives start and exit events of the tasks' containers.
+    /// Receives the events of the tasks' containers.
     pub events: Events,
 }
 
@@ -78,6 +79,8 @@ pub struct Worker {
     found: BTreeSet<Id>,
     assignment: Arc<Assignment>,
     tasks: BTreeMap<Id, Known>,
+    /// Tasks that are to stop, and serve until this time so that readers of the catalog can drop them first.
+    delayed: BTreeMap<Id, Instant>,
     lives: JoinSet<()>,
     /// Cloned for each task's life cycle.
     statuses: mpsc::Sender<(Id, TaskStatus)>,
@@ -112,6 +115,7 @@ impl Worker {
             host: Arc::new(host),
             assignment: Arc::default(),
             tasks: BTreeMap::new(),
+            delayed: BTreeMap::new(),
             lives: JoinSet::new(),
             statuses,
             said,
@@ -132,6 +136,11 @@ impl Worker {
         let mut shutdown = self.host.assigned.shutdown();
         loop {
             let passed = async { agent.as_mut()?.changed().await.ok() };
+            let due = self.delayed.values().min().copied();
+            let is_due = async move {
+                sleep_until(due?.into()).await;
+                Some(())
+            };
             tokio::select! {
                 changed = assignments.changed() => {
                     if changed.is_err() {
@@ -144,7 +153,8 @@ impl Worker {
                     self.follow(next);
                 }
                 Some(()) = passed => self.update_requests(),
-                Ok(()) = shutdown.changed() => self.update_requests(),
+                Some(()) = is_due => self.end_delays(),
+                Ok(()) = shutdown.changed() => self.shut_down().await,
                 Some((task, status)) = heard.recv() => self.note(task, status).await,
                 Some(Err(error)) = self.lives.join_next() => {
                     error!(%error, "the life cycle of a task has failed");
@@ -197,19 +207,48 @@ impl Worker {
         *self.host.assigned.shutdown().borrow()
     }
 
-    fn update_requests(&self) {
+    async fn shut_down(&mut self) {
+        for task in self.tasks.keys().copied().collect::<Vec<_>>() {
+            self.note(task, steps::stopping()).await;
+        }
+        self.update_requests();
+    }
+
+    fn update_requests(&mut self) {
         let (problems, is_shutting_down) = (self.problems(), self.is_shutting_down());
         for (id, known) in &self.tasks {
             let task = self.assignment.get::<Task>(*id).map(AsRef::as_ref);
-            let next = request(
+            let mut next = request(
                 &self.assignment,
                 task.filter(|_| !is_shutting_down),
                 problems.get(id),
             );
+            let is_serving =
+                known.status.state == TaskState::Running && known.request.borrow().stop.is_none();
+            if is_serving && next.stop.is_some() {
+                let service = task.and_then(|it| self.assignment.get::<Service>(it.service));
+                let delay = service.map(|it| it.spec.deregister_delay());
+                if let Some(delay) = delay.filter(|it| !it.is_zero()) {
+                    self.delayed.entry(*id).or_insert(Instant::now() + delay);
+                    next.stop = None;
+                }
+            }
             known
                 .request
                 .send_if_modified(|now| std::mem::replace(now, next) != *now);
         }
+    }
+
+    /// Stops the tasks whose delay is over.
+    fn end_delays(&mut self) {
+        let now = Instant::now();
+        for (id, _) in self.delayed.extract_if(.., |_, until| *until <= now) {
+            if let Some(known) = self.tasks.get(&id) {
+                let stop = Some(Stop::default());
+                known.request.send_modify(|it| it.stop = stop);
+            }
+        }
+        self.publish();
     }
 
     fn begin(&mut self, task: &Arc<Task>, mut request: Request) {
@@ -284,35 +323,15 @@ impl Worker {
     }
 
     /// Passes on the status of a task.
-    async fn note(&mut self, task: Id, status: TaskStatus) {
-        let has_ended = status.state.has_ended();
-        let before = self.tasks.get(&task).map(|it| it.status.state);
-        let Host {
-            events,
-            assigned,
-            executor,
-            ..
-        } = &*self.host;
-        if status.state == TaskState::Running && before.is_some_and(|it| it < TaskState::Running) {
-            assigned
-                .planned(task)
-                .into_iter()
-                .for_each(|it| events.container("start", it));
-        } else if has_ended && before == Some(TaskState::Running) {
-            // A user may have removed the summary already.
-            let container = executor
-                .running(task)
-                .summary()
-                .or_else(|| assigned.planned(task));
-            if let Some(container) = container {
-                events.die(api::Container {
-                    // Tasks have negative numbers for signals, containers those of a shell.
-                    exit: status.exit.map(|it| if it < 0 { 128 - it } else { it }),
-                    out_of_memory: status.error == steps::OUT_OF_MEMORY,
-                    ..container
-                });
+    async fn note(&mut self, task: Id, mut status: TaskStatus) {
+        if status.message == TaskStatus::STOPPING {
+            // A task that has never served must not count as running.
+            match self.tasks.get(&task).map(|it| &it.status) {
+                Some(known) if known.state == TaskState::Running => status.pid = known.pid,
+                _ => return,
             }
         }
+        let has_ended = status.state.has_ended();
         // A namespace that has outlived netd is prepared again while processes use it.
         if let Some(known) = self.tasks.get_mut(&task)
             && known.status.state <= status.state
@@ -347,12 +366,27 @@ impl Worker {
             let known = self.tasks.get(&task);
             known.map_or(TaskState::New, |known| known.status.state)
         };
-        let part = part(&self.assignment, state, &self.host.instance);
+        let part = part(&self.with_delays(), state, &self.host.instance);
         self.part.send_if_modified(|now| {
             let is_changed = *now != part;
             *now = part;
             is_changed
         });
+    }
+
+    /// The assignment in which delayed tasks are still wanted: the data plane gives them new connections.
+    fn with_delays(&self) -> Arc<Assignment> {
+        let mut assignment = self.assignment.clone();
+        let delayed = self.delayed.keys();
+        for task in delayed.filter_map(|id| self.assignment.get::<Task>(*id)) {
+            let wanted = Task {
+                desired: TaskState::Running,
+                ..Task::clone(task)
+            };
+            let (put, gone) = (vec![Object::Task(wanted.into())], Vec::new());
+            Arc::make_mut(&mut assignment).apply(Difference { put, gone });
+        }
+        assignment
     }
 }
 

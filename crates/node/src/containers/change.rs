@@ -5,13 +5,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use api::cluster::{NetworkUse, Resources};
-use api::{Connecting, ContainerSpec, RestartPolicy};
+use api::{ContainerSpec, ContainerUpdate, RestartPolicy};
 use model::Id;
 
-use super::network::is_bridge;
-use super::record::{self, Record};
-use super::{Container, ContainerError, Containers, StartError, connection, lock};
+use super::record;
+use super::{Container, ContainerError, Containers, StartError, lock};
 use crate::lifecycle::Stop;
 
 impl Containers {
@@ -83,142 +81,43 @@ impl Containers {
         Ok(())
     }
 
-    /// Gives a container other limits, at once if it runs.
-    pub async fn set_limits(
+    /// Gives a container other limits, at once if it runs. Returns warnings.
+    pub async fn update(
         &self,
         container: &Arc<Container>,
-        limits: Resources,
-    ) -> Result<(), ContainerError> {
+        update: &ContainerUpdate,
+    ) -> Result<Vec<String>, ContainerError> {
+        // A start in between would run with the former limits.
+        let _turn = container.turn.lock().await;
         let mut spec = container.record().spec;
-        let before = std::mem::replace(&mut spec.task.resources, limits.clone());
+        let before = ContainerUpdate::of(&spec);
+        apply(update, &mut spec);
         record::check(&spec).map_err(ContainerError::Spec)?;
-        let (_, resources) = crate::spec::local_task(&spec.task).map_err(StartError::from)?;
-        if let Ok(running) = container.process() {
-            running.limit(&resources)?;
+        // The source of a mount may have gone since the start.
+        spec.task
+            .container
+            .iter_mut()
+            .for_each(|it| it.mounts.clear());
+        let warnings = self.check_host(&spec, &container.image).await?;
+        let (process, resources) = crate::spec::local_task(&spec.task).map_err(StartError::from)?;
+        if let Some((running, settings)) = container.process().ok().zip(process.container) {
+            running.limit(&resources, &settings.cgroup)?;
         }
-        lock(&container.record).spec.task.resources = limits;
+        apply(update, &mut lock(&container.record).spec);
         if let Err(error) = container.save().await {
-            lock(&container.record).spec.task.resources = before;
+            apply(&before, &mut lock(&container.record).spec);
             return Err(ContainerError::Write(error));
         }
         self.emit("update", container);
-        Ok(())
+        Ok(warnings)
     }
+}
 
-    /// Puts a container on one more network.
-    pub async fn connect(
-        &self,
-        container: &Arc<Container>,
-        wanted: Connecting,
-    ) -> Result<(), ContainerError> {
-        let _turn = container.turn.lock().await;
-        let Connecting {
-            network,
-            aliases,
-            address,
-        } = wanted;
-        let before = container.record();
-        let mut spec = before.spec.clone();
-        let uses = &mut spec.task.networks;
-        if uses.iter().any(|it| it.network == network) {
-            return Err(ContainerError::Connected(before.name, network));
-        }
-        // It stays reachable there.
-        uses.retain(|it| !is_bridge(&it.network));
-        uses.push(NetworkUse {
-            network: network.clone(),
-            aliases,
-        });
-        spec.addresses
-            .extend(address.map(|address| (network.clone(), address)));
-        record::check(&spec).map_err(ContainerError::Spec)?;
-        let uses = &spec.task.networks;
-        let is_shared = self.0.network.shared(&uses[uses.len() - 1..]).len() == 1;
-        let is_running = container.phase.borrow().state.is_active();
-        if is_running && is_shared {
-            return Err(ContainerError::Shared(network));
-        }
-        self.replace(container, (before, spec), is_running).await
-    }
-
-    /// Takes a container from a network.
-    pub async fn disconnect(
-        &self,
-        container: &Arc<Container>,
-        network: &str,
-    ) -> Result<(), ContainerError> {
-        let _turn = container.turn.lock().await;
-        let before = container.record();
-        let mut spec = before.spec.clone();
-        let uses = &mut spec.task.networks;
-        let is_running = container.phase.borrow().state.is_active();
-        let Some(place) = uses.iter().position(|it| it.network == network) else {
-            if is_bridge(network) {
-                return Ok(());
-            }
-            return Err(ContainerError::NotConnected(
-                before.name,
-                network.to_owned(),
-            ));
-        };
-        let is_shared = self.0.network.shared(&uses[place..=place]).len() == 1;
-        if is_running && is_shared {
-            return Err(ContainerError::Shared(network.to_owned()));
-        }
-        uses.remove(place);
-        spec.addresses.remove(network);
-        self.replace(container, (before, spec), is_running).await
-    }
-
-    /// Gives a container other networks, of which those of a cluster are the same while it runs.
-    async fn replace(
-        &self,
-        container: &Arc<Container>,
-        (before, spec): (Record, ContainerSpec),
-        is_running: bool,
-    ) -> Result<(), ContainerError> {
-        lock(&container.record).spec = spec;
-        let replaced = async {
-            if is_running {
-                self.move_running(container).await?;
-            }
-            container.save().await.map_err(ContainerError::Write)
-        };
-        if let Err(error) = replaced.await {
-            lock(&container.record).spec = before.spec;
-            if is_running {
-                // The first error is more informative.
-                let _ = self.move_running(container).await;
-            }
-            return Err(error);
-        }
-        Ok(())
-    }
-
-    async fn move_running(&self, container: &Arc<Container>) -> Result<(), ContainerError> {
-        let record = container.record();
-        let who = record.identity(container.id);
-        if let Some(place) = &record.place {
-            let spec = &record.spec;
-            let wanted = (&*spec.task.networks, &spec.addresses);
-            let former = self.addresses(container).into_iter();
-            // Its uplink keeps its address.
-            let former = former.filter(|(network, _)| !is_bridge(network));
-            let former = former.flat_map(|(_, addresses)| addresses).collect();
-            let place = self.0.network.replace(who, place, wanted);
-            let place = place.map_err(StartError::from)?;
-            container.change(|record| record.place = Some(place));
-            let moved = async {
-                connection::attached(self, container, &record).await?;
-                connection::detached(self, container, former).await
-            };
-            tokio::select! {
-                moved = moved => moved?,
-                // Its next start connects it.
-                () = container.ended() => {}
-            }
-        }
-        Ok(())
+fn apply(update: &ContainerUpdate, spec: &mut ContainerSpec) {
+    spec.task.resources = update.resources.clone();
+    spec.docker.clone_from(&update.docker);
+    if let Some(container) = &mut spec.task.container {
+        container.cgroup = update.cgroup.clone();
     }
 }
 

@@ -1,14 +1,15 @@
 //! The connection of a standalone container: its kind, its files in `/etc`, and waits for the data plane.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use model::spec::Process;
 use runtime::File;
 
+use super::network::{BRIDGE, SHORT, is_on_bridge};
 use super::{Container, Containers, Record, StartError};
 use crate::lifecycle::driver::{POLL, await_network};
-use crate::worker::{host_files, hostname_file, hosts_file, resolver};
+use crate::worker::etc::{host_files, hostname_file, hosts_file, node_address, resolver};
 
 /// How a container is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,26 +39,105 @@ impl Connection {
     pub(super) const fn has_namespace(self) -> bool {
         matches!(self, Self::Networks | Self::None)
     }
+}
 
-    /// `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`; on the host's network they are the host's.
-    pub(super) fn files(
-        self,
-        process: &Process,
-        addresses: BTreeMap<String, Vec<IpAddr>>,
-    ) -> Vec<File> {
-        let container = process.container.as_deref();
-        if self == Self::Host {
-            return host_files(container);
+impl Containers {
+    /// `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` of a container that has its addresses. Adds its links to the process.
+    pub(super) fn name_files(
+        &self,
+        container: &Container,
+        process: &mut Process,
+    ) -> Result<Vec<File>, StartError> {
+        let mut own = self.describe(container);
+        let links = own.spec.interfaces.get(BRIDGE).map(|it| it.links.clone());
+        for (alias, name) in links.unwrap_or_default() {
+            let linked = self.lookup(&name).and_then(|it| it.describe()).ok();
+            let address = linked
+                .as_ref()
+                .and_then(|it| it.addresses.get(BRIDGE)?.first());
+            let Some((linked, address)) = linked.as_ref().zip(address.copied()) else {
+                return Err(StartError::Rejected(format!(
+                    "Cannot link to /{name}: it does not run on the default network"
+                )));
+            };
+            let variables = link_variables((&own.name, &alias), linked, address);
+            process.environment.splice(..0, variables);
+            let names = BTreeSet::from([alias, hostname(linked), linked.name.clone()]);
+            if let Some(container) = &mut process.container {
+                container
+                    .hosts
+                    .extend(names.into_iter().map(|it| (it, address)));
+            }
         }
-        let hostname = process.hostname.as_deref().unwrap_or_default();
-        let addresses = addresses.into_values().flatten().map(|it| it.to_string());
-        let further = container.map(|it| it.hosts.as_slice());
-        vec![
-            hosts_file(hostname, addresses.collect(), further.unwrap_or_default()),
-            hostname_file(hostname),
-            resolver(container),
-        ]
+        let first = own.spec.task.networks.first();
+        if let Some(name) = first.and_then(|it| other(&it.network)) {
+            let found = self.lookup(name).and_then(|it| it.describe());
+            let found = found.map_err(|_| StartError::NoOther("network", name.to_owned()))?;
+            if own.spec.task.hostname.is_none() && process.hostname.is_some() {
+                process.hostname = Some(hostname(&found));
+            }
+            own = found;
+        }
+        let node = node_address(self.0.agent.get());
+        let uses = &own.spec.task.networks;
+        if uses.first().is_some_and(|it| it.network == "host") {
+            return Ok(host_files(process, node));
+        }
+        let mut networks: Vec<_> = own.addresses.iter().collect();
+        networks.sort_by_key(|(name, _)| uses.iter().position(|it| it.network == **name));
+        // Scripts expect one address of `hostname -i` on the default network.
+        let addresses = networks.into_iter().flat_map(|(name, addresses)| {
+            addresses
+                .iter()
+                .filter(move |it| it.is_ipv4() || name != BRIDGE)
+        });
+        Ok(vec![
+            hosts_file(process, &addresses.copied().collect::<Vec<_>>(), node),
+            hostname_file(process.hostname.as_deref().unwrap_or_default()),
+            resolver(process.container.as_deref()),
+        ])
     }
+}
+
+fn hostname(container: &api::Container) -> String {
+    let stated = container.spec.task.hostname.clone();
+    stated.unwrap_or_else(|| container.id.chars().take(SHORT).collect())
+}
+
+/// The variables by which Docker describes a linked container: its ports and its environment.
+fn link_variables(
+    (own, alias): (&str, &str),
+    linked: &api::Container,
+    address: IpAddr,
+) -> Vec<String> {
+    let prefix = alias.to_uppercase().replace('-', "_");
+    let exposed = linked.spec.exposed.iter().filter_map(|text| {
+        let (port, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        Some((protocol.to_owned(), port.parse::<u16>().ok()?))
+    });
+    let published = linked.ports.iter();
+    let published = published.map(|it| (it.protocol.to_string(), it.target));
+    let ports: BTreeSet<_> = exposed.chain(published).collect();
+    let mut all = vec![format!("{prefix}_NAME=/{own}/{alias}")];
+    if let Some((protocol, port)) = ports.first() {
+        all.push(format!("{prefix}_PORT={protocol}://{address}:{port}"));
+    }
+    for (protocol, port) in &ports {
+        let name = format!("{prefix}_PORT_{port}_{}", protocol.to_uppercase());
+        all.extend([
+            format!("{name}={protocol}://{address}:{port}"),
+            format!("{name}_ADDR={address}"),
+            format!("{name}_PORT={port}"),
+            format!("{name}_PROTO={protocol}"),
+        ]);
+    }
+    let is_passed = |it: &&String| {
+        let name = it.split_once('=').map(|(name, _)| name);
+        name.is_some_and(|it| !["HOME", "PATH"].contains(&it))
+    };
+    let environment = linked.spec.task.environment.iter().filter(is_passed);
+    all.extend(environment.map(|it| format!("{prefix}_ENV_{it}")));
+    all
 }
 
 /// The container whose network is meant by `container:NAME`.
@@ -85,7 +165,10 @@ pub(super) async fn attached(
         let Some((_, task)) = tasks.find(|(id, _)| id.namespace == namespace.path()) else {
             return Ok(false);
         };
-        Ok(namespace.has_addresses(&addresses)?
+        let bridge = state.topology.as_ref().map(|it| &it.interfaces.bridge);
+        let has_bridge = bridge.is_some_and(|it| it.contains_key(namespace.path()));
+        Ok(has_bridge == is_on_bridge(&record.spec)
+            && namespace.has_addresses(&addresses)?
             && (task.gateway.is_empty() || namespace.has_default_route()))
     };
     if await_network(Some(agent.clone()), POLL, is_connected).await? {

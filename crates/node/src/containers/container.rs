@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use api::ContainerState;
+use images::ProcessDefaults;
 use model::Id;
 use runtime::{Files, Running};
 use tokio::net::UnixStream;
@@ -25,6 +26,8 @@ pub struct Container {
     pub id: Id,
     pub(super) directory: PathBuf,
     pub(super) record: Mutex<Record>,
+    /// The settings of its image.
+    pub(super) image: ProcessDefaults,
     pub phase: watch::Sender<Phase>,
     /// The input of its life cycle.
     pub(super) request: watch::Sender<Request>,
@@ -57,10 +60,14 @@ pub struct Phase {
     pub health: &'static str,
     /// Whether it has been removed.
     pub is_gone: bool,
+    /// Number of its ends under this netd. A restart can hide the state in between from a waiting client.
+    pub ends: u64,
+    /// Exit code of the last of them.
+    pub exit: Option<i32>,
 }
 
 impl Container {
-    pub(super) fn new(id: Id, directory: PathBuf, record: Record) -> Self {
+    pub(super) fn new(id: Id, directory: PathBuf, record: Record, image: ProcessDefaults) -> Self {
         let state = match record.started {
             Some(_) => ContainerState::Exited,
             None => ContainerState::Created,
@@ -69,6 +76,7 @@ impl Container {
             id,
             directory,
             record: Mutex::new(record),
+            image,
             phase: watch::Sender::new(Phase {
                 state,
                 ..Phase::default()
@@ -90,8 +98,9 @@ impl Container {
 
     /// The part of its description that is in its record.
     pub(super) fn stored(&self) -> api::Container {
-        let record = self.record();
-        api::Container {
+        let mut record = self.record();
+        record.spec.list_directories();
+        let container = api::Container {
             image_digest: record.image,
             started: record.started,
             finished: record.finished,
@@ -101,7 +110,8 @@ impl Container {
             restarts: record.restarts,
             ports: record.ports,
             ..description::created(self.id, record.name, record.created, record.spec)
-        }
+        };
+        description::with_image(container, &self.image)
     }
 
     pub(super) fn name(&self) -> String {
@@ -205,6 +215,14 @@ impl Container {
         let mut phase = self.phase.subscribe();
         // It lives as long as this container.
         let _ = phase.wait_for(|phase| !phase.state.is_active()).await;
+    }
+
+    /// Returns the exit code at its next end, also if a restart follows; at once if it does not run.
+    pub(super) async fn next_end(&self) -> Option<i32> {
+        let mut phase = self.phase.subscribe();
+        let before = phase.borrow().ends;
+        let ended = phase.wait_for(|it| !it.state.is_active() || it.ends != before);
+        ended.await.ok()?.exit
     }
 
     /// Returns when it has been removed.

@@ -128,9 +128,9 @@ pub enum StartError {
     /// It was stopped before.
     #[error("the container was stopped before it had started")]
     Stopped,
-    /// The container whose network it has does not run.
-    #[error("cannot join network of a non running container: {0}")]
-    NoOther(String),
+    /// The container whose namespace of this kind it joins does not run.
+    #[error("cannot join {0} of a non running container: {1}")]
+    NoOther(&'static str, String),
     /// The host is about to power off.
     #[error("the node is shutting down")]
     ShuttingDown,

@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use api::ContainerSpec;
-use images::{Change, Commit, Image, Name, ProcessDefaults};
+use images::{Change, Commit, HealthCheck, Image, Name, ProcessDefaults};
 use runtime::{Files, FilesError, Keeping, LayerReader, TaskFiles};
 use serde_json::json;
 use tokio::task::spawn_blocking;
@@ -66,8 +66,7 @@ impl Containers {
             root: Some(root),
             keeping: Keeping {
                 changes: Some(record::changes(&container.directory)),
-                has_input: false,
-                awaits_client: false,
+                ..Keeping::default()
             },
         };
         let executor = self.0.executor.clone();
@@ -106,7 +105,7 @@ impl Containers {
         // Its layers are there as long as it is.
         let root = self.0.images.root(&record.image).await?;
         let hidden = hidden(&record.spec, &root.defaults);
-        commit.defaults = defaults(root.defaults, &record.spec);
+        commit.defaults = defaults(root.defaults, &container.stored().spec);
         for instruction in instructions {
             commit.defaults.follow(instruction)?;
         }
@@ -176,35 +175,41 @@ fn hidden(spec: &ContainerSpec, defaults: &ProcessDefaults) -> Vec<String> {
     all.map(str::to_owned).collect()
 }
 
-/// How containers of an image run that is made of a container.
-fn defaults(mut all: ProcessDefaults, spec: &ContainerSpec) -> ProcessDefaults {
+/// The settings of an image that is made of a container, whose spec is merged with its own image.
+fn defaults(image: ProcessDefaults, spec: &ContainerSpec) -> ProcessDefaults {
     let task = &spec.task;
-    if let Some(entrypoint) = task.container.as_ref().and_then(|it| it.entrypoint.clone()) {
-        all.entrypoint = Some(entrypoint);
-        all.cmd = None;
+    let list = |words: &[String]| (!words.is_empty()).then(|| words.to_vec());
+    let entrypoint = task
+        .container
+        .as_ref()
+        .and_then(|it| it.entrypoint.as_deref());
+    let published = spec
+        .ports
+        .iter()
+        .map(|it| format!("{}/{}", it.target, it.protocol));
+    let ports = published.chain(spec.exposed.iter().cloned());
+    let nanos = |it: Option<u64>| {
+        i64::try_from(it.unwrap_or_default()).map_or(i64::MAX, |it| it.saturating_mul(1_000_000))
+    };
+    ProcessDefaults {
+        entrypoint: entrypoint.and_then(list),
+        cmd: list(&task.command),
+        env: list(&task.environment),
+        working_dir: task.directory.clone().unwrap_or_default(),
+        user: task.user.clone().unwrap_or_default(),
+        labels: Some(task.labels.clone()),
+        exposed_ports: Some(ports.map(|it| (it, json!({}))).collect()),
+        stop_signal: task.stop_signal.clone(),
+        healthcheck: task.health.as_ref().map(|it| HealthCheck {
+            test: list(&it.docker_test()),
+            interval: nanos(it.interval_ms),
+            timeout: nanos(it.timeout_ms),
+            start_period: nanos(it.start_period_ms),
+            start_interval: nanos(it.start_interval_ms),
+            retries: it.retries.unwrap_or_default().into(),
+        }),
+        ..image
     }
-    if !task.command.is_empty() {
-        all.cmd = Some(task.command.clone());
-    }
-    let variables = all.env.get_or_insert_default();
-    for variable in &task.environment {
-        let name = variable.split('=').next().unwrap_or_default();
-        variables.retain(|it| it.split('=').next() != Some(name));
-        variables.push(variable.clone());
-    }
-    if let Some(directory) = &task.directory {
-        all.working_dir.clone_from(directory);
-    }
-    if let Some(user) = &task.user {
-        all.user.clone_from(user);
-    }
-    all.labels
-        .get_or_insert_default()
-        .extend(task.labels.clone());
-    let ports = spec.ports.iter();
-    let ports = ports.map(|it| (format!("{}/{}", it.target, it.protocol), json!({})));
-    all.exposed_ports.get_or_insert_default().extend(ports);
-    all
 }
 
 /// A container that goes on when this is dropped.
@@ -242,10 +247,13 @@ mod tests {
         let text = r#"{"Task": {"Command": ["other"], "Environment": ["B=3", "C"], "User": "me", "Container": {"Image": "web",
             "Mounts": [{"Target": "/data/"}]}}, "Ports": [{"Target": 53, "Protocol": "udp"}]}"#;
         let spec: ContainerSpec = serde_json::from_str(text).unwrap();
-        let all = defaults(image.clone(), &spec);
+        let (id, time) = (model::Id::new(1), std::time::UNIX_EPOCH.into());
+        let container = crate::description::created(id, String::new(), time, spec.clone());
+        let merged = crate::description::with_image(container, &image).spec;
+        let all = defaults(image.clone(), &merged);
         assert_eq!(all.entrypoint, image.entrypoint);
         assert_eq!(all.cmd, Some(vec!["other".to_owned()]));
-        assert_eq!(all.env.unwrap(), ["A=1", "B=3", "C"]);
+        assert_eq!(all.env.unwrap(), ["B=3", "C", "A=1"]);
         let ports: Vec<_> = all.exposed_ports.unwrap().into_keys().collect();
         assert_eq!(ports, ["53/udp", "80/tcp"]);
         assert_eq!(hidden(&spec, &image).last().unwrap(), "/data");

@@ -1,29 +1,34 @@
 //! Addresses, ports and namespaces of this node's own containers.
 
+mod connect;
+mod interfaces;
+mod ports;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use api::cluster::{NetworkSpec, NetworkUse};
-use api::{ContainerPort, ContainerSpec, Protocol};
+use api::{ContainerPort, ContainerSpec};
 use dataplane::Namespace;
 use ipnetwork::IpNetwork;
 use model::{
-    Alias, BadPort, EndpointName, HostNetworks, Id, LocalBlocks, LocalContainer, LocalNetwork,
-    LocalPart, LocalPlace, LocalPort, NAMESPACES, NetworkName, PerFamily, Port, PortMapping,
-    Topology,
+    Alias, BadPort, EndpointName, HostNetworks, Id, LocalBlocks, LocalBridge, LocalContainer,
+    LocalInterface, LocalNetwork, LocalPart, LocalPlace, LocalPort, NAMESPACES, NetworkName,
+    PerFamily, Topology,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::warn;
 
 use super::lock;
-use super::networks::{NetworkError, Networks, StoredNetwork};
+use super::networks::{NetworkError, Networks, SUFFIX, StoredNetwork};
 use super::record::Record;
 use crate::worker;
 
+/// The default network of containers.
+pub(super) const BRIDGE: &str = "bridge";
 /// Blocks of 4,096 addresses of which containers get theirs: the first that is unused. No other node knows them.
 const BLOCKS: [Ipv4Addr; 5] = [
     Ipv4Addr::new(198, 18, 0, 0),
@@ -33,14 +38,13 @@ const BLOCKS: [Ipv4Addr; 5] = [
     Ipv4Addr::new(192, 168, 208, 0),
 ];
 const LENGTH: u8 = 20;
-/// A quarter is for ways out, one for published ports, and one for the node itself.
+const _: () = assert!(LENGTH + 2 == api::Network::BRIDGE_PREFIXES[0]);
+/// A quarter is for gateway attachments, one for published ports, and one for the node itself.
 const QUARTER: u32 = 1 << (30 - LENGTH);
 const BLOCK_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x6e65, 0x7465, 0, 0, 0, 0, 0);
-/// Numbers of containers within a quarter.
-pub(super) const FIRST: u16 = 2;
+/// Numbers of containers within a quarter. The one before them is the gateway of the default network.
+const FIRST: u16 = 2;
 const LAST: u16 = 1022;
-/// Ephemeral node ports for containers that specify none, as in Docker.
-const FREE_PORTS: std::ops::Range<u16> = 32768..60999;
 /// Characters of an ID that are a name of its container.
 pub(super) const SHORT: usize = 12;
 
@@ -133,10 +137,11 @@ impl Identity<'_> {
     }
 
     /// Its DNS names on a network. A name that is none in DNS leads nowhere.
-    pub(super) fn aliases<'a>(self, used: &'a NetworkUse) -> impl Iterator<Item = Alias> + 'a {
-        let own = [self.name.to_owned(), self.short_id()].into_iter();
-        let all = own.chain(used.aliases.iter().cloned());
-        all.filter_map(|it| it.parse().ok())
+    pub(super) fn aliases(self, spec: &ContainerSpec, used: &NetworkUse) -> BTreeSet<Alias> {
+        let short_id = self.short_id();
+        let stated = used.aliases.iter().chain(&spec.task.hostname);
+        let all = stated.map(String::as_str).chain([self.name, &short_id]);
+        all.filter_map(|it| it.parse().ok()).collect()
     }
 }
 
@@ -198,26 +203,30 @@ impl Network {
 
     /// Chooses addresses that neither the host nor the cluster uses, before the first container starts.
     pub(super) async fn prepare(&self, topology: Option<&Topology>) {
-        if lock(&self.places).block.is_some() {
-            return;
+        let block = self.block(topology).await;
+        lock(&self.places).block.get_or_insert(block);
+    }
+
+    /// The block in use, or the one that the first container would get now.
+    async fn block(&self, topology: Option<&Topology>) -> Ipv4Addr {
+        let chosen = lock(&self.places).block;
+        if let Some(block) = chosen {
+            return block;
         }
         let used = used(topology).await;
-        let is_free = |block: &&Ipv4Addr| {
-            let block = IpNetwork::new(IpAddr::V4(**block), LENGTH);
+        let is_free = |block: &Ipv4Addr| {
+            let block = IpNetwork::new(IpAddr::V4(*block), LENGTH);
             block.is_ok_and(|block| used.overlapping(block).is_none())
         };
-        let free = BLOCKS.iter().find(is_free).unwrap_or(&BLOCKS[0]);
-        lock(&self.places).block.get_or_insert(*free);
+        BLOCKS.into_iter().find(is_free).unwrap_or(BLOCKS[0])
     }
 
     /// Gives a container that runs the place that it had before.
     pub(super) fn restore(&self, who: Identity<'_>, record: &Record, place: &Place) {
-        let ports = ports(&record.ports).unwrap_or_default();
+        let ports = ports::local(&record.ports).unwrap_or_default();
         let mut places = lock(&self.places);
         places.block = Some(place.block);
-        let uses = &record.spec.task.networks;
-        let on = places.on(who, (uses, &place.networks));
-        let container = self.container(who, place, (on, ports));
+        let container = self.container(&places, (who, &record.spec), place, ports);
         places.containers.insert(who.id, (place.number, container));
         self.publish(&places);
     }
@@ -228,7 +237,6 @@ impl Network {
         who: Identity<'_>,
         spec: &ContainerSpec,
     ) -> Result<(Place, Vec<ContainerPort>), PlaceError> {
-        let (uses, wanted) = (&spec.task.networks, &spec.ports);
         let mut places = lock(&self.places);
         let block = *places.block.get_or_insert(BLOCKS[0]);
         let taken: BTreeSet<u16> = places
@@ -237,62 +245,41 @@ impl Network {
             .map(|(number, _)| *number)
             .collect();
         let number = (FIRST..=LAST).find(|number| !taken.contains(number));
-        let number = number.ok_or(PlaceError::Full)?;
-        let networks = places.numbers(who, (uses, &spec.addresses), &BTreeMap::new())?;
         let place = Place {
             block,
-            number,
-            networks,
+            number: number.ok_or(PlaceError::Full)?,
+            networks: places.numbers(who, spec, &BTreeMap::new())?,
         };
-        let containers = places.containers.values();
-        let mut used: BTreeSet<(u16, Protocol)> = containers
-            .flat_map(|(_, it)| &it.published)
-            .map(|it| (it.mapping.port.get(), protocol(it.mapping.protocol)))
-            .collect();
-        let mut chosen = Vec::new();
-        for port in wanted {
-            let number = match port.port {
-                Some(number) => {
-                    let address = SocketAddr::new(address(port), number);
-                    match try_bind(address, port.protocol) {
-                        Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
-                            return Err(PlaceError::Foreign(address));
-                        }
-                        Err(_) => return Err(PlaceError::Taken(address)),
-                        Ok(()) => {}
-                    }
-                    number
-                }
-                None => free_port(port, &used)?,
-            };
-            used.insert((number, port.protocol));
-            chosen.push(ContainerPort {
-                port: Some(number),
-                ..port.clone()
-            });
-        }
-        let on = places.on(who, (uses, &place.networks));
-        let container = self.container(who, &place, (on, ports(&chosen)?));
-        places.containers.insert(who.id, (number, container));
+        let mut uses = spec.task.networks.iter();
+        let binding = uses.find_map(|it| places.networks.all().get(&it.network)?.host_binding());
+        let published = places.containers.values().flat_map(|(_, it)| &it.published);
+        let chosen = ports::choose(&spec.ports, binding, &published.collect::<Vec<_>>())?;
+        let container = self.container(&places, (who, spec), &place, ports::local(&chosen)?);
+        places.insert(who.id, place.number, container)?;
         self.publish(&places);
         Ok((place, chosen))
     }
 
     /// Gives a container that runs other networks.
-    pub(super) fn replace(
+    fn replace(
         &self,
         who: Identity<'_>,
         before: &Place,
-        (uses, addresses): (&[NetworkUse], &BTreeMap<String, IpAddr>),
+        spec: &ContainerSpec,
     ) -> Result<Place, PlaceError> {
         let mut places = lock(&self.places);
         let place = Place {
-            networks: places.numbers(who, (uses, addresses), &before.networks)?,
+            networks: places.numbers(who, spec, &before.networks)?,
             ..before.clone()
         };
-        let on = places.on(who, (uses, &place.networks));
-        if let Some((_, container)) = places.containers.get_mut(&who.id) {
-            container.places = on;
+        if let Some((_, present)) = places.containers.get(&who.id) {
+            let published = present.published.clone();
+            let container = LocalContainer {
+                // It may have been renamed: its interfaces and ports stay.
+                name: present.name.clone(),
+                ..self.container(&places, (who, spec), &place, published)
+            };
+            places.insert(who.id, place.number, container)?;
         }
         self.publish(&places);
         Ok(place)
@@ -313,12 +300,13 @@ impl Network {
             return BTreeMap::new();
         };
         let values = |it: &PerFamily<IpAddr>| it.iter().copied().collect();
-        if container.places.is_empty() && !container.is_task {
-            return BTreeMap::from([("bridge".to_owned(), values(&container.gateway))]);
-        }
-        let places = container.places.iter();
-        let places = places.map(|it| (stated_name(&it.network).to_owned(), values(&it.addresses)));
-        places.collect()
+        let bridge = container.bridge.iter();
+        let bridge = bridge.map(|_| (BRIDGE.to_owned(), values(&container.gateway)));
+        let named = container.places.iter().filter_map(|it| {
+            let name = places.networks.stated_name(&it.network)?;
+            Some((name.clone(), values(&it.addresses)))
+        });
+        bridge.chain(named).collect()
     }
 
     /// The networks that only this node has.
@@ -339,9 +327,11 @@ impl Network {
     /// Removes such a network; false if there is none of this name.
     pub(super) fn remove(&self, name: &str) -> Result<bool, NetworkError> {
         let mut places = lock(&self.places);
+        let known = places.networks.all().get(name);
+        let known = known.map(|it| it.topology_name(name));
         let is_on = |(_, it): &(u16, LocalContainer)| {
             let mut places = it.places.iter();
-            places.any(|place| stated_name(&place.network) == name)
+            places.any(|place| Some(&place.network) == known.as_ref())
         };
         if places.containers.values().any(is_on) {
             return Err(NetworkError::InUse(name.to_owned()));
@@ -351,9 +341,10 @@ impl Network {
 
     fn container(
         &self,
-        who: Identity<'_>,
+        places: &Places,
+        (who, spec): (Identity<'_>, &ContainerSpec),
         place: &Place,
-        (places, published): (Vec<LocalPlace>, Vec<LocalPort>),
+        published: Vec<LocalPort>,
     ) -> LocalContainer {
         let (block, number) = (place.block, place.number);
         let address = |quarter: u32| {
@@ -364,13 +355,25 @@ impl Network {
                 v6: Some(IpAddr::V6(v6.into())),
             }
         };
+        let uses = &spec.task.networks;
+        let is_local = |it: &&NetworkUse| place.networks.contains_key(&it.network);
+        let before_bridge = uses.iter().take_while(|it| !is_bridge(&it.network));
+        let shared = uses.iter().filter(|it| who.task.is_some() && !is_local(it));
+        let shared = shared.filter(|it| !is_bridge(&it.network));
         LocalContainer {
             name: who.endpoint().expect("hexadecimal digits are a name"),
             namespace: self.namespace(who).path().to_owned(),
             is_task: who.task.is_some(),
             gateway: address(0),
             ingress: address(1),
-            places,
+            bridge: is_on_bridge(spec).then(|| LocalBridge {
+                position: before_bridge.filter(is_local).count(),
+                interface: interfaces::local(spec, BRIDGE),
+            }),
+            shared: shared
+                .map(|it| interfaces::local(spec, &it.network))
+                .collect(),
+            places: places.on(who, spec, &place.networks),
             published,
         }
     }
@@ -407,69 +410,88 @@ impl Places {
     fn numbers(
         &self,
         who: Identity<'_>,
-        (uses, addresses): (&[NetworkUse], &BTreeMap<String, IpAddr>),
+        spec: &ContainerSpec,
         before: &BTreeMap<String, u16>,
     ) -> Result<BTreeMap<String, u16>, PlaceError> {
         let all = self.networks.all();
         // The others are the cluster's.
         let is_here = |it: &&NetworkUse| {
-            !is_bridge(&it.network) && (who.task.is_none() || all.contains_key(&it.network))
+            let is_named = !is_bridge(&it.network) && it.network != "none";
+            is_named && (who.task.is_none() || all.contains_key(&it.network))
         };
         let mut numbers = BTreeMap::new();
-        for name in uses.iter().filter(is_here).map(|it| &it.network) {
-            let number = match (before.get(name), addresses.get(name)) {
+        for NetworkUse { network: name, .. } in spec.task.networks.iter().filter(is_here) {
+            let missing = || PlaceError::NoNetwork(name.clone());
+            let network = all.get(name).ok_or_else(missing)?;
+            let outside = |address| PlaceError::Outside(address, name.clone());
+            if let Some(address) = interfaces::ipv6_address(spec, name)
+                && !network.subnets.iter().any(|it| it.contains(address))
+            {
+                return Err(outside(address));
+            }
+            let number = match (before.get(name), spec.addresses.get(name)) {
                 (Some(number), _) => *number,
-                (None, Some(address)) => self.number_of(name, *address)?,
-                (None, None) => self.free_number(name)?,
+                (None, Some(address)) => {
+                    let number = network.number_of(*address);
+                    let number = number.filter(|it| (1..=network.last()).contains(it));
+                    number.ok_or_else(|| outside(*address))?
+                }
+                (None, None) => self.free_number(name, network)?,
             };
             numbers.insert(name.clone(), number);
         }
         Ok(numbers)
     }
 
-    /// The number of an address, which no container may have.
-    fn number_of(&self, network: &str, address: IpAddr) -> Result<u16, PlaceError> {
-        let missing = || PlaceError::NoNetwork(network.to_owned());
-        let found = self.networks.all().get(network).ok_or_else(missing)?;
-        let number = found.number_of(address);
-        let number = number.filter(|it| (FIRST..=found.last()).contains(it));
-        let number = number.ok_or_else(|| PlaceError::Outside(address, network.to_owned()))?;
-        let mut places = self.containers.values().flat_map(|(_, it)| &it.places);
-        if places.any(|it| it.addresses.iter().any(|it| *it == address)) {
-            return Err(PlaceError::AddressTaken(address));
-        }
-        Ok(number)
+    /// A number that no container has on a network.
+    fn free_number(&self, name: &str, network: &StoredNetwork) -> Result<u16, PlaceError> {
+        let name = network.topology_name(name);
+        let places = self.containers.values().flat_map(|(_, it)| &it.places);
+        let places = places.filter(|it| it.network == name);
+        let taken: BTreeSet<&IpAddr> = places.flat_map(|it| it.addresses.iter()).collect();
+        let is_free = |number: &u16| !network.address(*number).iter().any(|it| taken.contains(it));
+        network.assignable().find(is_free).ok_or(PlaceError::Full)
     }
 
-    /// A number that no container has on a network. The first is the network's own.
-    fn free_number(&self, network: &str) -> Result<u16, PlaceError> {
-        let missing = || PlaceError::NoNetwork(network.to_owned());
-        let found = self.networks.all().get(network).ok_or_else(missing)?;
-        let places = self.containers.values().flat_map(|(_, it)| &it.places);
-        let places = places.filter(|it| stated_name(&it.network) == network);
-        let taken: BTreeSet<IpAddr> = places.flat_map(|it| it.addresses.v4).collect();
-        let is_free = |number: &u16| {
-            let address = found.address(*number).v4;
-            address.is_none_or(|it| !taken.contains(&it))
-        };
-        found.assignable().find(is_free).ok_or(PlaceError::Full)
+    /// Adds or replaces a container, unless one of its addresses is reserved or another container's.
+    fn insert(&mut self, id: Id, number: u16, new: LocalContainer) -> Result<(), PlaceError> {
+        let others = self.containers.iter().filter(|(other, _)| **other != id);
+        let mut taken: BTreeSet<_> = others.flat_map(|(_, (_, it))| claims(it)).collect();
+        for LocalPlace { network, .. } in &new.places {
+            let name = self.networks.stated_name(network);
+            let reserved = name.map(|it| self.networks.all()[it].reserved());
+            taken.extend(reserved.into_iter().flatten().map(|it| (Some(network), it)));
+        }
+        if let Some((_, address)) = claims(&new).find(|it| taken.contains(it)) {
+            return Err(PlaceError::AddressTaken(address));
+        }
+        self.containers.insert(id, (number, new));
+        Ok(())
     }
 
     /// The places of a container on networks that there are.
     fn on(
         &self,
         who: Identity<'_>,
-        (uses, numbers): (&[NetworkUse], &BTreeMap<String, u16>),
+        spec: &ContainerSpec,
+        numbers: &BTreeMap<String, u16>,
     ) -> Vec<LocalPlace> {
         let place = |used: &NetworkUse| {
-            let network = self.networks.all().get(&used.network)?;
+            let name = &used.network;
+            let network = self.networks.all().get(name)?;
+            let mut addresses = network.address(*numbers.get(name)?);
+            addresses.v6 = interfaces::ipv6_address(spec, name).or(addresses.v6);
             Some(LocalPlace {
-                network: topology_name(&used.network)?,
-                addresses: network.address(*numbers.get(&used.network)?),
-                aliases: who.aliases(used).collect(),
+                network: network.topology_name(name),
+                addresses,
+                aliases: who.aliases(spec, used),
+                interface: LocalInterface {
+                    is_isolated: network.isolates(),
+                    ..interfaces::local(spec, name)
+                },
             })
         };
-        uses.iter().filter_map(place).collect()
+        spec.task.networks.iter().filter_map(place).collect()
     }
 
     /// Networks with containers.
@@ -477,20 +499,22 @@ impl Places {
         let containers = self.containers.values();
         let places = containers.flat_map(|(_, it)| &it.places);
         let used: BTreeSet<&NetworkName> = places.map(|it| &it.network).collect();
-        let network = |name: &NetworkName| {
-            let found = self.networks.all().get(stated_name(name))?;
-            Some((name.clone(), found.local()?))
-        };
-        used.into_iter().filter_map(network).collect()
+        let all = self.networks.all().iter();
+        let all = all.filter_map(|(name, it)| Some((it.topology_name(name), it.local()?)));
+        all.filter(|(name, _)| used.contains(name)).collect()
     }
 }
 
-/// Behind the names of this node's own networks in its topology: the cluster may have others with the same names, which are one
-/// label of DNS.
-const SUFFIX: &str = ".local";
-
-pub(super) fn topology_name(network: &str) -> Option<NetworkName> {
-    format!("{network}{SUFFIX}").parse().ok()
+/// The addresses of a container that users can state, each with its network; `None` is the default network.
+fn claims(container: &LocalContainer) -> impl Iterator<Item = (Option<&NetworkName>, IpAddr)> {
+    let named = container.places.iter().flat_map(|place| {
+        let link_local = place.interface.link_local.map(IpAddr::V4);
+        let all = place.addresses.iter().copied().chain(link_local);
+        all.map(move |it| (Some(&place.network), it))
+    });
+    let bridge = container.bridge.as_ref();
+    let link_local = bridge.and_then(|it| it.interface.link_local);
+    named.chain(link_local.map(|it| (None, IpAddr::V4(it))))
 }
 
 /// Whether only this node has a network.
@@ -498,14 +522,15 @@ pub fn is_local(network: &NetworkName) -> bool {
     network.as_str().ends_with(SUFFIX)
 }
 
-/// A network's name as users gave it.
-fn stated_name(network: &NetworkName) -> &str {
-    network.as_str().trim_end_matches(SUFFIX)
-}
-
 /// Whether a network is the default network of containers.
 pub(super) fn is_bridge(network: &str) -> bool {
-    ["bridge", "default"].contains(&network)
+    [BRIDGE, "default"].contains(&network)
+}
+
+/// Whether a container is on the default network: if it names that, or no network at all.
+pub(super) fn is_on_bridge(spec: &ContainerSpec) -> bool {
+    let uses = &spec.task.networks;
+    uses.is_empty() || uses.iter().any(|it| is_bridge(&it.network))
 }
 
 /// Addresses that the host or the cluster uses.
@@ -520,61 +545,6 @@ async fn used(topology: Option<&Topology>) -> HostNetworks {
         used.extend(all.flat_map(|it| it.iter().copied().collect::<Vec<_>>()));
     }
     HostNetworks::new(used)
-}
-
-fn ports(ports: &[ContainerPort]) -> Result<Vec<LocalPort>, BadPort> {
-    let port = |it: &ContainerPort| {
-        Ok(LocalPort {
-            mapping: PortMapping {
-                port: Port::try_from(i64::from(it.port.unwrap_or_default()))?,
-                target: Port::try_from(i64::from(it.target))?,
-                protocol: match it.protocol {
-                    Protocol::Tcp => model::Protocol::Tcp,
-                    Protocol::Udp => model::Protocol::Udp,
-                },
-            },
-            addresses: it
-                .address
-                .filter(|it| !it.is_unspecified())
-                .into_iter()
-                .collect(),
-        })
-    };
-    ports.iter().map(port).collect()
-}
-
-const fn protocol(protocol: model::Protocol) -> Protocol {
-    match protocol {
-        model::Protocol::Tcp => Protocol::Tcp,
-        model::Protocol::Udp => Protocol::Udp,
-    }
-}
-
-fn address(port: &ContainerPort) -> IpAddr {
-    port.address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED))
-}
-
-/// Whether no process of the host listens there. A published port would take its place.
-fn try_bind(address: SocketAddr, protocol: Protocol) -> io::Result<()> {
-    match protocol {
-        Protocol::Tcp => TcpListener::bind(address).map(drop),
-        Protocol::Udp => UdpSocket::bind(address).map(drop),
-    }
-}
-
-fn free_port(port: &ContainerPort, used: &BTreeSet<(u16, Protocol)>) -> Result<u16, PlaceError> {
-    let count = FREE_PORTS.end - FREE_PORTS.start;
-    let [low, high, ..] = crate::host::random().to_le_bytes();
-    let start = u16::from_le_bytes([low, high]) % count;
-    let mut numbers = (0..count).map(|step| {
-        let offset = (u32::from(start) + u32::from(step)) % u32::from(count);
-        FREE_PORTS.start + u16::try_from(offset).unwrap_or_default()
-    });
-    let is_free = |number: &u16| {
-        let is_used = used.contains(&(*number, port.protocol));
-        !is_used && try_bind(SocketAddr::new(address(port), *number), port.protocol).is_ok()
-    };
-    numbers.find(is_free).ok_or(PlaceError::Full)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Networks that only this node has, as they are written down: JSON, in which later releases may add fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
@@ -9,13 +9,13 @@ use std::time::SystemTime;
 use api::Timestamp;
 use api::cluster::{Labels, NetworkSpec};
 use ipnetwork::IpNetwork;
-use model::spec::{BadObjectName, parse_name};
 use model::{Family, HostNetworks, LocalNetwork, NetworkName, PerFamily, Vni};
 use serde::{Deserialize, Serialize};
 use tracing::error;
 
-use super::network::{FIRST, topology_name};
-
+/// Behind the names of this node's own networks in its topology: the cluster may have others with the same names, which are one
+/// label of DNS.
+pub(super) const SUFFIX: &str = ".local";
 /// The first number of such a network on the wire; managers give out lower ones.
 const FIRST_VNI: i64 = 0xff_0000;
 /// Where their subnets come from: 256 of each.
@@ -44,6 +44,12 @@ pub struct StoredNetwork {
     pub driver_options: Labels,
     #[serde(default)]
     pub created: Option<Timestamp>,
+    /// Upper bound of its MTU in bytes.
+    #[serde(default)]
+    pub mtu: Option<u16>,
+    /// Kept for clients: any container may be on it.
+    #[serde(default)]
+    pub attachable: bool,
 }
 
 /// All of them, by name.
@@ -60,11 +66,11 @@ pub enum NetworkError {
     #[error("network with name {0} already exists")]
     Taken(String),
     /// The name cannot be one.
-    #[error(transparent)]
-    Name(#[from] BadObjectName),
-    /// The name has no room for what is added to it.
-    #[error("network name {0} is too long: a network of one node has up to 57 characters")]
-    Long(String),
+    #[error("invalid network name {0:?}: it has 1 to 255 bytes, without `/`, `:` or `,`")]
+    Name(String),
+    /// An option has a value that it cannot have.
+    #[error("invalid value for {0}")]
+    Value(String),
     /// A setting means nothing for a network of one node.
     #[error("a network of one node has no {0}")]
     Setting(&'static str),
@@ -97,6 +103,70 @@ impl StoredNetwork {
         Vni::try_from(FIRST_VNI + i64::from(self.number)).ok()
     }
 
+    /// Its name in the topology, given the one that users know.
+    pub(super) fn topology_name(&self, name: &str) -> NetworkName {
+        let named = format!("{name}{SUFFIX}").parse();
+        let numbered = |_| format!("{}.-{SUFFIX}", self.number).parse();
+        named.or_else(numbered).expect("a number begins a name")
+    }
+
+    /// Its own address in each subnet.
+    pub fn gateways(&self) -> PerFamily<IpAddr> {
+        let mut gateways = self.address(1);
+        for subnet in &self.subnets {
+            if let Some(stated) = self.option(&format!("{}{subnet}", NetworkSpec::GATEWAY)) {
+                gateways.insert(Family::of_subnet(*subnet), stated);
+            }
+        }
+        gateways
+    }
+
+    /// The addresses that no container can have.
+    pub(super) fn reserved(&self) -> BTreeSet<IpAddr> {
+        let keys = self.driver_options.keys();
+        let stated = keys.filter_map(|it| it.strip_prefix(NetworkSpec::RESERVED)?.parse().ok());
+        let stated = stated.chain(self.subnets.iter().map(IpNetwork::network));
+        stated.chain(self.gateways().iter().copied()).collect()
+    }
+
+    /// The address of published ports that state none.
+    pub(super) fn host_binding(&self) -> Option<IpAddr> {
+        self.option(NetworkSpec::HOST_BINDING)
+    }
+
+    /// Whether its containers do not reach each other.
+    pub(super) fn isolates(&self) -> bool {
+        let stated = self.driver_options.get(NetworkSpec::ICC);
+        stated.and_then(|it| NetworkSpec::boolean(it)) == Some(false)
+    }
+
+    fn option(&self, name: &str) -> Option<IpAddr> {
+        self.driver_options.get(name)?.parse().ok()
+    }
+
+    fn check(&self) -> Result<(), NetworkError> {
+        for (name, value) in &self.driver_options {
+            let is_valid = match name.as_str() {
+                NetworkSpec::HOST_BINDING => self.host_binding().is_some(),
+                NetworkSpec::ICC => NetworkSpec::boolean(value).is_some(),
+                name => name.strip_prefix(NetworkSpec::GATEWAY).is_none_or(|text| {
+                    let stated = text.parse::<IpNetwork>().ok().zip(self.option(name));
+                    stated.is_some_and(|(subnet, gateway)| subnet.contains(gateway))
+                }),
+            };
+            if !is_valid {
+                return Err(NetworkError::Value(name.clone()));
+            }
+        }
+        let has_ipv6 = self.subnets.iter().any(IpNetwork::is_ipv6);
+        let least = if has_ipv6 { 1280 } else { 576 };
+        if self.mtu.is_some_and(|it| it < least) {
+            return Err(NetworkError::Value(format!("the MTU: at least {least}")));
+        }
+        self.assignable().next().ok_or(NetworkError::Range)?;
+        Ok(())
+    }
+
     /// As the data plane has it.
     pub(super) fn local(&self) -> Option<LocalNetwork> {
         let mut subnets = PerFamily::default();
@@ -106,7 +176,9 @@ impl StoredNetwork {
         Some(LocalNetwork {
             vni: self.wire()?,
             subnets,
+            gateways: self.gateways(),
             internal: self.internal,
+            mtu: self.mtu,
         })
     }
 
@@ -136,10 +208,12 @@ impl StoredNetwork {
 
     /// The numbers for containers that state no address.
     pub(super) fn assignable(&self) -> impl Iterator<Item = u16> {
-        (FIRST..=self.last()).filter(|number| {
+        let reserved = self.reserved();
+        (1..=self.last()).filter(move |number| {
             let addresses = self.address(*number);
             let mut ranges = self.ranges.iter();
             ranges.all(|range| addresses.iter().any(|it| range.contains(*it)))
+                && !addresses.iter().any(|it| reserved.contains(it))
         })
     }
 
@@ -176,17 +250,28 @@ impl Networks {
         &self.all
     }
 
+    /// The name that users know of a network in the topology.
+    pub(super) fn stated_name(&self, network: &NetworkName) -> Option<&String> {
+        let mut all = self.all.iter();
+        let found = all.find(|(name, it)| it.topology_name(name) == *network);
+        found.map(|(name, _)| name)
+    }
+
     /// Creates a network. Its subnets do not overlap `used`, unless they are given.
     pub(super) fn create(
         &mut self,
         spec: NetworkSpec,
         used: &HostNetworks,
     ) -> Result<(), NetworkError> {
-        // As in the cluster, it is one label of DNS.
-        let name = parse_name::<NetworkName>(&spec.name)?.to_string();
-        if topology_name(&name).is_none() {
-            return Err(NetworkError::Long(name));
+        let name = spec.name;
+        let is_forbidden = |it: char| it.is_control() || "/:,".contains(it);
+        if name.trim().is_empty() || name.len() > 255 || name.contains(is_forbidden) {
+            return Err(NetworkError::Name(name));
         }
+        let has_two = |family| {
+            let subnets = spec.subnets.iter().map(|it| Family::of_subnet(it.subnet));
+            subnets.filter(|it| *it == family).count() > 1
+        };
         let is_special = ["bridge", "default", "host", "none", "ingress"].contains(&name.as_str());
         if is_special || self.all.contains_key(&name) {
             return Err(NetworkError::Taken(name));
@@ -194,7 +279,10 @@ impl Networks {
         let settings = [
             (spec.ingress, "published ports"),
             (spec.vni.is_some(), "VNI of your choice"),
-            (spec.mtu.is_some(), "MTU of its own"),
+            (
+                Family::ALL.into_iter().any(has_two),
+                "second subnet of a family",
+            ),
         ];
         if let Some((_, setting)) = settings.iter().find(|(is_set, _)| *is_set) {
             return Err(NetworkError::Setting(setting));
@@ -234,8 +322,10 @@ impl Networks {
             labels: spec.labels,
             driver_options: spec.driver_options,
             created: Some(SystemTime::now().into()),
+            mtu: spec.mtu,
+            attachable: spec.attachable,
         };
-        network.assignable().next().ok_or(NetworkError::Range)?;
+        network.check()?;
         self.all.insert(name.clone(), network);
         if let Err(error) = self.save() {
             self.all.remove(&name);
@@ -311,6 +401,20 @@ mod tests {
     }
 
     #[test]
+    fn no_container_gets_the_gateway_or_an_auxiliary_address() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut networks = Networks::load(directory.path().join("n.json"));
+        let text = r#"{"Name": "my net", "Subnets": [{"Subnet": "10.1.0.0/29"}],
+            "DriverOptions": {"netd.gateway.10.1.0.0/29": "10.1.0.6", "netd.reserved.10.1.0.2": "router"}}"#;
+        let spec = serde_json::from_str(text).unwrap();
+        networks.create(spec, &HostNetworks::default()).unwrap();
+        let network = &networks.all()["my net"];
+        assert_eq!(network.assignable().collect::<Vec<_>>(), [1, 3, 4, 5]);
+        let name = network.topology_name("my net");
+        assert_eq!(networks.stated_name(&name).unwrap(), "my net");
+    }
+
+    #[test]
     fn what_cannot_be_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let mut networks = Networks::load(directory.path().join("n.json"));
@@ -320,7 +424,10 @@ mod tests {
         assert!(refused(spec("app")).contains("already exists"));
         assert!(refused(spec("host")).contains("already exists"));
         assert!(!refused(spec("a/b")).contains("exists"));
-        assert!(!refused(spec("a.b")).contains("exists"));
+        let mut icc = spec("x");
+        let option = (NetworkSpec::ICC.to_owned(), "never".to_owned());
+        icc.driver_options.extend([option]);
+        assert!(refused(icc).starts_with("invalid value"));
         let vni = NetworkSpec {
             vni: Some(7),
             ..spec("x")

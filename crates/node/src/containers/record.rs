@@ -7,7 +7,6 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::thread::available_parallelism;
 
-use api::cluster::MountKind;
 use api::{ContainerSpec, RestartPolicy, Timestamp};
 use images::Digest;
 use model::Id;
@@ -17,7 +16,7 @@ use tracing::{error, warn};
 
 use super::connection::other;
 use super::lenient::Lenient;
-use super::network::{Identity, Place, is_bridge};
+use super::network::{Identity, Place};
 use crate::host::RECORD as FILE;
 use crate::lifecycle::Restart;
 
@@ -28,6 +27,9 @@ const CHANGES: &str = "changes";
 const MIN_MEMORY: u64 = 6 << 20;
 /// Extension of the directory of a container that is being removed.
 const REMOVED: &str = "removed";
+
+/// Extension of a file while it is written.
+const UNFINISHED: &str = "new";
 
 /// A container, and what has become of it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -140,8 +142,7 @@ pub(super) fn check(spec: &ContainerSpec) -> Result<(), String> {
     if spec.auto_remove && spec.restart != RestartPolicy::No {
         return Err("can't create 'AutoRemove' container with restart policy".to_owned());
     }
-    let is_special =
-        |name: &str| is_bridge(name) || ["host", "none"].contains(&name) || other(name).is_some();
+    let is_special = |name: &str| ["host", "none"].contains(&name) || other(name).is_some();
     let mut networks = task.networks.iter().map(|it| it.network.as_str());
     if task.networks.len() > 1
         && let Some(name) = networks.find(|name| is_special(name))
@@ -159,28 +160,6 @@ pub(super) fn check(spec: &ContainerSpec) -> Result<(), String> {
         return Err(text.to_owned());
     }
     Ok(())
-}
-
-/// Makes the host's directories that are to be made, and checks that everything else to mount is there.
-pub(super) fn prepare_sources(spec: &mut ContainerSpec) -> Result<(), String> {
-    for path in std::mem::take(&mut spec.make_directories) {
-        // It may be a file.
-        if !Path::new(&path).exists() {
-            fs::create_dir_all(&path).map_err(|error| {
-                format!("error while creating mount source path '{path}': {error}")
-            })?;
-        }
-    }
-    let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);
-    let mut sources = mounts
-        .filter(|it| it.kind == MountKind::Bind)
-        .filter_map(|it| it.source.as_ref());
-    match sources.find(|path| !Path::new(path).exists()) {
-        Some(path) => Err(format!(
-            "invalid mount config for type \"bind\": bind source path does not exist: {path}"
-        )),
-        None => Ok(()),
-    }
 }
 
 /// Where changes of a container's files are.
@@ -210,10 +189,21 @@ pub(super) fn load(directory: &Path) -> io::Result<Vec<(Id, Record)>> {
         match read(&file) {
             // It may have been lost, or cut off, by a crash.
             Ok(record) => all.push((id, read(&path.join(STATE)).unwrap_or(record))),
+            Err(_) if remove_unfinished(&path).is_ok() => {}
             Err(error) => error!(file = %file.display(), %error, "a container is not known"),
         }
     }
     Ok(all)
+}
+
+/// Removes the directory of a container whose creation was interrupted. Fails if it has any other file.
+fn remove_unfinished(directory: &Path) -> io::Result<()> {
+    let unfinished = directory.join(FILE).with_extension(UNFINISHED);
+    let mut files = fs::read_dir(directory)?;
+    if files.all(|it| it.is_ok_and(|it| it.path() == unfinished)) && unfinished.exists() {
+        fs::remove_file(unfinished)?;
+    }
+    fs::remove_dir(directory)
 }
 
 /// Reads a record, without fields that only a later release knows.
@@ -246,7 +236,7 @@ pub(super) fn save_state(directory: &Path, record: &Record) -> io::Result<()> {
 }
 
 fn write(directory: &Path, (name, is_durable): (&str, bool), record: &Record) -> io::Result<()> {
-    let unfinished = directory.join(name).with_extension("new");
+    let unfinished = directory.join(name).with_extension(UNFINISHED);
     let mut options = fs::File::options();
     options.write(true).create(true).truncate(true).mode(0o600);
     let mut file = options.open(&unfinished)?;
@@ -308,6 +298,28 @@ mod tests {
         save(&directory, &record).unwrap();
         remove(&directory).unwrap();
         assert!(!directory.exists() && load(all.path()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn an_interrupted_creation_leaves_nothing_but_a_damaged_container_stays() {
+        let all = tempfile::tempdir().unwrap();
+        let unfinished = Path::new(FILE).with_extension(UNFINISHED);
+        let cases: [(&[&Path], bool); 4] = [
+            (&[], false),
+            (&[&unfinished], false),
+            (&[Path::new(FILE)], true),
+            (&[&unfinished, Path::new("data")], true),
+        ];
+        for (number, (files, stays)) in (1..).zip(cases) {
+            let directory = all.path().join(Id::new(number).to_string());
+            fs::create_dir(&directory).unwrap();
+            for file in files {
+                fs::write(directory.join(file), "{").unwrap();
+            }
+            assert!(load(all.path()).unwrap().is_empty());
+            assert_eq!(directory.exists(), stays, "{files:?}");
+            assert!(files.iter().all(|it| directory.join(it).exists() == stays));
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! and log stay for as long as managers keep the task.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,6 +88,7 @@ impl Containers {
             health_tests: tests.map(description::health_tests).unwrap_or_default(),
             pid: process.and_then(|it| it.status().ok()?.pid),
             addresses: self.addresses(container),
+            macs: self.macs(container),
             ..container.stored()
         }
     }
@@ -112,6 +114,16 @@ impl Containers {
     pub fn own(&self, name: &str) -> Result<Arc<Container>, ContainerError> {
         let standalone = self.lookup(name)?.standalone;
         standalone.ok_or_else(|| ContainerError::OfService(name.to_owned()))
+    }
+
+    /// Removes descriptions and logs of all ended tasks but these.
+    pub fn remove_ended_tasks(&self, kept: &BTreeSet<Id>) -> Result<(), runtime::Error> {
+        let ended = self.0.tasks.summaries(|id| !kept.contains(&id));
+        self.0.tasks.remove_ended_logs(kept)?;
+        for container in ended.into_values() {
+            self.0.events.container("destroy", container);
+        }
+        Ok(())
     }
 
     fn find_task(&self, name: &str) -> Result<Id, ContainerError> {
@@ -170,6 +182,18 @@ impl Entry {
         found.ok_or_else(|| ContainerError::NotFound(self.name.clone()))
     }
 
+    /// The file of its log, if its driver keeps one for other programs.
+    pub fn log_path(&self) -> Option<PathBuf> {
+        self.containers.0.executor.log_path(self.id)
+    }
+
+    /// Emits an event of it, unless it has gone or is a command of the host.
+    pub fn emit(&self, action: &str) {
+        if let Ok(container) = self.describe() {
+            self.containers.0.events.container(action, container);
+        }
+    }
+
     /// Its process.
     pub fn process(&self) -> Result<Running, ContainerError> {
         match (&self.standalone, self.task()) {
@@ -193,11 +217,20 @@ impl Entry {
             if running.is_frozen() {
                 running.freeze(false)?;
             }
+            let own = before
+                .spec
+                .task
+                .stop_signal
+                .as_ref()
+                .and_then(|it| it.parse().ok());
+            let signal = stop.signal.or(own).unwrap_or(Signal::TERM);
+            if before.state.is_active() {
+                self.containers.0.events.kill(before.clone(), signal);
+            }
             if stop.signal.is_none() && stop.grace.is_none() {
                 running.stop_as_started().await?;
                 return Ok(before);
             }
-            let signal = stop.signal.unwrap_or(Signal::TERM);
             running
                 .stop(signal, stop.grace.unwrap_or(TASK_GRACE))
                 .await?;
@@ -224,8 +257,7 @@ impl Entry {
                 container.stop(Stop::KILL).await;
                 return self.describe();
             }
-            Some(container) => self.containers.0.events.kill(container.stored(), signal),
-            None => {}
+            Some(_) | None => self.containers.0.events.kill(before.clone(), signal),
         }
         running.signal(signal).await?;
         Ok(before)
@@ -235,19 +267,23 @@ impl Entry {
     pub fn set_paused(&self, is_paused: bool) -> Result<api::Container, ContainerError> {
         if let Some(container) = &self.standalone {
             container.pause(is_paused)?;
-            let action = if is_paused { "pause" } else { "unpause" };
-            self.containers.emit(action, container);
+            self.containers.note_change();
         } else {
             self.describe()?;
             self.process()?.freeze(is_paused)?;
         }
+        self.emit(if is_paused { "pause" } else { "unpause" });
         self.describe()
     }
 
-    /// Returns when it does not run.
+    /// Returns at its next end, also if a restart follows; at once if it does not run.
     pub async fn ended(&self) -> Result<api::Container, ContainerError> {
         if let Some(container) = &self.standalone {
-            container.ended().await;
+            let exit = container.next_end().await;
+            let mut ended = self.containers.describe(container);
+            // The next start clears it.
+            ended.exit = ended.exit.or(exit);
+            return Ok(ended);
         }
         let container = self.describe()?;
         let Some(running) = self
@@ -293,7 +329,9 @@ impl Entry {
         }
         let cleaned = timeout(CLEAN_TIMEOUT, self.clean_task()).await;
         cleaned.map_err(|_| ContainerError::Removing(self.id()))??;
-        Ok(self.containers.0.tasks.remove_ended_log(self.id)?)
+        self.containers.0.tasks.remove_ended_log(self.id)?;
+        self.containers.0.events.container("destroy", container);
+        Ok(())
     }
 
     /// Waits until the worker has removed an ended task, or removes it while there is no worker: after a

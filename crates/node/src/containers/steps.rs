@@ -17,9 +17,10 @@ use tracing::warn;
 use super::connection::{self, Connection};
 use super::{Container, Containers, Record, StartError, record};
 use crate::agent::State;
+use crate::description::merged;
 use crate::host::{lock, random};
 use crate::lifecycle::driver::{self, ATTACH_TIMEOUT, Image, Steps};
-use crate::lifecycle::{End, Lifecycle, Owner, Request, Restart, Status, Stop, Workload};
+use crate::lifecycle::{End, Lifecycle, Owner, Request, Restart, Status, Stop, Workload, defaults};
 use crate::spec::local_task;
 
 /// Timeout for the data plane to release a container's ports.
@@ -85,7 +86,7 @@ impl Steps for ContainerSteps {
     }
 
     fn spec(&self) -> spec::Process {
-        let spec = local_task(&self.container.record().spec.task);
+        let spec = merged(&self.container.record().spec.task, &self.container.image);
         spec.map(|(process, _)| process).unwrap_or_default()
     }
 
@@ -152,7 +153,20 @@ impl Steps for ContainerSteps {
     async fn launch(&self, root: Option<Root>) -> Result<Running> {
         let (containers, container) = (&self.containers, &self.container);
         let record = container.record();
-        let (mut process, resources) = local_task(&record.spec.task)?;
+        let (mut process, resources) = merged(&record.spec.task, &container.image)?;
+        let first_process = |kind, other: &Option<String>| {
+            let pid = other
+                .as_deref()
+                .map(|it| containers.first_process(kind, it));
+            pid.transpose()
+        };
+        let pid_namespace_of = first_process("PID", &record.spec.pid_container)?;
+        let ipc_namespace_of = first_process("IPC", &record.spec.ipc_container)?;
+        let mut settings = process.container.iter();
+        if record.task.is_some() || settings.any(|it| !it.gateway_hosts.is_empty()) {
+            // `/etc/hosts` needs addresses from the topology.
+            self.await_addresses().await?;
+        }
         let connection = Connection::of(&record);
         if connection != Connection::Host {
             process
@@ -167,7 +181,7 @@ impl Steps for ContainerSteps {
                 Connection::Networks | Connection::None => Some(self.namespace().path().to_owned()),
             },
             name: record.name,
-            files: connection.files(&process, containers.addresses(container)),
+            files: containers.name_files(container, &mut process)?,
             process,
             resources,
             root,
@@ -175,6 +189,8 @@ impl Steps for ContainerSteps {
                 changes: Some(record::changes(&container.directory)),
                 has_input: record.spec.open_stdin,
                 awaits_client: true,
+                pid_namespace_of,
+                ipc_namespace_of,
             },
         };
         let running = self.executor().start(files).await?;
@@ -237,21 +253,23 @@ impl Steps for ContainerSteps {
             Status::Adopted => self.record_start(),
             Status::Launched => {
                 self.record_start();
+                // Clients inspect it as soon as the start has returned.
+                if defaults::health(&self.spec()).is_some() {
+                    let health = Condition::Starting.as_str();
+                    container.phase.send_modify(|phase| phase.health = health);
+                }
                 containers.emit("start", container);
                 self.reply(Ok(()));
             }
             Status::Health(condition) => {
                 let health = condition.as_str();
                 container.phase.send_modify(|phase| phase.health = health);
-                if condition != Condition::Starting {
-                    containers.emit(&format!("health_status: {health}"), container);
-                }
+                containers.0.events.health(container.stored(), condition);
             }
             Status::Signalled(signal) => containers.0.events.kill(container.stored(), signal),
             Status::Cleaning(end) => self.record_end(end),
             Status::Restarting(end) => {
-                container.set_state(ContainerState::Restarting);
-                self.emit_die(&end);
+                self.mark_end(&end, ContainerState::Restarting);
                 container.change(|record| record.restarts += 1);
             }
             Status::Ended(end) => {
@@ -262,6 +280,7 @@ impl Steps for ContainerSteps {
                 }));
             }
         }
+        containers.note_change();
     }
 }
 
@@ -335,18 +354,24 @@ impl ContainerSteps {
 
     /// Marks the container as exited, or removes it: an auto-removed one is never seen as exited.
     async fn finish(&self, end: &End) {
-        let is_removed = self.is_removed_at_end();
+        if self.is_removed_at_end() {
+            self.emit_die(end);
+            self.containers.forget(&self.container).await;
+        } else {
+            self.mark_end(end, ContainerState::Exited);
+        }
+    }
+
+    fn mark_end(&self, end: &End, state: ContainerState) {
+        let exit = self.container.record().exit;
         // In one step: clients inspect it at `die`, which comes before the events of those that wait for the end.
         self.container.phase.send_modify(|phase| {
-            if !is_removed {
-                phase.state = ContainerState::Exited;
-                phase.health = "";
-            }
+            phase.state = state;
+            phase.health = "";
+            phase.ends += 1;
+            phase.exit = exit;
             self.emit_die(end);
         });
-        if is_removed {
-            self.containers.forget(&self.container).await;
-        }
     }
 }
 

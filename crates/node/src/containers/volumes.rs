@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::ContainerSpec;
 use api::cluster::MountKind;
 use runtime::{Volume, VolumeError, VolumeSettings, Volumes};
 use tokio::task::spawn_blocking;
+use tracing::warn;
 
 use super::{Containers, lock};
 use crate::host::random;
@@ -71,6 +73,24 @@ impl Containers {
             Ok(volume)
         })
         .await
+    }
+
+    /// Removes the anonymous volumes of a container that was removed at its end, unless another one has them.
+    pub(super) async fn remove_anonymous_volumes(&self, spec: ContainerSpec) {
+        let settings = spec.task.container.filter(|_| spec.auto_remove);
+        let mounts = settings.into_iter().flat_map(|it| it.mounts);
+        let mounts = mounts.filter(|it| it.volume_labels.contains_key(api::Volume::ANONYMOUS));
+        for name in mounts.filter_map(|it| it.source) {
+            match self.remove_volume(name.clone()).await {
+                Ok(_) => self.0.events.object("volume", "destroy", (&name, &name)),
+                Err(VolumeError::NotFound(_) | VolumeError::InUse { .. }) => {}
+                Err(error) => warn!(
+                    volume = name,
+                    error = model::chain(&error),
+                    "a volume is left"
+                ),
+            }
+        }
     }
 
     /// Containers have volumes as long as they exist, tasks as long as managers want them here, and while they run.

@@ -52,7 +52,11 @@ fn event(before: Option<&Object>, after: Option<&Object>) -> Option<Event> {
     };
     let mut attributes = Attributes::new();
     match object {
-        Object::Cluster(_) | Object::Volume(_) => return None,
+        Object::Cluster(_)
+        | Object::Volume(_)
+        | Object::ApiToken(_)
+        | Object::StackHistory(_)
+        | Object::NodeContainers(_) => return None,
         Object::Service(now) => {
             service(before.and_then(Service::unwrap), now, &mut attributes);
         }

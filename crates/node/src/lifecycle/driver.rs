@@ -125,10 +125,7 @@ impl<S: Steps> Driver<S> {
             }
             Effect::CheckHealth => {
                 let running = process(steps);
-                let health = defaults::health(
-                    steps.spec().health.as_ref(),
-                    running.image_defaults().as_ref(),
-                );
+                let health = defaults::health(&merged(&running, steps.spec()));
                 self.check = health.map(|it| HealthCheck::new(running, it)).transpose()?;
             }
             Effect::Cancel => {
@@ -187,14 +184,18 @@ async fn run(step: Step, steps: &impl Steps, image: &Mutex<Option<Image>>) -> Re
 /// Describes a process for [`Lifecycle::adopt`].
 pub(crate) fn observe(running: &Running, spec: &spec::Process) -> Result<Process, String> {
     let status = running.status().map_err(|error| chain(&error))?;
-    let image = running.image_defaults();
+    let spec = merged(running, spec.clone());
     Ok(Process {
         has_started: status.started.is_some(),
         has_ended: status.end.is_some(),
-        has_check: defaults::health(spec.health.as_ref(), image.as_ref()).is_some(),
-        stop_signal: defaults::stop_signal(spec, image.as_ref()),
+        has_check: defaults::health(&spec).is_some(),
+        stop_signal: defaults::stop_signal(&spec),
         stop_grace: spec.stop_grace,
     })
+}
+
+fn merged(running: &Running, spec: spec::Process) -> spec::Process {
+    runtime::with_image(spec, &running.image_defaults().unwrap_or_default())
 }
 
 /// Polls `is_done` at each change of the agent's state, and at least at `interval`. False after [`ATTACH_TIMEOUT`].

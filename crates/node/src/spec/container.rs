@@ -2,8 +2,10 @@
 
 use api::cluster as wire;
 use model::spec::{
-    Container, Device, HostAccess, LogSpec, Mount, Recursion, RegistryLogin, Source, Ulimit,
+    self, Container, Device, HostAccess, LogSpec, Mount, Recursion, RegistryLogin, Source, Ulimit,
 };
+
+use super::Same;
 
 /// Permissions of a tmpfs, as in Docker.
 const TMPFS_MODE: u32 = 0o1777;
@@ -43,6 +45,13 @@ pub fn kept(container: wire::Container) -> Box<Container> {
             has_host_ipc: container.host_ipc,
             is_unfiltered: container.unfiltered,
             apparmor: container.apparmor.clone(),
+            seccomp: container.seccomp,
+            device_rules: container.device_rules,
+            cdi_devices: container.cdi_devices,
+            has_host_uts: container.host_uts,
+            has_host_cgroups: container.host_cgroups,
+            masked_paths: container.masked_paths,
+            read_only_paths: container.read_only_paths,
             // Derived from the networks.
             has_host_network: false,
         },
@@ -50,8 +59,40 @@ pub fn kept(container: wire::Container) -> Box<Container> {
         no_new_privileges: container.no_new_privileges,
         oom_score: container.oom_score,
         shm_bytes: container.shm_size,
+        cgroup: container.cgroup.same(),
+        domain_name: container.domain_name,
+        gateway_hosts: container.gateway_hosts,
+        annotations: container.annotations,
     })
 }
+
+/// Converts between the two forms of a cgroup's settings, which have the same fields.
+macro_rules! same_cgroup {
+    ($from:ty => $to:ident) => {
+        impl Same<$to::Cgroup> for $from {
+            fn same(self) -> $to::Cgroup {
+                let limits = self.block_limits.into_iter().map(|it| $to::BlockLimit {
+                    path: it.path,
+                    kind: it.kind.same(),
+                    value: it.value,
+                });
+                $to::Cgroup {
+                    cpu_shares: self.cpu_shares,
+                    cpuset_cpus: self.cpuset_cpus,
+                    cpuset_mems: self.cpuset_mems,
+                    memory_reservation_bytes: self.memory_reservation_bytes,
+                    swap_bytes: self.swap_bytes,
+                    swappiness: self.swappiness,
+                    block_weight: self.block_weight,
+                    block_limits: limits.collect(),
+                }
+            }
+        }
+    };
+}
+
+same_cgroup!(wire::Cgroup => spec);
+same_cgroup!(spec::Cgroup => wire);
 
 fn device(device: wire::Device) -> Device {
     Device {
@@ -82,6 +123,8 @@ fn mount(mount: wire::Mount) -> Mount {
         target: mount.target,
         is_read_only: mount.read_only,
         source,
+        tmpfs_options: mount.tmpfs_options,
+        creates_source: mount.create_source,
         subpath: mount.subpath.filter(|it| !it.is_empty()),
         recursion: mount.bind_recursive.and_then(|it| match it {
             wire::BindRecursive::Enabled => None,
@@ -134,6 +177,17 @@ pub(super) fn wire(container: &Container) -> wire::Container {
         open_stdin: container.has_input,
         oom_score: container.oom_score,
         shm_size: container.shm_bytes,
+        cgroup: container.cgroup.clone().same(),
+        domain_name: container.domain_name.clone(),
+        gateway_hosts: container.gateway_hosts.clone(),
+        annotations: container.annotations.clone(),
+        seccomp: container.host_access.seccomp.clone(),
+        device_rules: container.host_access.device_rules.clone(),
+        cdi_devices: container.host_access.cdi_devices.clone(),
+        host_uts: container.host_access.has_host_uts,
+        host_cgroups: container.host_access.has_host_cgroups,
+        masked_paths: container.host_access.masked_paths.clone(),
+        read_only_paths: container.host_access.read_only_paths.clone(),
     }
 }
 
@@ -150,6 +204,8 @@ fn wire_mount(mount: &Mount) -> wire::Mount {
         target: mount.target.clone(),
         read_only: mount.is_read_only,
         subpath: mount.subpath.clone(),
+        tmpfs_options: mount.tmpfs_options.clone(),
+        create_source: mount.creates_source,
         bind_recursive: mount.recursion.map(|it| match it {
             Recursion::Disabled => wire::BindRecursive::Disabled,
             Recursion::Writable => wire::BindRecursive::Writable,
@@ -193,14 +249,18 @@ mod tests {
     #[test]
     fn a_container_reads_back_as_it_was_given() {
         let text = r#"{"Image":"nginx","Entrypoint":["run"],"Groups":["1"],"ReadOnly":true,"Init":true,"Tty":true,
-            "Mounts":[{"Type":"bind","Source":"/x","Target":"/a","Propagation":"rslave","BindRecursive":"disabled"},
+            "Mounts":[{"Type":"bind","Source":"/x","Target":"/a","Propagation":"rslave","BindRecursive":"disabled","CreateSource":true},
                 {"Type":"volume","Source":"v","Target":"/b","Subpath":"d","VolumeOptions":{"type":"nfs"},"NoCopy":true,"VolumeLabels":{"a":"b"}},
-                {"Type":"tmpfs","Target":"/c","ReadOnly":true,"TmpfsSize":5,"TmpfsMode":448}],
+                {"Type":"tmpfs","Target":"/c","ReadOnly":true,"TmpfsSize":5,"TmpfsMode":448,"TmpfsOptions":["exec"]}],
             "Hosts":[{"Name":"db","Address":"192.0.2.1"}],"DnsSearch":["a"],"DnsOptions":["b"],
             "Sysctls":{"net.a":"1"},"Ulimits":{"nofile":{"Soft":1,"Hard":2}},
             "DnsServers":["192.0.2.53"],"LogDriver":"syslog","LogOptions":{"syslog-facility":"user"},"Privileged":true,
             "Devices":[{"Source":"/dev/fuse","Target":"/dev/fuse","Permissions":"rw"}],"HostProcesses":true,"HostIpc":true,
-            "Unfiltered":true,"NoNewPrivileges":true,"OpenStdin":true,"OomScore":-5,"ShmSize":7}"#;
+            "Unfiltered":true,"NoNewPrivileges":true,"OpenStdin":true,"OomScore":-5,"ShmSize":7,
+            "Cgroup":{"CpuShares":2,"CpusetCpus":"0","CpusetMems":"1","MemoryReservationBytes":3,"SwapBytes":4,"Swappiness":5,
+                "BlockWeight":10,"BlockLimits":[{"Path":"/dev/sda","Kind":"read-iops","Value":6}]},
+            "DomainName":"example.org","GatewayHosts":["host"],"Annotations":{"a":"b"},"Seccomp":"{}","DeviceRules":["c 1:* r"],
+            "CdiDevices":["a.org/b=c"],"HostUts":true,"HostCgroups":false,"MaskedPaths":["/a"],"ReadOnlyPaths":[]}"#;
         let given: wire::Container = serde_json::from_str(text).unwrap();
         let kept = kept(given.clone());
         assert_eq!(kept.check(), Ok(()));

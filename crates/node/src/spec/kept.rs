@@ -40,6 +40,9 @@ pub enum BadSpec {
     /// Such tasks listen on their nodes themselves.
     #[error("a service on network host publishes no ports: its tasks listen on their nodes")]
     HostPorts,
+    /// Swap is stated besides a memory limit, and there is none.
+    #[error("memory swap provided, but no memory-limit was set")]
+    SwapWithoutMemory,
     /// An alias is no name.
     #[error("alias {alias}: {source}")]
     Alias {
@@ -77,6 +80,11 @@ pub fn service(state: &State, spec: &wire::ServiceSpec) -> Result<ServiceSpec, B
     let mut networks = spec.task.networks.iter();
     if !spec.ports.is_empty() && networks.any(|it| it.network == HOST) {
         return Err(BadSpec::HostPorts);
+    }
+    let container = spec.task.container.as_ref();
+    let has_swap = container.is_some_and(|it| it.cgroup.swap_bytes >= Some(0));
+    if has_swap && spec.task.resources.limit_memory_bytes == 0 {
+        return Err(BadSpec::SwapWithoutMemory);
     }
     let ports = spec.ports.iter().map(publish);
     // Nodes of earlier releases cannot keep it.
@@ -128,6 +136,7 @@ pub fn node(spec: wire::NodeSpec) -> NodeSpec {
         labels: spec.labels,
         role: spec.role.same(),
         availability: spec.availability.same(),
+        name: spec.name,
     }
 }
 

@@ -36,6 +36,7 @@ pub fn wire_node(spec: &NodeSpec) -> wire::NodeSpec {
         labels: spec.labels.clone(),
         role: spec.role.same(),
         availability: spec.availability.same(),
+        name: spec.name.clone(),
     }
 }
 

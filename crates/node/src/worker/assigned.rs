@@ -1,11 +1,16 @@
 //! The managers' assignment for this node, and the containers of its tasks.
 
+mod api_sockets;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::os::unix::net::UnixListener;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use api::ContainerPort;
 use control::{Assignment, Difference, Network, Object, Service, Task, TaskState};
+use model::spec::Process;
 use model::{Id, Protocol, PublishMode};
 use runtime::Running;
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, watch};
@@ -14,17 +19,29 @@ use super::full_name;
 use crate::description;
 use crate::host::lock;
 use crate::spec::{timestamp, wire_task};
+use api_sockets::ApiSockets;
 
 /// The managers' assignment for this node. Clones share it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Assigned {
     assignment: Arc<Mutex<Arc<Assignment>>>,
     /// Read-locked by a worker from its first assignment on.
     supervision: Arc<RwLock<()>>,
     shutdown: watch::Sender<bool>,
+    api_sockets: Arc<ApiSockets>,
 }
 
 impl Assigned {
+    /// An empty assignment of the node with this state directory.
+    pub fn new(state: &Path) -> Self {
+        Self {
+            assignment: Arc::default(),
+            supervision: Arc::default(),
+            shutdown: watch::Sender::default(),
+            api_sockets: Arc::new(ApiSockets::open(state)),
+        }
+    }
+
     /// Replaces the assignment. A removed service stays known while its tasks end: their containers keep name and labels.
     pub fn set(&self, mut assignment: Arc<Assignment>) {
         let mut known = lock(&self.assignment);
@@ -36,7 +53,25 @@ impl Assigned {
             let gone = Vec::new();
             Arc::make_mut(&mut assignment).apply(Difference { put, gone });
         }
-        *known = assignment;
+        *known = assignment.clone();
+        drop(known);
+        self.api_sockets.follow(&assignment);
+    }
+
+    /// The sockets of services with the label `netd.api`, by service. They do not block.
+    pub fn api_sockets(&self) -> watch::Receiver<BTreeMap<Id, Arc<UnixListener>>> {
+        self.api_sockets.listeners.subscribe()
+    }
+
+    /// Gives a task that is about to start its socket, if it has the label `netd.api`.
+    pub(super) fn add_api_socket(&self, task: Id, process: &mut Process) -> anyhow::Result<()> {
+        let assignment = self.get();
+        match assignment.get::<Task>(task) {
+            Some(task) if control::has_api_socket(assignment.get(task.service), task) => {
+                self.api_sockets.mount(task.service, process)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The newest assignment. It is empty after a restart of netd, until managers answer.
@@ -108,6 +143,7 @@ impl Assigned {
         let spec = api::ContainerSpec {
             task: api::cluster::TaskSpec {
                 labels,
+                hostname: super::part::stated_hostname(assignment, task),
                 networks: networks(assignment, task),
                 ..wire_task(&task.spec, |id| id.to_string())
             },
@@ -117,6 +153,7 @@ impl Assigned {
         let name = full_name(assignment, task);
         Some(api::Container {
             addresses: addresses(assignment, task),
+            macs: super::part::macs(assignment, task),
             ports: ports(task),
             ..description::created(id, name, timestamp(task.meta.created), spec)
         })
@@ -145,6 +182,7 @@ fn ports(task: &Task) -> Vec<ContainerPort> {
     let ports = task.endpoint.ports.iter();
     let ports = ports.filter(|it| it.spec.mode == PublishMode::Host);
     let ports = ports.map(|it| ContainerPort {
+        last_port: None,
         address: None,
         port: Some(it.port.get()),
         target: it.spec.target.get(),

@@ -1,5 +1,7 @@
 //! Builds the files that a task starts with, from the node's assignment.
 
+pub(crate) mod etc;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -8,10 +10,12 @@ use control::{
     Assignment, Attachment, BadTemplate, Config, Facts, Network, Node, Secret, Service, Task,
     Volume, VolumeFiles,
 };
-use dataplane::RESOLVER_ADDRESS;
+use dataplane::Namespace;
 use model::Id;
 use model::spec::{Container, DataFile, Mount, Process, Source};
 use runtime::{File, Keeping, NoSignal, Signal, TaskFiles, VolumeError, Volumes};
+
+use etc::{host_files, hostname_file, hosts_file, resolver};
 
 /// Where secrets are whose file is not absolute.
 const SECRETS: &str = "/run/secrets";
@@ -57,14 +61,9 @@ pub(super) fn files(
         signal.parse::<Signal>()?;
     }
     let process = process(&task.spec.process, (task, facts))?;
-    // A config of the service may take its place.
     let access = process.container.as_ref().map(|it| &it.host_access);
     let is_on_host = access.is_some_and(|it| it.has_host_network);
-    let mut files = if is_on_host {
-        host_files(process.container.as_deref())
-    } else {
-        vec![hosts(assignment, task, &process)]
-    };
+    let mut files = Vec::new();
     let (mut secrets, mut configs) = (Vec::new(), Vec::new());
     for used in &task.spec.process.secrets {
         let secret = assignment.get::<Secret>(used.id);
@@ -116,52 +115,6 @@ pub(super) fn files(
     })
 }
 
-/// `/etc/hosts` and `/etc/resolv.conf` of the host, for a container that has its network.
-pub fn host_files(container: Option<&Container>) -> Vec<File> {
-    let none = Container::default();
-    let container = container.unwrap_or(&none);
-    let paths = ["/etc/hosts", "/etc/resolv.conf"];
-    let read =
-        |path| String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned();
-    let [mut hosts, mut resolver] =
-        paths.map(|path| read(path).lines().map(str::to_owned).collect::<Vec<_>>());
-    hosts.extend(
-        container
-            .hosts
-            .iter()
-            .map(|(name, address)| format!("{address}\t{name}")),
-    );
-    let line = |words: &[String]| {
-        (!words.is_empty())
-            .then(|| words.join(" "))
-            .into_iter()
-            .collect()
-    };
-    let stated: [(_, Vec<_>); 3] = [
-        (
-            "nameserver",
-            container
-                .dns_servers
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
-        ),
-        ("search", line(&container.dns_search)),
-        ("options", line(&container.dns_options)),
-    ];
-    for (keyword, values) in stated.iter().filter(|(_, it)| !it.is_empty()) {
-        resolver.retain(|line| !line.starts_with(keyword));
-        resolver.extend(values.iter().map(|it| format!("{keyword} {it}")));
-    }
-    let file = |(path, lines): (&str, Vec<String>)| File {
-        path: path.into(),
-        data: (lines.join("\n") + "\n").into_bytes(),
-        owner: (0, 0),
-        mode: 0o644,
-    };
-    paths.into_iter().zip([hosts, resolver]).map(file).collect()
-}
-
 /// Secrets or configs by their files.
 fn by_target<'a>(all: &[(&'a DataFile, &'a [u8], bool)]) -> BTreeMap<&'a str, &'a [u8]> {
     let file = |used: &'a DataFile| used.target.trim_start_matches('/');
@@ -176,7 +129,7 @@ fn missing(noun: &'static str, name: &dyn ToString) -> Unfit {
 }
 
 /// Values that a task's templates can refer to.
-fn facts<'a>(assignment: &'a Assignment, task: &'a Task) -> Result<Facts<'a>, Unfit> {
+pub(super) fn facts<'a>(assignment: &'a Assignment, task: &'a Task) -> Result<Facts<'a>, Unfit> {
     let service = assignment.get::<Service>(task.service);
     let node = assignment.all::<Node>().next();
     Ok(Facts {
@@ -238,32 +191,20 @@ pub fn volumes(assignment: &Assignment) -> BTreeMap<String, Vec<Id>> {
 }
 
 fn process(process: &Process, (task, facts): (&Task, Facts<'_>)) -> Result<Process, BadTemplate> {
-    let environment = process.environment.iter().map(|it| facts.fill(it));
-    let hostname = process.hostname.as_deref().map(|it| facts.fill(it));
-    let hostname = hostname.transpose()?;
-    // Programs in containers find their own one by this.
-    let own = || match process.container {
-        Some(_) => task.id.container_id().chars().take(HOSTNAME).collect(),
-        None => task.id.to_string().chars().take(HOSTNAME).collect(),
+    let mut filled = facts.fill_process(process)?;
+    filled
+        .hostname
+        .get_or_insert_with(|| default_hostname(task));
+    Ok(filled)
+}
+
+/// The host name of a task whose service states none. Programs in containers find their own container by it.
+pub(super) fn default_hostname(task: &Task) -> String {
+    let id = match task.spec.process.container {
+        Some(_) => task.id.container_id(),
+        None => task.id.to_string(),
     };
-    let mut container = process.container.clone();
-    for mount in container.iter_mut().flat_map(|it| &mut it.mounts) {
-        match &mut mount.source {
-            Source::Bind { path: text, .. }
-            | Source::Volume {
-                name: Some(text), ..
-            } => {
-                *text = facts.fill(text)?;
-            }
-            Source::Volume { name: None, .. } | Source::Memory { .. } => {}
-        }
-    }
-    Ok(Process {
-        environment: environment.collect::<Result<_, _>>()?,
-        hostname: Some(hostname.unwrap_or_else(own)),
-        container,
-        ..process.clone()
-    })
+    id.chars().take(HOSTNAME).collect()
 }
 
 /// The data of a template with its values.
@@ -281,69 +222,27 @@ fn file(used: &DataFile, directory: &str, data: Vec<u8>) -> File {
     }
 }
 
-/// Has the task's own host name stand for its addresses, those on the ingress network last. The file stays as it is when
-/// a network gets other subnets.
-fn hosts(assignment: &Assignment, task: &Task, process: &Process) -> File {
+/// Adds `/etc/hosts` when the task has its addresses: its host name stands for them, those on the ingress network last. The file
+/// stays as it is when a network gets other subnets.
+pub(super) fn add_hosts(files: &mut TaskFiles, assignment: &Assignment, node: IpAddr) {
+    let process = &files.process;
+    let Some(namespace) = files.network.clone() else {
+        files.files.splice(..0, host_files(process, node));
+        return;
+    };
     let is_ingress = |it: &&Attachment| {
         let network = assignment.get::<Network>(it.network);
         network.is_some_and(|network| network.spec.ingress)
     };
-    let mut attachments: Vec<_> = task.attachments.iter().collect();
+    let task = assignment.get::<Task>(files.id).into_iter();
+    let mut attachments: Vec<_> = task.flat_map(|it| &it.attachments).collect();
     attachments.sort_by_key(is_ingress);
     let addresses = attachments.into_iter().flat_map(|it| &it.addresses);
-    let addresses = addresses.map(ToString::to_string).collect();
-    let further = process.container.as_ref().map(|it| it.hosts.as_slice());
-    let hostname = process.hostname.as_deref().unwrap_or_default();
-    hosts_file(hostname, addresses, further.unwrap_or_default())
-}
-
-/// `/etc/hosts` for a task or container with these addresses.
-pub fn hosts_file(
-    hostname: &str,
-    mut addresses: Vec<String>,
-    further: &[(String, IpAddr)],
-) -> File {
-    let mut text = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n".to_owned();
+    let mut addresses: Vec<_> = addresses.copied().collect();
     if addresses.is_empty() {
-        addresses.push("127.0.1.1".to_owned());
+        addresses = Namespace::at(namespace).outbound_addresses();
+        addresses.truncate(1);
     }
-    for address in addresses {
-        text.push_str(&format!("{address}\t{hostname}\n"));
-    }
-    for (name, address) in further {
-        text.push_str(&format!("{address}\t{name}\n"));
-    }
-    File {
-        path: "/etc/hosts".into(),
-        data: text.into_bytes(),
-        owner: (0, 0),
-        mode: 0o644,
-    }
-}
-
-/// `/etc/hostname` of a container.
-pub fn hostname_file(hostname: &str) -> File {
-    File {
-        path: "/etc/hostname".into(),
-        data: format!("{hostname}\n").into_bytes(),
-        owner: (0, 0),
-        mode: 0o644,
-    }
-}
-
-/// Where the task finds the cluster's names.
-pub fn resolver(container: Option<&Container>) -> File {
-    let words = |stated: Option<&Vec<String>>, default: &str| {
-        let stated = stated.filter(|it| !it.is_empty());
-        stated.map_or_else(|| default.to_owned(), |it| it.join(" "))
-    };
-    let search = words(container.map(|it| &it.dns_search), ".");
-    let options = words(container.map(|it| &it.dns_options), "ndots:0");
-    let text = format!("nameserver {RESOLVER_ADDRESS}\nsearch {search}\noptions {options}\n");
-    File {
-        path: "/etc/resolv.conf".into(),
-        data: text.into_bytes(),
-        owner: (0, 0),
-        mode: 0o644,
-    }
+    // A config of the service may take its place.
+    files.files.insert(0, hosts_file(process, &addresses, node));
 }

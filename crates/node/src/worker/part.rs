@@ -6,10 +6,12 @@ use std::net::IpAddr;
 use control::{
     Assignment, Attachment, Endpoint, Network, Node, Published, Service, Task, TaskState,
 };
+use dataplane::{NetId, mac_of, mac_text};
 use model::raw::{self, Field, Located};
 use model::spec::NetworkUse;
 use model::{Alias, BackendState, EndpointMode, Id, PublishMode};
 
+use super::files::{default_hostname, facts};
 use super::namespace_name;
 
 /// This node's part of the topology, in the form of a file. `state` returns a task's current state.
@@ -68,6 +70,32 @@ pub(super) fn addresses(assignment: &Assignment, task: &Task) -> Vec<IpAddr> {
     let homes = homes(assignment, &task.spec.networks).into_iter();
     let attachments = homes.filter_map(|home| attachment(task, home.network?.id));
     attachments.flat_map(|it| it.addresses.clone()).collect()
+}
+
+/// The MAC addresses of a task, by network.
+pub(super) fn macs(assignment: &Assignment, task: &Task) -> BTreeMap<String, String> {
+    let name = full_name(assignment, task);
+    let mac = |home: Home<'_>| {
+        let network = home.network?;
+        let mac = mac_of(NetId(network.vni?.get()), &home.call(&name).0);
+        Some((network.spec.name.to_string(), mac_text(mac)))
+    };
+    let homes = homes(assignment, &task.spec.networks).into_iter();
+    homes.filter_map(mac).collect()
+}
+
+/// The host name that a task's service states, with its template filled in.
+pub(super) fn stated_hostname(assignment: &Assignment, task: &Task) -> Option<String> {
+    let template = task.spec.process.hostname.as_deref()?;
+    facts(assignment, task).ok()?.fill(template).ok()
+}
+
+/// The names of a task besides that of its endpoint: its default host name, and the one that its service states.
+fn host_names(assignment: &Assignment, task: &Task) -> Vec<Located<String>> {
+    let stated = stated_hostname(assignment, task);
+    let names = [default_hostname(task)].into_iter().chain(stated);
+    let names = names.filter(|it| it.parse::<Alias>().is_ok());
+    names.map(Into::into).collect()
 }
 
 /// One of the networks that a task and its service are on.
@@ -135,7 +163,11 @@ impl View<'_> {
             // Services have the aliases of their tasks.
             let has_service = task.slot.has_service();
             let aliases = if has_service { &[] } else { home.aliases };
-            let (name, aliases) = Home { aliases, ..home }.call(&full_name(self.assignment, task));
+            let own = Home { aliases, ..home };
+            let (name, mut aliases) = own.call(&full_name(self.assignment, task));
+            if has_service && home.network.is_some() {
+                aliases.extend(host_names(self.assignment, task));
+            }
             let ingress = self.ingress.filter(|_| home.is_first);
             raw::Endpoint {
                 name: name.into(),
@@ -425,6 +457,21 @@ mod tests {
         assert_eq!(task.ingress.v4, Some([10, 0, 0, 20].into()));
         let node = &topology.nodes[&"n1".parse().unwrap()];
         assert_eq!(node.ingress.v4, Some([10, 0, 0, 2].into()));
+    }
+
+    #[test]
+    fn a_task_goes_by_its_host_name() {
+        let mut world = world();
+        world.change(|draft| {
+            draft.change(Id::new(20), |task: &mut Task| {
+                let template = "peer{{.Task.Slot}}".to_owned();
+                Arc::make_mut(&mut task.spec).process.hostname = Some(template);
+            });
+        });
+        let topology = topology(&world, TaskState::Running);
+        let name = format!("web.1.{}", Id::new(20)).parse().unwrap();
+        let aliases = &topology.endpoints[&name].aliases;
+        assert!(aliases.contains(&"peer1".parse().unwrap()) && aliases.len() == 2);
     }
 
     #[test]

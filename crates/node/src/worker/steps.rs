@@ -7,14 +7,15 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use control::{Slot, Task, TaskState, TaskStatus};
 use model::{BackendState, Id, spec};
-use runtime::{Executor, Exit, Root, Running, TaskFiles};
+use runtime::{Condition, Executor, Exit, Root, Running, TaskFiles};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::Host;
-use super::files::{Unfit, open_volumes};
+use super::files::etc::node_address;
+use super::files::{Unfit, add_hosts, open_volumes};
 use crate::description;
 use crate::host::lock;
 use crate::lifecycle::driver::{Image, Steps, await_network};
@@ -28,7 +29,7 @@ const ROUND_TRIPS: u32 = 4;
 const MAX_REST: Duration = Duration::from_millis(500);
 
 /// The error of a task that has exceeded its memory limit.
-pub(super) const OUT_OF_MEMORY: &str = "task: out of memory";
+const OUT_OF_MEMORY: &str = "task: out of memory";
 
 /// A task, and all that its steps depend on.
 #[derive(Debug)]
@@ -105,10 +106,19 @@ impl Steps for TaskSteps {
     }
 
     async fn launch(&self, root: Option<Root>) -> Result<Running> {
-        let files = lock(&self.files)
+        let mut files = lock(&self.files)
             .take()
             .context("a task starts only once")??;
         let (volumes, assignment) = (self.host.volumes.clone(), self.host.assigned.get());
+        let is_alive = |task| self.host.namespace(task).path().exists();
+        crate::generic::grant(&mut files, (&self.host.executor, &assignment), is_alive)?;
+        let assigned = &self.host.assigned;
+        assigned.add_api_socket(self.id, &mut files.process)?;
+        add_hosts(
+            &mut files,
+            &assignment,
+            node_address(self.host.agent.as_ref()),
+        );
         let (id, container) = (self.id, files.process.container.clone());
         spawn_blocking(move || open_volumes(&volumes, &assignment, (id, container.as_deref())))
             .await??;
@@ -152,6 +162,7 @@ impl Steps for TaskSteps {
     }
 
     async fn report(&self, progress: Status) {
+        self.emit(&progress);
         let status = match progress {
             Status::Accepted => status(TaskState::Accepted, "accepted"),
             Status::Preparing => status(TaskState::Preparing, "preparing"),
@@ -165,6 +176,7 @@ impl Steps for TaskSteps {
             Status::Cleaning(end) => return self.before_cleanup(ended(end).error).await,
             // Only after the clean-up: its addresses are free then.
             Status::Ended(end) => ended(end),
+            Status::Health(Condition::Unhealthy) => stopping(),
             Status::Health(_) | Status::Signalled(_) | Status::Restarting(_) => return,
         };
         if self.task.is_some() {
@@ -175,6 +187,47 @@ impl Steps for TaskSteps {
 }
 
 impl TaskSteps {
+    /// Emits the events that a standalone container has at this point.
+    fn emit(&self, progress: &Status) {
+        let (events, running) = (&self.host.events, self.host.executor.running(self.id));
+        let container = || self.host.assigned.describe(self.id, &running);
+        match progress {
+            Status::Launched => {
+                if let Some(container) = container() {
+                    events.container("create", container.clone());
+                    if container.started.is_some() {
+                        events.container("start", container);
+                    }
+                }
+            }
+            Status::Health(condition) => container()
+                .into_iter()
+                .for_each(|it| events.health(it, *condition)),
+            Status::Signalled(signal) => container()
+                .into_iter()
+                .for_each(|it| events.kill(it, *signal)),
+            // Before the clean-up, after which a user can remove it.
+            Status::Cleaning(End::Exited { cause, .. }) => {
+                if let Some(container) = container().filter(|it| it.started.is_some()) {
+                    let container = description::ended(container, String::new());
+                    events.die(container.clone());
+                    if *cause != Cause::Itself {
+                        events.container("stop", container);
+                    }
+                }
+            }
+            Status::Accepted
+            | Status::Preparing
+            | Status::Ready
+            | Status::Starting
+            | Status::Adopted
+            | Status::Running { .. }
+            | Status::Cleaning(_)
+            | Status::Restarting(_)
+            | Status::Ended(_) => {}
+        }
+    }
+
     /// Whether the task is the attachment of a standalone container.
     fn is_for_container(&self) -> bool {
         self.task
@@ -248,6 +301,11 @@ fn status(state: TaskState, message: &str) -> TaskStatus {
         message: message.to_owned(),
         ..TaskStatus::default()
     }
+}
+
+/// The status that makes a task critical in the catalog, though managers want it to run.
+pub(super) fn stopping() -> TaskStatus {
+    status(TaskState::Running, TaskStatus::STOPPING)
 }
 
 /// The final status of a task.

@@ -82,7 +82,7 @@ impl Site {
             agent: None,
             images: Images::new(self.directory.path()),
             volumes: Volumes::new(self.directory.path()),
-            assigned: Assigned::default(),
+            assigned: Assigned::new(self.directory.path()),
             attachments: Attachments::default(),
             events: Events::default(),
         };
@@ -208,6 +208,8 @@ fn volumes_of_tasks_are_known_before_they_run() {
         target: format!("/{name}"),
         subpath: None,
         recursion: None,
+        tmpfs_options: Vec::new(),
+        creates_source: false,
         is_read_only: false,
         source: Source::Volume {
             name: Some(name.to_owned()),

@@ -1,3 +1,8 @@
+use std::net::TcpListener;
+
+use api::Protocol;
+
+use super::ports::FREE_PORTS;
 use super::*;
 
 const fn who(id: u128, name: &str) -> Identity<'_> {
@@ -10,6 +15,7 @@ const fn who(id: u128, name: &str) -> Identity<'_> {
 
 fn port(number: Option<u16>) -> ContainerPort {
     ContainerPort {
+        last_port: None,
         address: Some(Ipv4Addr::LOCALHOST.into()),
         port: number,
         target: 80,
@@ -88,8 +94,7 @@ async fn a_container_keeps_its_address_when_it_joins_another_network() {
     assert!(matches!(outside, Err(PlaceError::Outside(..))));
 
     spec.task.networks.extend(wanted("back", "").task.networks);
-    let uses = (&*spec.task.networks, &spec.addresses);
-    let moved = network.replace(who(1, "web"), &place, uses).unwrap();
+    let moved = network.replace(who(1, "web"), &place, &spec).unwrap();
     assert_eq!(moved.networks["app"], place.networks["app"]);
     let places = network.part().borrow().containers[0].places.clone();
     assert_eq!(places.len(), 2);
@@ -104,4 +109,20 @@ fn a_port_of_the_host_is_refused() {
     let refused = network.place(who(1, "web"), &with(port(Some(taken.port()))));
     assert!(matches!(refused, Err(PlaceError::Taken(address)) if address == taken));
     assert!(network.part().borrow().containers.is_empty());
+}
+
+#[test]
+fn a_range_gives_its_first_free_port_at_the_networks_address() {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let first = listener.local_addr().unwrap().port();
+    let range = ContainerPort {
+        address: None,
+        last_port: Some(first + 100),
+        ..port(Some(first))
+    };
+    let default = Some(Ipv4Addr::LOCALHOST.into());
+    let chosen = ports::choose(&[range.clone(), range], default, &[]).unwrap();
+    let numbers = [Some(first), chosen[0].port, chosen[1].port];
+    assert!(numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
+    assert_eq!((chosen[0].address, chosen[0].last_port), (default, None));
 }

@@ -1,0 +1,371 @@
+//! Builds of images, by buildah.
+//!
+//! buildah reaches no registry. netd finds or pulls the images that a Dockerfile names, copies them into buildah's storage, and
+//! replaces their names by IDs (`dockerfile`). The result is loaded into the node's store.
+//!
+//! | in the state directory | content |
+//! |---|---|
+//! | `build/` | locked by all builds together, or by one prune |
+//! | `build/cache/` | buildah's storage: base images, and the layers of earlier builds |
+//! | `build/running/ID/` | the context and the temporary files of one build |
+
+mod base;
+mod buildah;
+mod dockerfile;
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use api::{Archive, BuildEvent, BuildSpec, Feeder};
+use http_body_util::BodyExt as _;
+use images::{Credentials, Image, Name, Platform, Tree};
+use runtime::{NoRuntime, OciRuntime};
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
+use tracing::warn;
+
+use crate::host::random;
+use crate::images::Images;
+use buildah::Buildah;
+use dockerfile::Dockerfile;
+
+const DIRECTORY: &str = "build";
+const CACHE: &str = "cache";
+const WORK: &str = "running";
+/// Files of one build, in its directory.
+const CONTEXT: &str = "context";
+const DOCKERFILE: &str = "Dockerfile";
+const ARCHIVE: &str = "archive.tar";
+const BASE: &str = "base";
+const RESULT: &str = "id";
+/// Maximum length of a Dockerfile in bytes.
+const MAX_DOCKERFILE: u64 = 16 << 20;
+
+/// The reason why a build has no result. The node's images keep their names.
+#[derive(Debug, thiserror::Error)]
+pub enum BuildError {
+    /// The program is not installed.
+    #[error("this node has no buildah, which builds images: apt install buildah")]
+    NoBuildah,
+    /// `RUN` needs one.
+    #[error(transparent)]
+    NoRuntime(#[from] NoRuntime),
+    /// The context is no archive, or is incomplete.
+    #[error("read the build context")]
+    Context(#[source] io::Error),
+    /// The context lacks it. The words are Docker's.
+    #[error("Cannot locate specified Dockerfile: {0}")]
+    NoDockerfile(String, #[source] io::Error),
+    /// A value of the request or of the Dockerfile is malformed.
+    #[error("invalid {what}: `{value}`")]
+    Invalid {
+        /// The kind of value.
+        what: &'static str,
+        /// The value.
+        value: String,
+    },
+    /// The store has images for one platform.
+    #[error(
+        "netd builds for the node's platform only, which is {}, not {wanted}",
+        Platform::own()
+    )]
+    Platform {
+        /// The other platform.
+        wanted: String,
+    },
+    /// A base image cannot be had, or the result cannot be stored.
+    #[error(transparent)]
+    Image(#[from] images::Error),
+    /// buildah has failed with this message.
+    #[error("{0}")]
+    Buildah(String),
+    /// The client has gone.
+    #[error("the build was cancelled")]
+    Cancelled,
+    /// A build uses the cache.
+    #[error("a build is running")]
+    Busy,
+    /// The host refuses a file or a process.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Starts builds on this node.
+#[derive(Debug)]
+pub struct Builder {
+    directory: PathBuf,
+    images: Images,
+    runtime: Result<OciRuntime, NoRuntime>,
+}
+
+/// A build whose context has arrived.
+#[derive(Debug)]
+pub struct Build {
+    spec: BuildSpec,
+    tags: Vec<Name>,
+    dockerfile: Dockerfile,
+    /// Options of `buildah build`.
+    options: Vec<String>,
+    buildah: Buildah,
+    images: Images,
+    work: Work,
+}
+
+/// The directory of a build, which is removed with this value.
+#[derive(Debug)]
+struct Work {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl Builder {
+    /// A builder with its files below `state`, an absolute path.
+    #[must_use]
+    pub fn new(state: &Path, images: Images, runtime: Result<OciRuntime, NoRuntime>) -> Self {
+        Self {
+            directory: state.join(DIRECTORY),
+            images,
+            runtime,
+        }
+    }
+
+    /// Receives the whole context, since clients read no answer before they have sent it, and checks the request.
+    ///
+    /// # Errors
+    /// When the request cannot be built on this node.
+    pub async fn receive(self, spec: BuildSpec, mut context: Archive) -> Result<Build, BuildError> {
+        let runtime = Handle::current();
+        blocking(move || {
+            let work = Work::create(&self.directory)?;
+            let mut file = File::create(work.path.join(ARCHIVE))?;
+            while let Some(frame) = runtime.block_on(context.frame()) {
+                let part = frame.map_err(BuildError::Context)?.into_data();
+                file.write_all(&part.unwrap_or_default())?;
+            }
+            let buildah = Buildah::find(&self.directory.join(CACHE), &work.path)?;
+            let options = buildah::options(&spec, &self.runtime?.program)?;
+            let tags = spec
+                .tags
+                .iter()
+                .map(|it| tag(it))
+                .collect::<Result<_, _>>()?;
+            spec.platform.as_deref().map_or(Ok(()), check_platform)?;
+            work.extract().map_err(BuildError::Context)?;
+            let text = work.dockerfile(spec.dockerfile.as_deref())?;
+            Ok(Build {
+                dockerfile: Dockerfile::parse(&text, &spec)?,
+                spec,
+                tags,
+                options,
+                buildah,
+                images: self.images,
+                work,
+            })
+        })
+        .await
+    }
+
+    /// Removes the cache, and returns its size in bytes.
+    ///
+    /// # Errors
+    /// When a build is running.
+    pub async fn prune(self) -> Result<u64, BuildError> {
+        blocking(move || {
+            let lock = open(&self.directory)?;
+            lock.try_lock().map_err(|_| BuildError::Busy)?;
+            let size = size(&self.directory);
+            for name in [CACHE, WORK] {
+                mounts::remove_tree(&self.directory.join(name))?;
+            }
+            Ok(size)
+        })
+        .await
+    }
+}
+
+impl Build {
+    /// Builds the image, and returns it with its names. Stops when the receiver of `output` has gone.
+    ///
+    /// # Errors
+    /// When a step fails.
+    pub async fn run(
+        self,
+        output: &Feeder<BuildEvent>,
+    ) -> Result<(Image, Vec<String>), BuildError> {
+        let built = self.build(output).await;
+        let names = self.tags.iter().map(Name::short).collect();
+        spawn_blocking(move || drop(self))
+            .await
+            .map_err(io::Error::other)?;
+        Ok((built?, names))
+    }
+
+    async fn build(&self, output: &Feeder<BuildEvent>) -> Result<Image, BuildError> {
+        let mut ids = Vec::new();
+        for name in self.dockerfile.images() {
+            let image = tokio::select! {
+                image = self.base(name, output) => image?,
+                () = output.closed() => return Err(BuildError::Cancelled),
+            };
+            ids.push((name, self.copy(image).await?));
+        }
+        fs::write(self.work.path.join(DOCKERFILE), self.dockerfile.with(&ids))?;
+        self.buildah.build(&self.options, &ids, output).await?;
+
+        let id = fs::read_to_string(self.work.path.join(RESULT))?;
+        let archive = self.work.path.join(ARCHIVE);
+        self.buildah.export(id.trim(), self.tags.first()).await?;
+        let (store, tags) = (self.images.store()?, self.tags.clone());
+        blocking(move || {
+            let loaded = store.load(File::open(archive)?)?.pop();
+            let (_, image) = loaded.ok_or(images::Error::NotFound(id))?;
+            for tag in tags.iter().skip(1) {
+                store.tag(tag, &image.digest)?;
+            }
+            Ok(image)
+        })
+        .await
+    }
+
+    /// Finds an image on the node or in the cluster, or pulls it.
+    async fn base(&self, text: &str, output: &Feeder<BuildEvent>) -> Result<Image, BuildError> {
+        let (store, wanted) = (self.images.store()?, text.to_owned());
+        let own = blocking(move || Ok(store.find(&wanted)?)).await.ok();
+        // An ID has nothing to pull.
+        if let Some(image) = own.filter(|it| !self.spec.pulls || it.has_id(text)) {
+            return Ok(image);
+        }
+        let name: Name = text.parse().map_err(images::Error::from)?;
+        let login = self.spec.logins.get(name.registry()).map(|it| Credentials {
+            user: it.user.clone(),
+            password: it.password.clone(),
+        });
+        output.offer(BuildEvent::Output(format!("Pulling {}\n", name.short())));
+        if !self.spec.pulls
+            && let Some(image) = self.images.find(&name, login.as_ref()).await?
+        {
+            return Ok(image);
+        }
+        Ok(self.images.pull(&name, login.as_ref(), &|_| {}).await?)
+    }
+
+    /// Copies an image into buildah's storage unless it is there, and returns its ID there.
+    async fn copy(&self, image: Image) -> Result<String, BuildError> {
+        let (store, directory) = (self.images.store()?, self.work.path.join(BASE));
+        let id = blocking(move || Ok(base::describe(&store, &image, &directory)?)).await?;
+        if !self.buildah.has(id.hex()).await {
+            self.buildah.import().await?;
+        }
+        Ok(id.hex().to_owned())
+    }
+}
+
+impl Work {
+    fn create(parent: &Path) -> io::Result<Self> {
+        let lock = open(parent)?;
+        if lock.try_lock().is_ok() {
+            // Builds that have ended with an earlier netd.
+            mounts::remove_tree(&parent.join(WORK))?;
+        }
+        lock.lock_shared()?;
+        let path = parent.join(WORK).join(format!("{:032x}", random()));
+        fs::create_dir_all(&path)?;
+        fs::create_dir_all(parent.join(CACHE))?;
+        Ok(Self { path, _lock: lock })
+    }
+
+    /// Extracts the context, with the limits that layers have.
+    fn extract(&self) -> io::Result<()> {
+        let file = self.path.join(ARCHIVE);
+        let extracted = images::extract_archive(File::open(&file)?, &self.path.join(CONTEXT));
+        extracted.map_err(|error| io::Error::other(model::chain(&error)))?;
+        fs::remove_file(file)
+    }
+
+    fn dockerfile(&self, path: Option<&str>) -> Result<String, BuildError> {
+        let context = Tree::open(&self.path.join(CONTEXT))?;
+        let file = match context.read(Path::new(path.unwrap_or(DOCKERFILE))) {
+            Err(error) if path.is_none_or(|it| it == DOCKERFILE) => {
+                context.read(Path::new("dockerfile")).map_err(|_| error)
+            }
+            file => file,
+        };
+        let missing =
+            |error| BuildError::NoDockerfile(path.unwrap_or(DOCKERFILE).to_owned(), error);
+        let file = file.map_err(missing)?;
+        if file.metadata()?.len() > MAX_DOCKERFILE {
+            return Err(BuildError::Context(ErrorKind::FileTooLarge.into()));
+        }
+        let mut text = Vec::new();
+        (&file).read_to_end(&mut text)?;
+        Ok(String::from_utf8_lossy(&text).into_owned())
+    }
+}
+
+impl Drop for Work {
+    fn drop(&mut self) {
+        if let Err(error) = mounts::remove_tree(&self.path) {
+            warn!(path = %self.path.display(), %error, "the files of a build stay");
+        }
+    }
+}
+
+/// Opens the directory of all builds, to lock it.
+fn open(directory: &Path) -> io::Result<File> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)?;
+    File::open(directory)
+}
+
+/// The disk space of the files below a directory.
+fn size(directory: &Path) -> u64 {
+    let (mut bytes, mut directories) = (0, vec![directory.to_owned()]);
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            match entry.metadata() {
+                Ok(file) if file.is_dir() => directories.push(entry.path()),
+                Ok(file) => bytes += file.blocks() * 512,
+                Err(_) => {}
+            }
+        }
+    }
+    bytes
+}
+
+fn tag(text: &str) -> Result<Name, BuildError> {
+    let name: Name = text.parse().map_err(images::Error::from)?;
+    match name.digest() {
+        None => Ok(name),
+        Some(_) => Err(invalid("tag", text)),
+    }
+}
+
+fn check_platform(wanted: &str) -> Result<(), BuildError> {
+    let own = Platform::own();
+    let parsed = wanted.parse::<Platform>();
+    let parsed = parsed.map_err(|_| invalid("platform", wanted))?;
+    // Base images are the node's, and so have its lowest variant.
+    let lowest = own.variant.as_deref().unwrap_or("v1");
+    if (parsed.os, parsed.architecture) == (own.os, own.architecture)
+        && parsed.variant.is_none_or(|it| it == lowest)
+    {
+        return Ok(());
+    }
+    let wanted = wanted.to_owned();
+    Err(BuildError::Platform { wanted })
+}
+
+fn invalid(what: &'static str, value: &str) -> BuildError {
+    let value = value.to_owned();
+    BuildError::Invalid { what, value }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, BuildError> + Send + 'static,
+) -> Result<T, BuildError> {
+    spawn_blocking(work).await.map_err(io::Error::other)?
+}
