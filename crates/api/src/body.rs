@@ -10,10 +10,19 @@ use std::task::{Context, Poll};
 use hyper::body::{Body, Buf, Frame};
 use tokio::sync::mpsc;
 
-/// The error of a body that is not complete.
-type Failure<E> = Arc<Mutex<Option<E>>>;
+/// The message for a client whose request has made netd panic.
+pub const PANIC: &str = "internal error in netd: see its log";
 
-/// The body.
+/// The reason why a body is not complete.
+#[derive(Debug)]
+enum Cause<E> {
+    Error(E),
+    Panic,
+}
+
+type Failure<E> = Arc<Mutex<Option<Cause<E>>>>;
+
+/// The body. A panic of its sender continues in the receiver, so that a part is never taken for the whole.
 #[derive(Debug)]
 pub struct Channel<D, E = Infallible> {
     parts: mpsc::Receiver<D>,
@@ -62,7 +71,19 @@ impl<D, E> Sender<D, E> {
 
     /// Ends the body with an error, after the parts that were sent.
     pub fn abort(self, error: E) {
-        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+        self.fail(Cause::Error(error));
+    }
+
+    fn fail(&self, cause: Cause<E>) {
+        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(cause);
+    }
+}
+
+impl<D, E> Drop for Sender<D, E> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.fail(Cause::Panic);
+        }
     }
 }
 
@@ -78,7 +99,10 @@ impl<D: Buf, E> Body for Channel<D, E> {
             Some(part) => Some(Ok(Frame::data(part))),
             None => {
                 let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-                failure.take().map(Err)
+                failure.take().map(|cause| match cause {
+                    Cause::Error(error) => Err(error),
+                    Cause::Panic => std::panic::resume_unwind(Box::new(PANIC)),
+                })
             }
         })
     }

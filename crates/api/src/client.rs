@@ -13,14 +13,16 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
-use hyper::header::{CONNECTION, HOST, UPGRADE};
+use hyper::header::{AUTHORIZATION, CONNECTION, HOST, UPGRADE};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use tokio::net::UnixStream;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
 
+use crate::feed::{PANIC_LINE, panicked};
 use crate::{
-    Archive, ClientError, ErrorBody, Feed, Feeder, Reason, Streams, archive, path, streams,
+    Archive, ClientError, ErrorBody, Feed, Reason, Streams, TokenSecret, archive, path, streams,
 };
 use call::Call;
 
@@ -37,7 +39,14 @@ pub struct Client {
     timeout: Duration,
     is_content: bool,
     dial: Option<Dial>,
+    /// `host:port` of a listener for tokens, and the token.
+    remote: Option<(String, Option<TokenSecret>)>,
 }
+
+/// A connection of any kind.
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// A connection that is being opened.
 pub type Dialing = Pin<Box<dyn Future<Output = io::Result<UnixStream>> + Send>>;
@@ -61,6 +70,16 @@ impl Client {
             timeout: Duration::from_secs(10),
             is_content: false,
             dial: None,
+            remote: None,
+        }
+    }
+
+    /// A client of the netd whose `api_address` is `address`, a host with a port. It has no TLS.
+    #[must_use]
+    pub fn over_tcp(address: &str, token: Option<TokenSecret>) -> Self {
+        Self {
+            remote: Some((address.to_owned(), token)),
+            ..Self::new(format!("http://{address}"))
         }
     }
 
@@ -127,20 +146,27 @@ impl Client {
     {
         let (client, request) = (self.clone(), call.uri.clone());
         let mut body = self.download(call).await?;
-        let (Feeder(batches), feed) = Feed::new(1);
+        let (feeder, feed) = Feed::new(1);
         tokio::spawn(async move {
-            let mut rest = Vec::new();
+            let (batches, mut rest) = (&feeder.batches, Vec::new());
             loop {
                 let part = tokio::select! {
                     part = body.frame() => part,
                     () = batches.closed() => return,
                 };
+                let mut is_failed = false;
                 let batch = match part {
                     Some(Ok(part)) => {
+                        let known = rest.len();
                         rest.extend(part.into_data().unwrap_or_default());
-                        let end = rest.iter().rposition(|it| *it == b'\n');
-                        let whole: Vec<_> = rest.drain(..end.map_or(0, |it| it + 1)).collect();
+                        let end = rest[known..].iter().rposition(|it| *it == b'\n');
+                        let whole: Vec<_> =
+                            rest.drain(..end.map_or(0, |it| known + it + 1)).collect();
                         let lines = whole.split(|it| *it == b'\n').filter(|it| !it.is_empty());
+                        let lines = lines.take_while(|it| {
+                            is_failed = *it == PANIC_LINE.trim_end().as_bytes();
+                            !is_failed
+                        });
                         lines.map(|line| parse(&request, line)).collect()
                     }
                     Some(Err(error)) => Err(client.hung_up(error)),
@@ -149,6 +175,9 @@ impl Client {
                 let is_last = batch.is_err();
                 if batches.send(batch).await.is_err() || is_last {
                     return;
+                }
+                if is_failed {
+                    return drop(batches.send(Err(panicked())).await);
                 }
             }
         });
@@ -189,19 +218,23 @@ impl Client {
         call: Call,
         expected: StatusCode,
     ) -> Result<Response<Incoming>, ClientError> {
-        let connected = match &self.dial {
-            Some(Dial(dial)) => dial().await,
-            None => UnixStream::connect(&self.socket).await,
-        };
+        let connected = self.connect().await;
         let stream = connected.map_err(|error| self.unreachable(error))?;
         let greeted = http1::handshake(TokioIo::new(stream)).await;
         let (mut sender, connection) = greeted.map_err(|error| self.hung_up(error))?;
         // Ends by itself as soon as the answer is read and the sender dropped.
         tokio::spawn(connection.with_upgrades());
         let mut head = Request::builder().method(call.method).uri(call.uri);
-        head = head.header(HOST, "netd");
+        let remote = self.remote.as_ref();
+        head = head.header(HOST, remote.map_or("netd", |(address, _)| address));
+        if let Some((_, Some(token))) = remote {
+            head = head.header(AUTHORIZATION, format!("Bearer {}", token.secret));
+        }
         if self.is_content {
             head = head.header(path::STALE, "yes");
+        }
+        if let Some(argument) = call.argument {
+            head = head.header(path::ARGUMENT, argument.into_bytes());
         }
         if expected == StatusCode::SWITCHING_PROTOCOLS {
             head = head.header(CONNECTION, "Upgrade");
@@ -220,6 +253,18 @@ impl Client {
             status: status.as_u16(),
             reason: Reason::of(&message),
             message,
+        })
+    }
+
+    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+        Ok(match (&self.dial, &self.remote) {
+            (Some(Dial(dial)), _) => Box::new(dial().await?),
+            (None, Some((address, _))) => {
+                let stream = TcpStream::connect(address).await?;
+                stream.set_nodelay(true)?;
+                Box::new(stream)
+            }
+            (None, None) => Box::new(UnixStream::connect(&self.socket).await?),
         })
     }
 

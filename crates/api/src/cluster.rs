@@ -40,6 +40,7 @@ macro_rules! words {
     };
 }
 
+mod cgroup;
 mod container;
 mod data;
 mod log;
@@ -47,11 +48,13 @@ mod membership;
 mod mount;
 mod network;
 mod node;
+mod options;
 mod security;
 mod service;
 mod spec;
 mod task;
 
+pub use cgroup::{BlockLimit, BlockLimitKind, Cgroup};
 pub use container::{Container, Device, ExtraHost, RegistryLogin, Ulimit};
 pub use data::{Contents, Data, DataSpec, NetworkReference, References};
 pub use log::{LogEvent, LogLine, LogQuery};
@@ -62,6 +65,8 @@ pub use membership::{
 pub use mount::{BindRecursive, Mount, MountError, MountKind};
 pub use network::{Attaching, NetworkChange, NetworkSpec, SubnetSpec};
 pub use node::{Availability, Node, NodeSpec, Role};
+pub(crate) use options::without_brackets;
+pub use options::{OptionError, is_cdi_name};
 pub use security::SecurityOption;
 pub use service::{Scale, Service, ServicePort, ServiceVip, UpdateStatus};
 pub use spec::{

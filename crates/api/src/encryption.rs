@@ -42,9 +42,9 @@ pub struct EncryptedPeer {
     /// Age of its static key in seconds; `null` if it is not known.
     #[serde(default)]
     pub key_seconds: Option<u64>,
-    /// Received octets.
+    /// Received bytes.
     pub received: u64,
-    /// Sent octets.
+    /// Sent bytes.
     pub sent: u64,
     /// Packets that had to wait for a session, or were dropped.
     pub unsent: u64,

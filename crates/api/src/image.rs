@@ -33,6 +33,18 @@ pub struct ImageOutline {
     pub platforms: Vec<String>,
 }
 
+/// The answer to the creation or update of a service or a container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Accepted {
+    /// The object.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Settings that may not have the effect that was meant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
 /// An image that the node has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -56,7 +68,7 @@ pub struct Image {
     pub command: Vec<String>,
     /// Variables of its containers.
     pub environment: Vec<String>,
-    /// Who its containers run as; root if empty.
+    /// The user of its containers; root if empty.
     pub user: String,
     /// Where they start; `/` if empty.
     pub directory: String,
@@ -72,6 +84,18 @@ pub struct Image {
     /// The digests of its uncompressed layers, the lowest first. Lists of images lack them, and the history.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub layers: Vec<String>,
+    /// Its settings as it states them, in Docker's form. Lists of images lack them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config: Option<serde_json::Value>,
+    /// Its author.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub author: String,
+    /// The note of its last build step.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub comment: String,
+    /// The ID of the image whose container it was committed from.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub parent: String,
     /// How it was built, the first step first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<ImageStep>,
@@ -81,6 +105,11 @@ pub struct Image {
 }
 
 impl Image {
+    /// Its names without a digest. An image that has none is dangling.
+    pub fn tags(&self) -> impl Iterator<Item = &String> {
+        self.names.iter().filter(|it| !it.contains('@'))
+    }
+
     /// The part of its size that other images have, too.
     #[must_use]
     pub fn shared_size(&self) -> u64 {
@@ -96,7 +125,7 @@ pub struct ImageStep {
     pub created: Option<String>,
     /// The command.
     pub command: String,
-    /// What somebody has noted.
+    /// The author's note.
     pub comment: String,
     /// The size of its compressed layer in bytes.
     pub size: u64,
@@ -115,6 +144,12 @@ pub struct ImagePull {
     /// Whether it is copied from another node of the cluster, not from its registry.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_copy: bool,
+    /// The platform to pull, like `linux/arm64`; empty for that of the node.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub platform: String,
+    /// Whether all tags of the repository are pulled. The last one is reported.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub all_tags: bool,
 }
 
 impl std::fmt::Debug for ImagePull {

@@ -9,8 +9,11 @@
 
 mod archive;
 pub mod body;
+mod build;
 #[macro_use]
 pub mod cluster;
+mod access;
+mod catalog;
 mod client;
 mod convergence;
 mod detach;
@@ -23,6 +26,7 @@ mod error;
 mod event;
 mod feed;
 mod flow;
+mod host;
 mod image;
 mod key;
 mod local;
@@ -33,8 +37,10 @@ pub mod path;
 mod port;
 mod probe;
 mod protocol;
+mod publish;
 mod resource;
 mod size;
+mod stack;
 mod status;
 mod streams;
 mod timestamp;
@@ -42,7 +48,10 @@ mod trace;
 mod vip;
 mod volume;
 
+pub use access::*;
 pub use archive::{Archive, archive, read_archive};
+pub use build::{BuildEvent, BuildLimits, BuildSpec};
+pub use catalog::*;
 pub use client::{Client, Dialing};
 pub use convergence::{Convergence, Holder};
 pub use detach::{BadDetachKeys, DetachKeys};
@@ -55,15 +64,16 @@ pub use error::{ClientError, ErrorBody, Reason};
 pub use event::Event;
 pub use feed::{Feed, Feeder};
 pub use flow::{Flow, FlowState, Transfer};
+pub use host::Host;
 pub use image::{
-    BlobProgress, Image, ImageOutline, ImagePull, ImageStep, ImageTag, Pruned, PullEvent,
+    Accepted, BlobProgress, Image, ImageOutline, ImagePull, ImageStep, ImageTag, Pruned, PullEvent,
     RegistryCheck,
 };
 pub use key::KeyRotation;
 pub use local::{
-    Commit, Connecting, Container, ContainerPort, ContainerSpec, ContainerState, DiskSize, Exec,
-    FileChange, FileChangeKind, FileStat, HealthTest, HealthTests, Process, RestartPolicy, Stop,
-    Traffic, Usage,
+    Commit, Connecting, Container, ContainerPort, ContainerSpec, ContainerState, ContainerUpdate,
+    DiskSize, Exec, FileChange, FileChangeKind, FileStat, HealthTest, HealthTests, InterfaceSpec,
+    Process, ProcessTable, RestartPolicy, Stop, Traffic, Usage,
 };
 pub use member::{Departure, Member, MemberState};
 pub use network::{Network, NetworkDetail, NetworkSettings};
@@ -73,6 +83,7 @@ pub use probe::{Probe, ProbeAnswer, ProbeSent, ProbeWait, Sighting, SightingKind
 pub use protocol::Protocol;
 pub use resource::{DataKind, Resource};
 pub use size::{SizeError, parse_size};
+pub use stack::*;
 pub use status::{
     Audit, Counts, NodeState, Problem, Program, Repair, Status, Topology, TopologyError, Underlay,
     Vtep,

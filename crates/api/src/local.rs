@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::TaskSpec;
+use crate::cluster::{Cgroup, Resources, TaskSpec};
 use crate::{Protocol, Timestamp};
 
 /// A container that is to be. Of its task, secrets, configs, placement and restarts mean nothing here.
@@ -19,13 +19,22 @@ pub struct ContainerSpec {
     /// Its addresses on networks that only the node has; any that is free unless given. Earlier releases do not know them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<String, IpAddr>,
+    /// Settings of its interfaces, by network. Earlier releases do not know them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub interfaces: BTreeMap<String, InterfaceSpec>,
+    /// The container whose PID namespace it joins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pid_container: Option<String>,
+    /// The container whose IPC namespace and `/dev/shm` it joins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipc_container: Option<String>,
     /// Ports of the node that lead to it.
     pub ports: Vec<ContainerPort>,
     /// Ports that it listens on besides those of its image and its published ones, such as `80/tcp`: notes for clients. Earlier
     /// releases do not know them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exposed: Vec<String>,
-    /// Directories of the host that are made now if they are missing. They are not kept.
+    /// Sources of its bind mounts that are created at each start if they are missing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub make_directories: Vec<String>,
     /// When it is started again after its end.
@@ -45,12 +54,75 @@ pub struct ContainerSpec {
     pub docker: Option<String>,
 }
 
+impl ContainerSpec {
+    /// Moves `CreateSource` of its mounts to `MakeDirectories`, which release 0.8 can read.
+    pub fn list_directories(&mut self) {
+        for mount in self.task.container.iter_mut().flat_map(|it| &mut it.mounts) {
+            if std::mem::take(&mut mount.create_source) {
+                self.make_directories.extend(mount.source.clone());
+            }
+        }
+    }
+}
+
 #[expect(
     clippy::trivially_copy_pass_by_ref,
     reason = "serde passes a reference"
 )]
 const fn is_false(it: &bool) -> bool {
     !*it
+}
+
+/// Settings of a container's interface on one network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct InterfaceSpec {
+    /// Its MAC address.
+    pub mac: Option<String>,
+    /// Link-local addresses that it has besides its own.
+    pub link_local: Vec<IpAddr>,
+    /// Containers that it knows by further names: the container of each name.
+    pub links: BTreeMap<String, String>,
+    /// Its IPv6 address, whatever its IPv4 address is.
+    #[serde(rename = "IPv6Address")]
+    pub ipv6_address: Option<std::net::Ipv6Addr>,
+    /// Options for drivers of Docker, which are kept for its clients.
+    pub driver_options: BTreeMap<String, String>,
+    /// Kept for Docker's clients: all networks of a container share one gateway.
+    pub gateway_priority: i64,
+}
+
+impl InterfaceSpec {
+    /// Whether nothing is stated.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// New limits of a container. They replace all of the former ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct ContainerUpdate {
+    /// CPU time, memory and processes.
+    pub resources: Resources,
+    /// The other settings of its cgroup.
+    pub cgroup: Cgroup,
+    /// The new value of [`ContainerSpec::docker`].
+    pub docker: Option<String>,
+}
+
+impl ContainerUpdate {
+    /// An update that changes nothing.
+    #[must_use]
+    pub fn of(spec: &ContainerSpec) -> Self {
+        let container = spec.task.container.as_ref();
+        Self {
+            resources: spec.task.resources.clone(),
+            cgroup: container.map(|it| it.cgroup.clone()).unwrap_or_default(),
+            docker: spec.docker.clone(),
+        }
+    }
 }
 
 /// One more network for a container.
@@ -63,6 +135,9 @@ pub struct Connecting {
     pub aliases: Vec<String>,
     /// Its address; any that is free unless given.
     pub address: Option<IpAddr>,
+    /// Settings of its interface. Earlier releases do not know them.
+    #[serde(skip_serializing_if = "InterfaceSpec::is_empty")]
+    pub interface: InterfaceSpec,
 }
 
 /// An image that is to be made of a container.
@@ -137,6 +212,9 @@ pub struct ContainerPort {
     /// What clients dial; `null` for any that is free.
     #[serde(default)]
     pub port: Option<u16>,
+    /// End of a range that begins with `port`, of which the first free port is taken. Earlier releases do not know it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_port: Option<u16>,
     /// What the container listens on.
     pub target: u16,
     /// The protocol.
@@ -183,9 +261,15 @@ pub struct Container {
     pub restarts: u64,
     /// Its addresses, while it runs, by network.
     pub addresses: BTreeMap<String, Vec<IpAddr>>,
+    /// Its MAC addresses, while it runs, by network.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub macs: BTreeMap<String, String>,
     /// Its published ports.
     pub ports: Vec<ContainerPort>,
-    /// How it was to be.
+    /// The file of its log on the host, for the driver `json-file`. Lists of containers lack it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub log_path: String,
+    /// Its settings, merged with those of its image.
     pub spec: ContainerSpec,
 }
 
@@ -286,6 +370,12 @@ pub struct Exec {
     pub user: Option<String>,
     /// Whether it has a terminal.
     pub tty: bool,
+    /// Whether it has all capabilities. Earlier releases do not know it.
+    #[serde(skip_serializing_if = "is_false")]
+    pub privileged: bool,
+    /// The attribute `execID` of its events. Earlier releases do not know it.
+    #[serde(rename = "ID", skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
 }
 
 /// What a container or a task of the node uses.
@@ -338,4 +428,14 @@ pub struct Process {
     pub uid: u32,
     /// Its program with arguments.
     pub command: String,
+}
+
+/// The processes of a container in the output of ps(1).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ProcessTable {
+    /// Headers of the columns.
+    pub titles: Vec<String>,
+    /// One row for each process.
+    pub processes: Vec<Vec<String>>,
 }

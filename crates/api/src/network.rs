@@ -47,6 +47,38 @@ pub struct Network {
 }
 
 impl Network {
+    /// Lengths of the prefixes of a node's default network, of IPv4 and IPv6.
+    pub const BRIDGE_PREFIXES: [u8; 2] = [22, 64];
+
+    /// A node's default network, `bridge`, from an address in each of its subnets. Its gateway has IPv4 only.
+    #[must_use]
+    pub fn bridge(addresses: &[IpAddr]) -> Self {
+        let subnet = |address: &IpAddr| {
+            let length = Self::BRIDGE_PREFIXES[usize::from(address.is_ipv6())];
+            IpNetwork::new(IpNetwork::new(*address, length).ok()?.network(), length).ok()
+        };
+        let subnets: Vec<_> = addresses.iter().filter_map(subnet).collect();
+        let of_ipv4 = subnets.iter().filter(|it| it.is_ipv4());
+        Self {
+            id: "bridge".to_owned(),
+            cluster_id: None,
+            name: "bridge".to_owned(),
+            vni: 0,
+            gateways: of_ipv4.filter_map(|it| it.iter().nth(1)).collect(),
+            subnets,
+            internal: false,
+            mtu: None,
+            encrypted: false,
+            socket_lb: false,
+            endpoints: 0,
+            services: 0,
+            settings: Some(NetworkSettings {
+                local: true,
+                ..NetworkSettings::default()
+            }),
+        }
+    }
+
     /// The identifier that managers show, if this node knows it; else the node's own.
     #[must_use]
     pub fn global_id(&self) -> &str {

@@ -12,6 +12,7 @@
 //! | `path` | `{name}` in the route |
 //! | `json`, `json_or_none`, `large_json` | the body; it may be empty; it may have any size |
 //! | `upload` | the body, as a stream of bytes |
+//! | `header` | JSON in the header [`crate::path::ARGUMENT`], where the body is an upload |
 //! | `query` | the query, a parameter for each field |
 //! | `param`, `text`, `option`, `list` | a parameter of that name: required; required text; optional; repeated |
 //! | `millis` | the parameter `milliseconds` |
@@ -35,13 +36,18 @@ pub use crate::cluster::{
     References, Resources, Restoring, Role, Scale, Service, ServiceSpec, Succession, Task,
     UnlockKey,
 };
+pub use crate::{Accepted, BuildEvent, BuildSpec, Host};
 pub use crate::{
-    Acknowledged, Archive, Commit, Connecting, Container, ContainerSpec, Convergence, DataKind,
-    Departure, DiskSize, DnsAnswer, DnsCounts, DnsQuestion, DropCount, Endpoint, Event, Exec, Feed,
-    FileChange, FileStat, Finding, Flow, Image, ImageOutline, ImagePull, ImageTag, KeyRotation,
-    Member, Network, NetworkDetail, Port, ProbeSent, Process, Pruned, PullEvent, RegistryCheck,
-    Resource, RestartPolicy, Sighting, Status, Stop, Streams, Timestamp, Trace, TraceQuestion,
-    Usage, Vip, Volume, VolumeOwner, VolumeSpec, Watched,
+    Acknowledged, Archive, Commit, Connecting, Container, ContainerSpec, ContainerUpdate,
+    Convergence, DataKind, Departure, DiskSize, DnsAnswer, DnsCounts, DnsQuestion, DropCount,
+    Endpoint, Event, Exec, Feed, FileChange, FileStat, Finding, Flow, Image, ImageOutline,
+    ImagePull, ImageTag, KeyRotation, Member, Network, NetworkDetail, Port, ProbeSent, Process,
+    ProcessTable, Pruned, PullEvent, RegistryCheck, Resource, RestartPolicy, Sighting, Status,
+    Stop, Streams, Timestamp, Trace, TraceQuestion, Usage, Vip, Volume, VolumeOwner, VolumeSpec,
+    Watched,
+};
+pub use crate::{
+    Catalog, CatalogQuery, Stack, StackReport, StackStep, Token, TokenSecret, TokenSpec,
 };
 
 /// The result of an operation.
@@ -56,6 +62,8 @@ macro_rules! operations {
     ($with:ident) => { $with! {
         /// What the node is doing. It does not wait for a reconciliation.
         fn status() -> json Status = GET "/status" Usual;
+        /// The node's settings for containers and images.
+        fn host() -> json Host = GET "/host" Usual;
         /// Checks the node's host, which takes about a second.
         fn doctor() -> json Vec<Finding> = GET "/doctor" Usual;
         /// Events from now on, or since a moment, as far as the node remembers them.
@@ -147,9 +155,9 @@ macro_rules! operations {
         /// One service.
         fn service(path name: &'a str) -> json Service = GET "/services/{name}" Usual;
         /// Creates a service. The manager may wait for the registry of its image.
-        fn create_service(json spec: &'a ServiceSpec) -> json Reference = POST "/services" Slow;
+        fn create_service(json spec: &'a ServiceSpec) -> json Accepted = POST "/services" Slow;
         /// Gives a service another spec; [`crate::Reason::OutOfSequence`] if it has changed meanwhile, as for all objects.
-        fn update_service(path name: &'a str, json change: &'a Change<ServiceSpec>) -> json Reference = POST "/services/{name}/update" Slow;
+        fn update_service(path name: &'a str, json change: &'a Change<ServiceSpec>) -> json Accepted = POST "/services/{name}/update" Slow;
         /// Gives a service more or fewer tasks.
         fn scale(path name: &'a str, json scale: &'a Scale) -> json Reference = POST "/services/{name}/scale" Usual;
         /// Gives a service its previous spec.
@@ -173,10 +181,31 @@ macro_rules! operations {
         /// Gives one other labels; nothing else may change.
         fn update_data[kind: DataKind = DataKind::ALL](path name: &'a str, json change: &'a Change<DataSpec>) -> json Reference
             = POST "/{case}/{name}/update" Usual;
+        /// All stacks.
+        fn stacks() -> json Vec<Stack> = GET "/stacks" Usual;
+        /// Checks a step of a deploy, and returns its effect without changing anything.
+        fn plan_stack(path name: &'a str, large_json step: &'a StackStep) -> json StackReport = POST "/stacks/{name}/plan" Slow;
+        /// Applies a step of a deploy, wholly or not at all.
+        fn apply_stack(path name: &'a str, large_json step: &'a StackStep) -> json StackReport = POST "/stacks/{name}/apply" Slow;
+        /// Restores a stack as it was before its last deploy; 409 without a previous revision.
+        fn roll_back_stack(path name: &'a str) -> json StackReport = POST "/stacks/{name}/rollback" Slow;
+        /// Removes a stack but for its volumes, and returns when its tasks and networks are gone.
+        fn remove_stack(path name: &'a str) -> json StackReport = POST "/stacks/{name}/remove" Long;
+        /// All API tokens.
+        fn tokens() -> json Vec<Token> = GET "/tokens" Usual;
+        /// Creates an API token. Its secret is returned only here.
+        fn create_token(json spec: &'a TokenSpec) -> json TokenSecret = POST "/tokens" Usual;
+        /// Revokes an API token.
+        fn remove_token(path name: &'a str) -> json Token = POST "/tokens/{name}/remove" Usual;
+        /// The token that has this secret; 401 if there is none, or if it has expired.
+        fn check_token(json secret: &'a TokenSecret) -> json Token = POST "/token-check" Usual;
         /// Gives a node an address on a network; returns the task that stands for it.
         fn attach(json attaching: &'a Attaching) -> json Reference = POST "/attachments" Usual;
         /// Gives a network other subnets, or switches its encryption.
         fn update_network(path name: &'a str, json change: &'a NetworkChange) -> json Reference = POST "/networks/{name}/update" Usual;
+
+        /// The catalog now and after each change. Workers get it from a manager.
+        fn catalog(query query: &'a CatalogQuery) -> lines Feed<Catalog> = GET "/catalog" Never;
 
         /// Every network: on a manager those of the cluster, and those of the node.
         fn networks() -> json Vec<Network> = GET "/networks" Usual;
@@ -202,8 +231,12 @@ macro_rules! operations {
         /// Adds the images of an archive.
         fn load_images(upload archive: Archive) -> json Vec<Image> = POST "/image-archive" Never;
         /// Makes an image of the files of a root directory, and of instructions of a Dockerfile.
-        fn import_image(option name: Option<String>, list change: &'a [String], upload archive: Archive) -> json Image
+        fn import_image(option name: Option<String>, option message: Option<String>, list change: &'a [String], upload archive: Archive) -> json Image
             = POST "/image-import" Never;
+        /// Builds an image from a context, a tar archive that may be compressed. The build ends when the feed is dropped.
+        fn build_image(header spec: &'a BuildSpec, upload context: Archive) -> lines Feed<BuildEvent> = POST "/image-build" Never;
+        /// Removes the cache of builds; 409 while one runs.
+        fn prune_builds() -> json Pruned = POST "/image-build-prune" Long;
         /// Gives an image another name.
         fn tag_image(path name: &'a str, json tag: &'a ImageTag) -> json Image = POST "/images/{name}/tag" Usual;
         /// Removes a name, or all names of an ID; 409 without `force` for several names, or for the last one of an image in use.
@@ -245,7 +278,7 @@ macro_rules! operations {
         /// One container, also of a task.
         fn container(path name: &'a str) -> json Container = GET "/containers/{name}" Usual;
         /// Creates a container, which does not run yet; 404 if the node does not have the image.
-        fn create_container(json spec: &'a ContainerSpec) -> json Reference = POST "/containers" Long;
+        fn create_container(json spec: &'a ContainerSpec) -> json Accepted = POST "/containers" Long;
         /// Starts a container, unless it runs.
         fn start_container(path name: &'a str) -> json Container = POST "/containers/{name}/start" Long;
         /// Stops it, and returns when it has ended.
@@ -269,6 +302,9 @@ macro_rules! operations {
             = POST "/containers/{name}/restart-policy" Long;
         /// Gives it other limits. Reservations are ignored.
         fn limit_container(path name: &'a str, json limits: &'a Resources) -> json Container = POST "/containers/{name}/limits" Long;
+        /// Gives a container other limits and cgroup settings, at once if it runs.
+        fn update_container(path name: &'a str, json update: &'a ContainerUpdate) -> json Accepted
+            = POST "/containers/{name}/update" Long;
         /// Connects it to one more network; 409 for a network of the cluster while it runs.
         fn connect_container(path name: &'a str, json wanted: &'a Connecting) -> json Container = POST "/containers/{name}/connect" Long;
         /// Disconnects it from a network; likewise.
@@ -288,6 +324,9 @@ macro_rules! operations {
         /// Extracts an archive into a directory of it.
         fn write_files(path name: &'a str, text path: &'a str, upload archive: Archive) -> json Reference
             = POST "/containers/{name}/files" Never;
+        /// The same, with the container's user as their owner.
+        fn write_own_files(path name: &'a str, text path: &'a str, upload archive: Archive) -> json Reference
+            = POST "/containers/{name}/own-files" Never;
         /// Its log.
         fn container_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/containers/{name}/logs" Usual;
         /// Connects to its input and output. A later start waits for this connection, so that no output is missed.
@@ -296,6 +335,8 @@ macro_rules! operations {
         fn exec(path name: &'a str, json exec: &'a Exec) -> upgrade Streams = POST "/containers/{name}/exec" Usual;
         /// Its processes, or those of a task of the node.
         fn processes(path name: &'a str) -> json Vec<Process> = GET "/containers/{name}/processes" Usual;
+        /// Runs ps(1) of the host with these options, and keeps the rows of a container's processes.
+        fn process_table(path name: &'a str, text options: &'a str) -> json ProcessTable = GET "/containers/{name}/process-table" Usual;
         /// The resources that it uses; likewise.
         fn usage(path name: &'a str) -> json Usage = GET "/containers/{name}/usage" Usual;
     } };

@@ -2,6 +2,9 @@
 
 /// Where netd listens unless told otherwise.
 pub const SOCKET: &str = "/run/netd/netd.sock";
+
+/// The header with an argument that fits neither the query nor the body.
+pub const ARGUMENT: &str = "netd-argument";
 /// The beginning of every route.
 pub const PREFIX: &str = "/netd/v1";
 /// Header of a question to a manager: the answer is what it knows, though too few others may be reachable to say

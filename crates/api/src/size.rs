@@ -7,14 +7,14 @@ pub enum SizeError {
     #[error("expected a number such as 64m")]
     Number,
     /// The number has another unit.
-    #[error("expected one of the units b, k, m, g and t")]
+    #[error("expected one of the units b, k, m, g, t and p")]
     Unit,
     /// It exceeds 2⁶⁴ − 1.
     #[error("the size is too large")]
     TooLarge,
 }
 
-/// Reads a number of bytes: `64m`, `64MB` and `64MiB` are 64 · 2²⁰.
+/// Reads a number of bytes: `64m`, `64MB` and `64MiB` are 64 · 2²⁰. A fraction, as in `1.5g`, is rounded down to bytes.
 ///
 /// # Errors
 /// When the text is no number, or has an unknown unit.
@@ -27,10 +27,15 @@ pub fn parse_size(text: &str) -> Result<u64, SizeError> {
         "m" | "mb" | "mib" => 20,
         "g" | "gb" | "gib" => 30,
         "t" | "tb" | "tib" => 40,
+        "p" | "pb" | "pib" => 50,
         _ => return Err(SizeError::Unit),
     };
-    let number: u64 = digits.parse().map_err(|_| SizeError::Number)?;
-    number.checked_mul(1 << shift).ok_or(SizeError::TooLarge)
+    let digits = digits.strip_suffix(' ').unwrap_or(digits);
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let number = format!("{whole}{fraction}").parse::<u64>();
+    let number = u128::from(number.map_err(|_| SizeError::Number)?);
+    let bytes = fraction.bytes().fold(number << shift, |it, _| it / 10);
+    u64::try_from(bytes).map_err(|_| SizeError::TooLarge)
 }
 
 #[cfg(test)]
@@ -44,13 +49,15 @@ mod tests {
             ("64m", 64 << 20),
             ("1KiB", 1024),
             ("2Gb", 2 << 30),
+            ("1.5g", 3 << 29),
+            (".3 kB", 307),
         ] {
             assert_eq!(parse_size(text), Ok(size), "{text}");
         }
         assert_eq!(parse_size("m"), Err(SizeError::Number));
         assert_eq!(parse_size(""), Err(SizeError::Number));
         assert_eq!(parse_size("-1"), Err(SizeError::Number));
-        assert_eq!(parse_size("1.5g"), Err(SizeError::Number));
+        assert_eq!(parse_size("1.5.1g"), Err(SizeError::Number));
         assert_eq!(parse_size("1e"), Err(SizeError::Unit));
         assert_eq!(parse_size("99999999999t"), Err(SizeError::TooLarge));
     }

@@ -4,7 +4,8 @@
 //! what programs have noted, microseconds are given instead.
 
 use std::fmt;
-use std::time::SystemTime;
+use std::str::FromStr;
+use std::time::{Duration, SystemTime};
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -17,7 +18,7 @@ pub struct Timestamp(pub SystemTime);
 impl Timestamp {
     /// How long before `now` this was; zero when it lies ahead.
     #[must_use]
-    pub fn age(self, now: SystemTime) -> std::time::Duration {
+    pub fn age(self, now: SystemTime) -> Duration {
         now.duration_since(self.0).unwrap_or_default()
     }
 }
@@ -25,6 +26,31 @@ impl Timestamp {
 impl From<SystemTime> for Timestamp {
     fn from(time: SystemTime) -> Self {
         Self(time)
+    }
+}
+
+/// Reads RFC 3339 with any offset; UTC without one.
+impl FromStr for Timestamp {
+    type Err = humantime::TimestampError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let split = text.split_at_checked(text.len().saturating_sub("+00:00".len()));
+        let Some((local, offset)) = split.filter(|(_, it)| it.starts_with(['+', '-'])) else {
+            return humantime::parse_rfc3339_weak(text).map(Self);
+        };
+        let local = humantime::parse_rfc3339_weak(local)?;
+        let shifted = || {
+            let (hours, minutes) = offset[1..].split_once(':')?;
+            let minutes = hours.parse::<u64>().ok()? * 60 + minutes.parse::<u64>().ok()?;
+            let shift = Duration::from_secs(minutes * 60);
+            if offset.starts_with('+') {
+                local.checked_sub(shift)
+            } else {
+                local.checked_add(shift)
+            }
+        };
+        let time = shifted().filter(|it| *it >= SystemTime::UNIX_EPOCH);
+        time.map(Self).ok_or(Self::Err::InvalidFormat)
     }
 }
 
@@ -52,7 +78,21 @@ impl<'de> Deserialize<'de> for Timestamp {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::{Duration, UNIX_EPOCH};
+    use std::time::UNIX_EPOCH;
+
+    #[test]
+    fn offsets_are_read() {
+        for text in [
+            "1970-01-02T00:00:00.5Z",
+            "1970-01-02 00:00:00.5",
+            "1970-01-01T16:00:00.5-08:00",
+            "1970-01-02T05:30:00.5+05:30",
+        ] {
+            let expected = UNIX_EPOCH + Duration::from_millis(86_400_500);
+            assert_eq!(text.parse::<Timestamp>().unwrap().0, expected, "{text}");
+        }
+        assert!("1970-01-02T00:00:00+0a:00".parse::<Timestamp>().is_err());
+    }
 
     #[test]
     fn moments_travel_as_rfc_3339() {

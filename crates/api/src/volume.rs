@@ -36,6 +36,9 @@ pub struct Volume {
 }
 
 impl Volume {
+    /// The label of volumes with a generated name, as in Docker. A container that is removed at its end takes them with it.
+    pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
+
     /// Whether a prune may remove it: no container has it, and no service keeps its data in it.
     #[must_use]
     pub fn is_unused(&self) -> bool {

@@ -31,6 +31,8 @@ pub(super) struct Call {
     pub(super) method: Method,
     pub(super) uri: String,
     pub(super) body: Archive,
+    /// The value of the header [`path::ARGUMENT`].
+    pub(super) argument: Option<String>,
     /// `None` for no limit.
     pub(super) timeout: Option<Duration>,
 }
@@ -41,6 +43,7 @@ impl Call {
             method,
             uri: [path::PREFIX, route].concat(),
             body: Archive::default(),
+            argument: None,
             timeout: match limit {
                 Limit::Usual => Some(client.timeout),
                 Limit::Confirmed => Some(client.timeout + Duration::from_secs(10)),
@@ -95,6 +98,9 @@ macro_rules! put {
     };
     ($call:ident, upload $value:ident) => {
         $call.body = $value
+    };
+    ($call:ident, header $value:ident) => {
+        $call.argument = Some(json!($value).to_string())
     };
     ($call:ident, millis $value:ident) => {
         $call.wait($value)

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::cgroup::Cgroup;
 use super::mount::Mount;
 
 /// Settings of a task's container.
@@ -43,7 +44,7 @@ pub struct Container {
     /// Login for the registry of the image. It is never returned; an update without one keeps it.
     #[serde(skip_serializing_if = "is_default")]
     pub login: Option<RegistryLogin>,
-    /// Where its output goes, by Docker's names: `json-file`, `local`, `none`, `journald` or `syslog`.
+    /// Where its output goes, by Docker's names: `json-file`, `local`, `none`, `journald`, `syslog`, `fluentd` or `gelf`; by default the node's.
     #[serde(skip_serializing_if = "is_default")]
     pub log_driver: Option<String>,
     /// Options of the log driver.
@@ -79,6 +80,39 @@ pub struct Container {
     /// Size of `/dev/shm` in bytes; 0 for 64 MiB.
     #[serde(skip_serializing_if = "is_default")]
     pub shm_size: u64,
+    /// Settings of its cgroup besides the limits of CPU time, memory and processes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cgroup: Cgroup,
+    /// Its NIS domain name, and the domain of its host name in `/etc/hosts`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub domain_name: String,
+    /// Names in `/etc/hosts` for the node that it runs on: Docker's `host-gateway`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub gateway_hosts: Vec<String>,
+    /// Annotations for the OCI runtime.
+    #[serde(skip_serializing_if = "is_default")]
+    pub annotations: BTreeMap<String, String>,
+    /// Seccomp profile in Docker's JSON format; empty for netd's own.
+    #[serde(skip_serializing_if = "is_default")]
+    pub seccomp: String,
+    /// Rules of the device cgroup: `c 189:* rwm`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub device_rules: Vec<String>,
+    /// Devices by their names in the Container Device Interface: `nvidia.com/gpu=all`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cdi_devices: Vec<String>,
+    /// Whether it shares the host's name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub host_uts: bool,
+    /// Whether it sees the host's cgroups; by default with cgroup v1 only.
+    #[serde(skip_serializing_if = "is_default")]
+    pub host_cgroups: Option<bool>,
+    /// Replaces the list of the kernel's files that are hidden.
+    #[serde(skip_serializing_if = "is_default")]
+    pub masked_paths: Option<Vec<String>>,
+    /// Replaces the list of the kernel's files that are read-only.
+    #[serde(skip_serializing_if = "is_default")]
+    pub read_only_paths: Option<Vec<String>>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -96,6 +96,12 @@ pub struct ClusterSpec {
     /// Milliseconds between two heartbeats of a node. The default of 5,000 is left out of answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heartbeat_ms: Option<u64>,
+    /// URL of the store in which managers register their addresses; empty for none, which is left out of answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub discovery: Option<String>,
+    /// Settings that only Docker's clients have, in their JSON: for such clients only. Left out if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub docker: Option<String>,
 }
 
 /// Has a node found a cluster.
@@ -117,7 +123,8 @@ pub struct Founding {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Joining {
-    /// Where managers are, each with a port if that is not 2377; one is enough.
+    /// Addresses of managers, each with a port if that is not 2377, or lists of them: `file:PATH`, `dns:NAME`, or the
+    /// URL of a store. One is enough.
     pub managers: Vec<String>,
     /// What lets it in, and says as what.
     pub token: String,

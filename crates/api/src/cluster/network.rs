@@ -39,6 +39,32 @@ pub struct NetworkSpec {
     pub local: bool,
 }
 
+/// Docker's driver options that stand for fields of a [`NetworkSpec`].
+impl NetworkSpec {
+    /// For [`Self::mtu`].
+    pub const MTU: &str = "com.docker.network.driver.mtu";
+    /// For [`Self::vni`].
+    pub const VXLAN_IDS: &str = "com.docker.network.driver.overlay.vxlanid_list";
+}
+
+/// Keys of [`NetworkSpec::driver_options`] that have an effect on a local network.
+impl NetworkSpec {
+    /// The address of published ports that state none.
+    pub const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
+    /// Whether its containers reach each other.
+    pub const ICC: &str = "com.docker.network.bridge.enable_icc";
+    /// Prefix of addresses that no container gets; the address follows, and the value is a name for it.
+    pub const RESERVED: &str = "netd.reserved.";
+    /// Prefix of gateways other than the first address of their subnet; the subnet follows.
+    pub const GATEWAY: &str = "netd.gateway.";
+
+    /// Reads the value of an option as Docker reads a boolean.
+    #[must_use]
+    pub fn boolean(text: &str) -> Option<bool> {
+        super::options::boolean(text)
+    }
+}
+
 /// Other subnets or encryption for a network that exists. Each takes the place of the one of its family.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]

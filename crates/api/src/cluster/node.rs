@@ -58,6 +58,9 @@ pub struct Node {
     /// When it was changed last.
     #[serde(default)]
     pub updated: Option<Timestamp>,
+    /// Its generic resources: `ssd=2` for a count, `gpu=UUID1` for each name.
+    #[serde(default)]
+    pub generic_resources: Vec<String>,
 }
 
 /// What managers want of a node.
@@ -70,6 +73,9 @@ pub struct NodeSpec {
     pub role: Role,
     /// Whether it takes tasks.
     pub availability: Availability,
+    /// A name that a client of Docker has given it. Only such clients use it, and earlier releases do not know it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub name: String,
 }
 
 words! {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Container, Labels};
+use super::{Container, Labels, OptionError};
 use crate::{PortMode, Protocol};
 
 /// A service that is to be.
@@ -31,10 +31,30 @@ pub struct ServiceSpec {
     pub update: UpdatePolicy,
     /// How they are when the change before is taken back.
     pub rollback: UpdatePolicy,
-    /// How a client of Docker has stated it, where that differs: for such clients only. `null` from whoever changes something.
+    /// How a client of Docker has stated it, where that differs: for such clients only. Other clients leave it as it is.
     /// Earlier releases do not know it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub docker: Option<String>,
+}
+
+impl ServiceSpec {
+    /// The label that gives [`Self::algorithm`] in Docker's API and in Compose files.
+    pub const ALGORITHM_LABEL: &str = "netd.algorithm";
+    /// The label that gives [`Self::affinity`] there.
+    pub const AFFINITY_LABEL: &str = "netd.affinity";
+
+    /// Takes the settings that its labels give.
+    ///
+    /// # Errors
+    /// When the affinity is not a number.
+    pub fn with_label_settings(mut self) -> Result<Self, OptionError> {
+        self.algorithm = self.labels.get(Self::ALGORITHM_LABEL).cloned();
+        if let Some(text) = self.labels.get(Self::AFFINITY_LABEL) {
+            let invalid = |_| OptionError::Affinity(text.clone());
+            self.affinity = text.parse().map_err(invalid)?;
+        }
+        Ok(self)
+    }
 }
 
 /// How many tasks a service has: `{"Replicated": {"Replicas": 3}}`, `"Global"`.
@@ -181,6 +201,39 @@ pub struct Health {
     pub start_period_ms: Option<u64>,
     /// Milliseconds between two tests until then; 5,000 by default.
     pub start_interval_ms: Option<u64>,
+}
+
+impl Health {
+    /// Reads a test in the form of Docker and of images.
+    #[must_use]
+    pub fn test_from_docker(test: &[String]) -> Vec<String> {
+        match test {
+            [kind, command @ ..] if kind == "CMD-SHELL" && !command.is_empty() => {
+                let shell = ["/bin/sh", "-c"].map(str::to_owned);
+                [&shell, command].concat()
+            }
+            [kind, command @ ..] if kind == "CMD" => command.to_vec(),
+            test => test.to_vec(),
+        }
+    }
+
+    /// The test in the form of Docker and of images.
+    #[must_use]
+    pub fn docker_test(&self) -> Vec<String> {
+        let test = self.test.as_slice();
+        let with = |kind: &str, words: &[String]| {
+            let kind = std::iter::once(kind.to_owned());
+            kind.chain(words.iter().cloned()).collect()
+        };
+        match test {
+            [] => Vec::new(),
+            [word] if word == "NONE" => test.to_vec(),
+            [shell, option, command] if shell == "/bin/sh" && option == "-c" => {
+                with("CMD-SHELL", std::slice::from_ref(command))
+            }
+            words => with("CMD", words),
+        }
+    }
 }
 
 /// A secret or config as a task sees it.

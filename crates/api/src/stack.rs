@@ -1,0 +1,126 @@
+//! Stacks: services with their networks, secrets and configs, deployed together.
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{DataSpec, NetworkSpec, ServiceSpec};
+
+/// The label with the name of an object's stack, as `docker stack` sets it.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// All objects of a stack, with their names in the cluster and with [`STACK_LABEL`]. External objects are not listed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields, default)]
+pub struct StackSpec {
+    /// Its networks.
+    pub networks: Vec<NetworkSpec>,
+    /// Its secrets. Managers store changed content under a new name, and point the services to it.
+    pub secrets: Vec<DataSpec>,
+    /// Its configs, likewise.
+    pub configs: Vec<DataSpec>,
+    /// Its services. They refer to secrets and configs by the names in this specification.
+    pub services: Vec<ServiceSpec>,
+}
+
+/// One step of a deploy, applied in one transaction.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields, default)]
+pub struct StackStep {
+    /// The whole stack.
+    pub spec: StackSpec,
+    /// The services to create or update now, with the networks, secrets and configs that they use.
+    pub services: Vec<String>,
+    /// Services whose image is looked up again although its name has not changed.
+    pub resolve: Vec<String>,
+    /// Services of this step that get new tasks although they have not changed. A job whose last run has failed always does,
+    /// and one that still runs never.
+    pub rerun: Vec<String>,
+    /// Whether objects of the stack that `spec` lacks are removed. Volumes never are.
+    pub prune: bool,
+    /// Whether the deploy is complete: unused versions of secrets and configs are removed, and the next deploy starts a revision.
+    pub finish: bool,
+}
+
+/// The effect of a step, a rollback or a removal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct StackReport {
+    /// The objects that change; the others are not listed.
+    pub changes: Vec<StackChange>,
+    /// Warnings for the user.
+    pub warnings: Vec<String>,
+    /// A sentence for each object that a rollback could not restore; it has restored the others.
+    #[serde(default)]
+    pub failures: Vec<String>,
+}
+
+/// A change of one object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct StackChange {
+    /// The kind of the object.
+    pub kind: StackObject,
+    /// Its name in the cluster.
+    pub name: String,
+    /// The kind of the change.
+    pub action: StackAction,
+    /// The fields that an update changes. Contents of secrets never appear.
+    pub fields: Vec<FieldChange>,
+}
+
+words! {
+    /// A kind of object in a stack.
+    StackObject {
+        /// A service.
+        #[default]
+        Service "service",
+        /// A network.
+        Network "network",
+        /// A secret.
+        Secret "secret",
+        /// A config.
+        Config "config",
+    }
+}
+
+words! {
+    /// A kind of change.
+    StackAction {
+        /// The object is new.
+        #[default]
+        Create "create",
+        /// It gets another specification.
+        Update "update",
+        /// A secret or config gets a new version with other content.
+        Rotate "rotate",
+        /// It is removed.
+        Remove "remove",
+    }
+}
+
+/// A changed field of a specification.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FieldChange {
+    /// Its place: `Task.Container.Image`.
+    pub path: String,
+    /// Its value before; `null` if it had none.
+    pub old: serde_json::Value,
+    /// Its value afterwards.
+    pub new: serde_json::Value,
+}
+
+/// A stack in the cluster, whichever client has deployed it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Stack {
+    /// Its name.
+    pub name: String,
+    /// The names of its services.
+    pub services: Vec<String>,
+    /// Number of its tasks that run, without those of jobs.
+    pub running: u64,
+    /// Number of its tasks that are to run.
+    pub desired: u64,
+    /// Whether managers have a previous revision.
+    pub can_roll_back: bool,
+}
