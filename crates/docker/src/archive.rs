@@ -76,7 +76,12 @@ pub(crate) async fn write(
     archive: Body,
 ) -> Result<StatusCode> {
     let (place, archive) = (place(&parameters)?, api::archive(archive));
-    engine.client.write_files(&name, place, archive).await?;
+    // A file never replaces a directory, whatever `noOverwriteDirNonDir` says.
+    if parameters.is_set("copyUIDGID") {
+        engine.client.write_own_files(&name, place, archive).await?;
+    } else {
+        engine.client.write_files(&name, place, archive).await?;
+    }
     Ok(StatusCode::OK)
 }
 

@@ -15,6 +15,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::{Service, ServiceExt as _};
 
+use crate::panics;
+
 /// Timeout for the head of the next request, and for a JSON body.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 /// Time for requests that are under way at shutdown.
@@ -23,8 +25,20 @@ const GRACE: Duration = Duration::from_secs(2);
 const BODY_GRACE: Duration = Duration::from_millis(200);
 
 /// Answers clients until `shutdown` is ready. Idle and slow ones are disconnected.
-pub async fn serve<S>(mut listener: impl Listener, routes: S, shutdown: impl Future<Output = ()>)
+pub async fn serve<S>(listener: impl Listener, routes: S, shutdown: impl Future<Output = ()>)
 where
+    S: Service<Request<Incoming>, Response = Response, Error = Infallible, Future: Send>,
+    S: Clone + Send + 'static,
+{
+    serve_each(listener, move |_, _| routes.clone(), shutdown).await;
+}
+
+/// The same with routes that depend on the connection.
+pub async fn serve_each<L: Listener, S>(
+    mut listener: L,
+    routes: impl Fn(&mut L::Io, L::Addr) -> S,
+    shutdown: impl Future<Output = ()>,
+) where
     S: Service<Request<Incoming>, Response = Response, Error = Infallible, Future: Send>,
     S: Clone + Send + 'static,
 {
@@ -35,19 +49,20 @@ where
     let unanswered = watch::Sender::new(());
     let mut shutdown = pin!(shutdown);
     loop {
-        let (stream, _) = tokio::select! {
+        let (mut stream, address) = tokio::select! {
             accepted = listener.accept() => accepted,
             () = &mut shutdown => break,
         };
-        let (routes, requests) = (routes.clone(), unanswered.clone());
+        let (routes, requests) = (routes(&mut stream, address), unanswered.clone());
         let service = service_fn(move |request: Request<Incoming>| {
             // A wait for the end of a container is as endless as a stream.
             let is_finite = !request.uri().path().ends_with("/wait");
             let held = is_finite.then(|| requests.subscribe());
+            let uri = request.uri().clone();
             let answer = routes.clone().oneshot(request);
             async move {
                 let _held = held;
-                answer.await
+                Ok::<_, Infallible>(panics::catch(uri, answer).await)
             }
         });
         let connection = http.serve_connection(TokioIo::new(stream), service);

@@ -2,18 +2,20 @@
 
 mod create;
 mod describe;
+mod endpoints;
+mod host_config;
 mod list;
 mod objects;
 mod request;
+mod resources;
+mod stats;
 mod update;
 
 use std::time::Duration;
 
 use api::body::Channel;
 use api::cluster::MountKind;
-use api::{
-    ClientError, Commit, Container, ContainerSpec, ContainerState, FileChangeKind, Stop, Usage,
-};
+use api::{ClientError, Commit, Container, ContainerSpec, ContainerState, FileChangeKind, Stop};
 use axum::body::Body as ResponseBody;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
@@ -24,25 +26,25 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 pub(crate) use describe::summary;
+pub(crate) use endpoints::EndpointSettings;
 pub(crate) use list::list;
 pub use list::unreachable;
 pub(crate) use objects::Objects;
-pub(crate) use request::{Create, EndpointSettings};
-use update::Update;
+pub(crate) use request::Create;
+pub(crate) use stats::{stats, top};
+pub(crate) use update::update;
 
 use crate::error::{Error, Result};
 use crate::exec::size;
-use crate::json::{Body, read, receive};
+use crate::json::{read, receive};
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::stream::{Streams, View, detach_keys, hijack};
+use crate::stream::{Streams, View, detach_keys, hijack, hijack_web_socket};
 use crate::version::Version;
 use crate::volume::is_anonymous;
 
 /// Time between two looks at a container that is about to start.
 const LOOK: Duration = Duration::from_millis(20);
-/// Time between two measurements of `docker stats`.
-const SAMPLE: Duration = Duration::from_secs(1);
 
 /// Whether it is the container of a task that has ended, of which only description and log are left.
 pub fn is_ended_task(it: &Container) -> bool {
@@ -97,6 +99,8 @@ pub(crate) async fn show(
     if parameters.is_set("size") {
         add_size(&engine, (&container, &objects), &mut detail).await;
     }
+    let execs = engine.execs.of(&container.id);
+    detail["ExecIDs"] = json!((!execs.is_empty()).then_some(execs));
     version.adapt_container(&mut detail);
     Ok(Json(detail))
 }
@@ -120,14 +124,12 @@ pub(crate) async fn create(
         create::check_platform(wanted.image(), (image, platform))?;
     }
     wanted.add_image_settings(image.as_ref(), &mut spec)?;
-    if wanted.needs_host_address() {
-        let underlay = engine.client.status().await?.underlay;
-        wanted.add_host_address(underlay.map(|it| it.address), &mut spec)?;
-    }
+    spec.list_directories();
     // Clients compare what they get with what they have sent.
-    spec.docker = Some(stated["HostConfig"].to_string());
+    spec.docker = Some(host_config::kept(&stated));
     let created = engine.client.create_container(&spec).await?;
-    let answer = json!({"Id": created.id, "Warnings": create::warnings(&stated["HostConfig"])});
+    let warnings = [wanted.warnings(), created.warnings].concat();
+    let answer = json!({"Id": created.id, "Warnings": warnings});
     Ok((StatusCode::CREATED, Json(answer)))
 }
 
@@ -135,6 +137,12 @@ pub(crate) async fn create(
 async fn add_volumes(engine: &Engine, wanted: &Create, spec: &mut ContainerSpec) -> Result<()> {
     for text in wanted.volumes_from() {
         let (name, mode) = text.split_once(':').unwrap_or((text, "rw"));
+        if !["ro", "rw", "z", "Z"]
+            .iter()
+            .any(|it| mode.split(',').any(|word| word == *it))
+        {
+            return Err(Error::invalid(format!("invalid mode: {mode}")));
+        }
         let other = engine.client.container(name).await;
         // With status 404 clients would pull the image.
         let other = other.map_err(|error| Error::invalid(error.to_string()))?;
@@ -145,7 +153,9 @@ async fn add_volumes(engine: &Engine, wanted: &Create, spec: &mut ContainerSpec)
                 && mount.source.is_some()
                 && !own.iter().any(|it| it.target == mount.target)
             {
-                mount.read_only |= mode == "ro";
+                mount.read_only |= mode.split(',').any(|it| it == "ro");
+                let mut made = other.spec.make_directories.iter();
+                mount.create_source |= made.any(|it| mount.source.as_ref() == Some(it));
                 own.push(mount);
             }
         }
@@ -156,7 +166,11 @@ async fn add_volumes(engine: &Engine, wanted: &Create, spec: &mut ContainerSpec)
 pub(crate) async fn start(
     State(engine): State<Engine>,
     Path(name): Path<String>,
+    parameters: Parameters,
 ) -> Result<StatusCode> {
+    if parameters.get("checkpoint").is_some() {
+        return Err(Error::unsupported("netd has no checkpoints"));
+    }
     let container = engine.client.container(&name).await?;
     if container.state == ContainerState::Running {
         return Ok(StatusCode::NOT_MODIFIED);
@@ -230,22 +244,6 @@ pub(crate) async fn rename(
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(crate) async fn update(
-    State(engine): State<Engine>,
-    Path(name): Path<String>,
-    Body(wanted): Body<Update>,
-) -> Result<Json<Value>> {
-    let policy = wanted.policy()?;
-    let container = engine.client.container(&name).await?;
-    if let Some(limits) = wanted.limits(&container.spec.task.resources) {
-        engine.client.limit_container(&name, &limits).await?;
-    }
-    if let Some((policy, max)) = policy {
-        engine.client.set_restart_policy(&name, policy, max).await?;
-    }
-    Ok(Json(json!({"Warnings": []})))
-}
-
 pub(crate) async fn changes(
     State(engine): State<Engine>,
     Path(name): Path<String>,
@@ -292,27 +290,35 @@ pub(crate) async fn remove(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode> {
+    if parameters.is_set("link") {
+        return Err(Error::unsupported(
+            "netd removes no links: create the container again",
+        ));
+    }
     let container = engine.client.container(&name).await?;
     engine
         .client
         .remove_container(&container.id, parameters.is_set("force"))
         .await?;
     if parameters.is_set("v") {
-        let mounts = container
-            .spec
-            .task
-            .container
-            .into_iter()
-            .flat_map(|it| it.mounts);
-        for name in mounts
-            .filter_map(|it| it.source)
-            .filter(|it| is_anonymous(it))
-        {
+        for name in anonymous_volumes(&container) {
             // Another container may have it.
-            let _ = engine.client.remove_volume(&name).await;
+            let _ = engine.client.remove_volume(name).await;
         }
     }
     Ok(StatusCode::NO_CONTENT)
+}
+
+fn anonymous_volumes(it: &Container) -> Vec<&String> {
+    // Release 0.8 has not labelled them.
+    let is_old = it.spec.docker.is_some() && host_config::stated(it)["Config"].is_null();
+    let mounts = it.spec.task.container.iter().flat_map(|it| &it.mounts);
+    let names = mounts.filter_map(|mount| {
+        let is_labelled = mount.volume_labels.contains_key(api::Volume::ANONYMOUS);
+        let name = mount.source.as_ref();
+        name.filter(|name| is_labelled || is_old && is_anonymous(name))
+    });
+    names.collect()
 }
 
 pub(crate) async fn prune(
@@ -387,64 +393,20 @@ async fn next_exit(
     engine: &Engine,
     before: &Container,
 ) -> std::result::Result<Container, ClientError> {
-    loop {
+    let mut is_active = before.state.is_active();
+    while !is_active {
+        sleep(LOOK).await;
         let now = engine.client.container(&before.id).await?;
-        if now.state.is_active() {
-            return engine.client.wait_for_container(&before.id, false).await;
-        }
-        if now.finished != before.finished {
+        let has_ended = matches!(
+            now.state,
+            ContainerState::Exited | ContainerState::Restarting
+        );
+        if has_ended && now.finished != before.finished {
             return Ok(now);
         }
-        sleep(LOOK).await;
+        is_active = now.state.is_active();
     }
-}
-
-pub(crate) async fn top(
-    State(engine): State<Engine>,
-    Path(name): Path<String>,
-) -> Result<Json<Value>> {
-    let processes = engine.client.processes(&name).await?;
-    let rows = processes
-        .iter()
-        .map(|it| [it.uid.to_string(), it.pid.to_string(), it.command.clone()]);
-    Ok(Json(
-        json!({"Titles": ["UID", "PID", "CMD"], "Processes": rows.collect::<Vec<_>>()}),
-    ))
-}
-
-/// What a container uses, once or every second.
-pub(crate) async fn stats(
-    State(engine): State<Engine>,
-    Path(name): Path<String>,
-    parameters: Parameters,
-) -> Result<Response> {
-    let container = engine.client.container(&name).await?;
-    let is_stream = parameters.get("stream").is_none() || parameters.is_set("stream");
-    let is_one_shot = parameters.is_set("one-shot");
-    let (mut parts, body) = Channel::<Bytes>::new(1);
-    tokio::spawn(async move {
-        let mut before = None;
-        loop {
-            let now = match engine.client.usage(&container.id).await {
-                Ok(now) => now,
-                // One that does not run uses nothing.
-                Err(ClientError::Refused { status: 409, .. }) => Usage::default(),
-                Err(_) => return,
-            };
-            // Clients calculate the share of processors from two measurements.
-            if before.is_some() || is_one_shot {
-                let sample = describe::stats(&container, &now, before.as_ref());
-                let sent = parts.send_data(format!("{sample}\n").into()).await;
-                if sent.is_err() || !is_stream {
-                    return;
-                }
-            }
-            before = Some::<Usage>(now);
-            sleep(SAMPLE).await;
-        }
-    });
-    let kind = [("content-type", "application/json")];
-    Ok((kind, ResponseBody::new(body)).into_response())
+    engine.client.wait_for_container(&before.id, false).await
 }
 
 pub(crate) async fn resize(
@@ -465,10 +427,45 @@ pub(crate) async fn attach(
     request: Request,
 ) -> Result<Response> {
     let container = engine.client.container(&name).await?;
+    let is_raw = container
+        .spec
+        .task
+        .container
+        .as_ref()
+        .is_some_and(|it| it.tty);
+    let attached = attachment(&engine, &container, &parameters, is_raw).await?;
+    Ok(hijack(request, engine.terminals, attached, |_| {}))
+}
+
+pub(crate) async fn attach_by_web_socket(
+    State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
+    Path(name): Path<String>,
+    mut parameters: Parameters,
+    request: Request,
+) -> Result<Response> {
+    let container = engine.client.container(&name).await?;
+    if version.is_before(42) {
+        for stream in ["stdin", "stdout", "stderr"] {
+            parameters.set(stream, "1");
+        }
+    }
+    let attached = attachment(&engine, &container, &parameters, true).await?;
+    hijack_web_socket(request, engine.terminals, attached)
+}
+
+async fn attachment(
+    engine: &Engine,
+    container: &Container,
+    parameters: &Parameters,
+    is_raw: bool,
+) -> Result<(Streams, View)> {
     let settings = container.spec.task.container.as_ref();
     let view = View {
         id: container.id.clone(),
         has_terminal: settings.is_some_and(|it| it.tty),
+        is_raw,
+        size: host_config::console_size(container).filter(|_| !container.state.is_active()),
         has_input: parameters.is_set("stdin") && container.spec.open_stdin,
         owns_input: false,
         ends_input: container.spec.stdin_once,
@@ -477,22 +474,16 @@ pub(crate) async fn attach(
         detach_keys: detach_keys(parameters.get("detachKeys").unwrap_or_default())?,
     };
     let log = if parameters.is_set("logs") && (view.has_output || view.has_errors) {
-        crate::logs::so_far(&engine.client, &container, &parameters).await?
+        crate::logs::so_far(&engine.client, container, parameters, is_raw).await?
     } else {
-        axum::body::Body::empty()
+        ResponseBody::empty()
     };
     let live = if parameters.is_set("stream") {
         Some(engine.client.attach_container(&container.id).await?)
     } else {
         None
     };
-    let streams = Streams { log, live };
-    let terminals = engine.terminals.clone();
-    Ok(hijack(request, terminals, (streams, view), |_| {}))
-}
-
-pub(crate) async fn attach_by_web_socket() -> Error {
-    Error::unsupported("netd has no attachments by WebSocket: use POST /containers/{id}/attach")
+    Ok((Streams { log, live }, view))
 }
 
 pub(crate) async fn commit(

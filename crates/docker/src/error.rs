@@ -103,6 +103,12 @@ impl From<ClientError> for Error {
     }
 }
 
+impl From<api::cluster::OptionError> for Error {
+    fn from(error: api::cluster::OptionError) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
+
 impl IntoResponse for Error {
     fn into_response(self) -> Response {
         let message = self.message;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use api::{Exec, InputStream, Output, OutputStream};
+use api::{ClientError, Exec, InputStream, Output, OutputStream};
 use axum::Json;
 use axum::body::Body as RequestBody;
 use axum::extract::{FromRequest as _, Path, Request, State};
@@ -52,12 +52,17 @@ pub(crate) struct Config {
     cmd: Vec<String>,
     user: String,
     working_dir: String,
+    privileged: bool,
+    console_size: Option<(u16, u16)>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Start {
     detach: bool,
+    /// Whether the client reads output without frames. The process has a terminal as it was created.
+    tty: bool,
+    console_size: Option<(u16, u16)>,
 }
 
 impl Execs {
@@ -91,6 +96,15 @@ impl Execs {
         };
         all.insert(id.clone(), process);
         id
+    }
+
+    /// Identifiers of a container's processes that have not ended.
+    pub(crate) fn of(&self, container: &str) -> Vec<String> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = all
+            .iter()
+            .filter(|(_, it)| it.container == container && it.exit.is_none());
+        own.map(|(id, _)| id.clone()).collect()
     }
 
     fn find(&self, id: &str) -> Result<Process> {
@@ -148,7 +162,8 @@ pub(crate) async fn start(
     mut request: Request,
 ) -> Result<Response> {
     let body = std::mem::replace(request.body_mut(), RequestBody::empty());
-    let Body(Start { detach }) = Body::from_request(Request::new(body), &()).await?;
+    let Body(start) = Body::<Start>::from_request(Request::new(body), &()).await?;
+    let detach = start.detach;
     let process = engine.execs.find(&id)?;
     if process.is_running || process.exit.is_some() {
         let text = format!("exec command {id} is already running");
@@ -162,10 +177,14 @@ pub(crate) async fn start(
         directory: stated(&config.working_dir),
         user: stated(&config.user),
         tty: config.tty,
+        privileged: config.privileged,
+        id: Some(id.clone()),
     };
     let view = View {
         id: id.clone(),
         has_terminal: config.tty,
+        is_raw: start.tty,
+        size: start.console_size.or(config.console_size),
         has_input: config.attach_stdin,
         owns_input: true,
         ends_input: true,
@@ -173,7 +192,13 @@ pub(crate) async fn start(
         has_errors: config.attach_stderr,
         detach_keys: detach_keys(&config.detach_keys)?,
     };
-    let started = engine.client.exec(&process.container, &order).await;
+    let mut started = engine.client.exec(&process.container, &order).await;
+    // A node of release 0.8, behind the socket of the whole cluster.
+    if matches!(&started, Err(ClientError::Refused { message, .. }) if message.contains("unknown field `ID`"))
+    {
+        let order = Exec { id: None, ..order };
+        started = engine.client.exec(&process.container, &order).await;
+    }
     let execs = engine.execs.clone();
     let streams = match started.map_err(Error::from) {
         Ok(live) if detach => {
@@ -192,7 +217,7 @@ pub(crate) async fn start(
         Err(error) if !detach && error.status().is_server_error() => {
             execs.set(&id, false, Some(NO_COMMAND));
             Streams {
-                log: failure(&error.to_string(), config.tty).into(),
+                log: failure(&error.to_string(), start.tty).into(),
                 live: None,
             }
         }
@@ -251,7 +276,7 @@ pub(crate) async fn show(
             "tty": config.tty,
             "entrypoint": command.map(|(program, _)| program),
             "arguments": command.map(|(_, arguments)| arguments),
-            "privileged": false,
+            "privileged": config.privileged,
             "user": config.user,
         },
         "OpenStdin": config.attach_stdin,

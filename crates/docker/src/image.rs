@@ -1,35 +1,32 @@
 //! Images of the node.
 
 mod describe;
+pub(crate) mod login;
+mod transfer;
 
 use std::collections::BTreeSet;
 
-use api::body::{Channel, Sender};
-use api::{Feed, Image, ImagePull, ImageTag, Pruned, PullEvent};
+use api::{Image, ImageTag};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
-use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
 use crate::query::Parameters;
 use crate::server::Engine;
-use crate::service::login;
 use crate::system::architecture;
 use crate::version::Version;
 pub(crate) use describe::summary;
-use describe::{built, detail, history, seconds};
+use describe::{built, detail, history, repository, seconds};
+pub(crate) use transfer::pull;
+use transfer::{push, push_all, with_login};
 
-/// Lines that may wait for the client.
-const QUEUE: usize = 16;
-/// Characters of a digest that name a layer.
-const SHORT: usize = 12;
-const BUILD: &str = "netd does not build images by itself. Use \"docker buildx create --use --driver docker-container\", then \
-     \"docker buildx build --load\"";
+/// Values of the filter `dangling`.
+const TRUTH: [&str; 4] = ["true", "1", "false", "0"];
 
 pub(crate) async fn list(
     State(engine): State<Engine>,
@@ -37,7 +34,7 @@ pub(crate) async fn list(
     parameters: Parameters,
 ) -> Result<Json<Value>> {
     let known = ["before", "dangling", "label", "reference", "since", "until"];
-    let filters = parameters.filters(&known)?;
+    let filters = parameters.filters(&known)?.restrict("dangling", &TRUTH)?;
     let mut images = engine.client.images().await?;
     let mut bounds = [("before", None), ("since", None)];
     for (word, bound) in &mut bounds {
@@ -56,8 +53,10 @@ pub(crate) async fn list(
             && since.is_none_or(|since| seconds(it) > since)
             && until.is_none_or(|until| built(it) < until)
             && filters.any("reference", has)
+            // The form of that filter before 1.25.
+            && parameters.get("filter").is_none_or(has)
             && filters.any("dangling", |wanted| {
-                ["true", "1"].contains(&wanted) == it.names.is_empty()
+                ["true", "1"].contains(&wanted) == it.tags().next().is_none()
             })
             && filters.labels("label", &it.labels)
     });
@@ -68,8 +67,17 @@ pub(crate) async fn list(
             .retain(|name| filters.any("reference", |reference| is_reference(reference, name)));
     }
     images.sort_by_key(|it| std::cmp::Reverse(seconds(it)));
-    let entry = |image| {
+    let containers = if version.is_before(51) {
+        None
+    } else {
+        Some(engine.client.all_containers().await?)
+    };
+    let entry = |image: &Image| {
         let mut entry = summary(image, version);
+        if let Some(all) = &containers {
+            let users = all.iter().filter(|it| it.image_digest == image.digest);
+            entry["Containers"] = json!(users.count());
+        }
         if parameters.is_set("shared-size") {
             entry["SharedSize"] = json!(image.shared_size());
         }
@@ -80,10 +88,7 @@ pub(crate) async fn list(
 
 /// Whether a name is meant by `nginx`, `nginx:1` or a pattern with `*` and `?`, as in Docker.
 fn is_reference(pattern: &str, name: &str) -> bool {
-    let repository = name
-        .rsplit_once(':')
-        .map_or(name, |(repository, _)| repository);
-    is_match(pattern, name) || is_match(pattern, repository)
+    is_match(pattern, name) || is_match(pattern, repository(name))
 }
 
 /// Neither `*` nor `?` stands for a slash.
@@ -125,19 +130,59 @@ pub(crate) async fn show(
     State(engine): State<Engine>,
     Extension(version): Extension<Version>,
     Path(path): Path<String>,
+    parameters: Parameters,
 ) -> Result<Response> {
-    if let Some(name) = path.strip_suffix("/json") {
-        let image = engine.client.image(name).await?;
-        return Ok(Json(detail(&image, version)).into_response());
+    let (name, verb) = path.rsplit_once('/').unwrap_or_default();
+    let image = || find(&engine, name, &parameters);
+    Ok(match verb {
+        "json" => Json(detail(&image().await?, version)).into_response(),
+        "history" => Json(history(&image().await?)).into_response(),
+        // Attestations are not pulled.
+        "attestations" => image().await.map(|_| Json(json!([])))?.into_response(),
+        "get" => archive(&engine, &[name.to_owned()], &parameters).await?,
+        _ => return Err(Error::not_found("page not found")),
+    })
+}
+
+/// An image, if it has the platforms of a request. A node keeps one platform of each image.
+async fn find(engine: &Engine, name: &str, parameters: &Parameters) -> Result<Image> {
+    let image = engine.client.image(name).await?;
+    match other_platform(parameters, &image.platform)? {
+        None => Ok(image),
+        Some(other) => Err(Error::not_found(format!(
+            "image {name} was found but does not provide the specified platform ({other})"
+        ))),
     }
-    if let Some(name) = path.strip_suffix("/get") {
-        return archive(&engine, &[name.to_owned()]).await;
+}
+
+/// A platform of a request that is not `known`. Requests have them as JSON or as `linux/arm64`.
+fn other_platform(parameters: &Parameters, known: &str) -> Result<Option<String>> {
+    let stated = ["platform", "platforms"]
+        .map(|it| parameters.all(it))
+        .concat();
+    for mut text in stated.into_iter().filter(|it| !it.is_empty()) {
+        if text.starts_with('{') {
+            let object = serde_json::from_str::<Value>(&text);
+            let object = object.map_err(|_| Error::invalid(format!("invalid platform {text}")))?;
+            let words = ["os", "architecture", "variant"].map(|it| object[it].as_str());
+            text = words.into_iter().flatten().collect::<Vec<_>>().join("/");
+        }
+        let mut pairs = text.split('/').zip(known.split('/'));
+        if pairs.any(|(wanted, known)| !wanted.is_empty() && wanted != known) {
+            return Ok(Some(text));
+        }
     }
-    if let Some(name) = path.strip_suffix("/history") {
-        let image = engine.client.image(name).await?;
-        return Ok(Json(history(&image)).into_response());
+    Ok(None)
+}
+
+fn check_own_platform(parameters: &Parameters) -> Result<()> {
+    let own = format!("linux/{}", architecture());
+    match other_platform(parameters, &own)? {
+        None => Ok(()),
+        Some(other) => Err(Error::unsupported(format!(
+            "netd reads archives for the node's platform only, which is {own} and not {other}"
+        ))),
     }
-    Err(Error::not_found("page not found"))
 }
 
 pub(crate) async fn change(
@@ -147,21 +192,33 @@ pub(crate) async fn change(
     headers: HeaderMap,
 ) -> Result<Response> {
     if let Some(name) = path.strip_suffix("/tag") {
-        let repository = parameters.get("repo").unwrap_or_default();
-        let tag = parameters.get("tag").unwrap_or("latest");
         let tag = ImageTag {
-            name: format!("{repository}:{tag}"),
+            name: new_name(&parameters).unwrap_or_default(),
         };
         engine.client.tag_image(name, &tag).await?;
         return Ok(StatusCode::CREATED.into_response());
     }
     if let Some(name) = path.strip_suffix("/push") {
+        if parameters.get("platform").is_some() {
+            let tag = parameters.get("tag").unwrap_or("latest");
+            find(&engine, &format!("{}:{tag}", repository(name)), &parameters).await?;
+        }
         return match parameters.get("tag") {
-            Some(tag) => push(&engine, format!("{name}:{tag}"), &headers).await,
+            Some(tag) => push(&engine, format!("{}:{tag}", repository(name)), &headers).await,
             None => push_all(engine, name, headers).await,
         };
     }
     Err(Error::not_found("page not found"))
+}
+
+/// The name in `repo` and `tag`. The first may have a tag of its own.
+fn new_name(parameters: &Parameters) -> Option<String> {
+    let name = parameters.get("repo")?;
+    let tag = parameters.get("tag").filter(|_| !name.contains('@'));
+    Some(tag.map_or_else(
+        || name.to_owned(),
+        |it| format!("{}:{it}", repository(name)),
+    ))
 }
 
 pub(crate) async fn remove(
@@ -169,19 +226,22 @@ pub(crate) async fn remove(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
-    let image = engine.client.image(&name).await?;
+    let image = find(&engine, &name, &parameters).await?;
     let force = parameters.is_set("force");
     engine.client.remove_image(&name, force).await?;
-    let names = image.names.iter();
-    let mut gone = Vec::new();
-    let is_gone = engine.client.image(&image.id).await.is_err();
-    for known in names.filter(|it| is_gone || is_reference(&name, it)) {
-        gone.push(json!({"Untagged": known}));
-    }
-    if is_gone {
-        gone.push(json!({"Deleted": image.id}));
-    }
-    Ok(Json(gone.into()))
+    let left = engine.client.image(&image.digest).await.ok();
+    Ok(Json(removed(&image, left.as_ref()).into()))
+}
+
+/// Docker's report of a removal, after which `left` is there.
+fn removed(image: &Image, left: Option<&Image>) -> Vec<Value> {
+    let is_gone = |name: &&String| left.is_none_or(|it| !it.names.contains(name));
+    let names = describe::names(image).filter(is_gone);
+    let deleted = left.is_none().then(|| json!({"Deleted": image.id}));
+    names
+        .map(|it| json!({"Untagged": it}))
+        .chain(deleted)
+        .collect()
 }
 
 pub(crate) async fn prune(
@@ -189,65 +249,89 @@ pub(crate) async fn prune(
     parameters: Parameters,
 ) -> Result<Json<Value>> {
     let filters = parameters.filters(&["dangling", "label", "label!", "until"])?;
-    let mut has_all = filters
-        .values("dangling")
-        .iter()
-        .any(|it| ["false", "0"].contains(&it.as_str()));
+    let filters = filters.restrict("dangling", &TRUTH)?;
+    let has_all = !filters.any("dangling", |it| ["true", "1"].contains(&it));
     let before = engine.client.images().await?;
     let until = filters.time("until")?;
-    if until.is_some()
-        || ["label", "label!"]
-            .iter()
-            .any(|it| !filters.values(it).is_empty())
+    let mut freed = 0;
+    if ["label", "label!", "until"]
+        .iter()
+        .all(|it| filters.values(it).is_empty())
     {
+        freed = engine.client.prune_images(has_all).await?.freed;
+    } else {
         let containers = engine.client.all_containers().await?;
         let used: BTreeSet<_> = containers.iter().map(|it| &it.image_digest).collect();
         let is_meant = |it: &&Image| {
-            (has_all || it.names.is_empty())
+            (has_all || it.tags().next().is_none())
                 && !used.contains(&it.digest)
                 && until.is_none_or(|until| built(it) < until)
                 && filters.labels("label", &it.labels)
         };
-        for image in before.iter().filter(is_meant) {
+        let names: Vec<_> = before
+            .iter()
+            .filter(is_meant)
+            .flat_map(|it| &it.names)
+            .collect();
+        for name in names {
             // One that is used meanwhile stays.
-            let _ = engine.client.remove_image(&image.id, true).await;
+            let removed = engine.client.remove_image(name, false).await;
+            freed += removed.map_or(0, |it| it.freed);
         }
-        has_all = false;
     }
-    let Pruned { freed } = engine.client.prune_images(has_all).await?;
     let after = engine.client.images().await?;
     let is_gone = |it: &&Image| !after.iter().any(|other| other.id == it.id);
-    let gone = before.iter().filter(is_gone).flat_map(|image| {
-        let names = image.names.iter().map(|it| json!({"Untagged": it}));
-        names.chain([json!({"Deleted": image.id})])
-    });
+    let gone = before
+        .iter()
+        .filter(is_gone)
+        .flat_map(|it| removed(it, None));
     Ok(Json(
         json!({"ImagesDeleted": gone.collect::<Vec<_>>(), "SpaceReclaimed": freed}),
     ))
 }
 
 pub(crate) async fn save(State(engine): State<Engine>, parameters: Parameters) -> Result<Response> {
-    archive(&engine, &parameters.all("names")).await
+    archive(&engine, &parameters.all("names"), &parameters).await
 }
 
-async fn archive(engine: &Engine, names: &[String]) -> Result<Response> {
+async fn archive(engine: &Engine, names: &[String], parameters: &Parameters) -> Result<Response> {
+    for name in names {
+        find(engine, name, parameters).await?;
+    }
     let archive = engine.client.save_images(names).await?;
     let kind = [("content-type", "application/x-tar")];
     Ok((kind, Body::new(archive)).into_response())
 }
 
-pub(crate) async fn load(State(engine): State<Engine>, archive: Body) -> Result<Response> {
-    let images = engine.client.load_images(api::archive(archive)).await?;
-    let names = images.into_iter().flat_map(|it| it.names);
-    let lines = names.map(|name| line(&json!({"stream": format!("Loaded image: {name}\n")})));
-    let text: Vec<Bytes> = lines.collect();
-    Ok((JSON, text.concat()).into_response())
+pub(crate) async fn load(
+    State(engine): State<Engine>,
+    parameters: Parameters,
+    archive: Body,
+) -> Result<Response> {
+    check_own_platform(&parameters)?;
+    let images = match engine.client.load_images(api::archive(archive)).await {
+        Ok(images) => images,
+        // Clients expect it in the stream.
+        Err(error) => return Ok((JSON, failure(&Error::from(error).to_string())).into_response()),
+    };
+    let lines = images.iter().map(|image| {
+        let text = match image.tags().next() {
+            Some(name) => format!("Loaded image: {name}\n"),
+            None => format!("Loaded image ID: {}\n", image.id),
+        };
+        line(&json!({"stream": text}))
+    });
+    Ok((JSON, lines.collect::<Vec<_>>().concat()).into_response())
 }
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
 
 fn line(event: &Value) -> Bytes {
     format!("{event}\r\n").into()
+}
+
+fn failure(message: &str) -> Bytes {
+    line(&json!({"errorDetail": {"message": message}, "error": message}))
 }
 
 /// Makes an image of the files of a root directory.
@@ -257,160 +341,13 @@ async fn import(engine: &Engine, parameters: &Parameters, archive: Body) -> Resu
             "netd downloads no archives: curl URL | docker import - NAME",
         ));
     }
-    let own = format!("linux/{}", architecture());
-    let platform = parameters.get("platform").unwrap_or(&own);
-    if !platform
-        .split('/')
-        .zip(own.split('/'))
-        .all(|(one, other)| one == other)
-    {
-        let text = format!("netd imports images for the node's platform only, which is {own}");
-        return Err(Error::unsupported(text));
-    }
-    let tag = parameters.get("tag").map(|it| format!(":{it}"));
-    let name = parameters
-        .get("repo")
-        .map(|it| it.to_owned() + &tag.unwrap_or_default());
+    check_own_platform(parameters)?;
+    let name = new_name(parameters);
     let (changes, archive) = (parameters.all("changes"), api::archive(archive));
-    let image = engine.client.import_image(name, &changes, archive).await?;
+    let message = parameters.get("message").map(str::to_owned);
+    let importing = engine.client.import_image(name, message, &changes, archive);
+    let image = importing.await?;
     Ok((JSON, line(&json!({"status": image.id}))).into_response())
-}
-
-pub(crate) async fn pull(
-    State(engine): State<Engine>,
-    parameters: Parameters,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response> {
-    let Some(name) = parameters.get("fromImage") else {
-        return import(&engine, &parameters, body).await;
-    };
-    let name = match parameters.get("tag") {
-        Some(digest) if digest.contains(':') => format!("{name}@{digest}"),
-        Some(tag) => format!("{name}:{tag}"),
-        None => name.to_owned(),
-    };
-    let wanted = with_login(name.clone(), &headers)?;
-    let events = engine.client.pull_image(&wanted).await?;
-    let words = ("Downloading", "Pull complete");
-    Ok(tell(events, words, move |image| {
-        vec![
-            json!({"status": format!("Digest: {}", image.digest)}),
-            json!({"status": format!("Status: Downloaded newer image for {name}")}),
-        ]
-    }))
-}
-
-fn with_login(name: String, headers: &HeaderMap) -> Result<ImagePull> {
-    let login = login(headers)?.map(|it| (it.user, it.password));
-    let (user, password) = login.unwrap_or_default();
-    Ok(ImagePull {
-        name,
-        user,
-        password,
-        is_copy: false,
-    })
-}
-
-/// Pushes each tag of a repository.
-async fn push_all(engine: Engine, repository: &str, headers: HeaderMap) -> Result<Response> {
-    let names = engine
-        .client
-        .images()
-        .await?
-        .into_iter()
-        .flat_map(|it| it.names);
-    let short = repository
-        .trim_start_matches("docker.io/")
-        .trim_start_matches("library/");
-    let names: Vec<_> = names
-        .filter(|it| it.rsplit_once(':').is_some_and(|it| it.0 == short))
-        .collect();
-    if names.is_empty() {
-        return push(&engine, repository.to_owned(), &headers).await;
-    }
-    let (mut lines, body) = Channel::<Bytes>::new(QUEUE);
-    tokio::spawn(async move {
-        for name in names {
-            let mut progress = match push(&engine, name, &headers).await {
-                Ok(response) => response.into_body(),
-                Err(error) => return fail(&mut lines, &error.to_string()).await,
-            };
-            while let Some(Ok(part)) = progress.frame().await {
-                if lines
-                    .send_data(part.into_data().unwrap_or_default())
-                    .await
-                    .is_err()
-                {
-                    return;
-                }
-            }
-        }
-    });
-    Ok((JSON, Body::new(body)).into_response())
-}
-
-async fn push(engine: &Engine, name: String, headers: &HeaderMap) -> Result<Response> {
-    let events = engine
-        .client
-        .push_image(&with_login(name.clone(), headers)?)
-        .await?;
-    Ok(tell(events, ("Pushing", "Pushed"), move |image| {
-        let (digest, size) = (&image.digest, image.size);
-        let tag = name.rsplit(':').next().unwrap_or_default();
-        vec![
-            json!({"status": format!("{tag}: digest: {digest} size: {size}")}),
-            json!({"progressDetail": {}, "aux": {"Tag": tag, "Digest": digest, "Size": size}}),
-        ]
-    }))
-}
-
-/// Sends the progress of a transfer in Docker's words for a layer that is under way, and for one that is there.
-fn tell(
-    mut events: Feed<PullEvent>,
-    (going, gone): (&'static str, &'static str),
-    last: impl FnOnce(&Image) -> Vec<Value> + Send + 'static,
-) -> Response {
-    let (mut lines, body) = Channel::<Bytes>::new(QUEUE);
-    tokio::spawn(async move {
-        loop {
-            let sent = match events.next().await {
-                Ok(Some(PullEvent::Progress(now))) => {
-                    let id = now.blob.trim_start_matches("sha256:");
-                    let id = id.get(..SHORT).unwrap_or(id);
-                    let is_done = now.done >= now.total;
-                    let event = if is_done {
-                        json!({"status": gone, "progressDetail": {}, "id": id})
-                    } else {
-                        json!({"status": going, "progressDetail": {"current": now.done, "total": now.total}, "id": id})
-                    };
-                    lines.send_data(line(&event)).await.is_ok()
-                }
-                Ok(Some(PullEvent::Done(image))) => {
-                    for event in last(&image) {
-                        // The client may have gone.
-                        let _ = lines.send_data(line(&event)).await;
-                    }
-                    return;
-                }
-                Ok(Some(PullEvent::Failed(error))) => {
-                    return fail(&mut lines, &error.message).await;
-                }
-                Err(error) => return fail(&mut lines, &error.to_string()).await,
-                Ok(None) => return,
-            };
-            if !sent {
-                return;
-            }
-        }
-    });
-    (JSON, Body::new(body)).into_response()
-}
-
-async fn fail(lines: &mut Sender<Bytes>, message: &str) {
-    let event = json!({"errorDetail": {"message": message}, "error": message});
-    // The client may have gone.
-    let _ = lines.send_data(line(&event)).await;
 }
 
 /// Digest and platforms of an image: clients write them down in services.
@@ -430,19 +367,25 @@ pub(crate) async fn search() -> Error {
     Error::unsupported("netd does not search registries: their web pages do")
 }
 
-pub(crate) async fn build(mut context: Body) -> Error {
-    // Clients read the answer when they have sent all files.
-    while let Some(Ok(_)) = context.frame().await {}
-    Error::unsupported(BUILD)
-}
-
-pub(crate) async fn prune_build() -> Json<Value> {
-    Json(json!({"CachesDeleted": null, "SpaceReclaimed": 0}))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn platforms_are_json_or_words() {
+        let other = |text| other_platform(&Parameters::of(&[("platform", text)]), "linux/arm/v7");
+        for same in [
+            "",
+            "linux",
+            "linux/arm",
+            r#"{"os":"linux","architecture":"arm"}"#,
+        ] {
+            assert_eq!(other(same).unwrap(), None, "{same}");
+        }
+        let older = r#"{"os":"linux","architecture":"arm","variant":"v6"}"#;
+        assert_eq!(other(older).unwrap().unwrap(), "linux/arm/v6");
+        assert!(other("{").is_err());
+    }
 
     #[test]
     fn references_are_names_repositories_and_patterns() {

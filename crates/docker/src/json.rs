@@ -1,4 +1,4 @@
-//! JSON as Go reads it: field names in any case, `null` for the default of a field, and unknown fields ignored.
+//! JSON as Go reads it: field names in any case, `null` for the default of a field, and unknown fields skipped: `fields` reports them.
 
 use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
@@ -11,7 +11,6 @@ use tokio::time::timeout;
 
 use crate::connections::TIMEOUT;
 use crate::error::Error;
-use crate::version::Version;
 
 /// Body of a request. An empty one has the default of each field.
 pub(crate) struct Body<T>(pub(crate) T);
@@ -20,14 +19,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = Error;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Error> {
-        let version = request.extensions().get::<Version>().copied();
-        // An update sends back what it has read, newer fields included.
-        let version = version.filter(|_| request.uri().path().ends_with("/create"));
-        let mut value = parse(&receive(request).await?)?;
-        if let Some(version) = version {
-            version.adapt_request(&mut value);
-        }
-        Ok(Self(T::deserialize(Lenient(value)).map_err(invalid)?))
+        read(&receive(request).await?).map(Self)
     }
 }
 
@@ -41,10 +33,25 @@ pub async fn receive(request: Request) -> Result<Bytes, Error> {
 
 /// Reads a value.
 pub fn read<T: DeserializeOwned>(text: &[u8]) -> Result<T, Error> {
-    T::deserialize(Lenient(parse(text)?)).map_err(invalid)
+    from_value(parse(text)?)
 }
 
-fn parse(text: &[u8]) -> Result<Value, Error> {
+/// Reads a part of a request.
+pub(crate) fn from_value<T: DeserializeOwned>(value: Value) -> Result<T, Error> {
+    T::deserialize(Lenient(value)).map_err(invalid)
+}
+
+/// Reads two structs from one object, as Go does with an embedded struct.
+pub(crate) fn both<'de, D: Deserializer<'de>, A: DeserializeOwned, B: DeserializeOwned>(
+    from: D,
+) -> Result<(A, B), D::Error> {
+    let value = Value::deserialize(from)?;
+    let first = A::deserialize(Lenient(value.clone()));
+    let both = first.and_then(|first| Ok((first, B::deserialize(Lenient(value))?)));
+    both.map_err(serde::de::Error::custom)
+}
+
+pub(crate) fn parse(text: &[u8]) -> Result<Value, Error> {
     if text.iter().all(u8::is_ascii_whitespace) {
         return Ok(Value::Null);
     }
@@ -62,11 +69,6 @@ pub(crate) fn unless_empty<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     let text = Some(String::deserialize(from)?).filter(|it| !it.is_empty());
     text.map(|it| T::deserialize(it.into_deserializer()))
         .transpose()
-}
-
-/// Reads a limit; a negative one is 0, which is none.
-pub(crate) fn limit<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    Ok(i64::deserialize(from)?.try_into().unwrap_or_default())
 }
 
 struct Lenient(Value);

@@ -13,18 +13,21 @@
 
 mod archive;
 mod attributes;
+mod build;
 mod connections;
 mod container;
 mod data;
 mod error;
 mod events;
 mod exec;
+mod fields;
 mod image;
 mod json;
 mod logs;
 mod names;
 mod network;
 mod node;
+mod panics;
 mod query;
 mod server;
 mod service;
@@ -38,7 +41,7 @@ mod usage;
 mod version;
 mod volume;
 
-pub use connections::serve;
+pub use connections::{serve, serve_each};
 pub use server::{Routes, is_short, router};
 pub use tls::{TlsError, TlsServer};
 

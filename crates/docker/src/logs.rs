@@ -46,7 +46,8 @@ impl Options {
             None | Some("all") => None,
             Some(text) => {
                 let invalid = |_| Error::invalid(format!("invalid tail: {text}"));
-                Some(text.parse().map_err(invalid)?)
+                // A negative number is all, too.
+                text.parse::<i64>().map_err(invalid)?.try_into().ok()
             }
         };
         let (has_output, has_errors) = (parameters.is_set("stdout"), parameters.is_set("stderr"));
@@ -124,6 +125,12 @@ pub(crate) async fn of_container(
 ) -> Result<Response> {
     let container = engine.client.container(&name).await?;
     let options = Options::read(&parameters, &container.spec.task)?;
+    let settings = container.spec.task.container;
+    if settings.is_some_and(|it| it.log_driver.as_deref() == Some("none")) {
+        return Err(Error::unsupported(
+            "configured logging driver does not support reading",
+        ));
+    }
     let logs = engine.client.container_logs(&name, &options.query).await?;
     Ok(send(logs, options, None))
 }
@@ -133,8 +140,12 @@ pub(crate) async fn so_far(
     client: &SharedApi,
     container: &api::Container,
     parameters: &Parameters,
+    is_raw: bool,
 ) -> Result<Body> {
-    let options = Options::read(parameters, &container.spec.task)?;
+    let options = Options {
+        has_terminal: is_raw,
+        ..Options::read(parameters, &container.spec.task)?
+    };
     let logs = client.container_logs(&container.id, &options.query).await?;
     Ok(send(logs, options, None).into_body())
 }

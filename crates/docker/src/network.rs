@@ -1,9 +1,13 @@
 //! Networks: those of the cluster have the driver `overlay`, those of the node `bridge`.
 
+mod create;
 mod members;
 
-use api::cluster::{NetworkSpec, SubnetSpec};
-use api::{ClientError, Connecting, Network, Resource};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use api::cluster::NetworkSpec;
+use api::{ClientError, Network, Resource};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -13,137 +17,18 @@ use serde_json::{Value, json};
 
 use crate::container::EndpointSettings;
 use crate::error::{Error, Result};
-use crate::json::{Body, unless_empty};
+use crate::json::Body;
 use crate::query::Parameters;
 use crate::server::Engine;
 use crate::spec::Labels;
 use crate::version::Version;
+use create::{Create, IPAM_OPTION, MTU, VXLAN_IDS};
 use members::{Members, add_balancer};
 
 /// Networks that every node of Docker has.
 const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
-const MTU: &str = "com.docker.network.driver.mtu";
-const VXLAN_IDS: &str = "com.docker.network.driver.overlay.vxlanid_list";
-/// Prefix of IPAM options among the options of the driver, with which netd keeps them.
-const IPAM_OPTION: &str = "netd.ipam.";
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(crate) struct Create {
-    name: String,
-    driver: String,
-    #[serde(rename = "EnableIPv6")]
-    enable_ipv6: Option<bool>,
-    #[serde(rename = "EnableIPv4")]
-    enable_ipv4: Option<bool>,
-    #[serde(rename = "IPAM")]
-    ipam: Ipam,
-    internal: bool,
-    attachable: bool,
-    ingress: bool,
-    config_only: bool,
-    options: Labels,
-    labels: Labels,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct Ipam {
-    driver: String,
-    options: Labels,
-    config: Vec<IpamConfig>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct IpamConfig {
-    gateway: String,
-    auxiliary_addresses: Labels,
-    #[serde(deserialize_with = "unless_empty")]
-    subnet: Option<IpNetwork>,
-    #[serde(rename = "IPRange", deserialize_with = "unless_empty")]
-    ip_range: Option<IpNetwork>,
-}
-
-impl IpamConfig {
-    /// Refuses addresses that netd would give to containers.
-    fn check(&self) -> Result<()> {
-        let first = self.subnet.and_then(|it| it.iter().nth(1));
-        let is_free = |address| self.ip_range.is_some_and(|it| !it.contains(address));
-        if !self.gateway.is_empty() && self.gateway.parse().ok() != first {
-            return Err(Error::unsupported(
-                "netd's gateway is the first address of a subnet",
-            ));
-        }
-        if !self
-            .auxiliary_addresses
-            .values()
-            .all(|it| it.parse().is_ok_and(is_free))
-        {
-            return Err(Error::unsupported(
-                "netd reserves no auxiliary addresses: exclude them by --ip-range",
-            ));
-        }
-        Ok(())
-    }
-}
-
-impl Create {
-    fn wire(mut self) -> Result<NetworkSpec> {
-        let is_local = match self.driver.as_str() {
-            "" | "bridge" => !self.ingress,
-            "overlay" => false,
-            other => return Err(Error::not_found(format!("plugin \"{other}\" not found"))),
-        };
-        match self.ipam.driver.as_str() {
-            "" | "default" => {}
-            "null" => return Err(Error::unsupported("netd has no networks without addresses")),
-            other => return Err(Error::not_found(format!("plugin \"{other}\" not found"))),
-        }
-        if self.config_only {
-            return Err(Error::unsupported(
-                "netd has no networks that are a configuration only",
-            ));
-        }
-        if self.enable_ipv4 == Some(false) {
-            return Err(Error::invalid(
-                "IPv4 cannot be disabled in a Swarm scoped network",
-            ));
-        }
-        self.ipam.config.iter().try_for_each(IpamConfig::check)?;
-        let mut number = |name: &str| {
-            let text = self.options.remove(name);
-            let number = text.map(|text| text.parse::<u32>());
-            number
-                .transpose()
-                .map_err(|_| Error::invalid(format!("invalid value for {name}")))
-        };
-        let (mtu, vni) = (number(MTU)?, number(VXLAN_IDS)?);
-        let mtu = mtu.map(u16::try_from).transpose();
-        let subnet = |it: &IpamConfig| {
-            Some(SubnetSpec {
-                subnet: it.subnet?,
-                range: it.ip_range,
-            })
-        };
-        let ipam = self.ipam.options.into_iter();
-        let ipam = ipam.map(|(name, value)| (format!("{IPAM_OPTION}{name}"), value));
-        Ok(NetworkSpec {
-            name: self.name,
-            labels: self.labels,
-            subnets: self.ipam.config.iter().filter_map(subnet).collect(),
-            ipv6: self.enable_ipv6.unwrap_or_default(),
-            internal: self.internal,
-            attachable: self.attachable && !is_local,
-            ingress: self.ingress,
-            mtu: mtu.map_err(|_| Error::invalid(format!("invalid value for {MTU}")))?,
-            vni,
-            driver_options: self.options.into_iter().chain(ipam).collect(),
-            encrypted: false,
-            local: is_local,
-        })
-    }
-}
+/// The time of their creation.
+const NEVER: &str = "0001-01-01T00:00:00Z";
 
 fn scope(network: &Network) -> &'static str {
     let settings = network.settings.as_ref();
@@ -172,15 +57,24 @@ fn describe(network: &Network) -> Value {
     let gateways = network.gateways.iter();
     let config = network.subnets.iter().map(|subnet| {
         let gateway = gateways.clone().find(|it| subnet.contains(**it));
-        let gateway = gateway.map_or_else(String::new, ToString::to_string);
-        let mut config = json!({"Subnet": subnet, "Gateway": gateway});
+        let mut config = json!({"Subnet": subnet});
+        if let Some(gateway) = gateway {
+            config["Gateway"] = json!(gateway);
+        }
+        for (address, name) in reserved(&settings.driver_options) {
+            if subnet.contains(address) {
+                config["AuxiliaryAddresses"][name] = json!(address);
+            }
+        }
         if let Some(range) = settings.ranges.iter().find(|it| subnet.contains(it.ip())) {
             config["IPRange"] = json!(range);
         }
         config
     });
     let (mut options, mut ipam) = (Labels::new(), Labels::new());
-    for (name, value) in settings.driver_options {
+    let stated = settings.driver_options.clone().into_iter();
+    let own = [NetworkSpec::GATEWAY, NetworkSpec::RESERVED];
+    for (name, value) in stated.filter(|(name, _)| !own.iter().any(|it| name.starts_with(it))) {
         match name.strip_prefix(IPAM_OPTION) {
             Some(name) => ipam.insert(name.to_owned(), value),
             None => options.insert(name, value),
@@ -195,7 +89,7 @@ fn describe(network: &Network) -> Value {
     json!({
         "Name": network.name,
         "Id": network.global_id(),
-        "Created": settings.created,
+        "Created": settings.created.map_or_else(|| json!(NEVER), |it| json!(it)),
         "Scope": scope(network),
         "Driver": driver(network),
         "EnableIPv4": true,
@@ -212,13 +106,50 @@ fn describe(network: &Network) -> Value {
     })
 }
 
-fn predefined(name: &str) -> Value {
-    let driver = if name == "none" { "null" } else { name };
-    json!({
-        "Name": name, "Id": name, "Created": "0001-01-01T00:00:00Z", "Scope": "local", "Driver": driver, "EnableIPv4": true,
-        "EnableIPv6": false, "IPAM": {"Driver": "default", "Options": null, "Config": []}, "Internal": false, "Attachable": false,
-        "Ingress": false, "ConfigFrom": {"Network": ""}, "ConfigOnly": false, "Containers": {}, "Options": {}, "Labels": {},
+/// The auxiliary addresses of a network, with their names.
+fn reserved(options: &Labels) -> impl Iterator<Item = (IpAddr, &String)> {
+    options.iter().filter_map(|(key, name)| {
+        let address = key.strip_prefix(NetworkSpec::RESERVED)?.parse().ok()?;
+        Some((address, name))
     })
+}
+
+async fn predefined(engine: &Engine, name: &str, members: &Members) -> Result<Value> {
+    let mut found = match name {
+        "bridge" => engine.client.network(name).await?.network,
+        _ => Network::bridge(&[]),
+    };
+    let containers = members.containers(name, &found.subnets);
+    // Scripts expect one subnet.
+    found.subnets.truncate(1);
+    let mut network = describe(&found);
+    network["Name"] = json!(name);
+    network["Id"] = json!(name);
+    network["Driver"] = json!(if name == "none" { "null" } else { name });
+    network["Containers"] = containers;
+    Ok(network)
+}
+
+/// How many addresses of each subnet are taken, and how many of its range are left.
+fn status(network: &Network, assigned: &[IpAddr]) -> Value {
+    let settings = network.settings.clone().unwrap_or_default();
+    let usage = |subnet: &IpNetwork| {
+        let edges = [subnet.network()].into_iter();
+        let edges = edges.chain(subnet.is_ipv4().then(|| subnet.broadcast()));
+        let reserved = reserved(&settings.driver_options).map(|(address, _)| address);
+        let taken = network.gateways.iter().chain(assigned).copied();
+        let taken = taken.chain(edges).chain(reserved);
+        let taken: BTreeSet<_> = taken.filter(|it| subnet.contains(*it)).collect();
+        let range = settings.ranges.iter().find(|it| subnet.contains(it.ip()));
+        let range = range.unwrap_or(subnet);
+        let bits = if range.is_ipv4() { 32 } else { 128 } - range.prefix();
+        let size = 1_u64.checked_shl(bits.into()).unwrap_or(u64::MAX);
+        let left = size - taken.iter().filter(|it| range.contains(**it)).count() as u64;
+        let usage = json!({"IPsInUse": taken.len(), "DynamicIPsAvailable": left});
+        (subnet.to_string(), usage)
+    };
+    let subnets: Value = network.subnets.iter().map(usage).collect();
+    json!({"IPAM": {"Subnets": subnets}})
 }
 
 pub(crate) async fn list(
@@ -234,33 +165,37 @@ pub(crate) async fn list(
     } else {
         Members::default()
     };
-    let own = PREDEFINED.into_iter().map(|name| {
-        let mut network = predefined(name);
-        network["Containers"] = members.containers(name, &[]);
-        (network, Labels::new(), true)
-    });
+    let mut own = Vec::new();
+    for name in PREDEFINED {
+        let network = predefined(&engine, name, &members).await?;
+        own.push((network, Labels::new(), true));
+    }
     let others = networks.iter().map(|it| {
         let labels = it.settings.as_ref().map(|it| it.labels.clone());
         let mut network = describe(it);
         network["Containers"] = members.containers(&it.name, &it.subnets);
         (network, labels.unwrap_or_default(), it.endpoints > 0)
     });
-    let all = own.chain(others).filter(|(network, labels, is_used)| {
-        let is = |field: &str, text: &str| network[field] == text;
-        let begins =
-            |field: &str, text: &str| network[field].as_str().is_some_and(|it| it.contains(text));
-        let is_own = PREDEFINED.iter().any(|name| is("Name", name));
-        filters.any("id", |id| {
-            network["Id"].as_str().is_some_and(|it| it.starts_with(id))
-        }) && filters.any("name", |name| begins("Name", name))
-            && filters.any("driver", |driver| is("Driver", driver))
-            && filters.any("scope", |scope| is("Scope", scope))
-            && filters.any("type", |kind| (kind == "builtin") == is_own)
-            && filters.any("dangling", |wanted| {
-                ["true", "1"].contains(&wanted) != *is_used
-            })
-            && filters.labels("label", labels)
-    });
+    let all = own
+        .into_iter()
+        .chain(others)
+        .filter(|(network, labels, is_used)| {
+            let is = |field: &str, text: &str| network[field] == text;
+            let begins = |field: &str, text: &str| {
+                network[field].as_str().is_some_and(|it| it.contains(text))
+            };
+            let is_own = PREDEFINED.iter().any(|name| is("Name", name));
+            filters.any("id", |id| {
+                network["Id"].as_str().is_some_and(|it| it.starts_with(id))
+            }) && filters.any("name", |name| begins("Name", name))
+                && filters.any("driver", |driver| is("Driver", driver))
+                && filters.any("scope", |scope| is("Scope", scope))
+                && filters.any("type", |kind| (kind == "builtin") == is_own)
+                && filters.any("dangling", |wanted| {
+                    ["true", "1"].contains(&wanted) != *is_used
+                })
+                && filters.labels("label", labels)
+        });
     Ok(Json(all.map(|(network, ..)| network).collect()))
 }
 
@@ -273,9 +208,7 @@ pub(crate) async fn show(
     let scope_is = |scope: &str| parameters.get("scope").is_none_or(|it| it == scope);
     // Services can be on the network of their nodes.
     if PREDEFINED.contains(&name.as_str()) && (scope_is("local") || name == "host") {
-        let mut network = predefined(&name);
-        network["Containers"] = members.containers(&name, &[]);
-        return Ok(Json(network));
+        return Ok(Json(predefined(&engine, &name, &members).await?));
     }
     let found = engine.client.network(&name).await?.network;
     if !scope_is(scope(&found)) {
@@ -283,6 +216,13 @@ pub(crate) async fn show(
     }
     let mut network = describe(&found);
     network["Containers"] = members.containers(&found.name, &found.subnets);
+    let mut assigned = members.addresses(&found);
+    if found.services > 0 {
+        let vips = engine.client.vips().await.unwrap_or_default().into_iter();
+        let vips = vips.filter(|it| it.network == found.name);
+        assigned.extend(vips.flat_map(|it| it.addresses));
+    }
+    network["Status"] = status(&found, &assigned);
     if scope(&found) == "swarm" {
         add_balancer(&found, &mut network["Containers"]);
         network["Peers"] = members.peers(&found);
@@ -304,18 +244,22 @@ pub(crate) async fn create(
         );
         return Err(Error::new(StatusCode::FORBIDDEN, text));
     }
-    let is_shared = wanted.driver == "overlay";
-    let created = engine.client.create_network(&wanted.wire()?).await;
+    let (spec, ignored) = wanted.wire()?;
+    let created = engine.client.create_network(&spec).await;
     let created = created.map_err(|error| {
         let error = Error::from(error);
         // Docker has another status here than for services.
-        if is_shared && error.status() == StatusCode::SERVICE_UNAVAILABLE {
+        if !spec.local && error.status() == StatusCode::SERVICE_UNAVAILABLE {
             Error::new(StatusCode::FORBIDDEN, error.to_string())
         } else {
             error
         }
     })?;
-    let answer = json!({"Id": created.id, "Warning": ""});
+    let warning = match ignored.join(", ").as_str() {
+        "" => String::new(),
+        names => format!("netd does not apply {names}."),
+    };
+    let answer = json!({"Id": created.id, "Warning": warning});
     Ok((StatusCode::CREATED, Json(answer)))
 }
 
@@ -371,11 +315,8 @@ pub(crate) async fn connect(
     Path(name): Path<String>,
     Body(wanted): Body<Connection>,
 ) -> Result<StatusCode> {
-    let connecting = Connecting {
-        network: stated_name(&engine, &name).await?,
-        address: wanted.endpoint_config.address()?,
-        aliases: wanted.endpoint_config.aliases,
-    };
+    let network = stated_name(&engine, &name).await?;
+    let connecting = wanted.endpoint_config.wire(&network)?;
     let client = &engine.client;
     client
         .connect_container(&wanted.container, &connecting)

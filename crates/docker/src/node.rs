@@ -18,6 +18,7 @@ use crate::swarm::tls_info;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Spec {
+    name: String,
     labels: Labels,
     role: String,
     availability: String,
@@ -36,7 +37,9 @@ pub(crate) async fn list(
     let nodes = engine.client.nodes().await?.into_iter();
     let nodes = nodes.filter(|it| {
         filters.any("id", |id| it.id.starts_with(id))
-            && filters.any("name", |name| it.name.starts_with(name))
+            && filters.any("name", |name| {
+                it.name.starts_with(name) || it.spec.name.starts_with(name)
+            })
             && filters.any("role", |role| it.spec.role.as_str() == role)
             && filters.any("membership", |membership| membership == "accepted")
             && filters.labels("label", &it.engine_labels)
@@ -71,6 +74,7 @@ pub(crate) async fn update(
     let version = parameters.number("version")?;
     let version = version.ok_or_else(|| Error::invalid("invalid node version ''"))?;
     let spec = NodeSpec {
+        name: spec.name,
         labels: spec.labels,
         role: word(&spec.role, "role")?,
         availability: word(&spec.availability, "availability")?,
@@ -104,6 +108,19 @@ fn architecture(name: &str) -> &str {
     }
 }
 
+/// The generic resources of a node in Docker's form.
+pub(crate) fn generic_resources(node: &wire::Node) -> Value {
+    let entries = node.generic_resources.iter();
+    let resource = |(kind, value): (&str, &str)| match value.parse::<u64>() {
+        Ok(count) => json!({"DiscreteResourceSpec": {"Kind": kind, "Value": count}}),
+        Err(_) => json!({"NamedResourceSpec": {"Kind": kind, "Value": value}}),
+    };
+    entries
+        .filter_map(|it| it.split_once('='))
+        .map(resource)
+        .collect()
+}
+
 fn node(it: &wire::Node, tls: &Value) -> Value {
     let (os, platform) = it.platform.split_once('/').unwrap_or((&it.platform, ""));
     let mut node = json!({
@@ -129,6 +146,12 @@ fn node(it: &wire::Node, tls: &Value) -> Value {
         },
         "Status": {"State": it.state, "Message": it.message, "Addr": it.address},
     });
+    if !it.spec.name.is_empty() {
+        node["Spec"]["Name"] = json!(it.spec.name);
+    }
+    if !it.generic_resources.is_empty() {
+        node["Description"]["Resources"]["GenericResources"] = generic_resources(it);
+    }
     if !it.manager_status.is_empty() {
         let is_leader = it.manager_status == "leader";
         let reachability = if is_leader {

@@ -81,6 +81,10 @@ impl Parameters {
             .filter(|it| !it.is_empty())
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.as_str())
+    }
+
     pub(crate) fn all(&self, name: &str) -> Vec<String> {
         let values = self.0.iter().filter(|(key, _)| key == name);
         values.map(|(_, value)| value.clone()).collect()
@@ -180,14 +184,20 @@ impl Filters {
 /// Seconds since 1970 with a fraction, RFC 3339, or how long ago: `10m`.
 pub(crate) fn time(text: &str) -> Result<SystemTime> {
     let invalid = || Error::invalid(format!("invalid time: {text}"));
-    if let Ok(seconds) = text.parse::<f64>() {
-        let since = Duration::try_from_secs_f64(seconds).map_err(|_| invalid())?;
+    // A float would lose the nanoseconds from which log shippers resume.
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    if let (Ok(seconds), Ok(nanos)) = (seconds.parse(), format!("{fraction:0<9.9}").parse())
+        && fraction.bytes().all(|it| it.is_ascii_digit())
+    {
+        let since = Duration::new(seconds, nanos);
         return UNIX_EPOCH.checked_add(since).ok_or_else(invalid);
     }
     if let Ok(age) = humantime::parse_duration(text) {
         return SystemTime::now().checked_sub(age).ok_or_else(invalid);
     }
-    humantime::parse_rfc3339_weak(text).map_err(|_| invalid())
+    let time = text.parse::<api::Timestamp>().map(|it| it.0);
+    let time = time.or_else(|_| humantime::parse_rfc3339_weak(text));
+    time.map_err(|_| invalid())
 }
 
 #[cfg(test)]
@@ -230,6 +240,8 @@ mod tests {
     fn times_have_three_forms() {
         let moment = UNIX_EPOCH + Duration::from_millis(1_500);
         assert_eq!(time("1.5").unwrap(), moment);
+        let exact = UNIX_EPOCH + Duration::new(1_800_000_000, 1);
+        assert_eq!(time("1800000000.000000001").unwrap(), exact);
         assert_eq!(time("1970-01-01T00:00:01.5Z").unwrap(), moment);
         let age = SystemTime::now()
             .duration_since(time("10m").unwrap())

@@ -20,15 +20,15 @@ use crate::exec::Execs;
 use crate::stream::Terminals;
 use crate::version::Version;
 use crate::{
-    archive, container, data, events, exec, image, logs, network, node, service, swarm, system,
-    task, usage, volume,
+    archive, build, container, data, events, exec, image, logs, network, node, service, swarm,
+    system, task, usage, volume,
 };
 
 /// The newest version that is answered, and the oldest: major and minor number.
-pub(crate) const NEWEST: (u32, u32) = (1, 51);
+pub(crate) const NEWEST: (u32, u32) = (1, 55);
 const OLDEST: (u32, u32) = (1, 24);
 /// The release of Docker whose API this is.
-pub(crate) const RELEASE: &str = "28.2.2";
+pub(crate) const RELEASE: &str = "29.6.0";
 
 /// Shared by all requests.
 #[derive(Clone, Debug)]
@@ -62,6 +62,7 @@ impl Routes {
             .merge(container_routes())
             .merge(object_routes())
             .merge(cluster_routes())
+            .route_layer(axum::middleware::from_fn(crate::fields::check))
             .fallback(async || Error::not_found("page not found"))
             .method_not_allowed_fallback(async || Error::not_found("page not found"))
             .with_state(engine)
@@ -103,16 +104,16 @@ fn system_routes() -> Router<Engine> {
         .route("/_ping", get(system::ping).head(system::ping))
         .route("/version", get(system::version))
         .route("/info", get(system::info))
-        .route("/auth", post(system::log_in))
+        .route("/auth", post(image::login::log_in))
         .route("/system/df", get(usage::show))
         .route("/events", get(events::stream))
         .route(
             "/build",
-            post(image::build).layer(DefaultBodyLimit::disable()),
+            post(build::build).layer(DefaultBodyLimit::disable()),
         )
-        .route("/build/prune", post(image::prune_build))
-        .route("/session", post(image::build))
-        .route("/grpc", post(image::build))
+        .route("/build/prune", post(build::prune))
+        .route("/session", post(build::buildkit))
+        .route("/grpc", post(build::buildkit))
         .route("/commit", post(container::commit))
         .route("/plugins", get(system::plugins))
         .route("/plugins/{*path}", any(system::no_plugins))

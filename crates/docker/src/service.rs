@@ -6,13 +6,12 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE, URL_SAFE_NO_PAD};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
-use crate::json::{Body, read};
+use crate::image::login::from_headers as login;
+use crate::json::Body;
 use crate::names::Names;
 use crate::query::Parameters;
 use crate::server::Engine;
@@ -20,36 +19,6 @@ use crate::spec::{EndpointSpec, PortConfig, ServiceSpec};
 
 /// Size of most services as JSON.
 const SIZE: usize = 1 << 10;
-
-/// A login for a registry, as clients send it.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct AuthConfig {
-    username: String,
-    password: String,
-    identitytoken: String,
-}
-
-/// The login of the header `X-Registry-Auth`; `None` for an anonymous client.
-pub(crate) fn login(headers: &HeaderMap) -> Result<Option<wire::RegistryLogin>> {
-    let Some(text) = headers.get("x-registry-auth") else {
-        return Ok(None);
-    };
-    let text = text.as_bytes();
-    let decoded = URL_SAFE
-        .decode(text)
-        .or_else(|_| URL_SAFE_NO_PAD.decode(text));
-    let decoded = decoded.or_else(|_| STANDARD.decode(text));
-    let decoded = decoded.map_err(|_| Error::invalid("invalid X-Registry-Auth header"))?;
-    let auth: AuthConfig = read(&decoded)?;
-    let login = if auth.identitytoken.is_empty() {
-        (auth.username, auth.password)
-    } else {
-        ("<token>".to_owned(), auth.identitytoken)
-    };
-    let (user, password) = login;
-    Ok((!user.is_empty()).then_some(wire::RegistryLogin { user, password }))
-}
 
 pub(crate) async fn list(State(engine): State<Engine>, parameters: Parameters) -> Result<Response> {
     let modes = ["global", "global-job", "replicated", "replicated-job"];
@@ -159,7 +128,7 @@ pub(crate) async fn create(
         .map_err(Error::of_managers)?;
     let answer = Created {
         id: created.id,
-        warnings: [],
+        warnings: created.warnings,
     };
     Ok((StatusCode::CREATED, Json(answer)).into_response())
 }
@@ -173,7 +142,6 @@ pub(crate) async fn update(
 ) -> Result<Json<Value>> {
     let version = parameters.number("version")?;
     let version = version.ok_or_else(|| Error::invalid("invalid service version ''"))?;
-    let answer = Json(json!({"Warnings": []}));
     if parameters.get("rollback") == Some("previous") {
         if engine.client.service(&name).await?.version != version {
             return Err(Error::out_of_sequence());
@@ -183,17 +151,14 @@ pub(crate) async fn update(
             .roll_back(&name)
             .await
             .map_err(Error::of_managers)?;
-        return Ok(answer);
+        return Ok(Json(json!({"Warnings": []})));
     }
     let current = engine.client.service(&name).await?;
     let spec = spec.apply_to(&current.spec, login(&headers)?)?;
     let change = Change { version, spec };
-    engine
-        .client
-        .update_service(&name, &change)
-        .await
-        .map_err(Error::of_managers)?;
-    Ok(answer)
+    let updated = engine.client.update_service(&name, &change).await;
+    let warnings = updated.map_err(Error::of_managers)?.warnings;
+    Ok(Json(json!({"Warnings": warnings})))
 }
 
 pub(crate) async fn remove(
@@ -213,7 +178,7 @@ pub(crate) async fn remove(
 struct Created {
     #[serde(rename = "ID")]
     id: String,
-    warnings: [String; 0],
+    warnings: Vec<String>,
 }
 
 /// A service as clients see it.
@@ -303,14 +268,16 @@ impl<'a> Shown<'a> {
             network_id: names.network(network),
             addr: names.with_prefix(network, address),
         });
+        let endpoint = spec.endpoint_spec.clone().unwrap_or_default();
+        let ports = it.ports.iter().map(PortConfig::allocated);
         Self {
             id: &it.id,
             version: Version { index: it.version },
             created_at: it.created,
             updated_at: it.updated,
             endpoint: Endpoint {
-                spec: spec.endpoint_spec.clone().unwrap_or_default(),
-                ports: it.ports.iter().map(PortConfig::allocated).collect(),
+                ports: ports.map(|it| it.named(&endpoint)).collect(),
+                spec: endpoint,
                 virtual_ips: vips.collect(),
             },
             spec,
@@ -337,30 +304,4 @@ pub(crate) const fn is_job(spec: &wire::ServiceSpec) -> bool {
         spec.mode,
         wire::Mode::ReplicatedJob { .. } | wire::Mode::GlobalJob
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn logins_are_read_in_every_encoding() {
-        let auth = br#"{"username":"user","password":"p??>>"}"#;
-        for text in [
-            URL_SAFE.encode(auth),
-            URL_SAFE_NO_PAD.encode(auth),
-            STANDARD.encode(auth),
-        ] {
-            let headers =
-                HeaderMap::from_iter([("x-registry-auth".parse().unwrap(), text.parse().unwrap())]);
-            assert_eq!(login(&headers).unwrap().unwrap().password, "p??>>");
-        }
-        let empty = URL_SAFE.encode("{}");
-        let headers =
-            HeaderMap::from_iter([("x-registry-auth".parse().unwrap(), empty.parse().unwrap())]);
-        assert!(login(&headers).unwrap().is_none());
-        let headers =
-            HeaderMap::from_iter([("x-registry-auth".parse().unwrap(), "%".parse().unwrap())]);
-        assert!(login(&headers).is_err());
-    }
 }

@@ -1,6 +1,8 @@
 //! Specs of services in Docker's form, which netd's own specs are made of, and made into.
 
 mod container;
+mod mount;
+mod stated;
 mod task;
 mod update;
 
@@ -10,8 +12,9 @@ use api::cluster as wire;
 use api::{PortMode, Protocol};
 use serde::{Deserialize, Serialize, Serializer};
 
-pub(crate) use container::{HealthConfig, Mount, Ulimit, health, mount};
-use task::RestartPolicy;
+pub(crate) use container::{HealthConfig, Ulimit, health};
+pub(crate) use mount::{Mount, mount};
+use stated::Stated;
 pub(crate) use task::{NetworkUse, TaskSpec};
 
 use crate::error::{Error, Result};
@@ -19,12 +22,7 @@ use crate::names::Names;
 
 pub(crate) type Labels = BTreeMap<String, String>;
 
-/// Labels of a service by which netd's own settings are given: the algorithm that picks a backend, and the seconds for which a
-/// client stays with its backend.
-pub(crate) const ALGORITHM: &str = "netd.algorithm";
-pub(crate) const AFFINITY: &str = "netd.affinity";
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct ServiceSpec {
     pub(crate) name: String,
@@ -42,24 +40,7 @@ pub(crate) struct ServiceSpec {
     pub(crate) endpoint_spec: Option<EndpointSpec>,
 }
 
-/// Settings in the form in which a client has sent them: netd keeps their meaning only, and clients compare them with what they
-/// want. [`wire::ServiceSpec::docker`] has this as JSON, in which later releases may add fields.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct Stated {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    constraints: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    healthcheck: Option<HealthConfig>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    restart_policy: Option<RestartPolicy>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    update_config: Option<UpdateConfig>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rollback_config: Option<UpdateConfig>,
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Mode {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,13 +53,13 @@ pub(crate) struct Mode {
     global_job: Option<Nothing>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Replicated {
     pub(crate) replicas: Option<u64>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct ReplicatedJob {
     max_concurrent: Option<u64>,
@@ -86,25 +67,25 @@ pub(crate) struct ReplicatedJob {
 }
 
 /// An empty object.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Nothing {}
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct UpdateConfig {
     parallelism: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     delay: i64,
     #[serde(skip_serializing_if = "String::is_empty")]
     failure_action: String,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     monitor: i64,
     #[serde(serialize_with = "shortest")]
     max_failure_ratio: f32,
     order: String,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct EndpointSpec {
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -113,15 +94,15 @@ pub(crate) struct EndpointSpec {
     ports: Vec<PortConfig>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct PortConfig {
     #[serde(skip_serializing_if = "String::is_empty")]
     name: String,
     protocol: String,
     target_port: u16,
-    #[serde(skip_serializing_if = "is_none_or_zero")]
-    published_port: Option<u16>,
+    #[serde(skip_serializing_if = "is_default")]
+    published_port: u16,
     #[serde(skip_serializing_if = "String::is_empty")]
     publish_mode: String,
 }
@@ -131,12 +112,8 @@ fn shortest<S: Serializer>(value: &f32, serializer: S) -> std::result::Result<S:
     serializer.serialize_f64(value.to_string().parse().unwrap_or_default())
 }
 
-fn is_zero(value: &i64) -> bool {
-    *value == 0
-}
-
-fn is_none_or_zero(value: &Option<u16>) -> bool {
-    value.is_none_or(|it| it == 0)
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Nanoseconds as milliseconds. A shorter time than one is one.
@@ -167,41 +144,20 @@ impl ServiceSpec {
             task.networks.clone_from(&self.networks);
         }
         let endpoint = self.endpoint_spec.clone().unwrap_or_default();
-        let affinity = self.labels.get(AFFINITY).map(|text| {
-            let seconds = text.parse();
-            seconds.map_err(|_| {
-                Error::invalid(format!(
-                    "label {AFFINITY}: {text} is not a number of seconds"
-                ))
-            })
-        });
         let ports = endpoint.ports.iter().map(PortConfig::wire);
-        Ok(wire::ServiceSpec {
+        let spec = wire::ServiceSpec {
             name: self.name.clone(),
             labels: self.labels.clone(),
             mode: self.mode.wire(),
             task: task.wire(login)?,
             endpoint_mode: word(&endpoint.mode, "endpoint mode")?,
-            algorithm: self.labels.get(ALGORITHM).cloned(),
-            affinity: affinity.transpose()?.unwrap_or_default(),
             ports: ports.collect::<Result<_>>()?,
             update: update(self.update_config.as_ref())?,
             rollback: update(self.rollback_config.as_ref())?,
-            docker: Some(self.stated()),
-        })
-    }
-
-    fn stated(&self) -> String {
-        let task = &self.task_template;
-        let stated = Stated {
-            constraints: task.placement.constraints.clone(),
-            healthcheck: task.container_spec.healthcheck.clone(),
-            restart_policy: task.restart_policy.clone(),
-            update_config: self.update_config.clone(),
-            rollback_config: self.rollback_config.clone(),
+            docker: Some(Stated::of(self).to_json()),
+            ..wire::ServiceSpec::default()
         };
-        // It always has a JSON form.
-        serde_json::to_string(&stated).unwrap_or_default()
+        Ok(spec.with_label_settings()?)
     }
 
     /// A spec as clients see it.
@@ -209,12 +165,7 @@ impl ServiceSpec {
         let mut shown = Self::of(spec, names);
         let stated = spec.docker.as_ref();
         if let Some(stated) = stated.and_then(|text| serde_json::from_str::<Stated>(text).ok()) {
-            let task = &mut shown.task_template;
-            task.placement.constraints = stated.constraints;
-            task.container_spec.healthcheck = stated.healthcheck;
-            task.restart_policy = stated.restart_policy;
-            shown.update_config = stated.update_config;
-            shown.rollback_config = stated.rollback_config;
+            stated.restore(&mut shown, spec);
         }
         shown
     }
@@ -310,7 +261,7 @@ impl UpdateConfig {
 impl PortConfig {
     fn wire(&self) -> Result<wire::Publish> {
         Ok(wire::Publish {
-            port: self.published_port.filter(|port| *port != 0),
+            port: Some(self.published_port).filter(|port| *port != 0),
             target: self.target_port,
             protocol: protocol(&self.protocol)?,
             mode: match self.publish_mode.as_str() {
@@ -330,9 +281,20 @@ impl PortConfig {
             name: String::new(),
             protocol: port.protocol.to_string(),
             target_port: port.target,
-            published_port: port.port,
+            published_port: port.port.unwrap_or_default(),
             publish_mode: port.mode.as_str().to_owned(),
         }
+    }
+
+    /// The same with the name that it has in a spec.
+    pub(crate) fn named(mut self, spec: &EndpointSpec) -> Self {
+        let is_same = |it: &&Self| {
+            (it.target_port, &it.protocol) == (self.target_port, &self.protocol)
+                && [0, self.published_port].contains(&it.published_port)
+        };
+        let found = spec.ports.iter().find(is_same);
+        self.name = found.map(|it| it.name.clone()).unwrap_or_default();
+        self
     }
 
     /// A port with the number that managers have chosen.
@@ -341,13 +303,13 @@ impl PortConfig {
             name: String::new(),
             protocol: port.protocol.to_string(),
             target_port: port.target,
-            published_port: Some(port.port),
+            published_port: port.port,
             publish_mode: port.mode.as_str().to_owned(),
         }
     }
 }
 
-pub(crate) fn protocol(text: &str) -> Result<Protocol> {
+fn protocol(text: &str) -> Result<Protocol> {
     match text {
         "" | "tcp" => Ok(Protocol::Tcp),
         "udp" => Ok(Protocol::Udp),

@@ -3,6 +3,8 @@
 //! Without a terminal, output is in frames: 1 for standard output or 2 for standard error, three zeros, the length in four bytes, and
 //! the data. Input, and the output of a terminal, are sent as they are.
 
+mod web_socket;
+
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Mutex, PoisonError};
@@ -17,9 +19,8 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, duplex, split};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -67,11 +68,17 @@ pub(crate) const fn content_type(has_terminal: bool) -> &'static str {
 pub(crate) struct Terminals(Mutex<BTreeMap<String, watch::Sender<Size>>>);
 
 type Size = Option<(u16, u16)>;
+type Reader = Box<dyn AsyncRead + Send + Unpin>;
 
 impl Terminals {
-    fn open(&self, id: &str) -> watch::Receiver<Size> {
+    fn open(&self, view: &View) -> watch::Receiver<Size> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.entry(id.to_owned()).or_default().subscribe()
+        let terminal = all.entry(view.id.clone()).or_default();
+        let size = terminal.subscribe();
+        if view.has_terminal && view.size.is_some_and(|it| it != (0, 0)) {
+            terminal.send_replace(view.size);
+        }
+        size
     }
 
     /// Forgets a terminal unless another client has it.
@@ -97,6 +104,10 @@ pub(crate) struct View {
     /// The process, for the size of its terminal.
     pub(crate) id: String,
     pub(crate) has_terminal: bool,
+    /// Whether output has no frames.
+    pub(crate) is_raw: bool,
+    /// The first size of the terminal.
+    pub(crate) size: Size,
     pub(crate) has_input: bool,
     /// Whether the process has no input but this client's.
     pub(crate) owns_input: bool,
@@ -142,22 +153,15 @@ pub(crate) fn hijack(
     (streams, view): (Streams, View),
     ended: impl FnOnce(&End) + Send + 'static,
 ) -> Response {
-    let kind = HeaderValue::from_static(content_type(view.has_terminal));
-    let size = terminals.open(&view.id);
+    let kind = HeaderValue::from_static(content_type(view.is_raw));
+    let size = terminals.open(&view);
     let id = view.id.clone();
     let mut response;
     if request.headers().contains_key(UPGRADE) {
         let upgraded = hyper::upgrade::on(&mut request);
         tokio::spawn(async move {
             if let Ok(client) = upgraded.await {
-                let (input, output) = split(TokioIo::new(client));
-                converse(
-                    (Some(input), Target::Connection(output)),
-                    streams,
-                    (view, size),
-                    ended,
-                )
-                .await;
+                converse(halves(TokioIo::new(client)), streams, (view, size), ended).await;
             }
             terminals.close(&id);
         });
@@ -179,9 +183,38 @@ pub(crate) fn hijack(
     response
 }
 
+/// The same for a request to open a WebSocket.
+pub(crate) fn hijack_web_socket(
+    mut request: Request,
+    terminals: std::sync::Arc<Terminals>,
+    (streams, view): (Streams, View),
+) -> crate::error::Result<Response> {
+    let response = web_socket::accept(request.headers())?;
+    let (size, id) = (terminals.open(&view), view.id.clone());
+    let upgraded = hyper::upgrade::on(&mut request);
+    tokio::spawn(async move {
+        if let Ok(client) = upgraded.await {
+            let (near, far) = duplex(BUFFER);
+            let conversation = converse(halves(near), streams, (view, size), |_| {});
+            let conversation = tokio::spawn(conversation);
+            web_socket::relay(TokioIo::new(client), far).await;
+            conversation.abort();
+            // It holds the terminal until it has ended.
+            let _ = conversation.await;
+        }
+        terminals.close(&id);
+    });
+    Ok(response)
+}
+
+fn halves(client: impl AsyncRead + AsyncWrite + Send + 'static) -> (Option<Reader>, Target) {
+    let (input, output) = split(client);
+    (Some(Box::new(input)), Target::Connection(Box::new(output)))
+}
+
 /// Where output goes.
 enum Target {
-    Connection(WriteHalf<TokioIo<Upgraded>>),
+    Connection(Box<dyn AsyncWrite + Send + Unpin>),
     Body(Sender<Bytes>),
 }
 
@@ -218,7 +251,7 @@ impl Target {
 }
 
 async fn converse(
-    (client, mut target): (Option<ReadHalf<TokioIo<Upgraded>>>, Target),
+    (client, mut target): (Option<Reader>, Target),
     Streams { mut log, live }: Streams,
     (view, size): (View, watch::Receiver<Size>),
     ended: impl FnOnce(&End) + Send,
@@ -248,12 +281,12 @@ async fn converse(
                 Ok(Some(Output::Output(_) | Output::Error(_))) => continue,
                 Ok(Some(Output::End(code))) => return End::Exit(code),
                 Ok(Some(Output::Failed(reason))) => {
-                    target.send(failure(&reason, view.has_terminal)).await;
+                    target.send(failure(&reason, view.is_raw)).await;
                     return End::Failed(reason);
                 }
                 Ok(None) | Err(_) => return End::Lost,
             };
-            let data = if view.has_terminal {
+            let data = if view.is_raw {
                 data
             } else {
                 frame(is_error, &data)
@@ -273,7 +306,7 @@ async fn converse(
 
 /// Passes on input and sizes; returns when the client has detached.
 async fn speak(
-    mut client: Option<ReadHalf<TokioIo<Upgraded>>>,
+    mut client: Option<Reader>,
     mut input: InputStream,
     view: &View,
     mut size: watch::Receiver<Size>,

@@ -8,11 +8,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use ipnetwork::IpNetwork;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
-use crate::json::Body;
+use crate::json::{Body, read};
 use crate::query::Parameters;
 use crate::server::Engine;
 use crate::spec::{Labels, millis, nanos, word};
@@ -49,12 +49,69 @@ pub(crate) struct Join {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Spec {
+    name: String,
     labels: Option<Labels>,
     orchestration: Orchestration,
+    raft: Raft,
     dispatcher: Dispatcher,
     #[serde(rename = "CAConfig")]
     ca_config: CaConfig,
     encryption_config: EncryptionConfig,
+}
+
+/// Settings that netd keeps for clients only: [`ClusterSpec::docker`] has them as JSON.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Stated {
+    raft: Raft,
+    force_rotate: u64,
+}
+
+impl Stated {
+    fn of(spec: &ClusterSpec) -> Self {
+        let text = spec.docker.as_deref().unwrap_or_default();
+        read(text.as_bytes()).unwrap_or_default()
+    }
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Raft {
+    snapshot_interval: u64,
+    keep_old_snapshots: u64,
+    log_entries_for_slow_followers: u64,
+    election_tick: u64,
+    heartbeat_tick: u64,
+}
+
+impl Default for Raft {
+    fn default() -> Self {
+        Self {
+            snapshot_interval: 10_000,
+            keep_old_snapshots: 0,
+            log_entries_for_slow_followers: 500,
+            election_tick: 10,
+            heartbeat_tick: 1,
+        }
+    }
+}
+
+impl Raft {
+    /// Go's clients send 0 for a setting that is not stated.
+    fn or_default(self) -> Self {
+        let or = |stated, default| if stated == 0 { default } else { stated };
+        let default = Self::default();
+        Self {
+            snapshot_interval: or(self.snapshot_interval, default.snapshot_interval),
+            keep_old_snapshots: self.keep_old_snapshots,
+            log_entries_for_slow_followers: or(
+                self.log_entries_for_slow_followers,
+                default.log_entries_for_slow_followers,
+            ),
+            election_tick: or(self.election_tick, default.election_tick),
+            heartbeat_tick: or(self.heartbeat_tick, default.heartbeat_tick),
+        }
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -84,14 +141,16 @@ struct ExternalCa {
 }
 
 impl CaConfig {
-    /// The next CA, if the client wants another one.
-    fn successor(&self) -> Result<Option<Succession>> {
+    /// The next CA, if the client wants another one than that of rotation number `current`.
+    fn successor(&self, current: u64) -> Result<Option<Succession>> {
         match (
             &self.external[..],
             self.certificate.as_str(),
             self.key.as_str(),
         ) {
-            ([], "", "") => Ok((self.force_rotate != 0).then(Succession::default)),
+            ([], "", "") => {
+                Ok((![0, current].contains(&self.force_rotate)).then(Succession::default))
+            }
             ([server], certificate, "") if !certificate.is_empty() => Ok(Some(Succession {
                 server: server.url.clone(),
                 certificate: certificate.to_owned(),
@@ -121,17 +180,26 @@ struct Dispatcher {
 }
 
 impl Spec {
-    fn wire(self) -> ClusterSpec {
+    fn wire(self) -> Result<ClusterSpec> {
+        if !["", "default"].contains(&self.name.as_str()) {
+            return Err(Error::invalid("swarm spec must be named \"default\""));
+        }
+        let stated = Stated {
+            raft: self.raft.or_default(),
+            force_rotate: self.ca_config.force_rotate,
+        };
+        let stated = (stated != Stated::default()).then(|| json!(stated).to_string());
         let heartbeat = self.dispatcher.heartbeat_period;
         let expiry = self.ca_config.node_cert_expiry;
-        ClusterSpec {
+        Ok(ClusterSpec {
+            docker: Some(stated.unwrap_or_default()),
             labels: self.labels,
             task_history: self.orchestration.task_history_retention_limit,
             certificate_validity: (expiry != 0).then_some(expiry / SECOND),
             heartbeat_ms: (heartbeat != 0).then(|| millis(heartbeat)),
             autolock: self.encryption_config.auto_lock_managers,
             ..ClusterSpec::default()
-        }
+        })
     }
 }
 
@@ -159,12 +227,12 @@ pub(crate) async fn create(
     if wanted
         .spec
         .ca_config
-        .successor()?
+        .successor(0)?
         .is_some_and(|it| !it.server.is_empty())
     {
         return Err(Error::unsupported(OWN_CA));
     }
-    let mut spec = wanted.spec.wire();
+    let mut spec = wanted.spec.wire()?;
     spec.autolock = Some(spec.autolock == Some(true) || wanted.auto_lock_managers);
     spec.address_pools = Some(wanted.default_addr_pool).filter(|it| !it.is_empty());
     spec.subnet_length = Some(wanted.subnet_size).filter(|it| *it != 0);
@@ -214,13 +282,19 @@ pub(crate) async fn leave(
 }
 
 pub(crate) async fn show(State(engine): State<Engine>) -> Result<Json<Value>> {
-    let tokens = engine.client.join_tokens().await?;
+    let tokens = match engine.client.join_tokens().await {
+        // Roles below `admin` get the rest.
+        Err(error) if error.status() == Some(StatusCode::FORBIDDEN.as_u16()) => None,
+        tokens => Some(tokens?),
+    };
+    let tls = tls_info(&engine.client).await?;
     let membership = engine.client.membership().await?;
     let cluster = membership
         .cluster
         .ok_or_else(|| Error::not_found("no such cluster"))?;
-    let mut swarm = describe(&cluster, &tls_info(&engine.client).await?);
-    swarm["JoinTokens"] = json!({"Worker": tokens.worker, "Manager": tokens.manager});
+    let mut swarm = describe(&cluster, &tls);
+    let (worker, manager) = tokens.map(|it| (it.worker, it.manager)).unwrap_or_default();
+    swarm["JoinTokens"] = json!({"Worker": worker, "Manager": manager});
     Ok(Json(swarm))
 }
 
@@ -231,8 +305,10 @@ pub(crate) async fn update(
 ) -> Result<StatusCode> {
     let version = parameters.number("version")?;
     let version = version.ok_or_else(|| Error::invalid("invalid swarm version ''"))?;
-    let successor = spec.ca_config.successor()?;
-    let spec = spec.wire();
+    let current = engine.client.membership().await?.cluster;
+    let rotations = current.map_or(0, |it| Stated::of(&it.spec).force_rotate);
+    let successor = spec.ca_config.successor(rotations)?;
+    let spec = spec.wire()?;
     engine
         .client
         .update_cluster(&Change { version, spec })
@@ -286,6 +362,12 @@ pub(crate) async fn tls_info(client: &SharedApi) -> Result<Value> {
 pub(crate) fn describe(cluster: &Cluster, tls: &Value) -> Value {
     let spec = &cluster.spec;
     let pools = spec.address_pools.as_ref();
+    let stated = Stated::of(spec);
+    let mut authority =
+        json!({"NodeCertExpiry": spec.certificate_validity.unwrap_or_default() * SECOND});
+    if stated.force_rotate != 0 {
+        authority["ForceRotate"] = json!(stated.force_rotate);
+    }
     json!({
         "ID": cluster.id,
         "Version": {"Index": cluster.version},
@@ -295,10 +377,9 @@ pub(crate) fn describe(cluster: &Cluster, tls: &Value) -> Value {
             "Name": "default",
             "Labels": spec.labels.clone().unwrap_or_default(),
             "Orchestration": {"TaskHistoryRetentionLimit": spec.task_history},
-            "Raft": {"SnapshotInterval": 10000, "KeepOldSnapshots": 0, "LogEntriesForSlowFollowers": 500,
-                "ElectionTick": 10, "HeartbeatTick": 1},
+            "Raft": stated.raft,
             "Dispatcher": {"HeartbeatPeriod": nanos(spec.heartbeat_ms.unwrap_or(5_000))},
-            "CAConfig": {"NodeCertExpiry": spec.certificate_validity.unwrap_or_default() * SECOND},
+            "CAConfig": authority,
             "TaskDefaults": {},
             "EncryptionConfig": {"AutoLockManagers": spec.autolock},
         },

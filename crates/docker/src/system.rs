@@ -1,24 +1,21 @@
 //! The node as a host of Docker.
 
-use api::cluster::{Membership, RegistryLogin};
-use api::{Container, ContainerState, RegistryCheck};
+use api::cluster::Membership;
+use api::{Container, ContainerState};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::HeaderValue;
 use axum::response::Response;
 use axum::{Extension, Json};
 use rustix::system::{sysinfo, uname};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
-use crate::json;
 use crate::server::{Engine, NEWEST, RELEASE};
 use crate::swarm::{describe, tls_info};
 use crate::version::Version;
 
 const PLUGINS: [&str; 4] = ["bridge", "host", "null", "overlay"];
-const LOG_DRIVERS: [&str; 5] = ["journald", "json-file", "local", "none", "syslog"];
 
 fn version_text((major, minor): (u32, u32)) -> String {
     format!("{major}.{minor}")
@@ -44,7 +41,7 @@ pub(crate) async fn ping(State(engine): State<Engine>) -> Response {
     let mut response = Response::new(Body::from("OK"));
     let headers = response.headers_mut();
     let all = [
-        // Without BuildKit: plain builds are told what to use instead.
+        // The builder without BuildKit.
         ("builder-version", "1".to_owned()),
         (
             "cache-control",
@@ -109,21 +106,28 @@ pub(crate) async fn info(
 ) -> Result<Json<Value>> {
     let client = &engine.client;
     let (status, containers) = (client.status().await?, client.container_history().await?);
-    let images = client.images().await?;
+    let (images, settings) = (client.images().await?, client.host().await?);
     let host = uname();
     let memory = sysinfo();
     let total = memory.totalram * u64::from(memory.mem_unit);
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let groups = std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
     let running = count(&containers, ContainerState::Running);
     let paused = count(&containers, ContainerState::Paused);
     let os = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
-    let os = os
-        .lines()
-        .find_map(|line| line.strip_prefix("PRETTY_NAME="));
+    let os = |key: &str| {
+        Some(
+            os.lines()
+                .find_map(|it| it.strip_prefix(key))?
+                .trim_matches('"'),
+        )
+    };
+    let runtime = settings.runtime.clone().unwrap_or_default();
+    let runtime_name = runtime.file_name().unwrap_or_default().to_string_lossy();
+    let labels = settings.labels.iter();
+    let labels: Vec<_> = labels.map(|(name, it)| format!("{name}={it}")).collect();
     let mut info = json!({
         "ID": status.node,
-        "Name": host.nodename().to_string_lossy(),
+        "Name": settings.node,
         "ServerVersion": RELEASE,
         "Containers": containers.len(),
         "ContainersRunning": running,
@@ -132,40 +136,80 @@ pub(crate) async fn info(
         "Images": images.len(),
         "Driver": "overlay2",
         "DriverStatus": [["Backing Filesystem", "extfs"]],
-        "Plugins": {"Volume": ["local"], "Network": PLUGINS, "Authorization": null, "Log": LOG_DRIVERS},
-        "MemoryLimit": true, "SwapLimit": false, "CpuCfsPeriod": true, "CpuCfsQuota": true, "CPUShares": false, "CPUSet": false,
-        "PidsLimit": true, "IPv4Forwarding": true, "Debug": false, "OomKillDisable": false, "NFd": 0, "NGoroutines": 0,
+        "Plugins": {"Volume": ["local"], "Network": PLUGINS, "Authorization": null, "Log": settings.log_drivers},
+        "IPv4Forwarding": true, "Debug": false, "NFd": 0, "NGoroutines": 0,
         "NEventsListener": 0,
         "SystemTime": api::Timestamp(std::time::SystemTime::now()),
-        "LoggingDriver": "json-file",
+        "LoggingDriver": settings.log_driver,
         "CgroupDriver": "cgroupfs",
-        "CgroupVersion": if groups { "2" } else { "1" },
         "KernelVersion": host.release().to_string_lossy(),
-        "OperatingSystem": os.unwrap_or("Linux").trim_matches('"'),
-        "OSVersion": "",
+        "OperatingSystem": os("PRETTY_NAME=").unwrap_or("Linux"),
+        "OSVersion": os("VERSION_ID=").unwrap_or_default(),
         "OSType": "linux",
         "Architecture": std::env::consts::ARCH,
         "IndexServerAddress": "https://index.docker.io/v1/",
-        "RegistryConfig": {"InsecureRegistryCIDRs": ["127.0.0.0/8", "::1/128"], "IndexConfigs": {}, "Mirrors": []},
+        "RegistryConfig": registries(&settings),
         "NCPU": cpus,
         "MemTotal": total,
         "GenericResources": null,
-        "DockerRootDir": "/var/lib/netd",
+        "DockerRootDir": settings.state_dir.to_string_lossy(),
+        "CDISpecDirs": settings.cdi_directories,
         "HttpProxy": "", "HttpsProxy": "", "NoProxy": "",
-        "Labels": [],
+        "Labels": labels,
         "ExperimentalBuild": false,
-        "Runtimes": {"crun": {"path": "crun"}, "runc": {"path": "runc"}},
-        "DefaultRuntime": if groups { "crun" } else { "runc" },
+        "Runtimes": {"crun": {"path": "crun"}, &*runtime_name: {"path": runtime.to_string_lossy()}},
+        "DefaultRuntime": runtime_name,
         "Swarm": swarm(&engine, &status).await?,
         "LiveRestoreEnabled": true,
         "Isolation": "",
         "InitBinary": "catatonit",
         "ContainerdCommit": {"ID": ""}, "RuncCommit": {"ID": ""}, "InitCommit": {"ID": ""},
-        "SecurityOptions": ["name=seccomp,profile=builtin"],
         "Warnings": [],
     });
+    add_kernel_features(&mut info);
     version.adapt_info(&mut info);
     Ok(Json(info))
+}
+
+fn registries(settings: &api::Host) -> Value {
+    let mirrors = settings.registry_mirrors.iter();
+    let mirrors: Vec<_> = mirrors.map(|it| format!("https://{it}/")).collect();
+    let mut indexes = json!({"docker.io": {"Name": "docker.io", "Mirrors": mirrors, "Secure": true, "Official": true}});
+    for name in &settings.insecure_registries {
+        indexes[name] = json!({"Name": name, "Mirrors": [], "Secure": false, "Official": false});
+    }
+    json!({"InsecureRegistryCIDRs": ["127.0.0.0/8", "::1/128"], "IndexConfigs": indexes, "Mirrors": mirrors})
+}
+
+/// Adds the limits and security options that this kernel has.
+fn add_kernel_features(info: &mut Value) {
+    let root = std::path::Path::new("/sys/fs/cgroup");
+    let controllers = std::fs::read_to_string(root.join("cgroup.controllers")).ok();
+    for (field, controller, file_of_v1) in [
+        ("MemoryLimit", "memory", "memory.limit_in_bytes"),
+        ("SwapLimit", "memory", "memory.memsw.limit_in_bytes"),
+        ("CpuCfsPeriod", "cpu", "cpu.cfs_period_us"),
+        ("CpuCfsQuota", "cpu", "cpu.cfs_quota_us"),
+        ("CPUShares", "cpu", "cpu.shares"),
+        ("CPUSet", "cpuset", "cpuset.cpus"),
+        ("PidsLimit", "pids", "tasks"),
+    ] {
+        info[field] = json!(match &controllers {
+            Some(all) => all.split_whitespace().any(|it| it == controller),
+            None => root.join(controller).join(file_of_v1).exists(),
+        });
+    }
+    info["OomKillDisable"] = json!(false);
+    info["CgroupVersion"] = json!(if controllers.is_some() { "2" } else { "1" });
+    let apparmor = std::fs::read("/sys/module/apparmor/parameters/enabled");
+    let options = [
+        apparmor
+            .is_ok_and(|it| it.starts_with(b"Y"))
+            .then_some("name=apparmor"),
+        Some("name=seccomp,profile=builtin"),
+        controllers.map(|_| "name=cgroupns"),
+    ];
+    info["SecurityOptions"] = options.into_iter().flatten().collect();
 }
 
 async fn swarm(engine: &Engine, status: &api::Status) -> Result<Value> {
@@ -214,39 +258,11 @@ async fn swarm(engine: &Engine, status: &api::Status) -> Result<Value> {
     Ok(swarm)
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(crate) struct Login {
-    username: String,
-    password: String,
-    serveraddress: String,
-}
-
 /// Host and port of a registry: clients send `https://index.docker.io/v1/` for Docker Hub.
-fn registry(address: &str) -> &str {
+pub(crate) fn registry(address: &str) -> &str {
     let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
     let host = rest.split('/').next().unwrap_or_default();
     if host.is_empty() { "docker.io" } else { host }
-}
-
-pub(crate) async fn log_in(
-    State(engine): State<Engine>,
-    json::Body(login): json::Body<Login>,
-) -> Result<Json<Value>> {
-    if login.username.is_empty() {
-        return Err(Error::invalid("no user name"));
-    }
-    let check = RegistryCheck {
-        registry: registry(&login.serveraddress).to_owned(),
-        login: RegistryLogin {
-            user: login.username,
-            password: login.password,
-        },
-    };
-    engine.client.check_login(&check).await?;
-    Ok(Json(
-        json!({"Status": "Login Succeeded", "IdentityToken": ""}),
-    ))
 }
 
 /// There are none. `docker inspect` looks for one of each name, too.

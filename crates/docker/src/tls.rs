@@ -1,4 +1,4 @@
-//! Clients on other machines, which need a certificate, as dockerd wants it with `--tlsverify`.
+//! Clients on other machines, which need a certificate, as dockerd wants it with `--tlsverify`, or a token.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::AccessRole;
 use axum::Router;
+use axum::http::StatusCode;
 use axum::serve::Listener;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
@@ -22,6 +24,9 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::debug;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
+
+use crate::Error;
 
 /// How long a client may take to show its certificate.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,7 +72,19 @@ impl TlsServer {
     /// # Errors
     /// When a file is missing or damaged, or the address is not free.
     pub async fn bind(address: SocketAddr, directory: &Path) -> Result<Self, TlsError> {
-        let acceptor = TlsAcceptor::from(Arc::new(config(directory)?));
+        Self::listen(address, config(directory, Clients::Certified)?).await
+    }
+
+    /// Listens for clients without certificates, which the caller authenticates. `directory` needs no `ca.pem`.
+    ///
+    /// # Errors
+    /// As [`Self::bind`].
+    pub async fn bind_open(address: SocketAddr, directory: &Path) -> Result<Self, TlsError> {
+        Self::listen(address, config(directory, Clients::Any)?).await
+    }
+
+    async fn listen(address: SocketAddr, config: ServerConfig) -> Result<Self, TlsError> {
+        let acceptor = TlsAcceptor::from(Arc::new(config));
         let failed = |source| TlsError::Listen { address, source };
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
@@ -82,10 +99,41 @@ impl TlsServer {
         self.address
     }
 
-    /// Answers until the process ends.
-    pub async fn serve(self, routes: Router) {
-        crate::serve(self, routes, std::future::pending()).await;
+    /// Answers until the process ends, each client by the role in its certificate. `all` has the routes of [`AccessRole::ALL`].
+    pub async fn serve(self, all: [Router; 4]) {
+        let unknown = Router::new().fallback(async || {
+            let message = "the client's certificate names no known role: its OU has to be \
+                netd:discover, netd:read, netd:operate or netd:admin";
+            Error::new(StatusCode::FORBIDDEN, message)
+        });
+        let routes = |stream: &mut TlsStream<TcpStream>, _| {
+            let chain = stream.get_ref().1.peer_certificates();
+            let role = chain.and_then(<[_]>::first).and_then(|it| role(it));
+            role.map_or(&unknown, |role| &all[role as usize]).clone()
+        };
+        crate::serve_each(self, routes, std::future::pending()).await;
     }
+}
+
+/// The least role that an organizational unit names as `netd:ROLE`; `admin` without one. A misspelt role gives `None`.
+fn role(certificate: &[u8]) -> Option<AccessRole> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    let mut role = AccessRole::Admin;
+    for unit in certificate.subject().iter_organizational_unit() {
+        // Not `as_str`, which fails for the 16-bit encodings that some CAs use.
+        let text = String::from_utf8_lossy(unit.as_slice()).replace('\0', "");
+        if let Some(word) = text.trim().to_lowercase().strip_prefix("netd:") {
+            role = role.min(word.parse().ok()?);
+        }
+    }
+    Some(role)
+}
+
+/// The clients that complete a handshake.
+#[derive(Clone, Copy)]
+enum Clients {
+    Any,
+    Certified,
 }
 
 impl Listener for TlsServer {
@@ -132,7 +180,7 @@ async fn accept(
     }
 }
 
-fn config(directory: &Path) -> Result<ServerConfig, TlsError> {
+fn config(directory: &Path, clients: Clients) -> Result<ServerConfig, TlsError> {
     let file = |name: &str| {
         let path = directory.join(name);
         let text = fs::read(&path);
@@ -148,15 +196,21 @@ fn config(directory: &Path) -> Result<ServerConfig, TlsError> {
         }
         Ok(all)
     };
-    let mut authorities = RootCertStore::empty();
-    for certificate in certificates("ca.pem")? {
-        authorities.add(certificate)?;
-    }
+    let verifier = match clients {
+        Clients::Any => WebPkiClientVerifier::no_client_auth(),
+        Clients::Certified => {
+            let mut authorities = RootCertStore::empty();
+            for certificate in certificates("ca.pem")? {
+                authorities.add(certificate)?;
+            }
+            let verifier =
+                WebPkiClientVerifier::builder_with_provider(authorities.into(), provider());
+            let verifier = verifier.build();
+            verifier.map_err(|error| failed(&directory.join("ca.pem"), &error))?
+        }
+    };
     let (path, text) = file("key.pem")?;
     let key = PrivateKeyDer::from_pem_slice(&text).map_err(|error| failed(&path, &error))?;
-    let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider()).build();
-    let verifier = verifier.map_err(|error| failed(&directory.join("ca.pem"), &error))?;
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
@@ -208,6 +262,23 @@ mod tests {
         (ca, certificate.pem(), key.serialize_pem())
     }
 
+    #[test]
+    fn a_certificate_has_all_rights_unless_it_names_a_role() {
+        for (unit, expected) in [
+            ("operations", Some(AccessRole::Admin)),
+            ("read", Some(AccessRole::Admin)),
+            ("netd:read", Some(AccessRole::Read)),
+            ("NETD:Discover", Some(AccessRole::Discover)),
+            ("netd:reader", None),
+        ] {
+            let mut params = CertificateParams::new(Vec::new()).unwrap();
+            let kind = rcgen::DnType::OrganizationalUnitName;
+            params.distinguished_name.push(kind, unit);
+            let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            assert_eq!(role(certificate.der()), expected, "{unit}");
+        }
+    }
+
     #[tokio::test]
     async fn only_clients_with_a_certificate_are_answered() {
         let directory = tempfile::tempdir().unwrap();
@@ -218,7 +289,8 @@ mod tests {
             ("cert.pem", &certificate),
         ];
         for (name, text) in own {
-            let missing = config(directory.path()).unwrap_err().to_string();
+            let missing = config(directory.path(), Clients::Certified);
+            let missing = missing.unwrap_err().to_string();
             assert!(missing.contains(name), "{missing}");
             fs::write(directory.path().join(name), text).unwrap();
         }
@@ -226,7 +298,7 @@ mod tests {
         let server = TlsServer::bind(address, directory.path()).await.unwrap();
         let address = server.address();
         let routes = Router::new().route("/_ping", get(async || "OK"));
-        tokio::spawn(server.serve(routes));
+        tokio::spawn(server.serve(AccessRole::ALL.map(|_| routes.clone())));
 
         let ask = async |certificate: Option<(&str, &str)>| {
             let mut roots = RootCertStore::empty();

@@ -42,8 +42,57 @@ pub(crate) async fn show(
     if is_wanted("volume") {
         usage["Volumes"] = volumes(&engine, &all).await?;
     }
+    if !version.is_before(52) {
+        add_summaries(&mut usage, parameters.is_set("verbose"));
+    }
     version.adapt_usage(&mut usage);
     Ok(Json(usage))
+}
+
+/// Adds the fields of API 1.52 to the lists of earlier versions.
+fn add_summaries(usage: &mut Value, has_items: bool) {
+    type Measure = fn(&Value) -> (bool, u64);
+    // Whether an object is in use, and the bytes that only it has.
+    let kinds: [(_, _, Measure); 4] = [
+        ("Images", "ImageUsage", |it| {
+            (
+                number(&it["Containers"]) > 0,
+                number(&it["Size"]).saturating_sub(number(&it["SharedSize"])),
+            )
+        }),
+        ("Containers", "ContainerUsage", |it| {
+            (
+                it["State"] != "exited" && it["State"] != "created",
+                number(&it["SizeRw"]),
+            )
+        }),
+        ("Volumes", "VolumeUsage", |it| {
+            (
+                number(&it["UsageData"]["RefCount"]) > 0,
+                number(&it["UsageData"]["Size"]),
+            )
+        }),
+        ("BuildCache", "BuildCacheUsage", |_| (false, 0)),
+    ];
+    for (list, name, measure) in kinds {
+        let Some(items) = usage[list].as_array() else {
+            continue;
+        };
+        let all = items.iter().map(measure);
+        let unused = all.clone().filter(|(is_used, _)| !is_used);
+        usage[name] = json!({
+            "TotalCount": items.len(),
+            "ActiveCount": items.len() - unused.clone().count(),
+            "TotalSize": if list == "Images" { number(&usage["LayersSize"]) } else { all.map(|it| it.1).sum() },
+            "Reclaimable": unused.map(|it| it.1).sum::<u64>(),
+            "Items": has_items.then_some(items),
+        });
+    }
+}
+
+/// 0 for a size that is not known.
+fn number(value: &Value) -> u64 {
+    value.as_u64().unwrap_or_default()
 }
 
 /// Size of all images, with each layer counted once.
@@ -84,4 +133,23 @@ async fn volumes(engine: &Engine, containers: &[Container]) -> Result<Value> {
         entries.push(entry);
     }
     Ok(entries.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn summaries_count_what_a_prune_would_free() {
+        let volume =
+            |size: i64, users: u64| json!({"UsageData": {"Size": size, "RefCount": users}});
+        let mut usage =
+            json!({"Volumes": [volume(5, 1), volume(7, 0), volume(-1, 0)], "Images": null});
+        add_summaries(&mut usage, false);
+        let expected = json!({"TotalCount": 3, "ActiveCount": 1, "TotalSize": 12, "Reclaimable": 7, "Items": null});
+        assert_eq!(
+            (&usage["VolumeUsage"], &usage["ImageUsage"]),
+            (&expected, &Value::Null)
+        );
+    }
 }

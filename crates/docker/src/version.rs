@@ -1,7 +1,7 @@
 //! Differences between versions of the API.
 //!
-//! As in Docker, requests lose the fields of later versions, and answers get those that later versions have removed or changed.
-//! New fields of answers are there for all clients, which ignore them.
+//! Fields of requests are applied in all versions: dropping those of later ones would ignore them in silence. Answers get the fields
+//! that later versions have removed or changed. New fields of answers are there for all clients, which ignore them.
 
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
@@ -13,29 +13,7 @@ use crate::stream::content_type;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version(pub(crate) (u32, u32));
 
-/// Fields of requests, with the minor version that has added them.
-const ADDED: [(u32, &str); 7] = [
-    (40, "TaskTemplate.ContainerSpec.Sysctls"),
-    (40, "TaskTemplate.Placement.MaxReplicas"),
-    (41, "TaskTemplate.ContainerSpec.Ulimits"),
-    (44, "TaskTemplate.ContainerSpec.Healthcheck.StartInterval"),
-    (44, "TaskTemplate.ContainerSpec.Privileges.Seccomp"),
-    (44, "TaskTemplate.ContainerSpec.Privileges.AppArmor"),
-    (46, "TaskTemplate.ContainerSpec.OomScoreAdj"),
-];
-
 impl Version {
-    /// Removes the fields of later versions from a request. Capabilities, and fields that confine a container, stay.
-    pub(crate) fn adapt_request(self, body: &mut Value) {
-        for (_, path) in ADDED.iter().filter(|(minor, _)| self.is_before(*minor)) {
-            let field = path.split('.').try_fold(&mut *body, |object, name| {
-                let mut fields = object.as_object_mut()?.iter_mut();
-                fields.find_map(|(key, value)| key.eq_ignore_ascii_case(name).then_some(value))
-            });
-            field.map(Value::take);
-        }
-    }
-
     /// Before 1.42 all streams have one content type.
     pub(crate) fn adapt_response(self, headers: &mut HeaderMap) {
         if self.is_before(42)
@@ -47,7 +25,7 @@ impl Version {
         }
     }
 
-    const fn is_before(self, minor: u32) -> bool {
+    pub(crate) const fn is_before(self, minor: u32) -> bool {
         self.0.0 == 1 && self.0.1 < minor
     }
 

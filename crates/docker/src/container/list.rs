@@ -35,18 +35,7 @@ pub(crate) async fn list(
     let has_all = parameters.is_set("all")
         || !filters.values("status").is_empty()
         || !filters.values("exited").is_empty();
-    // Clients that want all say -1.
-    let limit = parameters.get("limit").map(str::parse::<i64>).transpose();
-    let limit = limit.map_err(|_| Error::invalid("invalid value for limit"))?;
-    let limit = limit.and_then(|it| usize::try_from(it).ok());
-    let limit = limit.filter(|it| *it != 0);
-    let mut names = Vec::new();
-    for name in filters.values("name") {
-        let pattern = Regex::new(name);
-        names.push(
-            pattern.map_err(|error| Error::invalid(format!("invalid filter 'name': {error}")))?,
-        );
-    }
+    let (limit, names) = (limit(&parameters)?, patterns(filters.values("name"))?);
     let mut all = if has_all || limit.is_some() {
         engine.client.container_history().await?
     } else {
@@ -56,11 +45,17 @@ pub(crate) async fn list(
     // Others are filtered by when these were created.
     let mut bounds = [("before", None), ("since", None)];
     for (word, bound) in &mut bounds {
-        if let Some(name) = filters.values(word).first() {
+        let name = filters.values(word).first().map(String::as_str);
+        if let Some(name) = name.or_else(|| parameters.get(word)) {
             *bound = Some(engine.client.container(name).await?.created);
         }
     }
     let [(_, before), (_, since)] = bounds;
+    // An image is also found by its ID, and by another of its names.
+    let mut ancestors = Vec::new();
+    for name in filters.values("ancestor") {
+        ancestors.extend(engine.client.image(name).await.map(|it| it.digest));
+    }
     all.sort_by_key(|it| std::cmp::Reverse(it.created));
     all.retain(|it| {
         let task = &it.spec.task;
@@ -82,6 +77,7 @@ pub(crate) async fn list(
                 // The name may lack the tag or the digest.
                 let rest = it.image.strip_prefix(image);
                 rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '@']))
+                    || ancestors.contains(&it.image_digest)
             })
             && filters.any("network", |network| {
                 let network = objects.network_name(network);
@@ -92,7 +88,7 @@ pub(crate) async fn list(
             && since.is_none_or(|since| it.created > since)
             && filters.any("publish", |port| is_port(port, &published(it)))
             && filters.any("expose", |port| {
-                let exposed = describe::exposed(it, objects.image(it)).cloned();
+                let exposed = describe::exposed(it).cloned();
                 let all: Vec<_> = exposed.chain(published(it)).collect();
                 is_port(port, &all)
             })
@@ -112,6 +108,22 @@ pub(crate) async fn list(
         }
     }
     Ok(Json(entries.into()))
+}
+
+fn limit(parameters: &Parameters) -> Result<Option<usize>> {
+    // Clients that want all say -1.
+    let limit = parameters.get("limit").map(str::parse::<i64>).transpose();
+    let limit = limit.map_err(|_| Error::invalid("invalid value for limit"))?;
+    let limit = limit.and_then(|it| usize::try_from(it).ok());
+    Ok(limit.filter(|it| *it != 0))
+}
+
+fn patterns(names: &[String]) -> Result<Vec<Regex>> {
+    let invalid = |error| Error::invalid(format!("invalid filter 'name': {error}"));
+    names
+        .iter()
+        .map(|it| Regex::new(it).map_err(invalid))
+        .collect()
 }
 
 /// Ports of a container that are published, with their protocol.

@@ -5,6 +5,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Deserializer};
 
+use super::endpoints::EndpointSettings;
+use super::resources::Resources;
 use crate::spec::{self, HealthConfig, Labels, Ulimit};
 
 /// A container to create.
@@ -12,7 +14,11 @@ use crate::spec::{self, HealthConfig, Labels, Ulimit};
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Create {
     pub(super) hostname: String,
+    pub(super) domainname: String,
     pub(super) user: String,
+    pub(super) network_disabled: bool,
+    /// Clients before API 1.44 state it here.
+    pub(super) mac_address: String,
     pub(super) exposed_ports: Set,
     pub(super) tty: bool,
     pub(super) open_stdin: bool,
@@ -29,7 +35,8 @@ pub(crate) struct Create {
     pub(super) labels: Labels,
     pub(super) stop_signal: String,
     pub(super) stop_timeout: Option<i64>,
-    pub(super) host_config: HostConfig,
+    #[serde(deserialize_with = "crate::json::both")]
+    pub(super) host_config: (HostConfig, Resources),
     pub(super) networking_config: NetworkingConfig,
 }
 
@@ -64,18 +71,34 @@ pub(super) struct HostConfig {
     pub(super) tmpfs: Labels,
     pub(super) shm_size: u64,
     pub(super) sysctls: Labels,
-    pub(super) memory: u64,
-    pub(super) nano_cpus: u64,
-    #[serde(deserialize_with = "crate::json::limit")]
-    pub(super) cpu_quota: u64,
-    pub(super) cpu_period: u64,
-    pub(super) pids_limit: Option<i64>,
     pub(super) devices: Vec<DeviceMapping>,
     pub(super) ulimits: Vec<Ulimit>,
     pub(super) init: Option<bool>,
     pub(super) oom_score_adj: i32,
-    /// GPUs.
-    pub(super) device_requests: Vec<spec::Nothing>,
+    pub(super) device_requests: Vec<DeviceRequest>,
+    pub(super) device_cgroup_rules: Vec<String>,
+    pub(super) links: Vec<String>,
+    pub(super) annotations: Labels,
+    pub(super) volume_driver: String,
+    #[serde(rename = "UTSMode")]
+    pub(super) uts_mode: String,
+    pub(super) cgroupns_mode: String,
+    pub(super) masked_paths: Option<Vec<String>>,
+    pub(super) readonly_paths: Option<Vec<String>>,
+    /// Only checked here: each start takes it from the stored `HostConfig`.
+    #[serde(rename = "ConsoleSize")]
+    _console_size: [u16; 2],
+}
+
+/// GPUs, or devices by their CDI names.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct DeviceRequest {
+    pub(super) driver: String,
+    /// -1 is all.
+    pub(super) count: i64,
+    #[serde(rename = "DeviceIDs")]
+    pub(super) device_ids: Vec<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -112,23 +135,6 @@ pub(super) struct DeviceMapping {
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct NetworkingConfig {
     pub(super) endpoints_config: BTreeMap<String, EndpointSettings>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(crate) struct EndpointSettings {
-    pub(crate) aliases: Vec<String>,
-    #[serde(rename = "IPAMConfig")]
-    pub(super) ipam_config: IpamConfig,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct IpamConfig {
-    #[serde(rename = "IPv4Address")]
-    pub(super) ipv4_address: String,
-    #[serde(rename = "IPv6Address")]
-    pub(super) ipv6_address: String,
 }
 
 /// A command: its words, or one of them.

@@ -1,91 +1,54 @@
-//! Settings that can change while a container runs.
+//! `docker update`: settings that can change while a container runs.
 
-use api::RestartPolicy;
-use api::cluster::Resources;
+use api::ContainerUpdate;
+use axum::Json;
+use axum::extract::{Path, State};
 use serde::Deserialize;
+use serde_json::{Map, Value, json};
 
-use super::create::nano_cpus;
+use super::host_config::update_cpu_time;
 use super::request::Restart;
+use super::resources::Resources;
 use crate::error::Result;
+use crate::json::{Body, from_value};
+use crate::server::Engine;
 use crate::spec::word;
 
-/// What is to change; 0 and an empty text change nothing.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(crate) struct Update {
+struct Update {
     restart_policy: Restart,
-    memory: u64,
-    nano_cpus: u64,
-    cpu_quota: u64,
-    cpu_period: u64,
-    pids_limit: Option<i64>,
 }
 
-impl Update {
-    /// The restart policy, if it is to change, with the number of restarts.
-    pub(super) fn policy(&self) -> Result<Option<(RestartPolicy, u64)>> {
-        let Restart {
-            name,
-            maximum_retry_count,
-        } = &self.restart_policy;
-        if name.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some((word(name, "restart policy")?, *maximum_retry_count)))
+pub(crate) async fn update(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+    Body(request): Body<Option<Map<String, Value>>>,
+) -> Result<Json<Value>> {
+    let (client, mut request) = (&engine.client, request.unwrap_or_default());
+    let restart = from_value::<Update>(request.clone().into())?.restart_policy;
+    // A malformed request is refused whether or not there is such a container.
+    from_value::<Resources>(request.clone().into())?;
+    let policy = (!restart.name.is_empty()).then(|| word(&restart.name, "restart policy"));
+    let policy = policy.transpose()?;
+    let container = client.container(&name).await?;
+    let mut spec = container.spec.clone();
+    spec.docker = update_cpu_time(&container, &mut request);
+    from_value::<Resources>(request.into())?.apply(&mut spec.task)?;
+    let (before, after) = (
+        ContainerUpdate::of(&container.spec),
+        ContainerUpdate::of(&spec),
+    );
+    let mut warnings = Vec::new();
+    if (&after.cgroup, &after.docker) != (&before.cgroup, &before.docker) {
+        warnings = client.update_container(&name, &after).await?.warnings;
+    } else if after != before {
+        // Nodes of release 0.8 have only this operation.
+        client.limit_container(&name, &after.resources).await?;
     }
-
-    /// The limits, if they are to change.
-    pub(super) fn limits(&self, before: &Resources) -> Option<Resources> {
-        let mut limits = before.clone();
-        if self.memory != 0 {
-            limits.limit_memory_bytes = self.memory;
-        }
-        let cpus = nano_cpus(self.nano_cpus, (self.cpu_quota, self.cpu_period));
-        if cpus != 0 {
-            limits.limit_nano_cpus = cpus;
-        }
-        if let Some(pids) = self.pids_limit.filter(|it| *it != 0) {
-            // -1 is no limit.
-            limits.limit_pids = u64::try_from(pids).unwrap_or_default();
-        }
-        (limits != *before).then_some(limits)
+    if let Some(policy) = policy {
+        let max = restart.maximum_retry_count;
+        client.set_restart_policy(&name, policy, max).await?;
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::json::read;
-
-    #[test]
-    fn only_what_is_stated_changes() {
-        let update =
-            |wanted: serde_json::Value| -> Update { read(wanted.to_string().as_bytes()).unwrap() };
-        let before = Resources {
-            limit_memory_bytes: 5,
-            limit_pids: 7,
-            ..Resources::default()
-        };
-        let policy = update(json!({"RestartPolicy": {"Name": "always"}, "Memory": 0}));
-        assert_eq!(policy.limits(&before), None);
-        assert_eq!(policy.policy().unwrap(), Some((RestartPolicy::Always, 0)));
-        let limits = update(json!({"CpuQuota": 50_000, "PidsLimit": -1}));
-        assert_eq!(limits.policy().unwrap(), None);
-        let limits = limits.limits(&before).unwrap();
-        assert_eq!(
-            (
-                limits.limit_memory_bytes,
-                limits.limit_nano_cpus,
-                limits.limit_pids
-            ),
-            (5, 500_000_000, 0)
-        );
-        assert!(
-            update(json!({"RestartPolicy": {"Name": "often"}}))
-                .policy()
-                .is_err()
-        );
-    }
+    Ok(Json(json!({"Warnings": warnings})))
 }

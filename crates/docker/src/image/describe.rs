@@ -1,18 +1,21 @@
 //! Images in Docker's form.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use api::{Image, ImageOutline};
+use api::{Image, ImageOutline, Timestamp};
 use serde_json::{Value, json};
 
 use crate::version::Version;
 
 /// When an image was built; long ago if it does not say so.
 pub(super) fn built(image: &Image) -> SystemTime {
-    let time = image.created.as_ref();
-    let time = time.and_then(|it| humantime::parse_rfc3339_weak(it).ok());
-    time.unwrap_or(UNIX_EPOCH)
+    time(image.created.as_deref())
+}
+
+fn time(text: Option<&str>) -> SystemTime {
+    let time = text.and_then(|it| it.parse::<Timestamp>().ok());
+    time.map_or(UNIX_EPOCH, |it| it.0)
 }
 
 pub(super) fn seconds(image: &Image) -> u64 {
@@ -20,22 +23,26 @@ pub(super) fn seconds(image: &Image) -> u64 {
     age.map_or(0, |it| it.as_secs())
 }
 
-/// `nginx@sha256:…` for each repository.
-fn digests(image: &Image) -> Vec<String> {
-    let repository = |name: &String| {
-        let name = name.split('@').next().unwrap_or_default();
-        let end = name.rfind(':').filter(|end| !name[*end..].contains('/'));
-        let repository = end.map_or(name, |end| &name[..end]);
-        format!("{repository}@{}", image.digest)
-    };
-    let mut all: Vec<_> = image.names.iter().map(repository).collect();
-    all.dedup();
-    all
+/// A name without tag and digest.
+pub(super) fn repository(name: &str) -> &str {
+    let name = name.split('@').next().unwrap_or_default();
+    let end = name.rfind(':').filter(|end| !name[*end..].contains('/'));
+    end.map_or(name, |end| &name[..end])
 }
 
-/// Names without a digest.
+/// The names of an image, without netd's placeholder for none.
+pub(super) fn names(image: &Image) -> impl Iterator<Item = &String> {
+    image.names.iter().filter(|it| !it.starts_with("none@"))
+}
+
+/// `nginx@sha256:…` for each repository.
+fn digests(image: &Image) -> BTreeSet<String> {
+    let digest = |name: &String| format!("{}@{}", repository(name), image.digest);
+    names(image).map(digest).collect()
+}
+
 fn tags(image: &Image) -> Vec<&String> {
-    image.names.iter().filter(|it| !it.contains('@')).collect()
+    image.tags().collect()
 }
 
 pub(crate) fn summary(image: &Image, version: Version) -> Value {
@@ -54,36 +61,20 @@ pub(crate) fn summary(image: &Image, version: Version) -> Value {
     summary
 }
 
-/// An object with these keys.
-fn set(keys: &[String]) -> BTreeMap<&str, Value> {
-    keys.iter().map(|key| (key.as_str(), json!({}))).collect()
-}
-
 pub(super) fn detail(image: &Image, version: Version) -> Value {
-    let (os, architecture) = image
-        .platform
-        .split_once('/')
-        .unwrap_or((&image.platform, ""));
+    let mut platform = image.platform.split('/');
+    let (os, architecture) = (platform.next(), platform.next());
     let created = image.created.clone();
     let mut detail = json!({
         "Id": image.id,
         "RepoTags": tags(image),
         "RepoDigests": digests(image),
-        "Parent": "",
-        "Comment": "",
+        "Parent": image.parent,
+        "Comment": image.comment,
         "Created": created.unwrap_or_else(|| "1970-01-01T00:00:00Z".to_owned()),
         "DockerVersion": "",
-        "Author": "",
-        "Config": {
-            "User": image.user,
-            "ExposedPorts": set(&image.ports),
-            "Env": image.environment,
-            "Cmd": image.command,
-            "Entrypoint": (!image.entrypoint.is_empty()).then_some(&image.entrypoint),
-            "Volumes": set(&image.volumes),
-            "WorkingDir": image.directory,
-            "Labels": image.labels,
-        },
+        "Author": image.author,
+        "Config": {"User": "", "Env": [], "ExposedPorts": null, "Cmd": null, "Entrypoint": null, "Volumes": null, "WorkingDir": "", "Labels": null},
         "Architecture": architecture,
         "Os": os,
         "Size": image.size,
@@ -91,29 +82,31 @@ pub(super) fn detail(image: &Image, version: Version) -> Value {
         "RootFS": {"Type": "layers", "Layers": image.layers},
         "Metadata": {"LastTagTime": "0001-01-01T00:00:00Z"},
     });
-    if let Some(signal) = &image.stop_signal {
-        detail["Config"]["StopSignal"] = json!(signal);
+    if let Some(variant) = platform.next() {
+        detail["Variant"] = json!(variant);
     }
     version.adapt_image(&mut detail);
+    let stated = image.config.iter().filter_map(Value::as_object).flatten();
+    for (name, value) in stated.filter(|(_, value)| !value.is_null()) {
+        detail["Config"][name] = value.clone();
+    }
     detail
 }
 
 /// The steps of a build, the last one first. Only that one has the ID and the names of the image.
 pub(super) fn history(image: &Image) -> Value {
     if image.history.is_empty() {
-        return json!([{"Id": image.id, "Created": seconds(image), "CreatedBy": "", "Tags": image.names, "Size": image.size,
+        return json!([{"Id": image.id, "Created": seconds(image), "CreatedBy": "", "Tags": tags(image), "Size": image.size,
             "Comment": ""}]);
     }
     let steps = image.history.iter().rev().enumerate();
     let steps = steps.map(|(number, step)| {
-        let created = step.created.as_deref();
-        let created = created.and_then(|text| humantime::parse_rfc3339_weak(text).ok());
-        let created = created.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+        let created = time(step.created.as_deref()).duration_since(UNIX_EPOCH);
         json!({
             "Id": if number == 0 { image.id.as_str() } else { "<missing>" },
             "Created": created.unwrap_or_default().as_secs(),
             "CreatedBy": step.command,
-            "Tags": (number == 0).then_some(&image.names),
+            "Tags": (number == 0).then(|| tags(image)),
             "Size": step.size,
             "Comment": step.comment,
         })

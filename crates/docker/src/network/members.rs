@@ -39,7 +39,7 @@ impl Members {
             let entry = json!({
                 "Name": container.name,
                 "EndpointID": container.id,
-                "MacAddress": self.mac(addresses),
+                "MacAddress": container.macs.get(network).map_or("", String::as_str),
                 "IPv4Address": address(true),
                 "IPv6Address": address(false),
             });
@@ -48,10 +48,12 @@ impl Members {
         Value::Object(self.containers.iter().filter_map(entry).collect())
     }
 
-    /// Ethernet address of the interface on this node that has these addresses.
-    fn mac(&self, addresses: &[IpAddr]) -> &str {
-        let has = |it: &&Endpoint| it.local && it.addresses.iter().any(|it| addresses.contains(it));
-        self.endpoints.iter().find(has).map_or("", |it| &it.mac)
+    /// The addresses that tasks and containers have on a network.
+    pub(super) fn addresses(&self, network: &Network) -> Vec<IpAddr> {
+        let here = self.containers.iter();
+        let here = here.filter_map(|it| it.addresses.get(&network.name));
+        let all = self.on(network).flat_map(|(_, addresses)| addresses);
+        all.chain(here.flatten()).copied().collect()
     }
 
     /// Endpoints on a network, with their addresses there.

@@ -4,11 +4,11 @@ use api::cluster as wire;
 use serde::{Deserialize, Serialize};
 
 use super::container::ContainerSpec;
-use super::{Labels, millis, nanos, word};
+use super::{Labels, is_default, millis, nanos, word};
 use crate::error::{Error, Result};
 use crate::names::Names;
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct TaskSpec {
     pub(crate) container_spec: ContainerSpec,
@@ -24,65 +24,73 @@ pub(crate) struct TaskSpec {
     runtime: String,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct NetworkUse {
-    target: String,
+    pub(super) target: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     aliases: Vec<String>,
+    /// Kept for clients only.
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    pub(super) driver_opts: Labels,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Driver {
+    #[serde(skip_serializing_if = "String::is_empty")]
     name: String,
     #[serde(skip_serializing_if = "Labels::is_empty")]
     options: Labels,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct ResourceRequirements {
     limits: Limits,
     reservations: Reservations,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    swap_bytes: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory_swappiness: Option<i64>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Limits {
-    #[serde(rename = "NanoCPUs", skip_serializing_if = "is_zero")]
+    #[serde(rename = "NanoCPUs", skip_serializing_if = "is_default")]
     nano_cpus: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     memory_bytes: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pids: u64,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Reservations {
-    #[serde(rename = "NanoCPUs", skip_serializing_if = "is_zero")]
+    #[serde(rename = "NanoCPUs", skip_serializing_if = "is_default")]
     nano_cpus: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     memory_bytes: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     generic_resources: Vec<GenericResource>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct GenericResource {
     discrete_resource_spec: DiscreteResource,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct DiscreteResource {
     kind: String,
     value: u64,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct RestartPolicy {
     condition: String,
@@ -93,41 +101,37 @@ pub(super) struct RestartPolicy {
     window: Option<i64>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Placement {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) constraints: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     preferences: Vec<Preference>,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     max_replicas: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     platforms: Vec<Platform>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Preference {
     spread: Spread,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Spread {
     spread_descriptor: String,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Platform {
     architecture: String,
     #[serde(rename = "OS")]
     os: String,
-}
-
-fn is_zero(value: &u64) -> bool {
-    *value == 0
 }
 
 impl TaskSpec {
@@ -139,6 +143,12 @@ impl TaskSpec {
         let mut task = self.container_spec.task()?;
         if let Some(container) = &mut task.container {
             container.login = login;
+            let resources = &self.resources;
+            container.cgroup.swap_bytes = resources.swap_bytes;
+            // -1 is the default.
+            container.cgroup.swappiness = resources
+                .memory_swappiness
+                .and_then(|it| it.try_into().ok());
             if let Some(driver) = &self.log_driver {
                 container.log_driver = Some(driver.name.clone()).filter(|it| !it.is_empty());
                 container.log_options.clone_from(&driver.options);
@@ -147,7 +157,6 @@ impl TaskSpec {
         let (limits, reservations) = (&self.resources.limits, &self.resources.reservations);
         let generic = reservations.generic_resources.iter();
         let generic = generic.map(|it| &it.discrete_resource_spec);
-        let restart = self.restart_policy.clone().unwrap_or_default();
         let platforms = self.placement.platforms.iter();
         let networks = self.networks.iter();
         Ok(wire::TaskSpec {
@@ -165,12 +174,7 @@ impl TaskSpec {
                 reserve_memory_bytes: reservations.memory_bytes,
                 reserve_generic: generic.map(|it| (it.kind.clone(), it.value)).collect(),
             },
-            restart: wire::Restart {
-                condition: word(&restart.condition, "restart condition")?,
-                delay_ms: restart.delay.map(millis),
-                max_attempts: restart.max_attempts,
-                window_ms: restart.window.map(millis).unwrap_or_default(),
-            },
+            restart: self.restart_policy.clone().unwrap_or_default().wire()?,
             placement: wire::Placement {
                 constraints: self.placement.constraints.clone(),
                 spread: self
@@ -219,13 +223,10 @@ impl TaskSpec {
                     memory_bytes: resources.reserve_memory_bytes,
                     generic_resources: generic.map(generic_resource).collect(),
                 },
+                swap_bytes: container.and_then(|it| it.cgroup.swap_bytes),
+                memory_swappiness: container.and_then(|it| it.cgroup.swappiness?.try_into().ok()),
             },
-            restart_policy: Some(RestartPolicy {
-                condition: task.restart.condition.as_str().to_owned(),
-                delay: task.restart.delay_ms.map(nanos),
-                max_attempts: task.restart.max_attempts,
-                window: (task.restart.window_ms != 0).then(|| nanos(task.restart.window_ms)),
-            }),
+            restart_policy: Some(RestartPolicy::of(&task.restart)),
             placement: Placement {
                 constraints: task.placement.constraints.clone(),
                 preferences: task.placement.spread.iter().map(preference).collect(),
@@ -238,6 +239,7 @@ impl TaskSpec {
                 .map(|it| NetworkUse {
                     target: names.network(&it.network),
                     aliases: it.aliases.clone(),
+                    driver_opts: Labels::new(),
                 })
                 .collect(),
             log_driver: logs.map(|it| Driver {
@@ -246,6 +248,26 @@ impl TaskSpec {
             }),
             force_update: task.force,
             runtime: "container".to_owned(),
+        }
+    }
+}
+
+impl RestartPolicy {
+    pub(super) fn wire(&self) -> Result<wire::Restart> {
+        Ok(wire::Restart {
+            condition: word(&self.condition, "restart condition")?,
+            delay_ms: self.delay.map(millis),
+            max_attempts: self.max_attempts,
+            window_ms: self.window.map(millis).unwrap_or_default(),
+        })
+    }
+
+    fn of(restart: &wire::Restart) -> Self {
+        Self {
+            condition: restart.condition.as_str().to_owned(),
+            delay: restart.delay_ms.map(nanos),
+            max_attempts: restart.max_attempts,
+            window: (restart.window_ms != 0).then(|| nanos(restart.window_ms)),
         }
     }
 }

@@ -124,13 +124,37 @@ fn clients_get_back_what_they_have_sent() {
         ),
         (&json!(null), &json!(1))
     );
-    // Somebody else has changed it.
-    wire.docker = None;
+    // netctl has changed it.
+    wire.task.placement.constraints = vec!["node.role==worker".to_owned()];
     let shown = json!(ServiceSpec::show(&wire, &Names::default()));
     assert_eq!(
         shown["TaskTemplate"]["Placement"]["Constraints"],
-        json!(["node.role==manager"])
+        json!(["node.role==worker"])
     );
+}
+
+#[test]
+fn capabilities_are_shown_as_stated_until_they_change() {
+    let shown = |stated: Value, (add, drop): (&str, &str)| {
+        let container =
+            json!({"Image": "a", "CapabilityAdd": stated[0], "CapabilityDrop": stated[1]});
+        let spec = json!({"TaskTemplate": {"ContainerSpec": container}});
+        let spec: ServiceSpec = read(spec.to_string().as_bytes()).unwrap();
+        let mut wire = spec.wire(None).unwrap();
+        let names = |all: &str| Some(all.split_whitespace().map(str::to_owned).collect());
+        (wire.task.cap_add, wire.task.cap_drop) = (names(add), names(drop));
+        json!(
+            ServiceSpec::show(&wire, &Names::default())
+                .task_template
+                .container_spec
+                .capability_add
+        )
+    };
+    let stated = json!([["chown", "BPF"], []]);
+    assert_eq!(shown(stated.clone(), ("BPF", "")), stated[0]);
+    assert_eq!(shown(stated.clone(), ("", "")), json!([]));
+    assert_eq!(shown(stated.clone(), ("BPF", "KILL")), json!(["CAP_BPF"]));
+    assert_eq!(shown(stated, ("ALL", "")), json!(["ALL"]));
 }
 
 /// Any JSON, with the values that clients send among others.

@@ -1,12 +1,16 @@
 //! Updates by difference. A client reads a spec, changes some fields and sends all of it back, but Docker's form cannot express
 //! every setting of netd. So only the fields in which its spec differs from the one that it has read are applied.
 
+use std::collections::BTreeSet;
+
 use api::cluster as wire;
 use serde_json::{Value, json};
 
-use super::{AFFINITY, ServiceSpec};
+use super::ServiceSpec;
 use crate::error::{Error, Result};
 use crate::names::Names;
+
+const AFFINITY: &str = wire::ServiceSpec::AFFINITY_LABEL;
 
 impl ServiceSpec {
     /// `current` with the changes that this spec asks for.
@@ -24,10 +28,15 @@ impl ServiceSpec {
         }
         let labels = &mut shown.labels;
         labels.retain(|name, text| name != AFFINITY || text.parse::<u32>().is_ok());
-        let merged = merge(&json!(current), &json!(shown.wire(None)?), json!(sent));
+        let shown = shown.wire(None)?;
+        let merged = merge(&json!(current), &json!(shown), json!(sent));
         let merged = serde_json::from_value(merged);
         let mut merged: wire::ServiceSpec =
             merged.map_err(|error| Error::invalid(error.to_string()))?;
+        if sent.task.health != shown.task.health {
+            // The defaults of its times depend on its test.
+            merged.task.health = sent.task.health;
+        }
         for port in &mut merged.ports {
             inherit(port, &current.ports);
         }
@@ -39,16 +48,25 @@ impl ServiceSpec {
 fn merge(current: &Value, shown: &Value, sent: Value) -> Value {
     match (current, shown, sent) {
         (_, _, sent) if sent == *shown => current.clone(),
-        (Value::Object(current), Value::Object(shown), Value::Object(sent)) => {
+        (Value::Object(current), Value::Object(shown), Value::Object(mut sent)) => {
             let mut merged = current.clone();
-            merged.retain(|name, _| !shown.contains_key(name));
-            for (name, sent) in sent {
-                match (current.get(&name), shown.get(&name)) {
-                    (Some(current), Some(shown)) => {
-                        merged.insert(name, merge(current, shown, sent))
+            let names: BTreeSet<String> = shown.keys().chain(sent.keys()).cloned().collect();
+            for name in names {
+                // An object without settings is left out.
+                let none = || {
+                    current
+                        .get(&name)
+                        .filter(|it| it.is_object())
+                        .map(|_| json!({}))
+                };
+                let shown = shown.get(&name).cloned().or_else(none);
+                match (current.get(&name), shown, sent.remove(&name).or_else(none)) {
+                    (_, shown, sent) if shown == sent => None,
+                    (Some(current), Some(shown), Some(sent)) => {
+                        merged.insert(name, merge(current, &shown, sent))
                     }
-                    (None, Some(shown)) if *shown == sent => None,
-                    _ => merged.insert(name, sent),
+                    (_, _, Some(sent)) => merged.insert(name, sent),
+                    (_, _, None) => merged.remove(&name),
                 };
             }
             merged.into()
@@ -150,6 +168,36 @@ mod tests {
         container.entrypoint = Some(vec!["sh".to_owned()]);
         container.log_options.clear();
         assert_eq!(changed, expected);
+    }
+
+    #[test]
+    fn swap_changes_without_the_other_settings_of_the_cgroup() {
+        let mut before = current();
+        before.task.resources.limit_memory_bytes = 9;
+        before.task.container.as_mut().unwrap().cgroup.cpu_shares = 2;
+        let with_swap = |spec: &wire::ServiceSpec, swap: Value| {
+            let mut shown = json!(ServiceSpec::show(spec, &Names::default()));
+            shown["TaskTemplate"]["Resources"]["SwapBytes"] = swap;
+            let sent: ServiceSpec = read(shown.to_string().as_bytes()).unwrap();
+            sent.apply_to(spec, None).unwrap()
+        };
+        let after = with_swap(&before, json!(5));
+        let cgroup = &after.task.container.as_ref().unwrap().cgroup;
+        assert_eq!((cgroup.cpu_shares, cgroup.swap_bytes), (2, Some(5)));
+        assert_eq!(with_swap(&after, Value::Null), before);
+    }
+
+    #[test]
+    fn an_empty_health_check_keeps_no_defaults_of_the_one_before() {
+        let with = |health: Value| -> ServiceSpec {
+            let spec =
+                json!({"TaskTemplate": {"ContainerSpec": {"Image": "a", "Healthcheck": health}}});
+            read(spec.to_string().as_bytes()).unwrap()
+        };
+        let mut before = with(json!({"Test": ["CMD", "true"]})).wire(None).unwrap();
+        before.task.health.as_mut().unwrap().retries = Some(3);
+        let after = with(json!({})).apply_to(&before, None).unwrap();
+        assert_eq!(after.task.health, Some(wire::Health::default()));
     }
 
     #[test]

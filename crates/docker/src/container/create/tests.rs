@@ -46,9 +46,10 @@ fn settings_are_those_of_docker_run() {
 #[test]
 fn what_netd_cannot_do_is_refused() {
     for host in [
-        json!({"DeviceRequests": [{"Count": -1}]}),
-        json!({"PidMode": "container:a"}),
-        json!({"SecurityOpt": ["seccomp={}"]}),
+        json!({"DeviceRequests": [{"Driver": "other", "Count": -1}]}),
+        json!({"PidMode": "other"}),
+        json!({"UTSMode": "container:a"}),
+        json!({"SecurityOpt": ["other"]}),
         json!({"Binds": ["a:b:c:d"]}),
         json!({"PortBindings": {"80/sctp": [{}]}}),
         json!({"Tmpfs": {"/tmp": "size=much"}}),
@@ -59,34 +60,49 @@ fn what_netd_cannot_do_is_refused() {
 }
 
 #[test]
-fn settings_without_effect_are_told() {
-    let host = json!({"CpuShares": 512, "CpusetCpus": "", "MemorySwappiness": -1, "Links": ["a:b"], "Memory": 5, "OomKillDisable": false});
-    let expected = [
-        "netd does not apply CpuShares.",
-        "netd does not apply Links.",
-    ];
-    assert_eq!(warnings(&host), expected);
+fn restrictions_reach_the_container() {
+    let wanted = json!({
+        "NetworkDisabled": true, "Domainname": "example.org",
+        "HostConfig": {
+            "NetworkMode": "app", "CpusetCpus": "0", "PidMode": "container:db", "UTSMode": "host", "CgroupnsMode": "private",
+            "DeviceCgroupRules": ["c 1:3 r"], "MaskedPaths": ["/a"], "ReadonlyPaths": [], "Binds": ["/srv:/srv", "data:/data"],
+            "DeviceRequests": [{"Count": -1, "Capabilities": [["gpu"]]}], "ExtraHosts": ["node:host-gateway"],
+        },
+        "NetworkingConfig": {"EndpointsConfig": {"app": {}}},
+    });
+    let wanted: Create = read(wanted.to_string().as_bytes()).unwrap();
+    let spec = json!(wanted.wire(None).unwrap());
+    for (pointer, expected) in [
+        (
+            "/Task/Networks",
+            json!([{"Network": "none", "Aliases": []}]),
+        ),
+        ("/PidContainer", json!("db")),
+        ("/Task/Container/Cgroup/CpusetCpus", json!("0")),
+        ("/Task/Container/DomainName", json!("example.org")),
+        ("/Task/Container/HostUts", json!(true)),
+        ("/Task/Container/HostCgroups", json!(false)),
+        ("/Task/Container/DeviceRules", json!(["c 1:3 r"])),
+        ("/Task/Container/MaskedPaths", json!(["/a"])),
+        ("/Task/Container/ReadOnlyPaths", json!([])),
+        ("/Task/Container/CdiDevices", json!(["nvidia.com/gpu=all"])),
+        ("/Task/Container/GatewayHosts", json!(["node"])),
+        ("/MakeDirectories", json!(["/srv"])),
+    ] {
+        assert_eq!(spec.pointer(pointer), Some(&expected), "{pointer}");
+    }
 }
 
 #[test]
 fn a_container_may_have_an_address_of_its_choice() {
-    let wanted = |address: &str| -> Create {
+    let wanted = |address: &str| {
         let endpoint = json!({"IPAMConfig": {"IPv4Address": address}});
         let wanted = json!({"NetworkingConfig": {"EndpointsConfig": {"app": endpoint, "back": {"IPAMConfig": null}}}});
-        read(wanted.to_string().as_bytes()).unwrap()
+        read::<Create>(wanted.to_string().as_bytes())
     };
-    let spec = wanted("172.28.1.9").wire(None).unwrap();
-    let expected = BTreeMap::from([("app".to_owned(), "172.28.1.9".parse().unwrap())]);
+    let spec = wanted("172.28.1.9").unwrap().wire(None).unwrap();
+    let expected =
+        std::collections::BTreeMap::from([("app".to_owned(), "172.28.1.9".parse().unwrap())]);
     assert_eq!(spec.addresses, expected);
-    assert!(wanted("much").wire(None).is_err());
-}
-
-#[test]
-fn swap_other_than_the_default_is_not_applied_silently() {
-    let warned = |swap: i64| warnings(&json!({"Memory": 100, "MemorySwap": swap}));
-    assert_eq!([warned(0), warned(200)], [[""; 0]; 2]);
-    assert_eq!(
-        [warned(100), warned(-1)],
-        [["netd does not apply MemorySwap."]; 2]
-    );
+    assert!(wanted("much").is_err());
 }
