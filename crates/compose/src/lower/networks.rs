@@ -1,0 +1,189 @@
+//! Networks, and the names of services on them.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use api::cluster::{NetworkSpec, NetworkUse, SubnetSpec};
+use ipnetwork::IpNetwork;
+
+use super::{Lowering, check_name, clash, dns_label, is_name, parse};
+use crate::problem::{Cause, Result};
+use crate::tree::{NODE_BYTES, Node};
+
+/// The network of the nodes.
+pub(super) const HOST: &str = "host";
+/// Docker's default network, which gives ports and the outside but no names. A task without networks has the same.
+const BRIDGE: &str = "bridge";
+
+impl Lowering<'_> {
+    pub(super) fn networks(&mut self) -> Result<()> {
+        let mut all = BTreeMap::new();
+        for (_, node) in self.root["networks"].entries() {
+            let name = network_name(node);
+            let step = match (node["external"].is_true(), name.as_str()) {
+                (true, HOST | BRIDGE) => Ok(()),
+                (_, HOST | BRIDGE | "none" | "ingress") => {
+                    Err(node["name"].unsupported("the network", "services need overlay networks"))
+                }
+                (true, _) => {
+                    self.deployment.externals.networks.insert(name);
+                    Ok(())
+                }
+                (false, _) => self.network(node, name).and_then(|spec| {
+                    match all.insert(spec.name.clone(), spec.clone()) {
+                        Some(other) if other != spec => {
+                            Err(clash(node, "the network name", &spec.name))
+                        }
+                        Some(_) | None => Ok(()),
+                    }
+                }),
+            };
+            self.reader.report(step)?;
+        }
+        self.deployment.spec.networks = all.into_values().collect();
+        Ok(())
+    }
+
+    fn network(&mut self, node: &Node, name: String) -> Result<NetworkSpec> {
+        check_name(node, "name of the network", &name)?;
+        if !["", "overlay", "bridge"].contains(&node["driver"].as_str()) {
+            return Err(node["driver"].unsupported("the driver", "services need overlay networks"));
+        }
+        let (ipam, options) = (&node["ipam"], &node["driver_opts"]);
+        if !["", "default"].contains(&ipam["driver"].as_str()) {
+            return Err(ipam["driver"].unsupported("the driver", "managers assign all addresses"));
+        }
+        if node["enable_ipv4"].is_false() {
+            let cause = Cause::unsupported("enable_ipv4: false", "every network has IPv4");
+            return Err(node["enable_ipv4"].problem(cause));
+        }
+        let mut spec = NetworkSpec {
+            name,
+            labels: self.labels(&node["labels"]),
+            subnets: ipam["config"]
+                .items()
+                .iter()
+                .map(subnet)
+                .collect::<Result<_>>()?,
+            ipv6: node["enable_ipv6"].is_true(),
+            internal: node["internal"].is_true(),
+            attachable: node["attachable"].is_true(),
+            ..NetworkSpec::default()
+        };
+        for (key, value) in options.entries() {
+            let is_off = NetworkSpec::boolean(value.as_str()) == Some(false);
+            let restricts = match key {
+                NetworkSpec::MTU => {
+                    spec.mtu = parse(value, NetworkSpec::MTU, "a number")?;
+                    continue;
+                }
+                NetworkSpec::VXLAN_IDS => {
+                    spec.vni = parse(value, NetworkSpec::VXLAN_IDS, "a number")?;
+                    continue;
+                }
+                "encrypted" => {
+                    if is_off {
+                        self.reader.warn(
+                            &value.at,
+                            "encrypted turns encryption on, whatever its value",
+                        );
+                    }
+                    spec.driver_options
+                        .insert(key.to_owned(), value.as_str().to_owned());
+                    continue;
+                }
+                NetworkSpec::HOST_BINDING => value.as_str() != "0.0.0.0",
+                NetworkSpec::ICC => is_off,
+                "com.docker.network.bridge.enable_ip_masquerade" => is_off && !spec.internal,
+                _ => false,
+            };
+            if restricts {
+                let reason =
+                    "an overlay network would be more open; use `internal` or 127.0.0.1 ports";
+                return Err(value.unsupported(key, reason));
+            }
+            self.ignore(value, key, "an overlay network has no such option");
+        }
+        Ok(spec)
+    }
+
+    /// The host name needs no alias: peers resolve that of each task, also a template's.
+    pub(super) fn network_uses(&mut self, key: &str, service: &Node) -> Result<Vec<NetworkUse>> {
+        let mode = &service["network_mode"];
+        let bare = |network: &str| NetworkUse {
+            network: network.to_owned(),
+            aliases: Vec::new(),
+        };
+        match mode.as_str() {
+            "" => {}
+            HOST => return Ok(vec![bare(HOST)]),
+            BRIDGE | "default" => return Ok(Vec::new()),
+            "none" => {
+                return Err(mode.unsupported(
+                    "network_mode",
+                    "use a network of its own with `internal: true`",
+                ));
+            }
+            _ => {
+                return Err(mode.unsupported(
+                    "network_mode",
+                    "each task has its own namespace; share a network",
+                ));
+            }
+        }
+        let mut implied = vec![Node::new(&service.at, key)];
+        implied.extend(
+            Some(&service["container_name"])
+                .filter(|it| it.stated().is_some())
+                .cloned(),
+        );
+        implied.extend(self.uses.links.remove(key).unwrap_or_default());
+        for name in implied.extract_if(.., |it| !is_name(it.as_str())) {
+            let text = format!(
+                "peers cannot resolve {:?}, which is not a valid name",
+                name.as_str()
+            );
+            self.reader.warn(&name.at, text);
+        }
+        let mut stated: Vec<_> = service["networks"].entries().collect();
+        stated.sort_by_key(|(_, it)| Reverse(it["priority"].integer().unwrap_or_default()));
+        let mut uses = Vec::new();
+        for (network, node) in &stated {
+            let mut used = bare(&network_name(&self.root["networks"][network]));
+            if used.network == HOST && stated.len() > 1 {
+                return Err(node.problem(Cause::Conflict("the network host", "other networks")));
+            }
+            let mut seen = BTreeSet::new();
+            for alias in node["aliases"].items().iter().chain(&implied) {
+                check_name(alias, "aliases", alias.as_str())?;
+                self.reader.spend(&alias.at, NODE_BYTES)?;
+                if used.network != HOST && seen.insert(alias.as_str()) {
+                    used.aliases.push(alias.as_str().to_owned());
+                }
+            }
+            self.reader.spend(&node.at, used.network.len())?;
+            uses.extend(Some(used).filter(|it| it.network != BRIDGE));
+        }
+        Ok(uses)
+    }
+}
+
+fn network_name(network: &Node) -> String {
+    match network["name"].as_str() {
+        name if network["external"].is_true() => name.to_owned(),
+        name => dns_label(name),
+    }
+}
+
+fn subnet(node: &Node) -> Result<SubnetSpec> {
+    let prefix = |key| parse::<IpNetwork>(&node[key], key, "a prefix such as 10.1.0.0/24");
+    let subnet = prefix("subnet")?.ok_or_else(|| node.problem(Cause::Missing("subnet")))?;
+    let gateway = parse::<IpAddr>(&node["gateway"], "gateway", "an IP address")?;
+    if gateway.is_some() && gateway != subnet.iter().nth(1) {
+        let reason = "the gateway of an overlay network is the first address of its subnet";
+        return Err(node["gateway"].unsupported("gateway", reason));
+    }
+    let range = prefix("ip_range")?;
+    Ok(SubnetSpec { subnet, range })
+}
