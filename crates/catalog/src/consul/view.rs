@@ -1,0 +1,123 @@
+//! The catalog, with the index at which each entry was created and last changed.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+
+use api::{Catalog, CatalogInstance, CatalogNode};
+use serde::Serialize;
+
+/// The catalog as Consul's API shows it. Keys are names in lower case.
+#[derive(Debug)]
+pub struct View {
+    pub(super) datacenter: String,
+    /// The index of the last update.
+    pub(super) index: u64,
+    pub(super) nodes: BTreeMap<String, Entry<CatalogNode>>,
+    /// The index of the last change of `nodes`.
+    pub(super) nodes_index: u64,
+    /// Only services that have instances, as in Consul.
+    pub(super) services: BTreeMap<String, Service>,
+}
+
+#[derive(Debug)]
+pub(super) struct Service {
+    pub(super) name: String,
+    /// The index of its last change.
+    pub(super) index: u64,
+    pub(super) instances: Vec<Entry<CatalogInstance>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Entry<T> {
+    pub(super) value: T,
+    pub(super) indexes: Indexes,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Indexes {
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl View {
+    /// A view without entries.
+    #[must_use]
+    pub fn new(datacenter: String) -> Self {
+        Self {
+            datacenter,
+            index: 0,
+            nodes: BTreeMap::new(),
+            nodes_index: 0,
+            services: BTreeMap::new(),
+        }
+    }
+
+    /// Takes the next catalog. Indexes follow the time since 1970, so that they go on rising after a restart.
+    pub fn update(&mut self, catalog: &Catalog, now_ms: u64) {
+        self.index = now_ms.max(self.index + 1);
+        let index = self.index;
+        if self.nodes.len() != catalog.nodes.len() || !catalog.nodes.iter().all(|it| self.has(it)) {
+            let mut before = take(&mut self.nodes);
+            for node in &catalog.nodes {
+                let key = node.name.to_ascii_lowercase();
+                let entry = Entry::next(before.remove(&key), node, index);
+                self.nodes.insert(key, entry);
+            }
+            self.nodes_index = index;
+        }
+        let mut before = take(&mut self.services);
+        for (name, instances) in catalog.services.iter().filter(|(_, it)| !it.is_empty()) {
+            let key = name.to_ascii_lowercase();
+            let service = Service::next(before.remove(&key), name, instances, index);
+            self.services.insert(key, service);
+        }
+    }
+
+    pub(super) fn node(&self, name: &str) -> Option<&Entry<CatalogNode>> {
+        self.nodes.get(&name.to_ascii_lowercase())
+    }
+
+    fn has(&self, node: &CatalogNode) -> bool {
+        self.node(&node.name).is_some_and(|it| it.value == *node)
+    }
+}
+
+impl Service {
+    fn next(before: Option<Self>, name: &str, instances: &[CatalogInstance], index: u64) -> Self {
+        let before = match before {
+            Some(it)
+                if it.name == name && it.instances.iter().map(|it| &it.value).eq(instances) =>
+            {
+                return it;
+            }
+            Some(it) => it.instances,
+            None => Vec::new(),
+        };
+        let before = before.into_iter().map(|it| (it.value.id.clone(), it));
+        let mut before: BTreeMap<_, _> = before.collect();
+        let entry = |it: &CatalogInstance| Entry::next(before.remove(&it.id), it, index);
+        Self {
+            name: name.to_owned(),
+            index,
+            instances: instances.iter().map(entry).collect(),
+        }
+    }
+}
+
+impl<T: Clone + PartialEq> Entry<T> {
+    fn next(before: Option<Self>, value: &T, index: u64) -> Self {
+        let create_index = match before {
+            Some(it) if it.value == *value => return it,
+            Some(it) => it.indexes.create_index,
+            None => index,
+        };
+        Self {
+            value: value.clone(),
+            indexes: Indexes {
+                create_index,
+                modify_index: index,
+            },
+        }
+    }
+}
