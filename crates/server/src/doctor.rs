@@ -18,9 +18,14 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
     let (found, containers) = checks.await.map_err(|_| Unanswered::Stopping)?;
     let names = Names::new(state.topology.as_deref());
     let membership = status::membership(agent);
+    let store = status::store(agent).map(|it| Finding {
+        verdict: Verdict::Warn,
+        ..failed(&it.code, "", it.message, it.needed)
+    });
     let findings = own(&state)
         .into_iter()
         .chain(membership.map(|it| failed(&it.code, "", it.message, it.needed)))
+        .chain(store)
         .chain([containers])
         .chain(carriers(&state))
         .chain(encryption::check(agent))

@@ -48,6 +48,10 @@ pub struct Parts {
     pub images: Images,
     /// The containers of this node that belong to no service.
     pub containers: Containers,
+    /// The settings for containers and images.
+    pub host: api::Host,
+    /// The ports that this daemon listens on for programs outside, each with its setting.
+    pub listeners: Vec<(u16, model::Protocol, &'static str)>,
     /// The daemon's runtime, for work that must not block the thread of a socket.
     pub runtime: tokio::runtime::Handle,
 }

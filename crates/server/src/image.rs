@@ -11,7 +11,7 @@ use api::{
 };
 use http_body_util::BodyExt as _;
 use hyper::body::Bytes;
-use images::{Credentials, Digest, Name, ProcessDefaults};
+use images::{Commit, Credentials, Digest, Name, Platform, ProcessDefaults};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -36,6 +36,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Image>, Refusal> {
         let entry = images.entry(found.digest.to_string());
         let entry = entry.or_insert_with(|| Image {
             layers: Vec::new(),
+            config: None,
             history: Vec::new(),
             shared_layers: found
                 .layers
@@ -113,19 +114,16 @@ pub(crate) async fn check_login(
         user: login.user,
         password: login.password,
     };
-    agent.images.check_login(&registry, &login).await?;
+    let asked = agent.images.registry()?;
+    asked.check_login(&registry, &login).await?;
     Ok(Reference { id: registry })
 }
 
 pub(crate) async fn digest(agent: &Handle, wanted: &ImagePull) -> Result<ImageOutline, Refusal> {
     let login = credentials(wanted);
-    let parse = |text: &str| text.parse::<Name>().map_err(images::Error::from);
-    let name = parse(&wanted.name)?;
-    let pinned = agent.images.pin(&wanted.name, login.as_ref()).await?;
-    let digest = parse(&pinned)?.digest();
-    let digest = digest.ok_or_else(|| images::Error::NotFound(wanted.name.clone()))?;
-    let outline = agent.images.outline((&name, &digest), login.as_ref());
-    let outline = outline.await?.map(|it| ImageOutline {
+    let name: Name = wanted.name.parse().map_err(images::Error::from)?;
+    let (digest, outline) = Box::pin(agent.images.outline(&name, login.as_ref())).await?;
+    let outline = outline.map(|it| ImageOutline {
         id: String::new(),
         media_type: it.media_type,
         size: it.size,
@@ -158,6 +156,10 @@ fn transfer(
 ) -> Result<Feed<PullEvent>, Refusal> {
     let name: Name = wanted.name.parse().map_err(images::Error::from)?;
     let credentials = credentials(&wanted);
+    let platform = (!wanted.platform.is_empty()).then(|| wanted.platform.parse::<Platform>());
+    let platform = platform.transpose();
+    let platform = platform.map_err(|error| Refusal::Unusable(error.to_string()))?;
+    let registry = agent.images.registry()?.for_platform(platform);
     let (events, feed) = Feed::new(EVENTS);
     tokio::spawn(async move {
         let progress = |now: images::Progress| {
@@ -169,32 +171,46 @@ fn transfer(
             // A slow client sees fewer steps.
             events.offer(event);
         };
+        let (images, credentials) = (&agent.images, credentials.as_ref());
         let done = async {
-            let (images, credentials) = (&agent.images, credentials.as_ref());
-            let short = name.short();
-            let emit_transfer = |action| {
+            let names = match direction {
+                Direction::Pull if wanted.all_tags => registry.tags(&name, credentials).await?,
+                Direction::Pull | Direction::Push => vec![name.clone()],
+            };
+            let mut last = Err(images::Error::NotFound(name.short()));
+            for name in names {
+                let short = name.short();
+                let (action, found) = match direction {
+                    Direction::Pull if wanted.is_copy => {
+                        let found = images.find(&name, credentials).await?;
+                        (
+                            "pull",
+                            found.ok_or_else(|| images::Error::NotFound(name.short())),
+                        )
+                    }
+                    Direction::Pull => ("pull", registry.pull(&name, credentials, &progress).await),
+                    Direction::Push => ("push", images.push(&name, credentials, &progress).await),
+                };
+                let found = match found {
+                    // A repository may have tags for other platforms.
+                    Err(error @ images::Error::Platform { .. }) => {
+                        last = last.map_err(|_| error);
+                        continue;
+                    }
+                    found => found?,
+                };
+                if matches!(direction, Direction::Pull) {
+                    // Its first container starts at once.
+                    images.extract(found.clone()).await?;
+                }
                 let events = agent.containers.events();
                 events.object("image", action, (&short, &short));
-            };
-            let image = match direction {
-                Direction::Pull if wanted.is_copy => {
-                    let found = images.find(&name, credentials).await?;
-                    found.ok_or_else(|| images::Error::NotFound(name.short()))?
-                }
-                Direction::Pull => images.pull(&name, credentials, &progress).await?,
-                Direction::Push => {
-                    let image = images.push(&name, credentials, &progress).await?;
-                    emit_transfer("push");
-                    return Ok(image);
-                }
-            };
-            // Its first container starts at once.
-            images.extract(image.clone()).await?;
-            emit_transfer("pull");
-            Ok::<_, images::Error>(image)
+                last = Ok(image(found, vec![short]));
+            }
+            last
         };
         let last = match done.await {
-            Ok(it) => PullEvent::Done(Box::new(image(it, vec![name.short()]))),
+            Ok(it) => PullEvent::Done(Box::new(it)),
             Err(error) => PullEvent::Failed(ErrorBody {
                 message: chain(&error),
             }),
@@ -289,6 +305,7 @@ fn read_import(
 pub(crate) async fn import(
     agent: &Handle,
     name: Option<String>,
+    message: Option<String>,
     changes: &[String],
     body: Archive,
 ) -> Result<Image, Refusal> {
@@ -304,7 +321,13 @@ pub(crate) async fn import(
             return Err(refusal);
         }
     };
-    let importing = receive(body, move |archive| store.import(name, &defaults, archive));
+    let wanted = Commit {
+        name,
+        defaults,
+        comment: message.unwrap_or_default(),
+        ..Commit::default()
+    };
+    let importing = receive(body, move |archive| store.import(wanted, archive));
     let (name, found) = importing.await?;
     let made = image(found, vec![name.short()]);
     emit(agent, "import", &made);
@@ -392,7 +415,9 @@ async fn check_removal(agent: &Handle, name: &str) -> Result<(), Refusal> {
         let wanted = name.parse::<Name>();
         wanted.is_ok_and(|wanted| wanted.short() == *it)
     });
-    if found.names.len() > 1 {
+    // Names with a digest go with the last tag.
+    let is_digest = is_name && name.contains('@');
+    if found.tags().count() > 1 || is_digest && found.names.len() > 1 {
         if is_name {
             return Ok(());
         }
@@ -423,9 +448,11 @@ pub(crate) async fn remove(agent: &Handle, name: &str, force: bool) -> Result<Pr
     let removing = blocking(move || {
         let name = removed.as_str();
         if let Ok(parsed) = name.parse::<Name>()
+            && let Some(digest) = store.resolve(&parsed)?
             && store.untag(&parsed).is_ok()
         {
-            return Ok(());
+            let is_tag = parsed.digest().is_none();
+            return untag_dangling(&store, |it| is_tag && *it == digest);
         }
         // An ID stands for the image with all its names.
         let image = store.find(name)?;
@@ -448,17 +475,34 @@ pub(crate) async fn remove(agent: &Handle, name: &str, force: bool) -> Result<Pr
 }
 
 pub(crate) async fn prune(agent: &Handle, all: bool) -> Result<Pruned, Refusal> {
-    if all {
-        let (store, used) = (agent.images.store()?, agent.images.used()?);
-        let removing = blocking(move || {
-            let all = store.list()?.into_iter();
-            let mut unused = all.filter(|(_, image)| !used.contains(&image.digest));
-            unused.try_for_each(|(name, _)| store.untag(&name))
-        });
-        removing.await?;
-    }
+    let (store, images) = (agent.images.store()?, agent.images.clone());
+    let removing = blocking(move || {
+        let used = images.used()?;
+        if !all {
+            // A rollback may need an image that no registry has.
+            let kept = &used | &images.of_services();
+            return untag_dangling(&store, |it| !kept.contains(it));
+        }
+        let all = store.list()?.into_iter();
+        let mut unused = all.filter(|(_, image)| !used.contains(&image.digest));
+        unused.try_for_each(|(name, _)| store.untag(&name))
+    });
+    removing.await?;
     let freed = agent.images.collect().await?;
     Ok(Pruned { freed })
+}
+
+/// Removes the names of chosen images that have no tag. This blocks.
+fn untag_dangling(
+    store: &images::Store,
+    is_chosen: impl Fn(&Digest) -> bool,
+) -> Result<(), images::Error> {
+    let (tags, others): (Vec<_>, Vec<_>) =
+        (store.list()?.into_iter()).partition(|(name, _)| name.digest().is_none());
+    let tagged: BTreeSet<_> = tags.into_iter().map(|(_, it)| it.digest).collect();
+    let is_meant = |it: &images::Image| !tagged.contains(&it.digest) && is_chosen(&it.digest);
+    let mut meant = others.iter().filter(|(_, it)| is_meant(it));
+    meant.try_for_each(|(name, _)| store.untag(name))
 }
 
 pub(super) fn image(image: images::Image, names: Vec<String>) -> Image {
@@ -500,6 +544,10 @@ pub(super) fn image(image: images::Image, names: Vec<String>) -> Image {
             .iter()
             .map(|it| it.content.to_string())
             .collect(),
+        config: Some(image.config),
+        author: image.author,
+        comment: image.comment,
+        parent: image.parent,
         history,
         shared_layers: BTreeMap::new(),
     }

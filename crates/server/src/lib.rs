@@ -5,7 +5,10 @@
 //! that answers each operation.
 #![forbid(unsafe_code)]
 
+pub mod access;
+mod build;
 mod digest;
+pub mod discovery;
 mod dns;
 mod docker_cluster;
 mod doctor;
@@ -15,6 +18,7 @@ mod endpoint;
 mod events;
 mod flow;
 mod handle;
+mod host;
 mod image;
 mod local;
 mod lookup;

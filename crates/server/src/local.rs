@@ -2,11 +2,12 @@
 
 pub(crate) mod alter;
 pub(crate) mod files;
+pub(crate) mod top;
 
 use std::time::{Duration, UNIX_EPOCH};
 
 use api::cluster::{LogEvent, LogLine, LogQuery, Reference};
-use api::{ContainerSpec, Feed, Feeder, Streams};
+use api::{Accepted, ContainerSpec, Feed, Feeder, Streams};
 use runtime::{LogReader, Signal};
 use tokio::time::sleep;
 
@@ -38,13 +39,24 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn show(agent: &Handle, name: &str) -> Result<api::Container, Refusal> {
-    Ok(agent.containers.lookup(name)?.describe()?)
+    let container = agent.containers.lookup(name)?;
+    let log_path = container.log_path().unwrap_or_default();
+    Ok(api::Container {
+        log_path: log_path.to_string_lossy().into_owned(),
+        ..container.describe()?
+    })
 }
 
-pub(crate) async fn create(agent: &Handle, spec: &ContainerSpec) -> Result<Reference, Refusal> {
-    let container = agent.containers.create(spec.clone()).await?;
+pub(crate) async fn create(agent: &Handle, spec: &ContainerSpec) -> Result<Accepted, Refusal> {
+    let (container, mut warnings) = agent.containers.create(spec.clone()).await?;
+    if spec.task.labels.contains_key(control::API_LABEL) {
+        let label = control::API_LABEL;
+        warnings.push(format!(
+            "the label {label} gives a socket only to the tasks of services"
+        ));
+    }
     let id = container.id.container_id();
-    Ok(Reference { id })
+    Ok(Accepted { id, warnings })
 }
 
 pub(crate) async fn start(agent: &Handle, name: &str) -> Result<api::Container, Refusal> {
@@ -186,7 +198,9 @@ async fn forward(writer: Writer, mut reader: LogReader, query: LogQuery, feeder:
 }
 
 pub(crate) async fn attach(agent: &Handle, name: &str) -> Result<Streams, Refusal> {
-    let connecting = agent.containers.lookup(name)?.attach()?;
+    let container = agent.containers.lookup(name)?;
+    let connecting = container.attach()?;
+    container.emit("attach");
     Ok(connect(async move {
         let (output, input) = connecting.await?.into_split();
         Some((input, output))
@@ -198,25 +212,40 @@ pub(crate) async fn exec(agent: &Handle, name: &str, exec: &api::Exec) -> Result
     if exec.command.is_empty() {
         return Err(Refusal::Unusable("No exec command specified".to_owned()));
     }
-    let running = agent.containers.lookup(name)?.process()?;
+    let container = agent.containers.lookup(name)?;
+    let running = container.process()?;
     if running.is_frozen() {
         return Err(ContainerError::Frozen(name.to_owned()).into());
     }
+    let command = exec.command.join(" ");
     let order = runtime::Exec {
         command: exec.command,
         environment: exec.environment,
         directory: exec.directory.map(Into::into),
         user: exec.user,
         has_terminal: exec.tty,
-        process: None,
+        is_privileged: exec.privileged,
+        ..runtime::Exec::default()
     };
     let mut process = running.exec(order).await.map_err(ContainerError::from)?;
-    Ok(connect(async move {
-        let streams = process.stdin.take().zip(process.stdout.take());
-        // It is reaped when it has ended.
-        tokio::spawn(async move { process.wait().await });
-        streams
-    }))
+    let streams = process.stdin.take().zip(process.stdout.take());
+    // A command of the host has no description, and no events.
+    let (events, described) = (agent.containers.events(), container.describe().ok());
+    let emit = move |action: &str, more: Option<(&str, &str)>| {
+        let id = exec.id.as_deref().map(|id| ("execID", id));
+        let more: Vec<_> = id.into_iter().chain(more).collect();
+        if let Some(container) = &described {
+            events.container_with(action, container.clone(), &more);
+        }
+    };
+    emit(&format!("exec_create: {command}"), None);
+    emit(&format!("exec_start: {command}"), None);
+    tokio::spawn(async move {
+        let code = process.wait().await.ok().and_then(|it| it.code());
+        let code = code.map(|it| it.to_string());
+        emit("exec_die", code.as_deref().map(|it| ("exitCode", it)));
+    });
+    Ok(connect(async move { streams }))
 }
 
 pub(crate) async fn processes(agent: &Handle, name: &str) -> Result<Vec<api::Process>, Refusal> {

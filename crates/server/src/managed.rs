@@ -11,7 +11,9 @@ pub(crate) mod network;
 pub(crate) mod node;
 mod own_ports;
 pub(crate) mod service;
+pub(crate) mod stack;
 pub(crate) mod task;
+pub(crate) mod token;
 pub(crate) mod volume;
 
 use ::node::spec::{self, BadSpec, timestamp};

@@ -29,6 +29,9 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Network>, Refusal> {
 }
 
 pub(crate) async fn show(agent: &Handle, name: &str) -> Result<NetworkDetail, Refusal> {
+    if name == "bridge" {
+        return Ok(with_containers(agent, agent.containers.bridge().await));
+    }
     let own = local(agent).into_iter().find(|it| it.network.name == name);
     if let Some(own) = own {
         return Ok(own);
@@ -109,43 +112,51 @@ fn shared(agent: &Handle) -> Result<Vec<NetworkDetail>, Refusal> {
 
 /// The networks that only this node has.
 fn local(agent: &Handle) -> Vec<NetworkDetail> {
-    let containers = agent.containers.list();
-    let detail = |(name, network): (String, StoredNetwork)| {
-        let is_on = |it: &&Arc<Container>| agent.containers.addresses(it).contains_key(&name);
-        let on = containers.iter().filter(is_on).map(|it| it.record().name);
-        let endpoint_list: Vec<_> = on.collect();
-        let subnets = network.subnets.clone();
-        NetworkDetail {
-            network: Network {
-                id: name.clone(),
-                cluster_id: None,
-                name: name.clone(),
-                vni: network.vni(),
-                gateways: subnets.iter().filter_map(|it| it.iter().nth(1)).collect(),
-                subnets,
-                internal: network.internal,
-                mtu: None,
-                encrypted: false,
-                socket_lb: true,
-                endpoints: endpoint_list.len() as u64,
-                services: 0,
-                settings: Some(NetworkSettings {
-                    created: network.created,
-                    labels: network.labels,
-                    ranges: network.ranges,
-                    driver_options: network.driver_options,
-                    local: true,
-                    ..NetworkSettings::default()
-                }),
-            },
-            endpoint_list,
-            service_list: Vec::new(),
-            encryption_pending: false,
-            encryption: None,
-        }
+    let detail = |(name, stored): (String, StoredNetwork)| {
+        let network = Network {
+            id: name.clone(),
+            cluster_id: None,
+            name,
+            vni: stored.vni(),
+            gateways: values(&stored.gateways()),
+            subnets: stored.subnets,
+            internal: stored.internal,
+            mtu: stored.mtu.map(u32::from),
+            encrypted: false,
+            socket_lb: true,
+            endpoints: 0,
+            services: 0,
+            settings: Some(NetworkSettings {
+                created: stored.created,
+                labels: stored.labels,
+                ranges: stored.ranges,
+                mtu: stored.mtu,
+                driver_options: stored.driver_options,
+                attachable: stored.attachable,
+                ingress: false,
+                local: true,
+            }),
+        };
+        with_containers(agent, network)
     };
     let all = agent.containers.networks().into_iter();
     all.map(detail).collect()
+}
+
+/// Adds the containers that run on a network of this node.
+fn with_containers(agent: &Handle, mut network: Network) -> NetworkDetail {
+    let containers = agent.containers.list();
+    let is_on = |it: &&Arc<Container>| agent.containers.addresses(it).contains_key(&network.name);
+    let on = containers.iter().filter(is_on).map(|it| it.record().name);
+    let endpoint_list: Vec<_> = on.collect();
+    network.endpoints = endpoint_list.len() as u64;
+    NetworkDetail {
+        network,
+        endpoint_list,
+        service_list: Vec::new(),
+        encryption_pending: false,
+        encryption: None,
+    }
 }
 
 impl Named for NetworkDetail {

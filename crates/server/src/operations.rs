@@ -3,12 +3,15 @@
 use api::operations::*;
 
 use crate::ThisNode;
+use crate::build::{build as build_image, prune as prune_builds};
+use crate::discovery::feed::catalog;
 use crate::dns::{counts as dns_counts, show as dns};
 use crate::doctor::list as doctor;
 use crate::drops::list as drops;
 use crate::endpoint::{endpoints, named as endpoint};
 use crate::events::stream as events;
 use crate::flow::list as flows;
+use crate::host::show as host;
 use crate::image::{
     check_login, digest as image_digest, find as image, import as import_image, list as images,
     load as load_images, prune as prune_images, pull as pull_image, push as push_image,
@@ -18,8 +21,12 @@ use crate::local::alter::{
     changes as container_changes, commit as commit_container, connect as connect_container,
     disconnect as disconnect_container, export as export_container, limit as limit_container,
     rename as rename_container, set_restart_policy, size as container_size,
+    update as update_container,
 };
-use crate::local::files::{read as read_files, stat as stat_file, write as write_files};
+use crate::local::files::{
+    read as read_files, stat as stat_file, write as write_files, write_own as write_own_files,
+};
+use crate::local::top::process_table;
 use crate::local::{
     attach as attach_container, create as create_container, exec, list as list_containers,
     logs as container_logs, pause as pause_container, processes, remove as remove_container,
@@ -44,7 +51,14 @@ use crate::managed::service::{
     create as create_service, list as services, roll_back, scale, show as service,
     update as update_service,
 };
+use crate::managed::stack::{
+    apply as apply_stack, list as stacks, plan as plan_stack, remove as remove_stack,
+    roll_back as roll_back_stack,
+};
 use crate::managed::task::{list as list_tasks, show as task};
+use crate::managed::token::{
+    check as check_token, create as create_token, list as tokens, remove as remove_token,
+};
 use crate::managed::volume::{
     export as export_volume_on, import as import_volume_on, list as cluster_volumes,
     move_to as move_volume, owner as volume_owner, recover as recover_volume,

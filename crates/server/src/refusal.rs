@@ -102,6 +102,9 @@ pub(super) enum Refusal {
     /// Something else needs the object.
     #[error("{0}")]
     InUse(String),
+    /// A token is not valid.
+    #[error("{0}")]
+    Token(&'static str),
     /// The path is asked by another method.
     #[error("method not allowed: only {0} is")]
     NoMethod(String),
@@ -126,7 +129,10 @@ impl Refusal {
             Self::Membership(MembershipError::Host(_) | MembershipError::NoAddress) => {
                 StatusCode::INTERNAL_SERVER_ERROR
             }
-            Self::Image(images::Error::NotFound(_)) => StatusCode::NOT_FOUND,
+            Self::Image(images::Error::NotFound(_) | images::Error::Missing { .. }) => {
+                StatusCode::NOT_FOUND
+            }
+            Self::Image(images::Error::Denied { .. }) => StatusCode::FORBIDDEN,
             Self::Image(images::Error::Login(_)) => StatusCode::UNAUTHORIZED,
             Self::Image(
                 images::Error::Name(_)
@@ -160,7 +166,9 @@ impl Refusal {
             }
             Self::Spec(BadSpec::Find(FindError::NotFound { .. })) => StatusCode::NOT_FOUND,
             Self::Spec(_) => StatusCode::BAD_REQUEST,
-            Self::Membership(MembershipError::WrongKey) => StatusCode::UNAUTHORIZED,
+            Self::Membership(MembershipError::WrongKey) | Self::Token(_) => {
+                StatusCode::UNAUTHORIZED
+            }
             Self::Membership(MembershipError::NotLocked) => StatusCode::CONFLICT,
             Self::Busy(_) | Self::NoMembers | Self::Undrained(DrainError::Static) => {
                 StatusCode::CONFLICT

@@ -21,7 +21,6 @@ use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::ThisNode;
 use crate::refusal::Refusal;
 use crate::relay::relay;
 
@@ -48,10 +47,11 @@ struct Routes {
     all: BTreeMap<String, (MethodRouter, Vec<&'static str>)>,
 }
 
-pub(crate) fn router(node: &ThisNode) -> Router {
+/// The routes of `node`; `stale` is the same API without the need for a quorum.
+pub(crate) fn router(node: SharedApi, stale: SharedApi) -> Router {
     let mut routes = Routes {
-        node: Arc::new(node.clone()),
-        stale: Arc::new(node.allow_stale()),
+        node,
+        stale,
         all: BTreeMap::new(),
     };
     routes.add_all();
@@ -93,6 +93,7 @@ macro_rules! take {
     ($asked:ident, json_or_none $key:ident: $type:ty) => { &read_or_default(&receive(Request::new($asked.body)).await?)? };
     ($asked:ident, large_json $key:ident: $type:ty) => { &read(&receive(unlimited($asked.body)).await?)? };
     ($asked:ident, upload $key:ident: $type:ty) => { api::archive($asked.body) };
+    ($asked:ident, header $key:ident: $type:ty) => { &read($asked.head.headers.get(path::ARGUMENT).map_or(&b"{}"[..], HeaderValue::as_bytes))? };
     ($asked:ident, query $key:ident: $type:ty) => { &query(&$asked.head.uri)? };
     ($asked:ident, millis $key:ident: $type:ty) => { Duration::from_millis(query::<ProbeWait>(&$asked.head.uri)?.milliseconds) };
     ($asked:ident, list $key:ident: $type:ty) => { &list(&$asked.head.uri, stringify!($key))? };

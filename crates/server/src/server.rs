@@ -1,14 +1,14 @@
-//! The socket, from its creation to its removal.
+//! The socket of the local API. Its file stays when the server ends, so that a successor can inherit the socket.
 
 use std::fs::{self, Permissions};
 use std::io;
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::Router;
-use tokio::net::UnixListener;
 use tokio::runtime;
 
 use crate::ThisNode;
@@ -29,7 +29,7 @@ const MODE: u32 = 0o660;
 #[derive(Debug)]
 pub struct Server {
     clients: Clients,
-    file: SocketFile,
+    socket: PathBuf,
     /// Serves the connections.
     thread: runtime::Handle,
 }
@@ -70,8 +70,8 @@ pub enum BindError {
 }
 
 impl Server {
-    /// Creates the socket and, where needed, its directory. A socket that nobody listens on is
-    /// replaced. Needs a tokio runtime.
+    /// Creates the socket and, where needed, its directory. A socket without a listener, or an empty directory,
+    /// is replaced. Needs a tokio runtime.
     ///
     /// # Errors
     /// See [`BindError`].
@@ -87,25 +87,43 @@ impl Server {
             socket: socket.to_owned(),
             source,
         };
+        let listener = UnixListener::bind(socket).map_err(listen)?;
+        fs::set_permissions(socket, Permissions::from_mode(MODE)).map_err(listen)?;
+        Self::inherit(socket, listener)
+    }
+
+    /// Uses a listener that is bound to `socket`. Needs a tokio runtime.
+    ///
+    /// # Errors
+    /// When the process lacks resources.
+    pub fn inherit(socket: &Path, listener: UnixListener) -> Result<Self, BindError> {
+        let listen = |source| BindError::Listen {
+            socket: socket.to_owned(),
+            source,
+        };
         let thread = thread::start().map_err(listen)?;
+        listener.set_nonblocking(true).map_err(listen)?;
         let listener = {
             let _runtime = thread.enter();
-            UnixListener::bind(socket).map_err(listen)?
+            tokio::net::UnixListener::from_std(listener).map_err(listen)?
         };
-        let file = SocketFile {
-            path: socket.to_owned(),
-            identity: identity(socket).map_err(listen)?,
-        };
-        fs::set_permissions(socket, Permissions::from_mode(MODE)).map_err(listen)?;
         let clients = Clients {
             listener,
             hidden: None,
         };
         Ok(Self {
             clients,
-            file,
+            socket: socket.to_owned(),
             thread,
         })
+    }
+
+    /// Another descriptor of the listener, which does not block.
+    ///
+    /// # Errors
+    /// When the process has too many open files.
+    pub fn listener(&self) -> io::Result<UnixListener> {
+        Ok(self.clients.listener.as_fd().try_clone_to_owned()?.into())
     }
 
     /// Refuses host commands, if they can see the socket: it is in none of the `hidden` directories.
@@ -117,7 +135,7 @@ impl Server {
 
     /// The path.
     pub fn socket(&self) -> &Path {
-        &self.file.path
+        &self.socket
     }
 
     /// Answers Docker's clients only, until this process ends. With `short`, short requests bypass `routes`.
@@ -125,12 +143,13 @@ impl Server {
         self.run(routes, short, std::future::pending()).await;
     }
 
-    /// Answers until `shutdown` is ready, then finishes what is under way and removes the socket.
+    /// Answers until `shutdown` is ready, then finishes what is under way.
     pub async fn serve(self, node: ThisNode, shutdown: impl Future<Output = ()> + Send + 'static) {
         // Docker's requests become calls of netd's own API.
         let docker = docker::Routes::new(Arc::new(node.clone()));
         // With a state, axum prepares all routes now instead of for each request.
-        let routes = router(&node).fallback_service(docker.clone());
+        let stale = Arc::new(node.allow_stale());
+        let routes = router(Arc::new(node), stale).fallback_service(docker.clone());
         self.run(routes.with_state(()), Some(docker), shutdown)
             .await;
     }
@@ -148,24 +167,6 @@ impl Server {
         };
         let serving = docker::serve(self.clients, dispatch, shutdown);
         run_on(&self.thread, serving).await;
-        drop(self.file);
-    }
-}
-
-/// A socket in the file system; removed with this value, unless another one has taken its place.
-#[derive(Debug)]
-struct SocketFile {
-    path: PathBuf,
-    /// Device and inode.
-    identity: (u64, u64),
-}
-
-impl Drop for SocketFile {
-    fn drop(&mut self) {
-        let ours = identity(&self.path).is_ok_and(|there| there == self.identity);
-        if ours && let Err(error) = fs::remove_file(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "socket not removed");
-        }
     }
 }
 
@@ -185,6 +186,10 @@ fn remove_stale(socket: &Path) -> Result<(), BindError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(listen(error)),
     };
+    // `docker run -v` creates a directory for a socket that is missing.
+    if kind.is_dir() && fs::remove_dir(socket).is_ok() {
+        return Ok(());
+    }
     if !kind.is_socket() {
         let socket = socket.to_owned();
         return Err(BindError::NoSocket { socket });
@@ -207,14 +212,12 @@ mod tests {
     use tempfile::TempDir;
 
     #[tokio::test]
-    async fn the_socket_is_for_root_and_its_group_and_goes_with_the_server() {
+    async fn the_socket_is_for_root_and_its_group() {
         let dir = TempDir::new().unwrap();
         let socket = dir.path().join("made/netd.sock");
-        let server = Server::bind(&socket).unwrap();
+        Server::bind(&socket).unwrap();
         let mode = fs::metadata(&socket).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o660);
-        drop(server);
-        assert!(!socket.exists());
     }
 
     #[tokio::test]
@@ -271,13 +274,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_socket_of_a_successor_stays() {
+    async fn only_an_empty_directory_is_replaced() {
         let dir = TempDir::new().unwrap();
-        let socket = dir.path().join("netd.sock");
-        let first = Server::bind(&socket).unwrap();
-        fs::remove_file(&socket).unwrap();
-        let _second = UnixListener::bind(&socket).unwrap();
-        drop(first);
-        assert!(socket.exists());
+        let socket = dir.path().join("docker.sock");
+        fs::create_dir_all(socket.join("precious")).unwrap();
+        Server::bind(&socket).unwrap_err();
+        fs::remove_dir(socket.join("precious")).unwrap();
+        Server::bind(&socket).unwrap();
     }
 }

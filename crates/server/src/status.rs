@@ -48,6 +48,7 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<Status, Refusal> {
             .into_iter()
             .chain(rejections(&state))
             .chain(membership(agent))
+            .chain(store(agent))
             .collect(),
         audit: audit(&state.audit),
         counts: counts(&state, &kernel),
@@ -157,6 +158,20 @@ pub(super) fn membership(agent: &Handle) -> Option<Problem> {
         code: "membership".to_owned(),
         message: agent.membership.as_ref()?.problem()?,
         needed: "see `netctl cluster inspect`".to_owned(),
+    })
+}
+
+/// A store that fails. It keeps only new nodes from finding the cluster.
+pub(super) fn store(agent: &Handle) -> Option<Problem> {
+    let message = match &agent.membership {
+        Some(membership) => membership.store_problem(),
+        None => agent.cluster.borrow().as_ref()?.store_problem(),
+    };
+    Some(Problem {
+        code: "store".to_owned(),
+        message: message?,
+        needed: "repair the store, or join new nodes by address; running nodes do not need it"
+            .to_owned(),
     })
 }
 

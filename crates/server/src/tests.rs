@@ -387,14 +387,14 @@ async fn what_the_api_does_not_have_is_refused_as_json() {
 }
 
 #[tokio::test]
-async fn the_socket_goes_when_the_server_is_stopped() {
+async fn a_stopped_server_refuses_clients() {
     let mut node = Node::start(Kernel::Answers);
     node.client.status().await.unwrap();
     node.stop.take().unwrap().send(()).unwrap();
     (&mut node.serving).await.unwrap();
     assert!(matches!(
         node.client.status().await,
-        Err(ClientError::SocketMissing { .. })
+        Err(ClientError::NotAnswering { .. })
     ));
 }
 

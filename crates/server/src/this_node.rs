@@ -1,17 +1,32 @@
 //! This node, as its operations see it.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use api::{Catalog, CatalogAddresses, Client, SharedApi};
 use membership::{Membership, MembershipError};
 use raft::Manager;
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::Handle;
 use crate::readings::Readings;
 use crate::refusal::Refusal;
+
+/// A catalog that has readers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SharedCatalog {
+    pub(crate) latest: watch::Sender<Option<Arc<Catalog>>>,
+    /// The time since which it is without a leader; `None` while it has one.
+    pub(crate) cut_off: watch::Sender<Option<Instant>>,
+}
 
 /// The API of the node that this process runs. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ThisNode {
     agent: Handle,
     pub(crate) readings: Readings,
+    pub(crate) catalogs: Arc<Mutex<BTreeMap<CatalogAddresses, SharedCatalog>>>,
     /// Whether a manager answers from its own state, without a quorum.
     allows_stale: bool,
 }
@@ -23,6 +38,7 @@ impl ThisNode {
         Self {
             readings: Readings::start(&agent.live),
             agent,
+            catalogs: Arc::default(),
             allows_stale: false,
         }
     }
@@ -32,6 +48,20 @@ impl ThisNode {
             allows_stale: true,
             ..self.clone()
         }
+    }
+
+    /// A manager's API: this node's own if it is one, else the leader's, which answers only `catalog` and `check_token`.
+    /// Roles change, so callers do not keep the result.
+    #[must_use]
+    pub fn managers(&self) -> SharedApi {
+        if self.agent.manager.borrow().is_some() {
+            return Arc::new(self.clone());
+        }
+        let others = self.images.others().clone();
+        Arc::new(Client::with_dial("a manager", move || {
+            let others = others.clone();
+            Box::pin(async move { others.connect_manager().await })
+        }))
     }
 
     /// The manager on this node; without one the request is refused.

@@ -23,7 +23,17 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<api::Volume>, Refusal> {
     let all = agent.containers.volumes().await?;
     let assignment = agent.containers.assigned().get();
     let node = assignment.all::<control::Node>().next();
+    let membership = agent.membership.as_ref();
+    let is_member = membership.is_some_and(|it| it.status().is_some() || it.problem().is_some());
     let ownership = |name: &str| {
+        // Until a manager answers, only the marker shows that a service may keep its data here.
+        if node.is_none() && is_member {
+            agent.containers.volume_store().marker(name)?;
+            return Some(VolumeOwner {
+                services: vec!["(unknown)".to_owned()],
+                ..VolumeOwner::default()
+            });
+        }
         let mut owned = assignment.all::<control::Volume>();
         let volume = owned.find(|it| it.name == name && it.owner == node.map(|it| it.id))?;
         Some(VolumeOwner {

@@ -1,7 +1,9 @@
 //! Limits and networks of containers, and what they have changed.
 
 use api::cluster::Resources;
-use api::{Commit, Connecting, DiskSize, FileChange, FileChangeKind, Image};
+use api::{
+    Accepted, Commit, Connecting, ContainerUpdate, DiskSize, FileChange, FileChangeKind, Image,
+};
 use images::{ChangeKind, Name};
 
 use super::files;
@@ -15,11 +17,23 @@ pub(crate) async fn limit(
     limits: &Resources,
 ) -> Result<api::Container, Refusal> {
     let container = agent.containers.own(name)?;
-    agent
-        .containers
-        .set_limits(&container, limits.clone())
-        .await?;
+    let update = ContainerUpdate {
+        resources: limits.clone(),
+        ..ContainerUpdate::of(&container.record().spec)
+    };
+    agent.containers.update(&container, &update).await?;
     Ok(agent.containers.describe(&container))
+}
+
+pub(crate) async fn update(
+    agent: &Handle,
+    name: &str,
+    update: &ContainerUpdate,
+) -> Result<Accepted, Refusal> {
+    let container = agent.containers.own(name)?;
+    let warnings = agent.containers.update(&container, update).await?;
+    let id = container.id.container_id();
+    Ok(Accepted { id, warnings })
 }
 
 pub(crate) async fn connect(
@@ -66,6 +80,7 @@ pub(crate) async fn size(agent: &Handle, name: &str) -> Result<DiskSize, Refusal
 pub(crate) async fn export(agent: &Handle, name: &str) -> Result<api::Archive, Refusal> {
     let container = agent.containers.own(name)?;
     let open = agent.containers.files(&container, false).await?;
+    agent.containers.lookup(name)?.emit("export");
     files::send("/", &container.record().name, open)
 }
 

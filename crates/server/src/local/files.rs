@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
 use crate::Handle;
 use crate::refusal::Refusal;
-use node::containers::{ContainerError, OpenFiles};
+use node::containers::{ContainerError, Entry, OpenFiles};
 
 /// Size of the parts of an archive.
 const STEP: usize = 64 << 10;
@@ -51,6 +51,7 @@ pub(crate) async fn read(agent: &Handle, name: &str, path: &str) -> Result<Archi
     // Report a missing path before the archive begins.
     let stat = open.files.stat(path).await;
     stat.map_err(failed(path, container.name()))?;
+    container.emit("archive-path");
     send(path, container.name(), open)
 }
 
@@ -86,9 +87,28 @@ pub(crate) async fn write(
     agent: &Handle,
     name: &str,
     path: &str,
-    mut body: Archive,
+    body: Archive,
+) -> Result<Reference, Refusal> {
+    unpack(&agent.containers.lookup(name)?, path, body, None).await
+}
+
+pub(crate) async fn write_own(
+    agent: &Handle,
+    name: &str,
+    path: &str,
+    body: Archive,
 ) -> Result<Reference, Refusal> {
     let container = agent.containers.lookup(name)?;
+    let user = container.describe()?.spec.task.user;
+    unpack(&container, path, body, user.as_deref()).await
+}
+
+async fn unpack(
+    container: &Entry,
+    path: &str,
+    mut body: Archive,
+    owner: Option<&str>,
+) -> Result<Reference, Refusal> {
     let open = container.files().await?;
     let (mut sender, archive) = duplex(STEP);
     let receive = async move {
@@ -102,10 +122,17 @@ pub(crate) async fn write(
         }
         Ok(())
     };
-    let (received, written) = tokio::join!(receive, open.files.unpack(path, archive));
+    let write = async {
+        match owner {
+            Some(user) => open.files.unpack_as(path, archive, user).await,
+            None => open.files.unpack(path, archive).await,
+        }
+    };
+    let (received, written) = tokio::join!(receive, write);
     written
         .and(received)
         .map_err(failed(path, container.name()))?;
+    container.emit("extract-to-dir");
     let id = container.id();
     Ok(Reference { id })
 }

@@ -21,6 +21,10 @@ use membership::{self as cluster, Membership, MembershipError, RequestedAddresse
 use model::chain;
 use node::host::now;
 
+/// The first format that keeps the URL of a store.
+const DISCOVERY_SINCE: formats::Format = formats::Format::new(8);
+/// The first format that keeps the settings of Docker's clients.
+const DOCKER_SINCE: formats::Format = formats::Format::new(8);
 /// How long a node's manager and its gossip may take to begin after it has entered a cluster.
 const LONGEST_START: Duration = Duration::from_secs(10);
 
@@ -75,8 +79,10 @@ pub(crate) async fn join(agent: &Handle, wanted: &Joining) -> Result<Reference, 
     }
     let token = wanted.token.parse::<JoinToken>();
     let token = token.map_err(|error| Refusal::Unusable(error.to_string()))?;
+    let managers: Result<_, _> = wanted.managers.iter().map(|it| it.parse()).collect();
     let joining = cluster::JoinRequest {
-        managers: wanted.managers.clone(),
+        managers: managers
+            .map_err(|error| Refusal::Unusable(format!("invalid manager address: {error}")))?,
         token,
         address: place(&wanted.place)?,
         availability: wanted.availability.same(),
@@ -170,7 +176,14 @@ pub(crate) async fn update(
         state = manager.latest().await?;
     }
     let cluster = state.cluster().ok_or(Refusal::NoCluster)?;
-    let wanted = changed(cluster.spec.clone(), change.spec.clone())?;
+    let mut wanted = changed(cluster.spec.clone(), change.spec.clone())?;
+    if state.format() < DOCKER_SINCE {
+        wanted.docker.clear();
+    }
+    if state.format() < DISCOVERY_SINCE && !wanted.discovery.is_empty() {
+        let text = "--discovery needs every node of the cluster to run a newer release of netd";
+        return Err(Refusal::Unusable(text.to_owned()));
+    }
     let updating =
         manager.command(|draft| command::update_cluster(draft, change.version, wanted.clone()));
     updating.await?;
@@ -280,6 +293,8 @@ fn cluster(manager: &Manager) -> Option<Cluster> {
             // Clients before 0.9 refuse the field.
             heartbeat_ms: (spec.heartbeat != spec::ClusterSpec::default().heartbeat)
                 .then(|| u64::try_from(spec.heartbeat.as_millis()).unwrap_or(u64::MAX)),
+            discovery: Some(spec.discovery.clone()).filter(|it| !it.is_empty()),
+            docker: Some(spec.docker.clone()).filter(|it| !it.is_empty()),
         },
         nodes: nodes.count() as u64,
         managers: state
@@ -313,7 +328,15 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
         autolock,
         encrypted,
         heartbeat_ms,
+        discovery,
+        docker,
     } = wanted;
+    if let Some(url) = discovery.as_deref().filter(|it| !it.is_empty()) {
+        let store = url.parse::<members::Store>();
+        store.map_err(|error| Refusal::Unusable(error.to_string()))?;
+    }
+    spec.discovery = discovery.unwrap_or(spec.discovery);
+    spec.docker = docker.unwrap_or(spec.docker);
     spec.heartbeat = heartbeat_ms.map_or(spec.heartbeat, Duration::from_millis);
     spec.encrypted = encrypted.unwrap_or(spec.encrypted);
     spec.autolock = autolock.unwrap_or(spec.autolock);

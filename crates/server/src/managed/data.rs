@@ -64,7 +64,7 @@ pub(crate) async fn update(
     Ok(reference(updating.await?))
 }
 
-fn secret_spec(spec: DataSpec) -> SecretSpec {
+pub(super) fn secret_spec(spec: DataSpec) -> SecretSpec {
     SecretSpec {
         name: spec.name,
         labels: spec.labels,
@@ -73,7 +73,7 @@ fn secret_spec(spec: DataSpec) -> SecretSpec {
     }
 }
 
-fn config_spec(spec: DataSpec) -> ConfigSpec {
+pub(super) fn config_spec(spec: DataSpec) -> ConfigSpec {
     ConfigSpec {
         name: spec.name,
         labels: spec.labels,

@@ -152,5 +152,6 @@ fn node(state: &control::State, node: &control::Node, members: &LogMembers) -> N
             .map_or_else(String::new, |it| it.address.clone()),
         created: Some(timestamp(node.meta.created)),
         updated: Some(timestamp(node.meta.updated)),
+        generic_resources: what.generic_resources().entries(),
     }
 }

@@ -1,5 +1,5 @@
 //! Ports between the nodes themselves. A service that published one would receive the cluster's traffic, and nodes would not even
-//! hear of its removal.
+//! hear of its removal. The ports of this daemon's listeners count, too: it could not bind them at its next start.
 
 use control::{Network, Node, State};
 use model::Protocol::{self, Tcp, Udp};
@@ -42,5 +42,7 @@ fn all(agent: &Handle, state: &State) -> Vec<(u16, Protocol, &'static str)> {
             all.push((settings.tunnel_port.get(), Udp, "encrypted networks"));
         }
     }
+    // The settings of other nodes are not known here.
+    all.extend(&agent.listeners);
     all
 }

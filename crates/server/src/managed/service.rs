@@ -1,9 +1,11 @@
+use api::Accepted;
 use api::cluster::{
     Change, Reference, Scale, Service, ServicePort, ServiceSpec, ServiceVip, UpdateStatus,
 };
 use control::command::{self, Rollback};
 use control::{State, TaskState, UpdateState};
 use formats::Format;
+use images::Name;
 use model::spec::{Capabilities, Container, Mode};
 
 use super::spec::{self, Same as _};
@@ -32,7 +34,7 @@ pub(crate) async fn show(agent: &ThisNode, name: &str) -> Result<Service, Refusa
 }
 
 /// Converts a client's spec, with the checks that need this node's settings.
-fn accept(
+pub(super) fn accept(
     agent: &Handle,
     state: &State,
     wanted: &ServiceSpec,
@@ -49,7 +51,7 @@ fn accept(
 }
 
 /// Makes sure that services use networks of the cluster.
-async fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result<(), Refusal> {
+pub(super) async fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result<(), Refusal> {
     if spec.task.networks.is_empty() {
         return Ok(());
     }
@@ -67,27 +69,58 @@ async fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result<(), Refusa
     }
 }
 
-/// Adds the digest to the name of the service's image.
-async fn pin(agent: &Handle, spec: &mut model::spec::ServiceSpec) -> Result<(), Refusal> {
+/// Adds the digest to a new name of the service's image, and returns a warning if tasks may get an old image.
+///
+/// Docker's clients add digests themselves where they want them, as with Swarm. Without one each task resolves the tag.
+async fn resolve_image(
+    agent: &Handle,
+    stated: &ServiceSpec,
+    spec: &mut model::spec::ServiceSpec,
+    now: Option<&model::spec::ServiceSpec>,
+) -> Result<Option<String>, Refusal> {
+    let is_forced = now.is_some_and(|now| now.task.force != spec.task.force);
     let Some(container) = &mut spec.task.process.container else {
-        return Ok(());
+        return Ok(None);
     };
-    if let Some(pinned) = agent.images.try_pin(&container.image) {
-        container.image = pinned;
-        return Ok(());
+    let before = now.and_then(|it| it.task.process.container.as_ref());
+    let is_new = before.is_none_or(|it| it.image != container.image);
+    if !is_new && !is_forced {
+        return Ok(None);
     }
-    let (images, name) = (agent.images.clone(), container.image.clone());
+    let name: Name = container.image.parse().map_err(images::Error::from)?;
+    let pins = is_new && stated.docker.is_none();
+    if let Some(pinned) = agent.images.try_pin(&name) {
+        if pins {
+            container.image = pinned.short();
+        }
+        return Ok(moved_tag(agent, &container.image).filter(|_| !is_new));
+    }
+    let images = agent.images.clone();
     let login = container.login.as_ref().map(node::images::credentials);
     // Boxed: the state of a request to a registry would make the future of every caller large.
+    if !pins {
+        let checking = Box::pin(async move { images.check(&name, login.as_ref()).await });
+        return Ok(run_on(&agent.runtime, checking).await?);
+    }
     let pinning = Box::pin(async move { images.pin(&name, login.as_ref()).await });
-    container.image = run_on(&agent.runtime, pinning).await?;
-    Ok(())
+    let warning;
+    (container.image, warning) = run_on(&agent.runtime, pinning).await?;
+    Ok(warning)
+}
+
+/// A warning if the tag next to a digest stands for another image on this node.
+pub(super) fn moved_tag(agent: &Handle, image: &str) -> Option<String> {
+    let (tag, digest) = image.split_once('@')?;
+    let loaded = agent.images.try_pin(&tag.parse().ok()?)?.digest()?;
+    (loaded.to_string() != digest).then(|| {
+        format!("the service keeps an earlier image than {tag}: update it with --image {tag}")
+    })
 }
 
 /// Keeps the login for the registry unless there is another: clients do not get it back. Another registry does not get it either.
-fn keep_login(wanted: &mut model::spec::ServiceSpec, now: &model::spec::ServiceSpec) {
+pub(super) fn keep_login(wanted: &mut model::spec::ServiceSpec, now: &model::spec::ServiceSpec) {
     let registry = |container: &Container| {
-        let name = container.image.parse::<images::Name>().ok();
+        let name = container.image.parse::<Name>().ok();
         name.map(|it| it.registry().to_owned())
     };
     if let Some(now) = &now.task.process.container
@@ -99,7 +132,7 @@ fn keep_login(wanted: &mut model::spec::ServiceSpec, now: &model::spec::ServiceS
     }
 }
 
-pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Reference, Refusal> {
+pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Accepted, Refusal> {
     let manager = agent.manager()?;
     let task = &wanted.task;
     // The log itself refuses a name that is taken.
@@ -111,23 +144,27 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Ref
         manager.state()
     };
     check_networks(agent, wanted).await?;
-    let mut wanted = accept(agent, &state, wanted)?;
+    let stated = wanted;
+    let mut wanted = accept(agent, &state, stated)?;
     drop(state);
-    pin(agent, &mut wanted).await?;
+    let warning = resolve_image(agent, stated, &mut wanted, None).await?;
     let copies = volume::copies(agent, &manager.state(), &wanted).await;
     let creating = manager.command(|draft| {
         let id = command::create_service(draft, wanted.clone())?;
         command::adopt_volumes(draft, id, &copies);
         Ok(id)
     });
-    Ok(reference(creating.await?))
+    Ok(Accepted {
+        id: creating.await?.to_string(),
+        warnings: Vec::from_iter(warning),
+    })
 }
 
 pub(crate) async fn update(
     agent: &ThisNode,
     name: &str,
     change: &Change<ServiceSpec>,
-) -> Result<Reference, Refusal> {
+) -> Result<Accepted, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
     let found = state.find::<control::Service>(name)?;
@@ -146,7 +183,7 @@ pub(crate) async fn update(
         wanted.task.process.capabilities = changed;
     }
     keep_login(&mut wanted, &found.spec);
-    pin(agent, &mut wanted).await?;
+    let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
     let copies = volume::copies(agent, &state, &wanted).await;
     let updating = manager.command(|draft| {
         let (version, spec) = (change.version, wanted.clone());
@@ -155,7 +192,10 @@ pub(crate) async fn update(
         Ok(())
     });
     updating.await?;
-    Ok(reference(id))
+    Ok(Accepted {
+        id: id.to_string(),
+        warnings: Vec::from_iter(warning),
+    })
 }
 
 pub(crate) async fn scale(
@@ -190,15 +230,15 @@ pub(crate) async fn scale(
 pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Reference, Refusal> {
     let manager = agent.manager()?;
     let going_back = manager.command(|draft| {
-        let now = draft.find::<control::Service>(name)?;
-        let (id, version) = (now.id, now.meta.version);
-        command::update_service(draft, id, version, now.spec.clone(), Rollback::Previous)?;
+        let id = draft.find::<control::Service>(name)?.id;
+        command::roll_back_service(draft, id)?;
         Ok(id)
     });
     Ok(reference(going_back.await?))
 }
 
-fn service(state: &State, service: &control::Service) -> Service {
+/// The numbers of a service's tasks that run, and that are to run.
+pub(super) fn task_counts(state: &State, service: &control::Service) -> (u64, u64) {
     let wanted: Vec<_> = state
         .tasks_of(service.id)
         .filter(|it| it.is_wanted() && !state.is_stranded(it))
@@ -210,6 +250,11 @@ fn service(state: &State, service: &control::Service) -> Service {
         Mode::Replicated { replicas } => replicas,
         Mode::Global | Mode::ReplicatedJob { .. } | Mode::GlobalJob => wanted.len() as u64,
     };
+    (running.count() as u64, desired)
+}
+
+fn service(state: &State, service: &control::Service) -> Service {
+    let (running, desired) = task_counts(state, service);
     let completed = state.tasks_of(service.id).filter(|it| {
         service.spec.mode.is_job()
             && it.iteration == service.iteration
@@ -226,7 +271,7 @@ fn service(state: &State, service: &control::Service) -> Service {
         version: service.meta.version,
         created: timestamp(service.meta.created),
         updated: timestamp(service.meta.updated),
-        running: running.count() as u64,
+        running,
         desired,
         completed: completed.count() as u64,
         iteration: service.iteration,

@@ -86,6 +86,13 @@ fn task(state: &State, task: &control::Task) -> Task {
         .ports
         .iter()
         .filter(|it| it.spec.mode == PublishMode::Host);
+    // Ports in host mode have an ingress address, too. Docker's have none, and Prometheus would scrape it.
+    let is_host_only = host_ports.clone().count() == task.endpoint.ports.len();
+    let is_hidden = |it: &Attachment| {
+        let network = state.get::<control::Network>(it.network);
+        is_host_only && !task.endpoint.ports.is_empty() && network.is_some_and(|it| it.spec.ingress)
+    };
+    let attachments = task.attachments.iter().filter(|it| !is_hidden(it));
     let container = task.spec.process.container.as_ref();
     Task {
         id: task.id.to_string(),
@@ -101,7 +108,7 @@ fn task(state: &State, task: &control::Task) -> Task {
         exit: status.exit,
         pid: status.pid,
         command: task.spec.process.command.clone(),
-        networks: task.attachments.iter().map(place).collect(),
+        networks: attachments.map(place).collect(),
         service_id: if task.slot.has_service() {
             task.service.to_string()
         } else {

@@ -1,5 +1,5 @@
 //! Keeps host commands from netd's sockets. They share the host's file system, where a socket outside netd's own directories
-//! cannot be hidden from them: it is created anew with each start.
+//! cannot be hidden from them: it may be created anew.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};

@@ -1,5 +1,7 @@
 //! Tests of the manager API against a real single-node cluster.
 
+mod stack;
+
 use api::DataKind::{Config, Secret};
 use api::cluster::{
     Availability, Change, Contents, DataSpec, DataUse, Mode, NetworkSpec, NetworkUse, Publish,

@@ -154,9 +154,19 @@ impl Node {
             names: Names::start("n1".parse().unwrap(), "test", Vec::new()).lookup(),
             manager,
             membership: None,
-            containers: Containers::open(dir.path(), "test", Images::new(dir.path()), None)
-                .unwrap(),
+            containers: Containers::open(
+                dir.path(),
+                "test",
+                Images::new(dir.path()),
+                Default::default(),
+            )
+            .unwrap(),
             images: Images::new(dir.path()),
+            host: api::Host {
+                state_dir: dir.path().to_owned(),
+                ..api::Host::default()
+            },
+            listeners: vec![(8600, model::Protocol::Udp, "dns_address")],
             runtime: tokio::runtime::Handle::current(),
         });
         let (stop, stopped) = oneshot::channel();

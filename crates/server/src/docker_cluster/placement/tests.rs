@@ -36,7 +36,9 @@ fn candidate(name: &str, labels: &[(&str, &str)], containers: usize) -> Candidat
             pid: None,
             restarts: 0,
             addresses: BTreeMap::new(),
+            macs: BTreeMap::new(),
             ports: Vec::new(),
+            log_path: String::new(),
             spec: api::ContainerSpec::default(),
         };
         it.spec.task.resources.limit_memory_bytes = 1 << 30;
@@ -105,6 +107,7 @@ fn a_full_node_gets_no_further_container() {
     let needs = Needs::take(&mut json!({"HostConfig": {"PortBindings": bindings}})).unwrap();
     let mut all = cluster();
     all[1].containers[0].ports = vec![ContainerPort {
+        last_port: None,
         address: None,
         port: Some(8080),
         target: 80,

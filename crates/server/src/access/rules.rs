@@ -1,0 +1,52 @@
+//! The least role for each operation. An operation that is missing here does not compile.
+
+use api::AccessRole;
+
+macro_rules! declare {
+    ($($(#[$doc:meta])* fn $name:ident $([$case:ident: $of:ty = $all:expr])? ($($place:ident $argument:ident: $type:ty),*)
+        -> $form:ident $output:ty = $method:ident $route:literal $limit:ident;)*) => {
+        pub(super) struct Rules {
+            $(pub(super) $name: AccessRole,)*
+        }
+    };
+}
+
+api::operations!(declare);
+
+macro_rules! rules {
+    ($($role:ident: $($name:ident)*;)*) => {
+        Rules { $($($name: AccessRole::$role,)*)* }
+    };
+}
+
+pub(super) const RULES: Rules = rules! {
+    Discover:
+        status host events endpoints endpoint vips vip ports membership authority references catalog
+        nodes node services service list_tasks task stacks networks network
+        list_containers container images image volumes volume;
+    Read:
+        doctor flows drops dns dns_counts trace members convergence
+        service_logs task_logs list_data data volume_size cluster_volumes volume_owner
+        container_logs container_size wait_for_container processes usage;
+    // `updates` limits the last two.
+    Operate:
+        scale roll_back roll_back_stack restart_container drain ready update_service update_node;
+    // `process_table` runs ps(1) as root, and a plan shows the data of configs.
+    Admin:
+        watch send collect rotate_key leave
+        found join restore unlock leave_cluster force_leave_cluster update_cluster back_up
+        unlock_key rotate_unlock_key replace_authority join_tokens rotate_token
+        remove force_remove_node create_service create_data update_data attach create_network update_network
+        plan_stack apply_stack remove_stack tokens create_token remove_token check_token
+        pull_image push_image image_digest check_login save_images load_images import_image
+        build_image prune_builds tag_image remove_image prune_images
+        create_volume remove_volume export_volume import_volume
+        move_volume recover_volume remove_volume_on export_volume_on import_volume_on
+        create_container start_container stop_container signal_container pause_container resume_container
+        remove_container rename_container set_restart_policy limit_container update_container
+        connect_container disconnect_container container_changes export_container commit_container
+        stat_file read_files write_files write_own_files attach_container exec process_table;
+};
+
+/// The operations that every node of the cluster may ask of a manager.
+pub(super) const OF_NODES: [&str; 2] = ["catalog", "check_token"];

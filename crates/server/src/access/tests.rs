@@ -1,0 +1,126 @@
+//! Each grant against every operation. The cluster test `roles` checks the answers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::AccessRole::{Admin, Discover, Operate, Read};
+use api::operations::*;
+use api::{Client, ClientError};
+use serde::de::DeserializeOwned;
+
+use super::restricted::Grant;
+
+/// Some value of an argument's type.
+fn example<T: DeserializeOwned>() -> T {
+    let candidates = [
+        "{}",
+        r#"{"Version":1,"Spec":{"Name":"x","Data":""}}"#,
+        r#"{"Version":1,"Spec":{}}"#,
+        r#"{"Name":"x","Data":""}"#,
+        r#"{"Name":"x","Role":"read"}"#,
+        r#"{"Name":"x"}"#,
+        r#"{"Key":"x","Secret":"x","Replicas":1}"#,
+        r#"{"Registry":"x","Login":{"User":"x","Password":"x"}}"#,
+    ];
+    let found = candidates
+        .iter()
+        .find_map(|it| serde_json::from_str(it).ok());
+    found.unwrap_or_else(|| panic!("no example of {}", std::any::type_name::<T>()))
+}
+
+macro_rules! argument {
+    (path) => {
+        "x"
+    };
+    (text) => {
+        "x"
+    };
+    (list) => {
+        &[]
+    };
+    (upload) => {
+        Archive::default()
+    };
+    (millis) => {
+        Duration::ZERO
+    };
+    (option) => {
+        Default::default()
+    };
+    (param) => {
+        Default::default()
+    };
+    ($other:ident) => {
+        &example()
+    };
+}
+
+macro_rules! call_all {
+    ($($(#[$doc:meta])* fn $name:ident $([$case:ident: $of:ty = $all:expr])? ($($place:ident $argument:ident: $type:ty),*)
+        -> $form:ident $output:ty = $method:ident $route:literal $limit:ident;)*) => {
+        /// Name, method and error of each operation.
+        async fn call_all(api: &dyn NodeApi) -> Vec<(&'static str, &'static str, ClientError)> {
+            let mut all = Vec::new();
+            $($(for $case in $all)? {
+                let error = api.$name($($case,)? $(argument!($place)),*).await.err().unwrap();
+                all.push((stringify!($name), stringify!($method), error));
+            })*
+            all
+        }
+    };
+}
+
+api::operations!(call_all);
+
+/// The reads that are refused, and the writes that are passed on.
+async fn exceptions(grant: Grant) -> [BTreeSet<&'static str>; 2] {
+    let api = grant.restrict(Arc::new(Client::new("/nowhere/netd.sock")));
+    let [mut refused, mut passed] = [BTreeSet::new(), BTreeSet::new()];
+    for (name, method, error) in call_all(&*api).await {
+        let is_passed = matches!(error, ClientError::SocketMissing { .. });
+        let is_explained = error.status() == Some(403) && error.to_string().starts_with(name);
+        assert!(is_passed || is_explained, "{name}: {error}");
+        match (method, is_passed) {
+            ("GET", false) => refused.insert(name),
+            ("POST", true) => passed.insert(name),
+            _ => false,
+        };
+    }
+    [refused, passed]
+}
+
+fn names(lists: &[&'static str]) -> BTreeSet<&'static str> {
+    lists.iter().flat_map(|it| it.split_whitespace()).collect()
+}
+
+#[tokio::test]
+async fn each_role_has_its_operations_and_no_others() {
+    let secrets = "back_up unlock_key join_tokens tokens save_images export_volume export_volume_on \
+        export_container container_changes stat_file read_files process_table";
+    let details = "doctor flows drops dns dns_counts trace members convergence service_logs task_logs list_data data \
+        volume_size cluster_volumes volume_owner container_logs container_size wait_for_container processes usage";
+    let changes =
+        "scale roll_back roll_back_stack restart_container drain ready update_service update_node";
+    for (grant, refused, passed) in [
+        (Grant::Role(Discover), &[secrets, details][..], ""),
+        (Grant::NodeWithTask, &[secrets, details], "check_token"),
+        (Grant::Role(Read), &[secrets], ""),
+        (Grant::Role(Operate), &[secrets], changes),
+    ] {
+        let expected = [names(refused), names(&[passed])];
+        assert_eq!(exceptions(grant).await, expected, "{grant:?}");
+    }
+}
+
+#[tokio::test]
+async fn admin_has_all_operations_and_a_node_has_two() {
+    let passed = async |grant: Grant| {
+        let api = grant.restrict(Arc::new(Client::new("/nowhere/netd.sock")));
+        let all = call_all(&*api).await.into_iter();
+        let (passed, refused): (Vec<_>, Vec<_>) = all.partition(|it| it.2.status().is_none());
+        let passed: BTreeSet<_> = passed.into_iter().map(|it| it.0).collect();
+        (passed, refused.len())
+    };
+    assert_eq!(passed(Grant::Role(Admin)).await.1, 0);
+    assert_eq!(passed(Grant::Node).await.0, names(&["catalog check_token"]));
+}

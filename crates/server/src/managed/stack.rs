@@ -1,0 +1,291 @@
+//! Stacks. `control` decides their changes; this module translates specs and reports, and looks up images.
+
+mod images;
+mod report;
+mod wanted;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Stack, StackReport, StackStep};
+use control::command::{self, CommandError, DeployStep, StackRefusal, StackRemarks, stack_members};
+use control::{
+    Draft, Network, Node, NodeState, Revision, Service, StackHistory, State, Task, TaskState,
+    stack_of,
+};
+use formats::{EncodeError, Unknown};
+use model::Id;
+use model::spec::ServiceSpec;
+use raft::{Manager, NotDone};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::{service, volume};
+use crate::ThisNode;
+use crate::refusal::Refusal;
+use images::Lookups;
+
+/// Time that tasks get to end besides their grace period, for their drain and clean-up.
+const STOP_MARGIN: Duration = Duration::from_secs(60);
+/// Longest wait for tasks to end: clients give up after ten minutes.
+const MAX_STOP_WAIT: Duration = Duration::from_secs(540);
+
+pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Stack>, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    let mut stacks = BTreeMap::new();
+    for member in state.all::<Service>() {
+        let Some(name) = stack_of(&member.spec.labels) else {
+            continue;
+        };
+        let history = state.named::<StackHistory>(name);
+        let stack = stacks.entry(name).or_insert_with(|| Stack {
+            name: name.to_owned(),
+            services: Vec::new(),
+            running: 0,
+            desired: 0,
+            can_roll_back: history.is_some_and(|it| it.previous.is_some()),
+        });
+        stack.services.push(member.spec.name.to_string());
+        if !member.spec.mode.is_job() {
+            let (running, desired) = service::task_counts(&state, member);
+            stack.running += running;
+            stack.desired += desired;
+        }
+    }
+    stacks.values_mut().for_each(|it| it.services.sort());
+    Ok(stacks.into_values().collect())
+}
+
+pub(crate) async fn plan(
+    agent: &ThisNode,
+    name: &str,
+    step: &StackStep,
+) -> Result<StackReport, Refusal> {
+    let manager = agent.manager()?;
+    let state = manager.latest().await?;
+    let mut wanted = wanted::revision(agent, &state, name, step).await?;
+    let mut warnings = images::pin(agent, &state, (&mut wanted, step), Lookups::Requested).await?;
+    let mut draft = Draft::new(&state, manager.now(), fastrand::u128(..));
+    if step.finish {
+        // A client finishes when the old tasks are gone, which would keep their secrets and networks.
+        let services = stack_members::<Service>(&state, name).into_iter();
+        for service in services.filter(|it| !it.spec.mode.is_job()) {
+            state
+                .tasks_of(service.id)
+                .for_each(|it| draft.remove::<Task>(it.id));
+        }
+    }
+    let deploying = command::deploy_stack(&mut draft, name, &wanted, &deploy_step(step));
+    warnings.extend(deploying.map_err(NotDone::from)?);
+    let changes = report::changes(&state, &draft, name);
+    check_format(draft).map_err(NotDone::from)?;
+    Ok(StackReport {
+        changes,
+        warnings,
+        failures: Vec::new(),
+    })
+}
+
+/// Refuses a draft that the log would refuse during an upgrade.
+fn check_format(draft: Draft) -> Result<(), CommandError> {
+    let format = draft.format();
+    let encoded = draft
+        .finish()
+        .map(|it| formats::encode(format, "Transaction", &it, Unknown::Refuse));
+    if let Some(Err(EncodeError::Newer(what))) = encoded {
+        return Err(control::Refusal::Format { what }.into());
+    }
+    Ok(())
+}
+
+pub(crate) async fn apply(
+    agent: &ThisNode,
+    name: &str,
+    step: &StackStep,
+) -> Result<StackReport, Refusal> {
+    let manager = agent.manager()?;
+    let state = manager.latest().await?;
+    let mut wanted = wanted::revision(agent, &state, name, step).await?;
+    let warnings = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
+    let step = deploy_step(step);
+    let copies = volume_copies(agent, &state, &wanted, &step).await;
+    let deploying = change(&manager, name, |draft| {
+        let warnings = command::deploy_stack(draft, name, &wanted, &step)?;
+        for (service, copies) in &copies {
+            if let Some(id) = draft.named::<Service>(service).map(|it| it.id) {
+                command::adopt_volumes(draft, id, copies);
+            }
+        }
+        Ok(StackRemarks {
+            warnings,
+            failures: Vec::new(),
+        })
+    });
+    let mut report = deploying.await?;
+    report.warnings.extend(warnings);
+    Ok(report)
+}
+
+fn deploy_step(step: &StackStep) -> DeployStep {
+    DeployStep {
+        services: step.services.iter().cloned().collect(),
+        rerun: step.rerun.iter().cloned().collect(),
+        prune: step.prune,
+        finish: step.finish,
+    }
+}
+
+/// For each service of the step with new mounts, the nodes that have its volumes already.
+async fn volume_copies(
+    agent: &ThisNode,
+    state: &State,
+    wanted: &Revision,
+    step: &DeployStep,
+) -> Vec<(String, BTreeMap<String, Vec<Id>>)> {
+    fn mounts(spec: &ServiceSpec) -> &[model::spec::Mount] {
+        let container = spec.task.process.container.as_ref();
+        container.map_or(&[], |it| &it.mounts)
+    }
+    let mut asking = JoinSet::new();
+    for spec in &wanted.services {
+        let name = spec.name.to_string();
+        let now = state.named::<Service>(&name).map(|it| mounts(&it.spec));
+        if step.services.contains(&name) && now.unwrap_or_default() != mounts(spec) {
+            let (node, state, spec) = (agent.clone(), state.clone(), spec.clone());
+            let copies = async move { (name, volume::copies(&node, &state, &spec).await) };
+            asking.spawn_on(copies, &agent.runtime);
+        }
+    }
+    asking.join_all().await
+}
+
+pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<StackReport, Refusal> {
+    let manager = agent.manager()?;
+    if stack_members::<Service>(&manager.latest().await?, name).is_empty() {
+        return Err(not_found(name));
+    }
+    match change(&manager, name, |draft| {
+        command::roll_back_stack(draft, name)
+    })
+    .await
+    {
+        Err(NotDone::Refused(error @ CommandError::Stack(StackRefusal::NoRevision(_)))) => {
+            Err(Refusal::Busy(error.to_string()))
+        }
+        outcome => Ok(outcome?),
+    }
+}
+
+pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, Refusal> {
+    let manager = agent.manager()?;
+    let before = manager.latest().await?;
+    if report::changes(&before, &State::default(), name).is_empty() {
+        return Err(not_found(name));
+    }
+    let removing = change(&manager, name, |draft| {
+        command::remove_stack_services(draft, name);
+        Ok(StackRemarks::default())
+    });
+    let mut report = removing.await?;
+    report
+        .warnings
+        .extend(wait_for_tasks(&manager, &before, name).await);
+    let removing = change(&manager, name, |draft| {
+        let refusals = command::remove_stack_resources(draft, name);
+        Ok(StackRemarks {
+            warnings: Vec::new(),
+            failures: refusals.iter().map(ToString::to_string).collect(),
+        })
+    });
+    let rest = removing.await?;
+    if !rest.failures.is_empty() {
+        let reasons = rest.failures.join("; ");
+        return Err(Refusal::InUse(format!(
+            "stack {name} is removed but for objects that others use: {reasons}"
+        )));
+    }
+    report.changes.extend(rest.changes);
+    Ok(report)
+}
+
+/// Waits until the tasks of a stack's removed services have ended; returns a warning if some have not.
+async fn wait_for_tasks(manager: &Manager, before: &State, name: &str) -> Option<String> {
+    let services = stack_members::<Service>(before, name);
+    let services: BTreeSet<_> = services.iter().map(|it| it.id).collect();
+    let networks = stack_members::<Network>(before, name);
+    let networks: BTreeSet<_> = networks.iter().map(|it| it.id).collect();
+    let remaining = |state: &State| -> Vec<Arc<Task>> {
+        let is_own = |task: &Task| {
+            // An interrupted removal has left tasks whose services are not known any more.
+            services.contains(&task.service)
+                || stack_of(&task.spec.process.labels) == Some(name)
+                || task
+                    .attachments
+                    .iter()
+                    .any(|it| networks.contains(&it.network))
+        };
+        let is_stopping = |task: &Task| {
+            let status = task.status.state;
+            let has_lost_service =
+                task.slot.has_service() && state.get::<Service>(task.service).is_none();
+            has_lost_service && status >= TaskState::Assigned && !status.has_ended()
+        };
+        let tasks = state
+            .all::<Task>()
+            .filter(|it| is_stopping(it) && is_own(it));
+        tasks.cloned().collect()
+    };
+    let graces = remaining(&manager.state())
+        .into_iter()
+        .map(|it| it.spec.process.stop_grace);
+    let limit = graces.max().unwrap_or_default().saturating_add(STOP_MARGIN);
+    let waiting = async {
+        loop {
+            let index = manager.index();
+            let state = manager.state();
+            let is_up = |id| {
+                state
+                    .get::<Node>(id)
+                    .is_some_and(|it| it.status.state != NodeState::Down)
+            };
+            if !remaining(&state)
+                .iter()
+                .any(|it| it.node.is_some_and(is_up))
+            {
+                return;
+            }
+            manager.changed(index).await;
+        }
+    };
+    // The warning tells of a time-out.
+    let _ = timeout(limit.min(MAX_STOP_WAIT), waiting).await;
+    let count = remaining(&manager.state()).len();
+    (count > 0).then(|| format!("tasks that are not known to have ended: {count}; their nodes are down or slow, and will stop them"))
+}
+
+/// Executes a command, and reports its effect on a stack.
+async fn change(
+    manager: &Manager,
+    name: &str,
+    command: impl Fn(&mut Draft) -> Result<StackRemarks, CommandError>,
+) -> Result<StackReport, NotDone> {
+    let changing = manager.command(|draft| {
+        let before = State::clone(draft);
+        let StackRemarks { warnings, failures } = command(draft)?;
+        let changes = report::changes(&before, draft, name);
+        Ok(StackReport {
+            changes,
+            warnings,
+            failures,
+        })
+    });
+    changing.await
+}
+
+fn not_found(name: &str) -> Refusal {
+    Refusal::NotFound {
+        noun: "stack",
+        name: name.to_owned(),
+    }
+}

@@ -1,0 +1,110 @@
+//! The differences of a stack between two states, as clients see them: without contents of secrets and configs, or logins.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::{FieldChange, StackAction, StackChange, StackObject};
+use control::command::{StackMember, stack_members};
+use control::{Config, Network, Secret, Service, State};
+use serde_json::{Value, json};
+
+use crate::managed::spec;
+
+/// The changed objects of a stack.
+pub(super) fn changes(before: &State, after: &State, stack: &str) -> Vec<StackChange> {
+    let states = (before, after);
+    let all = [
+        of_kind::<Network>(states, stack, StackObject::Network, network),
+        of_kind::<Secret>(states, stack, StackObject::Secret, labels),
+        of_kind::<Config>(states, stack, StackObject::Config, labels),
+        of_kind::<Service>(states, stack, StackObject::Service, service),
+    ];
+    all.concat()
+}
+
+/// Removals come first. `view` returns the fields of an object that are compared.
+fn of_kind<T: StackMember>(
+    (before, after): (&State, &State),
+    stack: &str,
+    kind: StackObject,
+    view: fn(&State, &T) -> Value,
+) -> Vec<StackChange> {
+    let change = |object: &T, action, fields| StackChange {
+        kind,
+        name: object.name().unwrap_or_default().to_owned(),
+        action,
+        fields,
+    };
+    let old = stack_members::<T>(before, stack);
+    let has_versions = matches!(kind, StackObject::Secret | StackObject::Config);
+    let (mut changes, mut rotated) = (Vec::new(), BTreeSet::new());
+    for now in stack_members::<T>(after, stack) {
+        let mut fields = Vec::new();
+        let action = if let Some(was) = before.get::<T>(now.id()) {
+            if !Arc::ptr_eq(was, &now) {
+                compare("", &view(before, was), &view(after, &now), &mut fields);
+            }
+            if fields.is_empty() {
+                continue;
+            }
+            StackAction::Update
+        } else if let Some(was) = newest_version(&old, &*now).filter(|_| has_versions) {
+            compare("Name", &json!(was.name()), &json!(now.name()), &mut fields);
+            rotated.insert(was.id());
+            StackAction::Rotate
+        } else {
+            StackAction::Create
+        };
+        changes.push(change(&now, action, fields));
+    }
+    let is_removed =
+        |it: &&Arc<T>| after.get::<T>(it.id()).is_none() && !rotated.contains(&it.id());
+    let removed = old.iter().filter(is_removed);
+    let removals = removed.map(|it| change(it, StackAction::Remove, Vec::new()));
+    removals.chain(changes).collect()
+}
+
+fn newest_version<'a, T: StackMember>(all: &'a [Arc<T>], of: &T) -> Option<&'a Arc<T>> {
+    let versions = all.iter().filter(|it| it.plain_name() == of.plain_name());
+    versions.max_by_key(|it| it.meta().created)
+}
+
+/// Lists the leaves that differ. A list is one leaf.
+fn compare(path: &str, old: &Value, new: &Value, fields: &mut Vec<FieldChange>) {
+    if old == new {
+        return;
+    }
+    let Some((old_fields, new_fields)) = old.as_object().zip(new.as_object()) else {
+        return fields.push(FieldChange {
+            path: path.to_owned(),
+            old: old.clone(),
+            new: new.clone(),
+        });
+    };
+    let separator = if path.is_empty() { "" } else { "." };
+    for key in BTreeSet::from_iter(old_fields.keys().chain(new_fields.keys())) {
+        compare(
+            &format!("{path}{separator}{key}"),
+            &old[key],
+            &new[key],
+            fields,
+        );
+    }
+}
+
+fn service(state: &State, service: &Service) -> Value {
+    let mut spec = spec::wire_service(state, &service.spec);
+    spec.docker = None;
+    let mut view = json!(spec);
+    view["Iteration"] = service.iteration.into();
+    view
+}
+
+fn network(_: &State, network: &Network) -> Value {
+    let spec = &network.spec;
+    json!({"Labels": spec.labels, "Attachable": spec.attachable, "DriverOptions": spec.driver_options})
+}
+
+fn labels<T: StackMember>(_: &State, object: &T) -> Value {
+    json!({"Labels": object.labels()})
+}
