@@ -5,6 +5,7 @@
 //! flows, drops and loads are answered between passes, since one task owns the data plane.
 
 mod answer;
+mod discovery;
 mod docker;
 mod drains;
 mod driver;

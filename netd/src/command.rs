@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::net::IpAddr;
 use std::os::fd::AsFd as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use clap::CommandFactory as _;
@@ -14,7 +14,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::config::{Args, Check, Command, Config, Given};
 use crate::topology::{self, LoadError, Own};
-use crate::{agent, logging, shutdown};
+use crate::{agent, logging, shutdown, sockets};
 use dns::server::holder;
 
 /// Does what was asked for.
@@ -32,6 +32,7 @@ pub(crate) fn run(command: Command) -> Result<()> {
             runtime()?.block_on(shutdown::run(&config))
         }
         Command::Hold(place) => hold(&place),
+        Command::HoldApi => sockets::holder::run().context("hold the sockets of the API"),
         Command::Tunnel(instance) => encrypt(&instance),
         Command::Manual(directory) => {
             clap_mangen::generate_to(Args::command(), directory).context("write the manual")
@@ -154,17 +155,9 @@ fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
         let ended = runtime.block_on(node::clean(wanted))?;
         cleaned.removed.extend(ended);
     }
-    for place in holder::places(wanted.instance.as_deref()) {
-        // Resources of a running netd are kept, and already reported.
-        let goes = if wanted.dry_run {
-            holder::is_free(&place)
-        } else {
-            holder::end(&place).is_ok()
-        };
-        if goes {
-            let object = format!("the process that listens at {}", place.display());
-            cleaned.removed.push(object);
-        }
+    for place in end_holders(wanted) {
+        let object = format!("the process that listens at {}", place.display());
+        cleaned.removed.push(object);
     }
     // Others are of a netd that runs.
     let tunnels = if cleaned.problems.is_empty() {
@@ -200,6 +193,20 @@ fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
     }
     let problems: Vec<_> = cleaned.problems.iter().map(ToString::to_string).collect();
     bail!("{}", problems.join("\n"));
+}
+
+/// Ends the processes that hold sockets, and returns their places. Those of a running netd stay, which is reported already.
+fn end_holders(wanted: &dataplane::Cleanup) -> Vec<PathBuf> {
+    let instance = wanted.instance.as_deref();
+    let (mut dns, mut api) = (holder::places(instance), sockets::holder::places(instance));
+    if wanted.dry_run {
+        dns.retain(|it| holder::is_free(it));
+        api.retain(|it| sockets::holder::is_free(it));
+    } else {
+        dns.retain(|it| holder::end(it).is_ok());
+        api.retain(|it| sockets::holder::end(it).is_ok());
+    }
+    dns.into_iter().chain(api).collect()
 }
 
 /// Prints a fatal error to standard error.
@@ -238,6 +245,7 @@ mod tests {
             | Command::Cleanup(..)
             | Command::Shutdown(_)
             | Command::Hold(_)
+            | Command::HoldApi
             | Command::Tunnel(_)
             | Command::Manual(_) => {
                 bail!("no check")

@@ -2,10 +2,12 @@
 //! validated before anything starts, and all errors are reported at once.
 
 mod args;
+mod docker;
 mod file;
 mod gossip;
 pub(crate) mod instance;
 mod log;
+mod outside;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,12 +17,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use dataplane::AttachMethod;
+use model::spec::LogSpec;
 use model::{NodeName, Sources};
 use tracing_subscriber::filter::Targets;
 
 pub(crate) use args::{Args, Command};
 use membership::Managed;
 use node::agent::Gossip;
+pub(crate) use outside::Outside;
 
 /// How the daemon runs. The key in the file, the flag and the environment variable of each value
 /// are one name: `state_dir`, `--state-dir`, `NETD_STATE_DIR`.
@@ -74,13 +78,19 @@ pub(crate) struct Config {
     pub(crate) private_address: Option<IpAddr>,
     /// `oci_runtime`: name or path of the program that starts containers. Default: crun or runc.
     pub(crate) oci_runtime: Option<String>,
-    /// `docker_socket`: where the local API listens, too, for programs that look for Docker there. Default: nowhere.
-    pub(crate) docker_socket: Option<PathBuf>,
+    /// `log_driver`, `log_options`: the log of containers that name no driver. Default: `json-file`.
+    pub(crate) container_log: LogSpec,
+    pub(crate) docker_socket: docker::DockerSocket,
     /// `docker_address`, `docker_certificates`: where Docker's clients on other machines are answered, and the directory with
     /// the certificates for that. Default: nowhere, and `/etc/netd/docker`.
     pub(crate) docker_remote: Option<(SocketAddr, PathBuf)>,
     /// `docker_cluster_socket`, `docker_cluster_address`: where Docker's clients see the whole cluster as one host.
     pub(crate) docker_cluster: DockerCluster,
+    /// `api_address`: where clients with a token reach both APIs by TCP. Default: nowhere.
+    pub(crate) api_address: Option<SocketAddr>,
+    /// `api_tls`: the directory with `cert.pem` and `key.pem` for that address. Default: none, and no TLS.
+    pub(crate) api_tls: Option<PathBuf>,
+    pub(crate) outside: Outside,
     /// `log`, `log_format`: see [`Logging`].
     pub(crate) logging: Logging,
 }
@@ -106,7 +116,6 @@ impl Config {
             state_dir: self.state_dir.clone(),
             hidden: self.hidden(),
             dns: self.dns.clone(),
-            oci_runtime: self.oci_runtime.clone(),
         }
     }
 }
@@ -252,13 +261,16 @@ impl Given {
             insecure: self.hosts("insecure_registry"),
             certificates: CERTIFICATES.map(PathBuf::from).into(),
         };
-        let docker_socket = self.text("docker_socket").map(PathBuf::from);
+        let docker_socket = self.docker_socket();
+        let container_log = self.container_log();
         let docker_remote = self.docker_remote("docker_address");
         let docker_cluster = DockerCluster {
             socket: self.text("docker_cluster_socket").map(PathBuf::from),
             remote: self.docker_remote("docker_cluster_address"),
             strategy: self.docker_strategy(),
         };
+        let (api_address, api_tls) = self.api();
+        let outside = self.outside(source.as_ref());
         let audit_interval = self.number("audit_interval", AUDIT_INTERVAL);
         let audit_interval = audit_interval.unwrap_or(DEFAULT_AUDIT_INTERVAL);
         let path = |key, default: String| PathBuf::from(self.text(key).unwrap_or(default));
@@ -288,9 +300,13 @@ impl Given {
                 registries,
                 private_address,
                 oci_runtime: self.text("oci_runtime").filter(|it| !it.is_empty()),
+                container_log,
                 docker_socket,
                 docker_remote,
                 docker_cluster,
+                api_address,
+                api_tls,
+                outside,
                 logging,
             }),
             _ => Err(ConfigErrors(self.errors)),

@@ -7,6 +7,7 @@ mod config;
 mod document;
 mod logging;
 mod shutdown;
+mod sockets;
 mod topology;
 
 use std::process::ExitCode;

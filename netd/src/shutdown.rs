@@ -9,11 +9,12 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::io::retry_on_intr;
+use rustix::io::{Errno, retry_on_intr};
 use rustix::net::sockopt::socket_peercred;
 use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::config::Config;
+use crate::sockets::holder;
 
 /// Has the daemon stop all tasks and containers, and exit.
 pub(crate) const SIGNAL: Signal = Signal::POWER;
@@ -24,7 +25,11 @@ pub(crate) const SIGNAL: Signal = Signal::POWER;
 /// When a daemon runs and cannot be reached.
 pub(crate) async fn run(config: &Config) -> Result<()> {
     let (socket, state) = (&config.socket, &config.state_dir);
+    // A holder would be mistaken for the daemon. It refuses while that runs, and is of no use after the containers' end.
+    let end_holder = || holder::end(&holder::place(&config.instance)).is_ok();
+    end_holder();
     let ended = end_daemon(socket);
+    end_holder();
     ended.with_context(|| format!("signal the netd at {}", socket.display()))?;
     let directory = match File::open(state) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -54,8 +59,13 @@ fn end_daemon(socket: &Path) -> io::Result<()> {
         }
         stream => socket_peercred(stream?)?.pid,
     };
-    let process = pidfd_open(pid, PidfdFlags::empty())?;
-    pidfd_send_signal(&process, SIGNAL)?;
+    let signalled = pidfd_open(pid, PidfdFlags::empty())
+        .and_then(|process| pidfd_send_signal(&process, SIGNAL).map(|()| process));
+    let process = match signalled {
+        // The socket outlives a daemon that has just ended.
+        Err(Errno::SRCH) => return Ok(()),
+        process => process?,
+    };
     retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], None))?;
     Ok(())
 }

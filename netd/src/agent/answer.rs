@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use dataplane::{Dataplane, NetId, Status, mac_of};
+use dataplane::{Dataplane, NetId, Status, mac_of, mac_text};
 use model::{Topology, chain};
 
 use node::agent::Applied;
@@ -181,13 +181,12 @@ fn attached(status: Status, topology: Option<&Topology>) -> Attached {
 }
 
 fn mac(topology: &Topology, endpoint: &str) -> Option<String> {
-    let home = &topology.endpoints.get(&endpoint.parse().ok()?)?.network;
+    let name = endpoint.parse().ok()?;
+    let home = &topology.endpoints.get(&name)?.network;
     let net = NetId(topology.network_of(home.as_ref())?.vni.get());
-    Some(
-        mac_of(net, endpoint)
-            .map(|byte| format!("{byte:02x}"))
-            .join(":"),
-    )
+    let settings = topology.interfaces.endpoints.get(&name);
+    let stated = settings.and_then(|it| it.mac);
+    Some(mac_text(stated.unwrap_or_else(|| mac_of(net, endpoint))))
 }
 
 #[cfg(test)]

@@ -9,28 +9,24 @@ use dataplane::{GARBAGE_INTERVAL, ShortGrace};
 use model::LocalPart;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::time::{self, Instant, MissedTickBehavior};
+use tokio::time::{self, MissedTickBehavior};
 use tracing::{error, info};
 
 use super::docker::Listeners;
 use super::node::NodeAgent;
 use super::peers::{LOADS_INTERVAL, Peers};
-use super::{state_dir, supervisor};
+use super::{discovery, state_dir, supervisor};
 use node::agent::DesiredState;
 use node::agent::{Live, Question};
 use server::{Handle, Parts};
 
 use crate::config::{Config, Source};
 use crate::shutdown;
+use crate::sockets::Sockets;
 use crate::topology::Watch;
 use node::containers::Containers;
 use node::events;
 use node::images::Images;
-use server::{BindError, Server};
-
-/// For how long the socket of a netd that was killed may seem to be in use: it closes when the last of
-/// its threads, and of the programs that it was about to start, has ended.
-const SUCCESSION: Duration = Duration::from_secs(2);
 
 /// Questions that may be queued before senders wait.
 const BACKLOG: usize = 64;
@@ -43,20 +39,13 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let mut inputs = Inputs::open(&config)?;
     let power_off = signal(SignalKind::from_raw(shutdown::SIGNAL.as_raw()));
     let power_off = power_off.context("listen for signals")?;
-    let server = succeed(&config.socket)
-        .await
-        .with_context(privileges)?
-        .guarded(&config.hidden(), &config.state_dir);
+    let mut sockets = Sockets::inherit(&config.instance).await;
+    let server = sockets.listen(&config.socket, &config).await;
+    let server = server.with_context(privileges)?;
     state_dir::prepare(&config);
-    let docker = Listeners::bind(&config).await?;
-    info!(
-        version = env!("CARGO_PKG_VERSION"),
-        node = %config.node,
-        instance = %config.instance,
-        state_dir = %config.state_dir.display(),
-        topology = %config.topology.display(),
-        "netd starts"
-    );
+    let docker = Listeners::bind(&config, &mut sockets).await?;
+    let discovery = discovery::Listeners::bind(&config).await?;
+    log_start(&config);
     let peers = match config.source.gossip() {
         Some(gossip) => Some(Peers::start(&config, gossip).await?),
         None => None,
@@ -73,11 +62,13 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         &config.state_dir,
         &config.instance,
         images.clone(),
-        config.oci_runtime.clone(),
+        config.containers(),
     )?;
     inputs.local = containers.part();
     let local = inputs.local.borrow_and_update().clone();
+    let (host, listeners) = (config.host(), config.listeners());
     let mut agent = NodeAgent::new(config, peers, local);
+    sockets.hold();
     containers.start(agent.states());
     let place = managed.map(|(config, managed)| {
         let (live, others) = (live.clone(), agent.cluster());
@@ -111,10 +102,13 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         membership: membership.clone(),
         images,
         containers,
+        host,
+        listeners,
         runtime: tokio::runtime::Handle::current(),
     });
     let this_node = server::ThisNode::new(handle);
     docker.serve(this_node.clone(), &others);
+    discovery.serve(&this_node);
     // Whichever way the sender goes, serving is over.
     let mut serving = tokio::spawn(server.serve(this_node, async { drop(stopped.await) }));
     supervisor::ready(&agent.states().borrow());
@@ -140,25 +134,23 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     outcome
 }
 
+fn log_start(config: &Config) {
+    info!(
+        version = env!("CARGO_PKG_VERSION"),
+        node = %config.node,
+        instance = %config.instance,
+        state_dir = %config.state_dir.display(),
+        topology = %config.topology.display(),
+        "netd starts"
+    );
+}
+
 /// Stops all tasks and containers at the signal, and then the loop, which drains them meanwhile.
 async fn shut_down(mut power_off: Signal, containers: Containers, end: Arc<Notify>) {
     if power_off.recv().await.is_some() {
         info!("the node shuts down: stopping all tasks and containers");
         containers.shut_down().await;
         end.notify_one();
-    }
-}
-
-/// Listens, also in the place of a netd that has been killed this moment.
-pub(super) async fn succeed(socket: &Path) -> Result<Server, BindError> {
-    let deadline = Instant::now() + SUCCESSION;
-    loop {
-        match Server::bind(socket) {
-            Err(BindError::InUse { .. }) if Instant::now() < deadline => {
-                time::sleep(SUCCESSION / 100).await;
-            }
-            outcome => return outcome,
-        }
     }
 }
 

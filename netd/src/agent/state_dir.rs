@@ -26,6 +26,10 @@ fn make_private(config: &Config) -> io::Result<()> {
     const STICKY: u32 = 0o1000;
     let directory = &config.state_dir;
     fs::create_dir_all(directory)?;
+    // Containers bind them as Docker's directories.
+    for name in ["containers", "volumes"] {
+        fs::create_dir_all(directory.join(name))?;
+    }
     node::Volumes::new(directory).make_private()?;
     if fs::metadata(directory)?.permissions().mode() & STICKY != 0 {
         return Err(io::Error::other("it is shared by all users, like /tmp"));

@@ -36,6 +36,7 @@ fn config(dir: &Path) -> Config {
         | Command::Cleanup(..)
         | Command::Shutdown(_)
         | Command::Hold(_)
+        | Command::HoldApi
         | Command::Tunnel(_)
         | Command::Manual(_) => {
             panic!("no subcommand was given")

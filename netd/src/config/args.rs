@@ -69,6 +69,13 @@ enum Verb {
     /// Serve the tasks' DNS sockets while netd restarts (internal; standard input is a listening socket)
     #[command(hide = true)]
     Hold { place: PathBuf },
+    /// Keep the API's sockets open while netd restarts (internal; standard input is a connection to netd)
+    #[command(hide = true)]
+    HoldApi {
+        /// Its own socket, which tells instances apart in process lists
+        #[arg(value_name = "PLACE")]
+        _place: PathBuf,
+    },
     /// Write man pages to a directory
     #[command(hide = true)]
     Manual { directory: PathBuf },
@@ -126,8 +133,17 @@ struct Daemon {
     /// mounted]
     #[arg(long, env = "NETD_OCI_RUNTIME", value_name = "PROGRAM")]
     oci_runtime: Option<String>,
-    /// Additional Docker API socket, for clients that expect /var/run/docker.sock; --socket
-    /// serves that API, too [default: none]
+    /// Default log driver of containers [default: json-file]
+    #[arg(long, env = "NETD_LOG_DRIVER", value_name = "DRIVER")]
+    log_driver: Option<String>,
+    /// Options of the default log driver, comma-separated, such as max-size=10m,max-file=3
+    #[arg(long, env = "NETD_LOG_OPTIONS", value_name = "NAME=VALUE,…")]
+    log_options: Option<String>,
+    /// Resources that tasks reserve with --generic-resource, comma-separated: KIND=COUNT, or KIND=NAME for each one
+    #[arg(long, env = "NETD_GENERIC_RESOURCES", value_name = "KIND=COUNT,…")]
+    generic_resources: Option<String>,
+    /// Additional Docker API socket, or "" for none; --socket serves that API, too [default:
+    /// /var/run/docker.sock, unless dockerd has it or --socket or --instance is set]
     #[arg(long, env = "NETD_DOCKER_SOCKET", value_name = "PATH")]
     docker_socket: Option<String>,
     /// TCP address of the Docker API, with mutual TLS, such as 0.0.0.0:2376 [default: none]
@@ -145,6 +161,8 @@ struct Daemon {
     /// Placement of containers created through the cluster-wide Docker API: spread, binpack or random [default: spread]
     #[arg(long, env = "NETD_DOCKER_CLUSTER_STRATEGY", value_name = "STRATEGY")]
     docker_cluster_strategy: Option<String>,
+    #[command(flatten)]
+    outside: OutsideOptions,
     /// Log filter: a level, or levels by target such as info,dataplane=debug [default: info]
     #[arg(long, env = "NETD_LOG", value_name = "LEVEL|TARGETS")]
     log: Option<String>,
@@ -181,11 +199,12 @@ struct GossipOptions {
     #[arg(long, env = "NETD_JOIN", value_name = "ADDRESS", value_delimiter = ',')]
     join: Vec<String>,
     /// Gossip mode: source of nodes to join: comma-separated addresses; file:PATH, one per line and reloaded on
-    /// change; or dns:NAME, resolved periodically
+    /// change; dns:NAME, resolved periodically; or a store in which all nodes register, as consul://HOST/PREFIX,
+    /// etcd://HOST/PREFIX or zk://HOST1,HOST2/PREFIX
     #[arg(
         long,
         env = "NETD_DISCOVERY",
-        value_name = "ADDRESSES|file:PATH|dns:NAME",
+        value_name = "ADDRESSES|file:PATH|dns:NAME|URL",
         conflicts_with = "join"
     )]
     discovery: Option<String>,
@@ -216,6 +235,41 @@ struct GossipOptions {
         value_delimiter = ','
     )]
     label: Vec<String>,
+}
+
+/// Listeners for programs outside the cluster.
+#[derive(Debug, clap::Args)]
+struct OutsideOptions {
+    /// TCP address of netd's and Docker's API for clients with a token [default: none]
+    #[arg(long, env = "NETD_API_ADDRESS", value_name = "ADDRESS:PORT")]
+    api_address: Option<String>,
+    /// Directory with cert.pem and key.pem, for TLS at --api-address [default: none]
+    #[arg(long, env = "NETD_API_TLS", value_name = "DIRECTORY")]
+    api_tls: Option<String>,
+    /// TCP address of Consul's HTTP API for readers, such as 127.0.0.1:8500; needs a token unless on loopback [default: none]
+    #[arg(long, env = "NETD_CATALOG_ADDRESS", value_name = "ADDRESS:PORT")]
+    catalog_address: Option<String>,
+    /// Addresses of instances in Consul's API and at --dns-address: published, ingress or network:NAME [default: published]
+    #[arg(long, env = "NETD_CATALOG_ADDRESSES", value_name = "CHOICE")]
+    catalog_addresses: Option<String>,
+    /// Datacenter in Consul's API and in Consul's DNS names [default: dc1]
+    #[arg(long, env = "NETD_CATALOG_DATACENTER", value_name = "NAME")]
+    catalog_datacenter: Option<String>,
+    /// UDP and TCP address where hosts outside the cluster resolve services, such as 0.0.0.0:8600 [default: none]
+    #[arg(long, env = "NETD_DNS_ADDRESS", value_name = "ADDRESS:PORT")]
+    dns_address: Option<String>,
+    /// Zone of services at --dns-address, besides `consul` [default: netd.internal]
+    #[arg(long, env = "NETD_DNS_ZONE", value_name = "ZONE")]
+    dns_zone: Option<String>,
+    /// Client prefixes that may query --dns-address, comma-separated; required unless that is on loopback
+    #[arg(long, env = "NETD_DNS_CLIENTS", value_name = "PREFIX,…")]
+    dns_clients: Option<String>,
+    /// TTL of the records at --dns-address [default: 5]
+    #[arg(long, env = "NETD_DNS_TTL", value_name = "SECONDS")]
+    dns_ttl: Option<String>,
+    /// TCP address of the health URLs of published ports, such as 0.0.0.0:8501; needs a token unless on loopback [default: none]
+    #[arg(long, env = "NETD_HEALTH_ADDRESS", value_name = "ADDRESS:PORT")]
+    health_address: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -255,6 +309,8 @@ pub(crate) enum Command {
     Tunnel(String),
     /// Hold sockets; standard input listens at this place.
     Hold(PathBuf),
+    /// Hold the sockets of the API; standard input is a connection to netd.
+    HoldApi,
     /// Write the manual into a directory.
     Manual(PathBuf),
 }
@@ -289,6 +345,7 @@ impl Args {
             }
             Some(Verb::Tunnel { instance }) => Command::Tunnel(instance),
             Some(Verb::Hold { place }) => Command::Hold(place),
+            Some(Verb::HoldApi { .. }) => Command::HoldApi,
             Some(Verb::Manual { directory }) => Command::Manual(directory),
         })
     }
@@ -311,6 +368,9 @@ impl Daemon {
             ("insecure_registry", self.insecure_registry),
             ("private_addr", self.private_addr),
             ("oci_runtime", self.oci_runtime),
+            ("log_driver", self.log_driver),
+            ("log_options", self.log_options),
+            ("generic_resources", self.generic_resources),
             ("docker_socket", self.docker_socket),
             ("docker_address", self.docker_address),
             ("docker_certificates", self.docker_certificates),
@@ -324,6 +384,7 @@ impl Daemon {
             own.into_iter()
                 .chain(self.topology.values())
                 .chain(self.gossip.values())
+                .chain(self.outside.values())
                 .chain(self.place.values()),
         )
     }
@@ -354,6 +415,24 @@ impl GossipOptions {
             ("gossip_key_file", self.gossip_key_file),
             ("cluster", self.cluster),
             ("label", label),
+        ]
+        .into_iter()
+    }
+}
+
+impl OutsideOptions {
+    fn values(self) -> impl Iterator<Item = Value> {
+        [
+            ("api_address", self.api_address),
+            ("api_tls", self.api_tls),
+            ("catalog_address", self.catalog_address),
+            ("catalog_addresses", self.catalog_addresses),
+            ("catalog_datacenter", self.catalog_datacenter),
+            ("dns_address", self.dns_address),
+            ("dns_zone", self.dns_zone),
+            ("dns_clients", self.dns_clients),
+            ("dns_ttl", self.dns_ttl),
+            ("health_address", self.health_address),
         ]
         .into_iter()
     }

@@ -13,7 +13,7 @@ use crate::document;
 const DEFAULT: &str = "/etc/netd/netd.toml";
 
 /// Keys whose values are strings.
-const STRINGS: [&str; 29] = [
+const STRINGS: &[&str] = &[
     "static",
     "local",
     "join",
@@ -35,23 +35,36 @@ const STRINGS: [&str; 29] = [
     "insecure_registry",
     "private_addr",
     "oci_runtime",
+    "log_driver",
+    "log_options",
+    "generic_resources",
     "docker_socket",
     "docker_address",
     "docker_certificates",
     "docker_cluster_socket",
     "docker_cluster_address",
     "docker_cluster_strategy",
+    "api_address",
+    "api_tls",
+    "catalog_address",
+    "catalog_addresses",
+    "catalog_datacenter",
+    "dns_address",
+    "dns_zone",
+    "dns_clients",
+    "health_address",
     "log",
     "log_format",
 ];
 
 /// Keys whose values are numbers.
-const NUMBERS: [&str; 5] = [
+const NUMBERS: [&str; 6] = [
     "flow_capacity",
     "audit_interval",
     "gossip_port",
     "tunnel_port",
     "data_path_port",
+    "dns_ttl",
 ];
 
 /// Reads the named file, or the default one.
@@ -73,7 +86,7 @@ pub(super) fn parse(file: &Path, text: &str) -> Given {
     let by = |line: usize| format!("{}:{line}", file.display());
     let (mut given, mistakes) = document::read(text, |reader, root| {
         let mut given = Given::default();
-        for key in STRINGS {
+        for &key in STRINGS {
             if let Field::Given(value) = reader.string(root, key) {
                 given.add(key, value.value, by(value.line));
             }

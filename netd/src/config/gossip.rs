@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use members::{BadSeed, Discovery};
-use membership::Managed;
+use members::{BadDiscovery, BadStore, Discovery};
+use membership::{GenericResources, Managed};
 use model::Port;
 use model::spec::Labels;
 use node::agent::Gossip;
@@ -29,6 +29,8 @@ const GOSSIP_ONLY: [&str; 6] = [
     "gossip_key_file",
     "cluster",
 ];
+/// Keys that need managers.
+const CLUSTER_ONLY: [&str; 3] = ["label", "tunnel_port", "generic_resources"];
 /// Keys that mean nothing either where one file names all nodes.
 const ADDRESSES: [&str; 2] = ["advertise_addr", "gossip_port"];
 /// Placeholder for the file name on a node that managers configure.
@@ -39,7 +41,7 @@ impl Given {
     pub(super) fn neighbours(&mut self) -> (PathBuf, Option<Source>) {
         if let Some(topology) = self.text("static") {
             let keys = GOSSIP_ONLY.iter().chain(&ADDRESSES);
-            for key in keys.chain(&["label", "tunnel_port"]) {
+            for key in keys.chain(&CLUSTER_ONLY) {
                 self.wrong(key, "cannot be used with `static`");
             }
             return (topology.into(), Some(Source::File));
@@ -48,8 +50,9 @@ impl Given {
         if !GOSSIP_ONLY.iter().any(|key| self.values.contains_key(key)) && !has_file() {
             return (ASSIGNMENT.into(), self.managed().map(Source::Managers));
         }
-        self.wrong("label", "needs cluster mode");
-        self.wrong("tunnel_port", "needs cluster mode");
+        for key in CLUSTER_ONLY {
+            self.wrong(key, "needs cluster mode");
+        }
         let file = self.text("local").unwrap_or_else(|| LOCAL.to_owned());
         let port = self.port("gossip_port", 1, PORT);
         let seeds = self.seeds();
@@ -85,11 +88,15 @@ impl Given {
         if labels.keys().any(String::is_empty) {
             self.wrong("label", "labels are needed, as in `rack=1,disk=ssd`");
         }
+        let generic = self.text("generic_resources").unwrap_or_default();
+        let generic = generic.parse::<GenericResources>();
+        let generic = generic.map_err(|error| self.wrong("generic_resources", error));
         Some(Managed {
             address,
             port: port?,
             tunnel_port: tunnel_port?,
             labels,
+            generic_resources: generic.ok()?,
         })
     }
 
@@ -104,29 +111,20 @@ impl Given {
 
     fn seeds(&mut self) -> Option<Discovery> {
         if let Some(text) = self.text("join") {
-            let seeds = listed(&text).map_err(|error| self.wrong("join", error));
+            let seeds = Discovery::list(&text).map_err(|error| self.wrong("join", error));
             return seeds.ok();
         }
         let Some(text) = self.text("discovery") else {
             return Some(Discovery::Static(Vec::new()));
         };
-        let seeds = match text.split_once(':') {
-            Some(("file", path)) if !path.is_empty() => Some(Discovery::File(path.into())),
-            Some(("dns", name)) => name.parse().ok().map(Discovery::Dns),
-            Some(_) | None => listed(&text).ok(),
-        };
-        if seeds.is_none() {
-            self.wrong(
-                "discovery",
-                "addresses, `file:PATH` or `dns:NAME` are needed",
-            );
+        match text.parse() {
+            Ok(seeds) => return Some(seeds),
+            // The value would put a password into the log.
+            Err(BadDiscovery::Store(error @ BadStore::Credentials)) => {
+                self.errors.push(format!("discovery: {error}"));
+            }
+            Err(error) => self.wrong("discovery", error),
         }
-        seeds
+        None
     }
-}
-
-/// Addresses and names, by commas.
-fn listed(text: &str) -> Result<Discovery, BadSeed> {
-    let seeds = text.split(',').map(|seed| seed.trim().parse());
-    seeds.collect::<Result<_, _>>().map(Discovery::Static)
 }

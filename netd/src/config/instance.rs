@@ -13,8 +13,15 @@ use super::{Given, STATE_DIR, host_name};
 
 /// The instance of a new installation.
 const DEFAULT: &str = "default";
+/// The origin of an instance that no setting names.
+const FOUND: &str = "the state directory";
 
 impl Given {
+    /// Whether the setting `instance` is given.
+    pub(super) fn is_instance_named(&self) -> bool {
+        self.values.get("instance").is_some_and(|it| it.1 != FOUND)
+    }
+
     /// Completes the settings with the instance that has state on this host.
     pub(crate) fn with_found_instance(self) -> Self {
         self.with_instance_in(Path::new(STATE_DIR), &host_name())
@@ -44,7 +51,7 @@ impl Given {
             }
         };
         if let Some(instance) = found {
-            self.add("instance", instance, "the state directory".to_owned());
+            self.add("instance", instance, FOUND.to_owned());
         }
         self
     }

@@ -11,7 +11,9 @@ fn typed(line: &str) -> Given {
         | Command::Check(given)
         | Command::Shutdown(given)
         | Command::Cleanup(given, _) => given,
-        Command::Hold(_) | Command::Tunnel(_) | Command::Manual(_) => Given::default(),
+        Command::Hold(_) | Command::HoldApi | Command::Tunnel(_) | Command::Manual(_) => {
+            Given::default()
+        }
     }
 }
 
@@ -69,7 +71,7 @@ fn everything_wrong_is_told_at_once() {
     assert_eq!(lines.len(), 6, "{told}");
     for (line, begin) in lines.iter().zip([
         "netd.toml:2: `log` takes a string, not an integer",
-        "netd.toml:1: the file has no key `nodes`; it has advertise_addr, attach, audit_interval, bpffs, cluster, ",
+        "netd.toml:1: the file has no key `nodes`; it has advertise_addr, api_address, api_tls, attach, audit_interval, ",
         "--instance or NETD_INSTANCE: `a/b`: a name has 1 to 63 ",
         "--log or NETD_LOG: `=x`: `=x` is neither a level ",
         "netd.toml:4: `xml`: `text` or `json` is needed",
@@ -275,5 +277,85 @@ fn the_settings_in_the_documentation_are_right() {
         let row = format!("\n| `{key}` | ");
         let is_told = key == "config" || page.contains(&row) || gossip.contains(&row);
         assert!(is_told, "{key}");
+    }
+}
+
+#[test]
+fn only_the_hosts_own_netd_takes_dockers_socket() {
+    let socket = |line: &str| {
+        let socket = typed(line).docker_socket();
+        (socket.path, socket.is_default, socket.group)
+    };
+    let (path, group) = (Some("/var/run/docker.sock".into()), Some("docker"));
+    assert_eq!(socket("--node n1"), (path.clone(), true, group));
+    let named = socket("--instance lab --docker-socket /var/run/docker.sock");
+    assert_eq!(named, (path, false, group));
+    let elsewhere = socket("--docker-socket /srv/docker.sock");
+    assert_eq!(elsewhere, (Some("/srv/docker.sock".into()), false, None));
+    for line in [
+        "--instance lab",
+        "--socket /tmp/netd.sock",
+        "--docker-socket=",
+        "--docker-cluster-socket /run/docker.sock",
+    ] {
+        assert_eq!(socket(line), (None, false, None), "{line}");
+    }
+}
+
+#[test]
+fn defaults_for_logs_are_checked_at_the_start() {
+    let config = |text: &str| typed("--node n1").over(written(text)).config();
+    let good = config("log_driver = 'local'\nlog_options = 'labels=tier,team,max-file=3'");
+    let log = good.unwrap().container_log;
+    assert_eq!(log.driver(), "local");
+    assert_eq!(log.options["labels"], "tier,team");
+    assert_eq!(log.max_files(), Some(3));
+    for (bad, why) in [
+        ("log_driver = 'paper'", "`paper`: one of "),
+        ("log_driver = 'gelf'", "gelf-address"),
+        ("log_options = 'max-file'", "options are needed"),
+        ("log_options = 'max-size=x'", "invalid value 'x'"),
+    ] {
+        let told = config(bad).unwrap_err().to_string();
+        assert!(told.contains(why), "{told}");
+    }
+}
+
+#[test]
+fn listeners_for_the_outside_are_off_until_they_are_set() {
+    assert_eq!(typed("--node n1").config().unwrap().listeners(), []);
+    let file = "dns_address = '[::]:53'\ndns_clients = '192.0.2.0/24'\ndns_ttl = 0\ncatalog_addresses = 'ingress'";
+    let line = "--node n1 --catalog-address 0.0.0.0:8500 --catalog-datacenter West";
+    let config = typed(line).over(written(file)).config().unwrap();
+    let ports: Vec<_> = config.listeners().iter().map(|it| it.0).collect();
+    assert_eq!(ports, [8500, 53, 53]);
+    let outside = config.outside;
+    assert_eq!(outside.catalog_addresses, api::CatalogAddresses::Ingress);
+    assert_eq!(outside.catalog_datacenter.as_str(), "west");
+    assert_eq!(outside.dns_ttl, 0);
+    let local = typed("--node n1 --static t.toml --health-address [::1]:8501");
+    assert!(local.config().is_ok());
+}
+
+#[test]
+fn listeners_that_cannot_work_are_refused() {
+    for (line, why) in [
+        ("--health-address 8501", "an address with a port"),
+        ("--api-address 127.0.0.1:0", "an address with a port"),
+        ("--dns-address 0.0.0.0:53", "set dns_clients"),
+        ("--dns-address [::]:53 --dns-clients=", "set dns_clients"),
+        ("--dns-address [::]:53 --dns-clients all", "is not a prefix"),
+        ("--dns-address [::1]:53 --dns-zone consul", "always served"),
+        ("--dns-address [::1]:53 --dns-ttl 1d", "from 0 to 86400"),
+        ("--dns-address [::1]:53 --catalog-addresses x", "`ingress`"),
+        ("--dns-zone example", "no effect without dns_address"),
+        ("--api-tls /etc/tls", "no effect without api_address"),
+        ("--static t --dns-address [::1]:53", "needs cluster mode"),
+        ("--local t --catalog-address [::1]:85", "needs cluster mode"),
+        ("--local t --api-address [::1]:85", "needs cluster mode"),
+        ("--static t --health-address [::]:85", "only a loopback"),
+    ] {
+        let told = typed(&format!("--node n1 {line}")).config().unwrap_err();
+        assert!(told.0.len() == 1 && told.0[0].contains(why), "{told}");
     }
 }

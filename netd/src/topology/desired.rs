@@ -10,9 +10,14 @@ use dataplane::{
 };
 use ipnetwork::IpNetwork;
 use model::{
-    BackendKind, Family, FrontendKind, NetworkName, NodeName, PerFamily, PublishMode, Returns,
-    Topology, Vni,
+    BackendKind, EndpointName, Family, FrontendKind, LocalInterface, NetworkName, NodeName,
+    PerFamily, PublishMode, Returns, Topology, Vni,
 };
+
+/// The network of link-local addresses on the default network. No packet from the wire has its number.
+const BRIDGE: NetId = NetId(NetId::GATEWAY.0 + 1);
+/// Length of the prefix of link-local addresses (RFC 3927).
+const LINK_LOCAL: u8 = 16;
 
 /// Desired kernel state of a node; `None` when the topology has no such node.
 pub(crate) fn desired(topology: &Topology, node: &NodeName) -> Option<Desired> {
@@ -20,7 +25,7 @@ pub(crate) fn desired(topology: &Topology, node: &NodeName) -> Option<Desired> {
     let part = Part { topology, node };
     let (services, published) = part.frontends();
     let local = &topology.local;
-    Some(Desired {
+    let mut desired = Desired {
         address: this.address,
         encapsulation: match this.carrier {
             model::Carrier::Auto => Encapsulation::Auto,
@@ -48,7 +53,9 @@ pub(crate) fn desired(topology: &Topology, node: &NodeName) -> Option<Desired> {
         published,
         ingress_from: Vec::new(),
         backends: part.backends(),
-    })
+    };
+    part.add_link_local(&mut desired);
+    Some(desired)
 }
 
 struct Part<'a> {
@@ -105,6 +112,9 @@ impl Part<'_> {
             let Some(net) = endpoint.network.as_ref().map(|it| self.net_of(it)) else {
                 continue;
             };
+            if self.settings(name).is_some_and(|it| it.is_isolated) {
+                continue;
+            }
             for address in endpoint.addresses.iter() {
                 endpoints.insert(
                     (net, *address),
@@ -157,6 +167,7 @@ impl Part<'_> {
                 interface: endpoint.interface.clone(),
                 net: self.net_of(network),
                 addresses: endpoint.addresses.iter().filter_map(with_prefix).collect(),
+                mac: self.settings(name).and_then(|it| it.mac),
             };
             Some((name.to_string(), attachment))
         })
@@ -170,14 +181,65 @@ impl Part<'_> {
             .iter()
             .filter(|(id, _)| id.node == *self.node);
         here.filter_map(|(id, task)| {
+            let bridge = self.topology.interfaces.bridge.get(&id.namespace);
             let gateway = Gateway {
                 interface: task.gateway_interface.clone()?,
                 addresses: task.gateway.iter().copied().collect(),
                 ingress: task.ingress.iter().copied().collect(),
+                mac: bridge.and_then(|it| it.mac),
+                bridge: match bridge.and(self.topology.local.gateway.v4) {
+                    Some(IpNetwork::V4(subnet)) => subnet.nth(1),
+                    Some(IpNetwork::V6(_)) | None => None,
+                },
             };
             Some((id.namespace.clone(), gateway))
         })
         .collect()
+    }
+
+    fn settings(&self, endpoint: &EndpointName) -> Option<&LocalInterface> {
+        self.topology.interfaces.endpoints.get(endpoint)
+    }
+
+    /// Gives each link-local address an attachment of its own: the programs allow one source address per interface and family.
+    fn add_link_local(&self, desired: &mut Desired) {
+        let interfaces = &self.topology.interfaces;
+        let on_networks = interfaces.endpoints.iter().filter_map(|(name, settings)| {
+            let it = desired.attachments.get(name.as_str())?;
+            Some((it.namespace.clone(), it.interface.clone(), it.net, settings))
+        });
+        let on_bridge = interfaces.bridge.iter().filter_map(|(path, settings)| {
+            let interface = desired.gateways.get(path)?.interface.clone();
+            Some((path.clone(), interface, BRIDGE, settings))
+        });
+        let all = on_networks.chain(on_bridge);
+        let all: Vec<_> = all.filter(|(.., it)| it.link_local.is_some()).collect();
+        for (namespace, interface, net, settings) in all {
+            let address = settings.link_local.map(IpAddr::V4);
+            let Some(address) = address.and_then(|it| IpNetwork::new(it, LINK_LOCAL).ok()) else {
+                continue;
+            };
+            desired.networks.entry(net).or_insert_with(|| Network {
+                name: "bridge".to_owned(),
+                subnets: Vec::new(),
+                mtu: None,
+                socket_lb: false,
+            });
+            let name = format!("{} in {}", address.ip(), net.0);
+            if !settings.is_isolated {
+                let location = Location::Attachment(name.clone());
+                let key = (net, address.ip());
+                desired.endpoints.insert(key, Endpoint { location });
+            }
+            let attachment = Attachment {
+                namespace,
+                interface: format!("{interface}-ll"),
+                net,
+                addresses: vec![address],
+                mac: None,
+            };
+            desired.attachments.insert(name, attachment);
+        }
     }
 
     fn frontends(&self) -> (BTreeMap<Frontend, Service>, BTreeMap<Published, Service>) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use gossip::loads::Loads;
 use gossip::record;
-use members::{Cluster, Discovery, KeyRing, Settings, own_address};
+use members::{Cluster, Discovery, KeyRing, Seed, Settings, own_address};
 use model::{HostNetworks, Place, raw};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -83,7 +83,8 @@ impl Peers {
                 .iter()
                 .map(|(key, body)| (key.clone(), Some(body.clone())))
                 .collect(),
-            seeds: with_remembered(&gossip.seeds, &memory),
+            seeds: gossip.seeds.clone(),
+            former_members: former_members(&gossip.seeds, &memory),
             ..Settings::new(
                 config.node.clone(),
                 gossip.cluster.to_string(),
@@ -145,18 +146,18 @@ impl GossipThread {
     }
 }
 
-/// Adds former members to the seeds: the configured ones may be gone.
-fn with_remembered(seeds: &Discovery, memory: &Memory) -> Discovery {
-    let Discovery::Static(given) = seeds else {
-        return seeds.clone();
-    };
-    let mut seeds = given.clone();
+/// Former members as further seeds: the configured ones may be gone, or the store.
+fn former_members(discovery: &Discovery, memory: &Memory) -> Vec<Seed> {
+    let mut seeds = Vec::new();
+    if matches!(discovery, Discovery::File(_) | Discovery::Dns(_)) {
+        return seeds;
+    }
     for node in memory.nodes() {
         let said = record::join(&memory.records(node));
         let addresses = said.nodes.iter().filter_map(|it| it.value.address.given());
         seeds.extend(addresses.filter_map(|address| address.value.parse().ok()));
     }
-    Discovery::Static(seeds)
+    seeds
 }
 
 /// Loads the keys; a node without seeds creates them if there are none.
