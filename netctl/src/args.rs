@@ -5,8 +5,11 @@ pub(crate) mod container;
 pub(crate) mod image;
 pub(crate) mod managed;
 pub(crate) mod service;
+pub(crate) mod stack;
+pub(crate) mod token;
 pub(crate) mod value;
 pub(crate) mod volume;
+pub(crate) mod watch;
 
 use std::path::PathBuf;
 
@@ -17,6 +20,8 @@ use cluster::ClusterVerb;
 use container::{ContainerVerb, ExecArgs, Run};
 use image::ImageVerb;
 use managed::{DataVerb, NetworkVerb, NodeVerb, ServiceVerb, TaskVerb};
+use stack::StackVerb;
+use token::TokenVerb;
 use volume::VolumeVerb;
 
 use crate::noun::{dns, doctor, drops, endpoint, flow, port, trace, vip};
@@ -37,7 +42,9 @@ Exit status: 0 done, 1 refused or failed, 2 wrong usage.";
 #[derive(Debug, Parser)]
 #[command(name = "netctl", version, after_help = ABOUT_FORMAT, arg_required_else_help = true)]
 pub(crate) struct Args {
-    /// API socket of netd [env: NETCTL_SOCKET, NETD_SOCKET] [default: /run/netd/netd.sock]
+    /// API socket of netd [env: NETD_HOST, NETCTL_SOCKET, NETD_SOCKET] [default: /run/netd/netd.sock]
+    ///
+    /// `http://HOST:PORT` is the `api_address` of a netd, without TLS; NETD_TOKEN has the token for it.
     ///
     /// Repeatable: commands use the first socket; `trace` also queries the others.
     #[arg(long, global = true, value_name = "PATH")]
@@ -63,6 +70,9 @@ pub(crate) enum Noun {
     /// Manage nodes: role, availability, labels
     #[command(subcommand)]
     Node(NodeVerb),
+    /// Deploy and manage stacks: applications from Compose files
+    #[command(subcommand)]
+    Stack(StackVerb),
     /// Manage services
     #[command(subcommand)]
     Service(ServiceVerb),
@@ -98,6 +108,9 @@ pub(crate) enum Noun {
     /// Manage configs
     #[command(subcommand)]
     Config(DataVerb),
+    /// Manage API tokens, which give remote clients a role
+    #[command(subcommand)]
+    Token(TokenVerb),
     /// List, inspect and drain endpoints (attachments of tasks to networks)
     #[command(subcommand)]
     Endpoint(EndpointVerb),
@@ -154,6 +167,12 @@ pub(crate) enum Noun {
         #[command(flatten)]
         format: FormatArg,
     },
+    /// Render a template from the cluster's services, and run a command whenever the result changes
+    ///
+    /// Keeps the configuration of a load balancer up to date. Works on any node. A template error or a lost netd leaves
+    /// the output as it is. Ends with SIGTERM or SIGINT, after a command that is running.
+    #[command(after_help = watch::ABOUT_TEMPLATES)]
+    Watch(watch::Watch),
     /// Print a completion script for a shell
     Completion {
         /// Shell to generate the script for

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use api::ClientError;
+use api::cluster::OptionError;
 
 use crate::output::{OutputError, TemplateError};
 
@@ -15,6 +16,9 @@ pub(crate) enum Failure {
     /// `--format` is no template.
     #[error(transparent)]
     Usage(TemplateError),
+    /// Two options contradict each other.
+    #[error(transparent)]
+    Options(#[from] OptionError),
     /// netd refused or did not answer.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -58,6 +62,12 @@ pub(crate) enum Failure {
     /// A filter names a service that there is not.
     #[error("no such service: {0}; `netctl vip ls` and `netctl port ls` list them")]
     UnknownService(String),
+    /// No stack has this name.
+    #[error("no such stack: {0}; `netctl stack ls` lists them")]
+    UnknownStack(String),
+    /// Compose files are invalid.
+    #[error(transparent)]
+    Compose(#[from] compose::Error),
     /// A file that is to be sent cannot be read.
     #[error("read {}", file.display())]
     File {
@@ -101,6 +111,7 @@ impl Failure {
             }
             Self::Exit(code) => (ExitCode::from(*code), None),
             Self::Usage(error) => (ExitCode::from(2), Some(error.to_string())),
+            Self::Options(error) => (ExitCode::from(2), Some(error.to_string())),
             Self::Client(_)
             | Self::Output(_)
             | Self::Halted(_)
@@ -110,6 +121,8 @@ impl Failure {
             | Self::NotStarted(_)
             | Self::UnknownReasons(_)
             | Self::UnknownService(_)
+            | Self::UnknownStack(_)
+            | Self::Compose(_)
             | Self::File { .. }
             | Self::Write { .. }
             | Self::Start(_) => (ExitCode::from(1), Some(self.explanation())),
@@ -117,7 +130,7 @@ impl Failure {
     }
 
     /// The error, its causes, and what to do about it.
-    fn explanation(&self) -> String {
+    pub(crate) fn explanation(&self) -> String {
         let mut text = self.to_string();
         let mut cause = std::error::Error::source(self);
         while let Some(error) = cause {

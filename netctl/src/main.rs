@@ -33,7 +33,7 @@ fn main() -> ExitCode {
     let (code, message) = failure.outcome();
     if let Some(message) = message {
         // The exit code reports the failure, too.
-        let _ = writeln!(io::stderr(), "netctl: {message}");
+        let _ = writeln!(io::stderr(), "netctl: {}", output::plain(&message));
     }
     code
 }

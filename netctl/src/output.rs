@@ -1,9 +1,12 @@
 //! How answers are shown: as a table for people, as JSON, or by a Go template.
 
 mod functions;
+mod plain;
 mod table;
 mod template;
 
+pub(crate) use functions::FUNCTIONS;
+pub(crate) use plain::plain;
 pub(crate) use table::align;
 pub(crate) use template::{Template, TemplateError};
 
@@ -137,7 +140,7 @@ impl<'a> Listing<'a> {
         let header = (!self.headed).then(|| T::HEADERS.join("\t"));
         let rows = rows
             .iter()
-            .map(|row| row.cells(self.style.width).join("\t"));
+            .map(|row| plain(&row.cells(self.style.width).join("\t")));
         self.columns
             .align(&header.into_iter().chain(rows).collect::<Vec<_>>())
     }

@@ -2,9 +2,13 @@
 
 mod cluster;
 mod managed;
+mod stack;
+mod token;
 
 pub(crate) use cluster::ClusterRequest;
 pub(crate) use managed::{LogStyle, LogsOf, Mutation, TasksOf, Wait};
+pub(crate) use stack::{Builds, StackRequest};
+pub(crate) use token::TokenRequest;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -14,6 +18,7 @@ use api::cluster::LogQuery;
 use crate::args::container::{self, ContainerVerb};
 use crate::args::image::ImageVerb;
 use crate::args::volume::VolumeVerb;
+use crate::args::watch::Watch;
 use crate::args::{
     Args, DnsVerb, DropVerb, EndpointVerb, FlowVerb, FormatArg, KeyVerb, ListArgs, MemberVerb,
     Noun, PortVerb, Verbs,
@@ -49,6 +54,8 @@ pub(crate) enum Question {
     WatchFlows(flow::Filter, Style),
     /// Drops, until interrupted.
     WatchDrops(drops::Filter, Style),
+    /// A template over the catalog, until interrupted.
+    Render(Watch),
     /// Host checks.
     Doctor(doctor::Filter, Style),
     /// A DNS lookup.
@@ -61,12 +68,16 @@ pub(crate) enum Question {
     Mutation(Mutation),
     /// Something about the cluster as a whole, or the node's place in it.
     Cluster(ClusterRequest),
+    /// Something about a stack.
+    Stack(Box<StackRequest>, Format),
     /// Something about images of the node.
     Image(ImageVerb),
     /// Something about volumes of the node.
     Volume(VolumeVerb),
     /// Something about containers of the node.
     Container(ContainerVerb),
+    /// Something about API tokens.
+    Token(TokenRequest),
     /// A packet trace.
     Trace(trace::Ends, Format),
     /// Nothing: the completion script of this shell.
@@ -98,6 +109,10 @@ pub(crate) enum List {
     Nodes,
     /// Every service.
     Services,
+    /// Every stack.
+    Stacks,
+    /// The services of a stack.
+    StackServices(String),
     /// These tasks.
     Tasks(TasksOf, task::Filter),
     /// Every secret.
@@ -177,6 +192,7 @@ impl Request {
             Noun::Status { format } => Question::Status(format.read()?),
             Noun::Cluster(verb) => Question::Cluster(cluster::request(verb)?),
             Noun::Node(verb) => managed::nodes(verb)?,
+            Noun::Stack(verb) => stack::question(verb)?,
             Noun::Service(verb) => managed::services(verb)?,
             Noun::Task(verb) => managed::tasks(verb)?,
             Noun::Network(verb) => managed::networks(verb)?,
@@ -191,6 +207,7 @@ impl Request {
             Noun::Container(verb) => containers(verb)?,
             Noun::Secret(verb) => managed::secrets(verb)?,
             Noun::Config(verb) => managed::configs(verb)?,
+            Noun::Token(verb) => Question::Token(token::request(verb)?),
             Noun::Endpoint(verb) => endpoints(verb)?,
             Noun::Vip(verb) => named(verb, Named::Vip, List::Vips)?,
             Noun::Port(PortVerb::Ls { filter, list }) => {
@@ -216,6 +233,7 @@ impl Request {
                 },
             ),
             Noun::Trace { ends, format } => Question::Trace(ends, format.read()?),
+            Noun::Watch(options) => Question::Render(options),
             Noun::Completion { shell } => Question::Completion(shell),
             Noun::Manual { directory } => Question::Manual(directory),
         };
@@ -229,7 +247,7 @@ impl Request {
 }
 
 fn from_environment(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
-    ["NETCTL_SOCKET", "NETD_SOCKET"]
+    ["NETD_HOST", "NETCTL_SOCKET", "NETD_SOCKET"]
         .into_iter()
         .filter_map(variable)
         .find(|path| !path.is_empty())
@@ -354,11 +372,13 @@ mod tests {
 
     #[test]
     fn the_socket_is_taken_from_the_nearest_place() {
-        let both = |name: &str| Some(format!("/{name}").into());
+        let both = |name: &str| Some(OsString::from(format!("/{name}")));
         let netd = |name: &str| (name == "NETD_SOCKET").then(|| "/netd".into());
         let empty = |_: &str| Some(OsString::new());
         assert_eq!(socket(&["--socket", "/typed"], both), "/typed");
-        assert_eq!(socket(&[], both), "/NETCTL_SOCKET");
+        assert_eq!(socket(&[], both), "/NETD_HOST");
+        let sockets = |name: &str| both(name).filter(|_| name != "NETD_HOST");
+        assert_eq!(socket(&[], sockets), "/NETCTL_SOCKET");
         assert_eq!(socket(&[], netd), "/netd");
         assert_eq!(socket(&[], empty), api::path::SOCKET);
         assert_eq!(socket(&[], |_| None), api::path::SOCKET);

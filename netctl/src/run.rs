@@ -29,12 +29,15 @@ mod logs;
 mod mutation;
 mod probe;
 mod progress;
+mod render;
+mod stack;
 mod stream;
+mod token;
 mod volume;
 
 /// Does what was asked; the answer goes to `out`.
 pub(crate) async fn run(request: Request, out: &mut impl Write) -> Result<(), Failure> {
-    let client = Client::new(request.socket);
+    let client = token::client(request.socket)?;
     let client = if request.stale {
         client.content()
     } else {
@@ -61,6 +64,7 @@ pub(crate) async fn run(request: Request, out: &mut impl Write) -> Result<(), Fa
             refuse_unknown(&filter, &client.drops().await?)?;
             until_interrupted(watch::drops(&client, &filter, &style, out)).await
         }
+        Question::Render(options) => render::execute(&client, &options, out).await,
         Question::Doctor(filter, style) => {
             let mut findings = client.doctor().await?;
             let fails = findings.iter().any(|it| it.verdict == Verdict::Fail);
@@ -79,6 +83,7 @@ pub(crate) async fn run(request: Request, out: &mut impl Write) -> Result<(), Fa
         }
         Question::Change(what, format) => change::change(&client, &what, &format, out).await,
         Question::Mutation(mutation) => mutation::execute(&client, mutation, out).await,
+        Question::Stack(request, format) => stack::execute(&client, *request, &format, out).await,
         Question::Image(verb) => until_interrupted(image::execute(&client, verb, out)).await,
         Question::Volume(verb) => until_interrupted(volume::execute(&client, verb, out)).await,
         // Ctrl-C is for the container.
@@ -90,8 +95,10 @@ pub(crate) async fn run(request: Request, out: &mut impl Write) -> Result<(), Fa
             until_interrupted(container::execute(&client, verb, out)).await
         }
         Question::Cluster(request) => cluster::execute(&client, request, out).await,
+        Question::Token(request) => token::execute(&client, request, out).await,
         Question::Trace(ends, format) => {
-            let others = request.others.into_iter().map(Client::new).collect();
+            let others = request.others.into_iter().map(token::client);
+            let others = others.collect::<Result<_, _>>()?;
             let trace = match ends.sending() {
                 None => follow(client, others, ends.question()).await?,
                 Some(timeout) => probe::send(client, others, ends.question(), timeout).await?,
@@ -202,6 +209,10 @@ async fn list(
         List::Convergence => show(client.convergence().await?, |_| true, style, out),
         List::Nodes => show(client.nodes().await?, |_| true, style, out),
         List::Services => show(client.services().await?, |_| true, style, out),
+        List::Stacks => show(client.stacks().await?, |_| true, style, out),
+        List::StackServices(name) => {
+            show(stack::services(client, &name).await?, |_| true, style, out)
+        }
         List::Tasks(of, filter) => {
             let rows = mutation::tasks(client, of).await?;
             show(rows, |row| filter.takes(row), style, out)

@@ -134,6 +134,10 @@ pub(crate) struct Join {
     #[command(flatten)]
     pub(crate) place: Place,
     /// Manager address, as HOST[:PORT] (default port 2377); several are tried in order
+    ///
+    /// Or a list of managers, of which the first to answer is asked: addresses with commas; file:PATH, an absolute path
+    /// with one address a line; dns:NAME; or the store of `netctl cluster init --discovery`, as consul://HOST/PREFIX,
+    /// etcd://HOST/PREFIX or zk://HOST1,HOST2/PREFIX.
     #[arg(required = true, value_name = "ADDRESS", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) managers: Vec<String>,
 }
@@ -168,6 +172,12 @@ pub(crate) struct Common {
     /// Encrypt traffic between nodes on all networks, including ingress
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) encrypted: Option<bool>,
+    /// Store in which managers register their addresses for `netctl cluster join URL`; '' for none
+    ///
+    /// SCHEME://HOST[:PORT],.../PREFIX, where SCHEME is consul, consul+https, etcd, etcd+https or zk. The store holds
+    /// no secrets, and a running cluster does not depend on it.
+    #[arg(long, value_name = "URL")]
+    pub(crate) discovery: Option<String>,
     /// Set a cluster label
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<Pair>,

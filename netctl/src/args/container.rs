@@ -2,19 +2,21 @@
 
 mod alter;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
-use api::cluster::{Mount, MountError, MountKind, NetworkUse, TaskSpec};
-use api::{ContainerPort, ContainerSpec, DetachKeys, Exec, RestartPolicy, parse_size};
+use api::cluster::{Container, Mount, MountError, MountKind, NetworkUse, OptionError, TaskSpec};
+use api::{
+    ContainerPort, ContainerSpec, DetachKeys, Exec, InterfaceSpec, RestartPolicy, parse_size,
+};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Subcommand, ValueEnum};
 
 use super::managed::{Logs, Names};
 use super::service::{
-    CapabilityArgs, ContainerLists, HealthArgs, Variables, all_variables, env_file, ports,
-    replace_variables, variable, words,
+    CapabilityArgs, ContainerLists, ContainerSettings, HealthArgs, Variables, absolute,
+    all_variables, env_file, pairs, ports, replace_variables, variable,
 };
-use super::value::{Pair, label, nano_cpus, network};
+use super::value::{Pair, label, nano_cpus, network, pids, swap};
 use super::{FormatArg, ListArgs};
 pub(crate) use alter::{AlterVerb, Connect};
 
@@ -168,6 +170,9 @@ pub(crate) struct ExecArgs {
     /// Allocate a pseudo-TTY
     #[arg(short, long)]
     tty: bool,
+    /// Give the command all capabilities
+    #[arg(long)]
+    privileged: bool,
     #[command(flatten)]
     pub(crate) terminal: Terminal,
     /// Set an additional environment variable
@@ -200,6 +205,8 @@ impl ExecArgs {
             directory: self.workdir.clone(),
             user: self.user.clone(),
             tty: self.tty,
+            privileged: self.privileged,
+            id: None,
         }
     }
 }
@@ -236,19 +243,16 @@ pub(crate) struct Create {
     /// Keep standard input open and attach to it
     #[arg(short, long)]
     interactive: bool,
-    /// Allocate a pseudo-TTY
-    #[arg(short, long)]
-    tty: bool,
     /// Remove the container when it exits
     #[arg(long)]
     rm: bool,
-    /// Publish a container port on this node: 8080:80, 127.0.0.1:8080:80, 53:53/udp, a range 8000-8010:80-90, or 80 for a free host port
+    /// Publish a container port on this node: 8080:80, 127.0.0.1:8080:80, 53:53/udp, a range 8000-8010:80-90, 8000-8010:80 for a free port of that range, or 80 for any free port
     #[arg(short, long, value_name = "PORT", value_parser = published)]
     publish: Vec<Published>,
     /// Mount a volume or host directory: data:/data, /srv:/srv:ro, or /data for an anonymous volume
     #[arg(short, long, value_name = "VOLUME", value_parser = volume)]
     volume: Vec<Mount>,
-    /// Mount a tmpfs: /tmp, or /tmp:size=64m,mode=1777
+    /// Mount a tmpfs: /tmp, or with options of mount(8), /tmp:size=64m,mode=1777,uid=1000,exec
     #[arg(long, value_name = "PATH", value_parser = tmpfs)]
     tmpfs: Vec<Mount>,
     /// Connect to a local or attachable cluster network (app, or name=app,alias=db), or use host, container:NAME or none [default: bridge]
@@ -257,6 +261,14 @@ pub(crate) struct Create {
     /// IP address of the container; local networks only [default: allocated]
     #[arg(long, value_name = "ADDRESS", requires = "network")]
     ip: Option<IpAddr>,
+    #[command(flatten)]
+    interface: InterfaceArgs,
+    /// PID namespace: host, or container:NAME for that of another container [default: private]
+    #[arg(long, value_name = "MODE", value_parser = namespace)]
+    pid: Option<Namespace>,
+    /// IPC namespace: host, or container:NAME for that of another container [default: private]
+    #[arg(long, value_name = "MODE", value_parser = namespace)]
+    ipc: Option<Namespace>,
     /// Restart policy: no, on-failure, on-failure:3, always or unless-stopped [default: no]
     #[arg(long, value_name = "POLICY", value_parser = restart)]
     restart: Option<(RestartPolicy, u64)>,
@@ -278,23 +290,17 @@ pub(crate) struct Create {
     /// Working directory [default: from the image]
     #[arg(short, long, value_name = "DIRECTORY")]
     workdir: Option<String>,
-    /// Override the image's entrypoint with a command and its arguments; empty for none
-    #[arg(long, value_name = "COMMAND")]
-    entrypoint: Option<String>,
-    /// Mount the container's root file system read-only
-    #[arg(long)]
-    read_only: bool,
-    /// Run an init process that forwards signals and reaps children
-    #[arg(long)]
-    init: bool,
     /// Memory limit, such as 64m [default: unlimited]
     #[arg(short, long, value_name = "BYTES", value_parser = parse_size)]
     memory: Option<u64>,
+    /// Limit of memory and swap together, such as 1g; -1 for unlimited swap [default: twice --memory]
+    #[arg(long, value_name = "BYTES", value_parser = swap, allow_negative_numbers = true, requires = "memory")]
+    memory_swap: Option<i64>,
     /// CPU limit, such as 0.5 [default: unlimited]
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     cpus: Option<u64>,
     /// Maximum processes and threads [default: unlimited]
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = pids, allow_negative_numbers = true)]
     pids_limit: Option<u64>,
     /// Signal that stops the container [default: from the image, else SIGTERM]
     #[arg(long, value_name = "SIGNAL")]
@@ -307,6 +313,8 @@ pub(crate) struct Create {
     pub(crate) pull: Pull,
     #[command(flatten)]
     capabilities: CapabilityArgs,
+    #[command(flatten)]
+    settings: ContainerSettings,
     #[command(flatten)]
     lists: ContainerLists,
     #[command(flatten)]
@@ -324,7 +332,7 @@ pub(crate) struct Create {
 
 impl Create {
     /// Converts the arguments to a spec.
-    pub(crate) fn spec(self) -> ContainerSpec {
+    pub(crate) fn spec(self) -> Result<ContainerSpec, OptionError> {
         let mut task = TaskSpec {
             command: self.command,
             networks: self.network,
@@ -338,26 +346,38 @@ impl Create {
         task.resources.limit_memory_bytes = self.memory.unwrap_or_default();
         task.resources.limit_nano_cpus = self.cpus.unwrap_or_default();
         task.resources.limit_pids = self.pids_limit.unwrap_or_default();
-        let labels = self.label.into_iter().map(|it| (it.name, it.value));
-        task.labels = labels.collect();
+        task.labels = pairs(self.label).collect();
         let variables = all_variables(self.env_file).chain(all_variables(self.env));
         replace_variables(&mut task.environment, variables.collect());
         self.capabilities.apply(&mut task);
-        self.lists.apply(&mut task);
-        let container = task.container.get_or_insert_default();
-        container.image = self.image;
-        container.entrypoint = self.entrypoint.as_deref().map(words);
-        container.read_only = self.read_only;
-        container.init = self.init;
-        container.tty = self.tty;
+        let (pid, ipc) = (self.pid.unwrap_or_default(), self.ipc.unwrap_or_default());
+        let container = task.container.insert(Container {
+            image: self.image,
+            host_processes: pid.is_host,
+            host_ipc: ipc.is_host,
+            ..Container::default()
+        });
+        self.settings.apply(container);
+        self.lists.apply(container);
+        // Earlier releases refuse `Mount::create_source`.
+        let binds = self.volume.iter().filter(|it| it.kind == MountKind::Bind);
+        let make_directories = binds.filter_map(|it| it.source.clone()).collect();
         container.mounts.extend(self.volume);
         container.mounts.extend(self.tmpfs);
+        let (total, memory) = (self.memory_swap.unwrap_or(0), self.memory.unwrap_or(0));
+        container.cgroup.set_total_swap(total, (0, memory))?;
         self.health.apply(&mut task);
         let (restart, max_restarts) = self.restart.unwrap_or_default();
         let network = task.networks.first().map(|it| it.network.clone());
-        ContainerSpec {
+        let first = network.clone().unwrap_or_else(|| "bridge".to_owned());
+        let interface = Some(self.interface.spec()).filter(|it| !it.is_empty());
+        Ok(ContainerSpec {
             name: self.name,
             task,
+            interfaces: interface.map(|it| (first, it)).into_iter().collect(),
+            make_directories,
+            pid_container: pid.container,
+            ipc_container: ipc.container,
             ports: self.publish.into_iter().flat_map(|it| it.0).collect(),
             restart,
             max_restarts,
@@ -365,8 +385,59 @@ impl Create {
             open_stdin: self.interactive,
             addresses: network.zip(self.ip).into_iter().collect(),
             ..ContainerSpec::default()
+        })
+    }
+}
+
+/// Settings of a container's interface on its first network, or on the one that it is connected to.
+#[derive(Debug, clap::Args)]
+struct InterfaceArgs {
+    /// IPv6 address of the container; local networks only [default: allocated]
+    #[arg(long, value_name = "ADDRESS")]
+    ip6: Option<Ipv6Addr>,
+    /// MAC address of the container's interface: 02:42:0a:00:00:05 [default: generated]
+    #[arg(long, value_name = "ADDRESS")]
+    mac_address: Option<String>,
+    /// Additional link-local address of the container's interface: 169.254.1.1
+    #[arg(long, value_name = "ADDRESS")]
+    link_local_ip: Vec<IpAddr>,
+    /// Resolve another container by an alias: CONTAINER:ALIAS, or CONTAINER for its own name
+    #[arg(long, value_name = "LINK", value_parser = NonEmptyStringValueParser::new())]
+    link: Vec<String>,
+}
+
+impl InterfaceArgs {
+    fn spec(self) -> InterfaceSpec {
+        let link = |text: &String| {
+            let (container, alias) = text.split_once(':').unwrap_or((text, text));
+            (alias.to_owned(), container.to_owned())
+        };
+        InterfaceSpec {
+            mac: self.mac_address,
+            link_local: self.link_local_ip,
+            links: self.link.iter().map(link).collect(),
+            ipv6_address: self.ip6,
+            ..InterfaceSpec::default()
         }
     }
+}
+
+/// The owner of a namespace; by default the container itself.
+#[derive(Clone, Debug, Default)]
+struct Namespace {
+    is_host: bool,
+    container: Option<String>,
+}
+
+fn namespace(text: &str) -> Result<Namespace, &'static str> {
+    let container = text.strip_prefix("container:").filter(|it| !it.is_empty());
+    if container.is_none() && !["host", "private", "shareable"].contains(&text) {
+        return Err("expected host, private or container:NAME");
+    }
+    Ok(Namespace {
+        is_host: text == "host",
+        container: container.map(str::to_owned),
+    })
 }
 
 /// The ports of one option.
@@ -375,40 +446,23 @@ struct Published(Vec<ContainerPort>);
 
 /// `8080:80`, with an address before it and a protocol behind it.
 fn published(text: &str) -> Result<Published, String> {
-    let (address, rest) = match text
-        .strip_prefix('[')
-        .and_then(|text| text.split_once("]:"))
-    {
-        Some((address, rest)) => (Some(address), rest),
-        None if text.matches(':').count() == 2 => {
-            let (address, rest) = text.split_once(':').unwrap_or(("", text));
-            (Some(address), rest)
-        }
-        None => (None, text),
-    };
-    let address = address
-        .filter(|it| !it.is_empty())
-        .map(str::parse::<IpAddr>);
-    let address = address.transpose().map_err(|error| error.to_string())?;
-    // Without a port of the node, any free one.
-    let ports = ports(rest.trim_start_matches(':'))?.0;
+    if !text.contains('=') {
+        let ports = ContainerPort::from_publish(text);
+        return ports.map(Published).map_err(|error| error.to_string());
+    }
     let port = |it: api::cluster::Publish| ContainerPort {
-        address,
+        last_port: None,
+        address: None,
         port: it.port,
         target: it.target,
         protocol: it.protocol,
     };
-    Ok(Published(ports.into_iter().map(port).collect()))
+    Ok(Published(ports(text)?.0.into_iter().map(port).collect()))
 }
 
-/// `SOURCE:TARGET:OPTIONS`, where a path may be relative to the present directory.
+/// `SOURCE:TARGET:OPTIONS`. A path may be relative to the current directory.
 fn volume(text: &str) -> Result<Mount, String> {
-    let mut mount = Mount::from_volume(text).map_err(|error| error.to_string())?;
-    if let (MountKind::Bind, Some(path)) = (mount.kind, &mount.source) {
-        let path = std::path::absolute(path).map_err(|error| error.to_string())?;
-        mount.source = Some(path.to_string_lossy().into_owned());
-    }
-    Ok(mount)
+    absolute(Mount::from_volume(text).map_err(|error| error.to_string())?)
 }
 
 /// `/tmp:size=64m,mode=1777`
@@ -434,30 +488,40 @@ fn restart(text: &str) -> Result<(RestartPolicy, u64), String> {
 
 #[cfg(test)]
 mod tests {
-    use api::Protocol;
+    use clap::Parser;
 
     use super::*;
 
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[command(flatten)]
+        run: Run,
+    }
+
+    fn spec(line: &str) -> Result<ContainerSpec, OptionError> {
+        let words = ["run"].into_iter().chain(line.split(' '));
+        Line::try_parse_from(words).unwrap().run.create.spec()
+    }
+
     #[test]
-    fn ports_have_addresses_and_ranges() {
-        let one = |text| {
-            let read = published(text).unwrap().0;
-            let port = &read[0];
-            let address = port.address.map(|it| it.to_string());
-            (read.len(), address, port.port, port.target, port.protocol)
+    fn swap_is_stated_together_with_memory() {
+        let swap = |total| {
+            let spec = spec(&format!("-m 10 --memory-swap {total} box")).ok()?;
+            spec.task.container?.cgroup.swap_bytes
         };
-        assert_eq!(one("80"), (1, None, None, 80, Protocol::Tcp));
-        assert_eq!(one("8080:80/udp"), (1, None, Some(8080), 80, Protocol::Udp));
-        let local = Some("127.0.0.1".to_owned());
         assert_eq!(
-            one("127.0.0.1:8080:80"),
-            (1, local.clone(), Some(8080), 80, Protocol::Tcp)
+            [15, 10, 9, -1].map(swap),
+            [Some(5), Some(0), None, Some(-1)]
         );
-        assert_eq!(one("127.0.0.1::80"), (1, local, None, 80, Protocol::Tcp));
-        assert_eq!(one("[::1]:8000-8001:80-81").0, 2);
-        for bad in ["x", "1:2:3:4", "a.b:1:2"] {
-            assert!(published(bad).is_err(), "{bad}");
-        }
+    }
+
+    #[test]
+    fn links_and_namespaces_name_other_containers() {
+        let spec = spec("-tid --link db:sql --pid container:db --ipc host box sh").unwrap();
+        assert_eq!(spec.interfaces["bridge"].links["sql"], "db");
+        assert_eq!(spec.pid_container.as_deref(), Some("db"));
+        let container = spec.task.container.unwrap();
+        assert!(container.host_ipc && container.tty && spec.open_stdin);
     }
 
     #[test]

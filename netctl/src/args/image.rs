@@ -13,7 +13,13 @@ pub(crate) enum ImageVerb {
     #[command(flatten)]
     Known(Verbs<NoFilter>),
     /// Pull an image from its registry
-    Pull(Transfer),
+    Pull {
+        #[command(flatten)]
+        image: Transfer,
+        /// Platform to pull, like linux/arm64 [default: that of the node]
+        #[arg(long)]
+        platform: Option<String>,
+    },
     /// Push an image to its registry
     Push(Transfer),
     /// Load images from a `docker save` or OCI archive
@@ -32,6 +38,9 @@ pub(crate) enum ImageVerb {
         file: PathBuf,
         /// Name of the image
         name: Option<String>,
+        /// Note for the image's history
+        #[arg(short, long, value_name = "TEXT")]
+        message: Option<String>,
         /// Apply a Dockerfile instruction to the image: 'CMD ["nginx", "-g", "daemon off;"]'; may be repeated
         #[arg(short, long = "change", value_name = "INSTRUCTION")]
         changes: Vec<String>,

@@ -1,17 +1,22 @@
 //! Services as they are typed, by Swarm's options.
 
+mod cgroup;
 mod container;
+mod entries;
 mod lists;
 mod settings;
 
-use api::cluster::{DataUse, Mode, NetworkUse, Publish, ServiceSpec, TaskSpec};
+use api::cluster::{DataUse, Mode, NetworkUse, ServiceSpec, TaskSpec};
 use clap::ValueEnum;
 
 use super::managed::Detach;
-use super::value::{Pair, data, label, network, preference};
-use container::ContainerArgs;
-pub(super) use container::{ContainerLists, words};
-use lists::{Ports, all_ports};
+use super::value::{Pair, data, label, network, pair, preference};
+pub(super) use cgroup::CgroupArgs;
+pub(super) use container::ContainerSettings;
+use container::{ContainerArgs, words};
+pub(super) use entries::{ContainerLists, absolute, pairs};
+use entries::{ListChanges, Warnings, merge};
+use lists::{Ports, RemovedPorts, all_ports};
 pub(super) use lists::{Variables, all_variables, env_file, ports, variable};
 pub(super) use settings::HealthArgs;
 use settings::Settings;
@@ -25,9 +30,6 @@ pub(crate) struct Create {
     /// Service mode; global runs one task per node, and jobs run their tasks to completion
     #[arg(long, value_name = "WORD", default_value = "replicated")]
     mode: ModeWord,
-    /// Maximum concurrent tasks of a job [default: all]
-    #[arg(long, value_name = "NUMBER")]
-    max_concurrent: Option<u64>,
     /// Publish a port: 8080:80, 53:53/udp, a range 8000-8010:80-90, or published=8080,target=80 with any of
     /// protocol=tcp|udp, mode=ingress|host, from=PREFIX (repeatable: the only clients that may connect),
     /// algorithm=NAME, affinity=SECONDS, return=via|dsr
@@ -60,6 +62,9 @@ pub(crate) struct Create {
     /// Set a label on the service's containers
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     container_label: Vec<Pair>,
+    /// Reserve generic resources of a node for each task: gpu=1
+    #[arg(long, value_name = "KIND=COUNT", value_parser = pair::<u64>)]
+    generic_resource: Vec<Pair<u64>>,
     #[command(flatten)]
     capabilities: CapabilityArgs,
     #[command(flatten)]
@@ -132,7 +137,7 @@ impl Create {
     pub(crate) fn spec(self) -> ServiceSpec {
         let mut spec = ServiceSpec {
             name: self.name,
-            mode: mode(self.mode, self.max_concurrent, self.settings.replicas),
+            mode: mode(self.mode, self.settings.replicas),
             ..ServiceSpec::default()
         };
         spec.ports = all_ports(self.publish).collect();
@@ -147,8 +152,8 @@ impl Create {
         task.secrets = self.secret;
         task.configs = self.config;
         self.capabilities.apply(task);
-        self.container.apply(task);
-        self.lists.apply(task);
+        self.container.apply(task, |it| self.lists.apply(it));
+        task.resources.reserve_generic = pairs(self.generic_resource).collect();
         task.labels = pairs(self.container_label).collect();
         self.settings.apply(&mut spec);
         spec
@@ -167,9 +172,9 @@ pub(crate) struct Update {
     /// Add or change a published port
     #[arg(long, value_name = "PORT", value_parser = ports)]
     publish_add: Vec<Ports>,
-    /// Remove a published port by its target port
-    #[arg(long, value_name = "TARGET")]
-    publish_rm: Vec<u16>,
+    /// Remove published ports: 80 for all with that target port, or one as 8080:80, 53/udp or target=80,mode=host
+    #[arg(long, value_name = "PORT", value_parser = RemovedPorts::read)]
+    publish_rm: Vec<RemovedPorts>,
     /// Attach a network, or change the service's aliases on it
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network_add: Vec<NetworkUse>,
@@ -179,6 +184,9 @@ pub(crate) struct Update {
     /// Set an environment variable; without =VALUE, take the value from the current environment
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
     env_add: Vec<Variables>,
+    /// Set environment variables from a file, one per line; quotes around a value are removed, and --env-add takes precedence
+    #[arg(long, value_name = "FILE", value_parser = env_file)]
+    env_file: Vec<Variables>,
     /// Remove an environment variable
     #[arg(long, value_name = "NAME")]
     env_rm: Vec<String>,
@@ -212,6 +220,28 @@ pub(crate) struct Update {
     /// Remove a service label
     #[arg(long, value_name = "NAME")]
     label_rm: Vec<String>,
+    /// Set a label on the service's containers
+    #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
+    container_label_add: Vec<Pair>,
+    /// Remove a label from the service's containers
+    #[arg(long, value_name = "NAME")]
+    container_label_rm: Vec<String>,
+    /// Reserve generic resources of a node for each task: gpu=1
+    #[arg(long, value_name = "KIND=COUNT", value_parser = pair::<u64>)]
+    generic_resource_add: Vec<Pair<u64>>,
+    /// Remove the reservation of a generic resource
+    #[arg(long, value_name = "KIND")]
+    generic_resource_rm: Vec<String>,
+    /// Task command and arguments as one text; empty for those of the image
+    #[arg(
+        long,
+        value_name = "COMMAND",
+        conflicts_with = "command",
+        allow_hyphen_values = true
+    )]
+    args: Option<String>,
+    #[command(flatten)]
+    lists: ListChanges,
     #[command(flatten)]
     capabilities: CapabilityArgs,
     #[command(flatten)]
@@ -229,46 +259,106 @@ pub(crate) struct Update {
 }
 
 impl Update {
-    /// Changes what is named, and leaves the rest as it is.
-    pub(crate) fn apply(self, spec: &mut ServiceSpec) {
-        self.settings.apply(spec);
-        spec.labels.retain(|name, _| !self.label_rm.contains(name));
+    pub(crate) const fn has_image(&self) -> bool {
+        self.container.image.is_some()
+    }
+
+    /// Changes what is named, and leaves the rest as it is. Returns warnings for options without effect.
+    pub(crate) fn apply(self, spec: &mut ServiceSpec) -> Vec<String> {
+        let mut warnings = Warnings(self.settings.unused(spec.mode));
+        warnings.remove_names("label", &mut spec.labels, self.label_rm);
         spec.labels.extend(pairs(self.label_add));
-        spec.ports
-            .retain(|it| !self.publish_rm.contains(&it.target));
-        all_ports(self.publish_add).for_each(|port| add_port(&mut spec.ports, port));
+        warnings.remove(
+            "publish",
+            &mut spec.ports,
+            self.publish_rm,
+            |it, removed| removed.include(it),
+        );
+        for port in all_ports(self.publish_add) {
+            merge(&mut spec.ports, vec![port], |it| {
+                (it.port, it.target, it.protocol, it.mode)
+            });
+        }
         let task = &mut spec.task;
         let networks = (self.network_add, self.network_rm);
-        replace(&mut task.networks, networks, |it| it.network.clone());
-        let secrets = (self.secret_add, self.secret_rm);
-        replace(&mut task.secrets, secrets, |it| it.source.clone());
-        let configs = (self.config_add, self.config_rm);
-        replace(&mut task.configs, configs, |it| it.source.clone());
-        let variables = all_variables(self.env_add).collect();
-        replace(&mut task.environment, (variables, self.env_rm), name);
+        change(
+            &mut warnings,
+            "network",
+            &mut task.networks,
+            networks,
+            |it| it.network.clone(),
+        );
+        for (option, list, changes) in [
+            (
+                "secret",
+                &mut task.secrets,
+                (self.secret_add, self.secret_rm),
+            ),
+            (
+                "config",
+                &mut task.configs,
+                (self.config_add, self.config_rm),
+            ),
+        ] {
+            change(&mut warnings, option, list, changes, |it| it.source.clone());
+        }
+        let variables = all_variables(self.env_file).chain(all_variables(self.env_add));
+        let variables = (variables.collect(), self.env_rm);
+        change(&mut warnings, "env", &mut task.environment, variables, name);
+        warnings.remove_names("container-label", &mut task.labels, self.container_label_rm);
+        task.labels.extend(pairs(self.container_label_add));
+        let generic = &mut task.resources.reserve_generic;
+        warnings.remove_names("generic-resource", generic, self.generic_resource_rm);
+        generic.extend(pairs(self.generic_resource_add));
         self.capabilities.apply(task);
-        self.container.apply(task);
+        self.container
+            .apply(task, |it| self.lists.apply(it, &mut warnings));
         let placement = &mut task.placement;
-        let constraints = (self.constraint_add, self.constraint_rm);
-        replace(&mut placement.constraints, constraints, |it| {
-            it.split_whitespace().collect()
-        });
+        let compact = |it: &String| it.split_whitespace().collect();
+        let constraints = (
+            self.constraint_add,
+            self.constraint_rm.iter().map(compact).collect(),
+        );
+        change(
+            &mut warnings,
+            "constraint",
+            &mut placement.constraints,
+            constraints,
+            compact,
+        );
         let spread = (self.placement_pref_add, self.placement_pref_rm);
-        replace(&mut placement.spread, spread, String::clone);
-        if !self.command.is_empty() {
+        change(
+            &mut warnings,
+            "placement-pref",
+            &mut placement.spread,
+            spread,
+            String::clone,
+        );
+        if let Some(text) = self.args {
+            task.command = words(&text);
+        } else if !self.command.is_empty() {
             task.command = self.command;
         }
         task.force += u64::from(self.force);
+        self.settings.apply(spec);
+        warnings.0
     }
 }
 
-/// Adds a port, or puts it into the place of the same one: managers replace the tasks of a service whose ports stand
-/// in another order.
-fn add_port(ports: &mut Vec<Publish>, port: Publish) {
-    let key = |it: &Publish| (it.port, it.target, it.protocol, it.mode);
-    match ports.iter_mut().find(|it| key(it) == key(&port)) {
-        Some(same) => *same = port,
-        None => ports.push(port),
+/// Applies `--OPTION-rm`, then `--OPTION-add`, to a list whose entries `key` tells apart.
+fn change<T>(
+    warnings: &mut Warnings,
+    option: &str,
+    list: &mut Vec<T>,
+    (added, removed): (Vec<T>, Vec<String>),
+    key: fn(&T) -> String,
+) {
+    warnings.remove(option, list, removed, |it, name| key(it) == *name);
+    for entry in added {
+        // Docker's clients may have stated a variable twice.
+        let is_repeated = list.iter().filter(|it| key(it) == key(&entry)).count() > 1;
+        list.retain(|it| !is_repeated || key(it) != key(&entry));
+        merge(list, vec![entry], key);
     }
 }
 
@@ -282,21 +372,17 @@ fn replace<T, K: PartialEq>(list: &mut Vec<T>, (add, remove): (Vec<T>, Vec<K>), 
     }
 }
 
-fn mode(word: ModeWord, concurrent: Option<u64>, replicas: Option<u64>) -> Mode {
+fn mode(word: ModeWord, replicas: Option<u64>) -> Mode {
     let replicas = replicas.unwrap_or(1);
     match word {
         ModeWord::Replicated => Mode::Replicated { replicas },
         ModeWord::Global => Mode::Global,
         ModeWord::ReplicatedJob => Mode::ReplicatedJob {
-            concurrent: concurrent.unwrap_or(replicas),
+            concurrent: replicas,
             total: replicas,
         },
         ModeWord::GlobalJob => Mode::GlobalJob,
     }
-}
-
-fn pairs(pairs: Vec<Pair>) -> impl Iterator<Item = (String, String)> {
-    pairs.into_iter().map(|it| (it.name, it.value))
 }
 
 /// Sets variables, of which the last of a name counts.

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::cluster::{DataUse, NetworkUse, Publish, SubnetSpec};
-use api::{PortMode, Protocol, Timestamp};
+use api::{PortMode, Protocol, Timestamp, parse_size};
 
 /// A name with a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub(crate) fn since(text: &str) -> Result<Timestamp, String> {
     let time = match (seconds, humantime::parse_duration(text)) {
         (Some(since), _) => UNIX_EPOCH.checked_add(since),
         (None, Ok(ago)) => SystemTime::now().checked_sub(ago),
-        (None, Err(_)) => humantime::parse_rfc3339_weak(text).ok(),
+        (None, Err(_)) => text.parse::<Timestamp>().ok().map(|it| it.0),
     };
     let time = time.ok_or("expected 10m, 2026-12-22T08:00:00Z or seconds since 1970")?;
     Ok(time.into())
@@ -98,33 +98,40 @@ pub(crate) fn subnet(text: &str) -> Result<SubnetSpec, String> {
     }
 }
 
-/// `8080:80`, `80`, `53:53/udp`, `published=8080,target=80,protocol=tcp,mode=host,from=192.0.2.0/24`; `from` may be
-/// repeated.
-pub(crate) fn publish(text: &str) -> Result<Publish, String> {
-    let mut publish = Publish {
-        port: None,
-        target: 0,
-        protocol: Protocol::Tcp,
+/// A number of processes; -1, like 0, is unlimited.
+pub(crate) fn pids(text: &str) -> Result<u64, String> {
+    number(if text == "-1" { "0" } else { text })
+}
+
+/// A size of swap, or -1 for unlimited.
+pub(crate) fn swap(text: &str) -> Result<i64, String> {
+    if text == "-1" {
+        return Ok(-1);
+    }
+    let bytes = parse_size(text).map_err(|error| error.to_string())?;
+    i64::try_from(bytes).map_err(|error| error.to_string())
+}
+
+/// A port of the routing mesh with all defaults.
+pub(crate) const fn ingress_port(port: Option<u16>, target: u16, protocol: Protocol) -> Publish {
+    Publish {
+        port,
+        target,
+        protocol,
         mode: PortMode::Ingress,
         algorithm: None,
         affinity: 0,
         direct_return: false,
         from: Vec::new(),
-    };
-    if !text.contains('=') {
-        let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-        publish.protocol = read_protocol(protocol)?;
-        let (port, target) = match ports.split_once(':') {
-            Some((port, target)) => (Some(port), target),
-            None => (None, ports),
-        };
-        publish.port = port.map(number).transpose()?;
-        publish.target = number(target)?;
-        return Ok(publish);
     }
+}
+
+/// `published=8080,target=80,protocol=tcp,mode=host,from=192.0.2.0/24`; `from` may be repeated.
+pub(crate) fn publish(text: &str) -> Result<Publish, String> {
+    let mut publish = ingress_port(None, 0, Protocol::Tcp);
     for (name, value) in fields(text)? {
         match name {
-            "published" => publish.port = Some(number(value)?),
+            "published" => publish.port = Some(number(value)?).filter(|it| *it != 0),
             "target" => publish.target = number(value)?,
             "protocol" => publish.protocol = read_protocol(value)?,
             "mode" => {
@@ -213,7 +220,7 @@ pub(super) fn number<T: FromStr>(text: &str) -> Result<T, String> {
         .map_err(|_| format!("{text} is not a valid number"))
 }
 
-pub(super) fn read_protocol(text: &str) -> Result<Protocol, String> {
+fn read_protocol(text: &str) -> Result<Protocol, String> {
     match text {
         "tcp" => Ok(Protocol::Tcp),
         "udp" => Ok(Protocol::Udp),
@@ -256,20 +263,16 @@ mod tests {
     }
 
     #[test]
-    fn a_port_is_published_by_the_short_form_and_the_long_one() {
-        let short = publish("8080:80/udp").unwrap();
+    fn a_port_is_published_by_the_long_form() {
         let long = publish("published=8080,target=80,protocol=udp").unwrap();
-        assert_eq!(short, long);
-        assert_eq!(publish("80").unwrap().port, None);
+        assert_eq!(long, ingress_port(Some(8080), 80, Protocol::Udp));
         let host = publish("target=80,mode=host,return=dsr").unwrap();
         assert_eq!((host.mode, host.direct_return), (PortMode::Host, true));
         let some = publish("target=80,from=192.0.2.0/24,from=2001:db8::/32").unwrap();
         assert_eq!(some.from, ["192.0.2.0/24", "2001:db8::/32"]);
         for text in [
             "",
-            "x",
-            "1:2:3",
-            "80/sctp",
+            "target=80,protocol=sctp",
             "published=80",
             "target=80,colour=red",
         ] {
@@ -291,6 +294,8 @@ mod tests {
     #[test]
     fn time_spans_have_units() {
         assert_eq!(millis("1m30s"), Ok(90_000));
+        assert_eq!(millis("1.5h"), Ok(5_400_000));
+        assert_eq!(millis("2000µs"), Ok(2));
         assert_eq!(millis("0"), Ok(0));
         assert!(millis("10").is_err());
     }

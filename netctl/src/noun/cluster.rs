@@ -25,6 +25,7 @@ impl Shown for Membership {
                 created: Timestamp(SystemTime::UNIX_EPOCH),
                 updated: Timestamp(SystemTime::UNIX_EPOCH),
                 spec: ClusterSpec {
+                    docker: None,
                     labels: Some(Labels::new()),
                     task_history: Some(5),
                     certificate_validity: Some(7_776_000),
@@ -34,6 +35,7 @@ impl Shown for Membership {
                     autolock: Some(false),
                     encrypted: Some(false),
                     heartbeat_ms: None,
+                    discovery: None,
                 },
                 nodes: 5,
                 managers: 3,
@@ -125,6 +127,11 @@ pub(crate) fn describe(membership: &Membership) -> Vec<String> {
                 cell::span(Duration::from_secs(validity))
             ),
         ]);
+        lines.extend(
+            spec.discovery
+                .iter()
+                .map(|url| format!("Discovery:\t{url}")),
+        );
     }
     align(&lines)
 }

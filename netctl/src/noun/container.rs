@@ -17,6 +17,7 @@ impl Shown for Container {
     fn example() -> Self {
         let time = Timestamp(SystemTime::UNIX_EPOCH);
         let port = ContainerPort {
+            last_port: None,
             address: None,
             port: Some(8080),
             target: 80,
@@ -39,8 +40,10 @@ impl Shown for Container {
             error: "no such image".to_owned(),
             pid: Some(4711),
             restarts: 1,
+            macs: BTreeMap::new(),
             addresses: BTreeMap::from([("bridge".to_owned(), vec![[198, 18, 0, 3].into()])]),
             ports: vec![port],
+            log_path: "/var/lib/netd/containers/1/1-json.log".to_owned(),
             spec: ContainerSpec::default(),
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use api::{Image, ImageStep};
+use api::{Image, ImageStep, Timestamp};
 
 use crate::cell;
 use crate::output::{Row, Shown, Width, align};
@@ -30,6 +30,10 @@ impl Shown for Image {
             labels: BTreeMap::new(),
             stop_signal: Some("SIGQUIT".to_owned()),
             layers: vec![format!("sha256:{:064}", 3)],
+            config: Some(serde_json::json!({"Cmd": ["nginx"]})),
+            author: "me".to_owned(),
+            comment: "a note".to_owned(),
+            parent: format!("sha256:{:064}", 5),
             history: vec![ImageStep::default()],
             shared_layers: BTreeMap::from([(format!("sha256:{:064}", 4), 1 << 19)]),
         }
@@ -62,8 +66,8 @@ fn created(image: &Image) -> String {
     let time = image
         .created
         .as_deref()
-        .and_then(|it| humantime::parse_rfc3339_weak(it).ok());
-    let age = time.and_then(|it| SystemTime::now().duration_since(it).ok());
+        .and_then(|it| it.parse::<Timestamp>().ok());
+    let age = time.and_then(|it| SystemTime::now().duration_since(it.0).ok());
     age.map_or_else(|| "-".to_owned(), |age| format!("{} ago", cell::span(age)))
 }
 

@@ -31,6 +31,7 @@ impl Shown for Node {
             manager_address: String::new(),
             created: None,
             updated: None,
+            generic_resources: vec!["ssd=2".to_owned()],
         }
     }
 }
@@ -89,6 +90,7 @@ pub(crate) fn describe(node: &Node) -> Vec<String> {
         format!("Platform:\t{}", node.platform),
         format!("Processors:\t{whole}.{part:02}"),
         format!("Memory:\t{}", cell::bytes(node.memory_bytes)),
+        format!("Resources:\t{}", cell::list(&node.generic_resources)),
         format!("Engine labels:\t{}", list(&node.engine_labels)),
         format!("Host networks:\t{}", cell::list(&node.host_networks)),
         format!("Version:\t{}", cell::text(&node.engine_version)),

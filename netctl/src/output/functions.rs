@@ -3,7 +3,7 @@
 use gtmpl_ng::{Func, FuncError, Value};
 
 /// Template functions besides Go's built-in ones.
-pub(super) const FUNCTIONS: &[(&str, Func)] = &[
+pub(crate) const FUNCTIONS: &[(&str, Func)] = &[
     ("json", json),
     ("split", split),
     ("join", join),

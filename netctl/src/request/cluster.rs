@@ -129,6 +129,7 @@ fn spec(common: Common) -> ClusterSpec {
         heartbeat_ms: common.dispatcher_heartbeat,
         autolock: common.autolock,
         encrypted: common.encrypted,
+        discovery: common.discovery,
         ..ClusterSpec::default()
     }
 }

@@ -109,6 +109,8 @@ pub(crate) enum TasksOf {
     Services(Vec<String>),
     /// Those on these nodes.
     Nodes(Vec<String>),
+    /// Those of this stack.
+    Stack(String),
 }
 
 pub(super) fn networks(verb: NetworkVerb) -> Result<Question, TemplateError> {
@@ -175,6 +177,8 @@ pub(crate) enum LogsOf {
     Task(String),
     /// One container of the node.
     Container(String),
+    /// These services of a stack, or all of them.
+    Stack(String, Vec<String>),
 }
 
 /// Output format of logs.
@@ -194,7 +198,10 @@ pub(super) fn tasks(verb: TaskVerb) -> Result<Question, TemplateError> {
     }
 }
 
-pub(super) fn logs(args: Logs, of: fn(String) -> LogsOf) -> Result<Question, TemplateError> {
+pub(super) fn logs(
+    args: Logs,
+    of: impl FnOnce(String) -> LogsOf,
+) -> Result<Question, TemplateError> {
     let wanted = LogQuery {
         follow: args.follow,
         tail: args.tail.0,

@@ -20,6 +20,7 @@ use crate::noun::container::Rate;
 const SAMPLE: Duration = Duration::from_secs(1);
 /// The status of "no such image".
 const NOT_FOUND: u16 = 404;
+const BAD_REQUEST: u16 = 400;
 /// Exit codes that Docker has for a container or a command that cannot be started.
 const NO_CONTAINER: u8 = 125;
 const NO_COMMAND: u8 = 126;
@@ -46,7 +47,7 @@ pub(super) async fn execute(
         ContainerVerb::Run(run) => start_new(client, *run, out).await,
         ContainerVerb::Create(create) => {
             let pull = create.pull;
-            let id = make(client, &create.spec(), pull).await?;
+            let id = make(client, &create.spec()?, pull).await?;
             say(&[id], out)
         }
         ContainerVerb::Start(it) => {
@@ -144,8 +145,19 @@ async fn alter(client: &Client, verb: AlterVerb, out: &mut impl Write) -> Result
         AlterVerb::Update(it) => {
             let update = async |name: &str| {
                 let container = client.container(name).await?;
-                if let Some(limits) = it.limits(container.spec.task.resources) {
-                    client.limit_container(name, &limits).await?;
+                let before = api::ContainerUpdate::of(&container.spec);
+                let after =
+                    it.applied_to(before.clone())
+                        .map_err(|error| ClientError::Refused {
+                            status: BAD_REQUEST,
+                            reason: api::Reason::Other,
+                            message: format!("{name}: {error}"),
+                        })?;
+                if after.cgroup != before.cgroup {
+                    warn(&client.update_container(name, &after).await?.warnings);
+                } else if after != before {
+                    // Earlier releases know only this request.
+                    client.limit_container(name, &after.resources).await?;
                 }
                 if let Some((policy, max)) = it.restart {
                     client.set_restart_policy(name, policy, max).await?;
@@ -221,7 +233,7 @@ pub(super) async fn start_new(
         create,
     } = run;
     let pull = create.pull;
-    let mut spec = create.spec();
+    let mut spec = create.spec()?;
     spec.stdin_once = spec.open_stdin && !detach;
     if !detach {
         stream_options(&spec).check()?;
@@ -345,14 +357,22 @@ async fn make(client: &Client, spec: &ContainerSpec, pull: Pull) -> Result<Strin
     if pull == Pull::Always {
         pull_image(client, spec).await?;
     }
-    match client.create_container(spec).await {
+    let made = match client.create_container(spec).await {
         Err(ClientError::Refused {
             status: NOT_FOUND, ..
         }) if pull == Pull::Missing => {
             pull_image(client, spec).await?;
-            Ok(client.create_container(spec).await?.id)
+            client.create_container(spec).await?
         }
-        made => Ok(made?.id),
+        made => made?,
+    };
+    warn(&made.warnings);
+    Ok(made.id)
+}
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        let _ = writeln!(io::stderr(), "netctl: {warning}");
     }
 }
 

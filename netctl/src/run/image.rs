@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::PathBuf;
 
+use api::cluster::ServiceSpec;
 use api::{
     Client, ClientError, Feed, Image, ImagePull, ImageTag, NodeApi as _, PullEvent, read_archive,
 };
@@ -24,8 +25,12 @@ pub(super) async fn execute(
     match verb {
         // It is a list or an inspection.
         ImageVerb::Known(_) => Ok(()),
-        ImageVerb::Pull(it) => {
-            let image = pull_image(client, &with_login(it)?).await?;
+        ImageVerb::Pull { image, platform } => {
+            let pull = ImagePull {
+                platform: platform.unwrap_or_default(),
+                ..with_login(image)?
+            };
+            let image = pull_image(client, &pull).await?;
             say(&image.names, out)
         }
         ImageVerb::Push(it) => {
@@ -43,10 +48,11 @@ pub(super) async fn execute(
         ImageVerb::Import {
             file,
             name,
+            message,
             changes,
         } => {
             let archive = read_archive(archive(Some(file))?);
-            let imported = client.import_image(name, &changes, archive);
+            let imported = client.import_image(name, message, &changes, archive);
             say(&imported.await?.names, out)
         }
         ImageVerb::Save { output, images } => {
@@ -140,6 +146,34 @@ fn with_login(wanted: Transfer) -> Result<ImagePull, Failure> {
         password,
         ..ImagePull::default()
     })
+}
+
+/// Adds the digest to the image of an update where managers would not: to the name that the service has `before`, and for
+/// services of Docker's clients. Returns a warning if the update then has no effect.
+pub(super) async fn pin(
+    client: &Client,
+    spec: &mut ServiceSpec,
+    before: Option<String>,
+) -> Option<String> {
+    let name = &mut spec.task.container.as_mut()?.image;
+    let is_same = before.as_ref() == Some(name);
+    if name.contains('@') || !is_same && spec.docker.is_none() {
+        return None;
+    }
+    let (user, password) = login::credentials(name).unwrap_or_default();
+    let wanted = ImagePull {
+        name: name.clone(),
+        user,
+        password,
+        ..ImagePull::default()
+    };
+    match client.image_digest(&wanted).await {
+        Ok(outline) => {
+            *name = format!("{name}@{}", outline.id);
+            None
+        }
+        Err(error) => is_same.then(|| format!("image {name} could not be resolved: {error}")),
+    }
 }
 
 /// Pulls an image.

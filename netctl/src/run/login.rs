@@ -27,6 +27,7 @@ struct Config {
 #[serde(default)]
 struct Login {
     auth: String,
+    identitytoken: String,
 }
 
 /// The answer of a program that keeps credentials.
@@ -39,18 +40,42 @@ struct Kept {
 
 /// User and password for the registry of an image, if there are any.
 pub(super) fn credentials(image: &str) -> Option<(String, String)> {
+    find(&config()?, registry(image))
+}
+
+/// The logins of all registries, by host and port.
+pub(super) fn all() -> BTreeMap<String, (String, String)> {
+    let config = config().unwrap_or_default();
+    let login = |address: &String| {
+        let host = address.trim_start_matches("https://").split('/').next()?;
+        match registry(&format!("{host}/")) {
+            HUB => Some(("docker.io".to_owned(), find(&config, HUB)?)),
+            host => Some((host.to_owned(), find(&config, host)?)),
+        }
+    };
+    config
+        .auths
+        .keys()
+        .chain(config.cred_helpers.keys())
+        .filter_map(login)
+        .collect()
+}
+
+fn config() -> Option<Config> {
     let directory = env::var_os("DOCKER_CONFIG").map(PathBuf::from);
     let directory = directory.or_else(|| Some(PathBuf::from(env::var_os("HOME")?).join(".docker")));
     let text = fs::read(directory?.join("config.json")).ok()?;
-    let config: Config = serde_json::from_slice(&text).ok()?;
-    let registry = registry(image);
+    serde_json::from_slice(&text).ok()
+}
+
+fn find(config: &Config, registry: &str) -> Option<(String, String)> {
     let helper = config
         .cred_helpers
         .get(registry)
         .or(config.creds_store.as_ref());
     helper
         .and_then(|helper| ask(helper, registry))
-        .or_else(|| stored(&config, registry))
+        .or_else(|| stored(config, registry))
 }
 
 /// The part of a name before the first `/`, if it is a host.
@@ -60,7 +85,9 @@ fn registry(image: &str) -> &str {
         .split_once('/')
         .map(|(first, _)| first)
         .filter(is_host);
-    first.filter(|host| *host != "docker.io").unwrap_or(HUB)
+    first
+        .filter(|host| !["docker.io", "index.docker.io"].contains(host))
+        .unwrap_or(HUB)
 }
 
 fn stored(config: &Config, registry: &str) -> Option<(String, String)> {
@@ -70,6 +97,10 @@ fn stored(config: &Config, registry: &str) -> Option<(String, String)> {
         format!("https://{registry}/v1/"),
     ];
     let login = addresses.iter().find_map(|it| config.auths.get(it))?;
+    if !login.identitytoken.is_empty() {
+        // Credential helpers name it like this, too.
+        return Some(("<token>".to_owned(), login.identitytoken.clone()));
+    }
     let text = String::from_utf8(STANDARD.decode(&login.auth).ok()?).ok()?;
     let (user, password) = text.split_once(':')?;
     Some((user.to_owned(), password.trim_end_matches('\0').to_owned()))
@@ -97,7 +128,7 @@ mod tests {
     #[test]
     fn logins_are_found_by_registry() {
         let text = r#"{"auths":{"https://index.docker.io/v1/":{"auth":"bWU6YTpi"},"example.com:5000":{"auth":"eW91OmM="},
-            "empty.example":{}},"HttpHeaders":{"a":"b"}}"#;
+            "empty.example":{},"azure.example":{"auth":"MDo=","identitytoken":"t"}},"HttpHeaders":{"a":"b"}}"#;
         let config: Config = serde_json::from_str(text).unwrap();
         let login = |image| {
             let (user, password) = stored(&config, registry(image))?;
@@ -107,6 +138,7 @@ mod tests {
             assert_eq!(login(image).as_deref(), Some("me a:b"), "{image}");
         }
         assert_eq!(login("example.com:5000/app").as_deref(), Some("you c"));
+        assert_eq!(login("azure.example/app").as_deref(), Some("<token> t"));
         assert_eq!(login("empty.example/app"), None);
         assert_eq!(login("other.example/app"), None);
     }

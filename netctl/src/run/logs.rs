@@ -1,13 +1,15 @@
-//! `netctl service logs` and `netctl task logs`.
+//! The logs of a stack, service, task or container.
 
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use api::cluster::{LogEvent, LogQuery};
-use api::{Client, NodeApi as _};
+use api::{Client, ErrorBody, Feed, Feeder, NodeApi as _};
 
+use super::stack;
 use crate::failure::Failure;
 use crate::noun::log;
-use crate::output::{Format, Listing, OutputError};
+use crate::output::{Format, Listing, OutputError, plain};
 use crate::request::{LogStyle, LogsOf};
 
 /// Prints the logs until the stream ends. Lines that tasks wrote to standard error go to standard error.
@@ -18,7 +20,15 @@ pub(super) async fn show(
     style: &LogStyle,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
+    let is_stack = matches!(of, LogsOf::Stack(..));
     let (mut logs, is_service) = match of {
+        LogsOf::Stack(name, services) => {
+            let mut logs = Vec::new();
+            for service in stack::named(client, &name, &services).await? {
+                logs.push(client.service_logs(&service.id, &query).await?);
+            }
+            (merge(logs, query), true)
+        }
         LogsOf::Service(name) => (client.service_logs(&name, &query).await?, true),
         LogsOf::Task(name) => (client.task_logs(&name, &query).await?, false),
         LogsOf::Container(name) => (client.container_logs(&name, &query).await?, false),
@@ -28,7 +38,11 @@ pub(super) async fn show(
     while let Some(event) = logs.next().await? {
         match event {
             LogEvent::Line(line) if matches!(style.list.format, Format::Human) => {
-                let text = log::text(&line, is_service, style.timestamps);
+                let mut text = log::text(&line, is_service, style.timestamps);
+                if is_stack {
+                    // One service must not write over the lines of others.
+                    text = plain(&text.replace("\r\n", "\n"));
+                }
                 let written = if line.stream == log::STDERR {
                     // On a terminal, lines are in their order.
                     out.flush().map_err(OutputError::Write)?;
@@ -53,5 +67,47 @@ pub(super) async fn show(
         Ok(())
     } else {
         Err(Failure::Incomplete)
+    }
+}
+
+/// One log of several: in the order of time, or of arrival if they are followed.
+fn merge(logs: Vec<Feed<LogEvent>>, query: LogQuery) -> Feed<LogEvent> {
+    let (feeder, feed) = Feed::new(logs.len() + 1);
+    let feeder = Arc::new(feeder);
+    if query.follow {
+        for log in logs {
+            tokio::spawn(forward(vec![log], feeder.clone()));
+        }
+    } else {
+        tokio::spawn(forward(logs, feeder));
+    }
+    feed
+}
+
+/// Sends the oldest of the logs' next lines, until all have ended.
+async fn forward(logs: Vec<Feed<LogEvent>>, to: Arc<Feeder<LogEvent>>) {
+    let time = |event: &LogEvent| match event {
+        LogEvent::Line(line) => Some(line.time),
+        LogEvent::Missing(_) => None,
+    };
+    let next = async |mut log: Feed<LogEvent>| match log.next().await {
+        Ok(event) => Some((event?, Some(log))),
+        Err(error) => {
+            let message = format!("logs are missing: {error}");
+            Some((LogEvent::Missing(ErrorBody { message }), None))
+        }
+    };
+    let mut heads = Vec::new();
+    for log in logs {
+        heads.extend(next(log).await);
+    }
+    while let Some(oldest) = (0..heads.len()).min_by_key(|it| time(&heads[*it].0)) {
+        let (event, log) = heads.swap_remove(oldest);
+        if to.send(vec![event]).await.is_err() {
+            return;
+        }
+        if let Some(log) = log {
+            heads.extend(next(log).await);
+        }
     }
 }

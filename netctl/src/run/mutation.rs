@@ -8,10 +8,10 @@ use api::cluster::{
     Attaching, Change, Contents, DataSpec, NodeSpec, Reference, RegistryLogin, Scale, ServiceSpec,
     Task,
 };
-use api::{Client, ClientError, NodeApi as _};
+use api::{Accepted, Client, ClientError, NodeApi as _};
 
 use super::progress::Goal;
-use super::{Found, each, login, progress};
+use super::{Found, each, image, login, progress, stack};
 use crate::args::managed::NodeArgs;
 use crate::args::service::Update;
 use crate::failure::Failure;
@@ -20,6 +20,9 @@ use crate::request::{Mutation, TasksOf, Wait};
 
 /// Maximum attempts on version conflicts.
 pub(super) const TRIES: usize = 10;
+
+/// First format in which all managers notice that `ServiceSpec::docker` is outdated.
+const OUTDATED_FORM_SINCE: u16 = 8;
 
 /// Runs a mutation. Prints the ID of a created object, and other names as typed.
 pub(super) async fn execute(
@@ -54,7 +57,7 @@ pub(super) async fn execute(
             if has_login {
                 add_login(&mut spec);
             }
-            client.create_service(&spec).await?
+            accepted(client.create_service(&spec).await?)
         }
         Mutation::CreateData {
             collection,
@@ -150,6 +153,7 @@ pub(super) async fn tasks(client: &Client, of: TasksOf) -> Result<Vec<Task>, Fai
     let mut wanted = BTreeSet::new();
     match of {
         TasksOf::All => Ok(client.tasks().await?),
+        TasksOf::Stack(name) => stack::tasks(client, &name).await,
         TasksOf::Services(names) => {
             for name in names {
                 wanted.insert(client.service(&name).await?.id);
@@ -176,30 +180,53 @@ fn done(answer: Result<Reference, ClientError>, text: &str) -> Result<String, Cl
     answer.map(|_| text.to_owned())
 }
 
-/// Managers change services, too, and each change makes another version.
 /// Adds the stored login for the registry of the service's image, if there is one.
-fn add_login(spec: &mut ServiceSpec) {
+pub(super) fn add_login(spec: &mut ServiceSpec) {
     if let Some(container) = &mut spec.task.container {
         let login = login::credentials(&container.image);
         container.login = login.map(|(user, password)| RegistryLogin { user, password });
     }
 }
 
+/// Managers change services, too, and each change makes another version.
 async fn update_service(client: &Client, update: &Update) -> Result<Reference, ClientError> {
     let mut tries = 1..TRIES;
     loop {
         let service = client.service(&update.name).await?;
         let (version, mut spec) = (service.version, service.spec);
-        spec.docker = None;
-        update.clone().apply(&mut spec);
+        if spec.docker.is_some() {
+            let cluster = client.membership().await?.cluster;
+            spec.docker
+                .take_if(|_| cluster.is_some_and(|it| it.format < OUTDATED_FORM_SINCE));
+        }
+        let before = spec.task.container.as_ref().map(|it| it.image.clone());
+        let mut warnings = update.clone().apply(&mut spec);
         if update.with_registry_auth {
             add_login(&mut spec);
+        }
+        if update.has_image() {
+            warnings.extend(image::pin(client, &mut spec, before).await);
         }
         let change = Change { version, spec };
         match client.update_service(&service.id, &change).await {
             Err(error) if error.is_out_of_sequence() && tries.next().is_some() => {}
-            answer => return answer,
+            answer => {
+                warn(&warnings);
+                return answer.map(accepted);
+            }
         }
+    }
+}
+
+/// Prints the managers' warnings about a service.
+fn accepted(Accepted { id, warnings }: Accepted) -> Reference {
+    warn(&warnings);
+    Reference { id }
+}
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        let _ = writeln!(io::stderr(), "netctl: {warning}");
     }
 }
 

@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How long a service has to stay as it is to be: managers take a moment to begin, and tasks one to fail.
 const STEADY: Duration = Duration::from_secs(1);
 /// How long managers may be unresponsive; a new leader is elected within a second or two.
-const SILENCE: Duration = Duration::from_secs(20);
+pub(super) const SILENCE: Duration = Duration::from_secs(20);
 
 /// Failed tasks after which netctl stops waiting. The first ones may fail because a service they need is not ready.
 const MOST_FAILURES: usize = 5;
@@ -332,13 +332,13 @@ impl fmt::Display for Progress {
 
 /// One line on standard error: on a terminal it is written over, elsewhere each text is written once.
 #[derive(Default)]
-struct Line {
+pub(super) struct Line {
     shown: String,
     written: BTreeSet<String>,
 }
 
 impl Line {
-    fn show(&mut self, text: &str) {
+    pub(super) fn show(&mut self, text: &str) {
         if self.shown == text {
             return;
         }
@@ -352,6 +352,14 @@ impl Line {
         } else {
             Ok(())
         };
+    }
+
+    /// Makes room on a terminal for other output.
+    pub(super) fn clear(&mut self) {
+        let mut out = io::stderr();
+        if out.is_terminal() && !std::mem::take(&mut self.shown).is_empty() {
+            let _ = write!(out, "\r\x1b[K");
+        }
     }
 
     fn end(&self) {

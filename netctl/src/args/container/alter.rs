@@ -3,14 +3,15 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use api::cluster::Resources;
-use api::{Commit, Connecting, RestartPolicy, parse_size};
+use api::cluster::OptionError;
+use api::{Commit, Connecting, ContainerUpdate, RestartPolicy, parse_size};
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 
 use super::super::managed::Names;
-use super::super::value::nano_cpus;
-use super::restart;
+use super::super::service::CgroupArgs;
+use super::super::value::{nano_cpus, pids, swap};
+use super::{InterfaceArgs, restart};
 
 /// Subcommands that change or export containers.
 #[derive(Debug, Subcommand)]
@@ -38,12 +39,17 @@ pub(crate) struct Update {
     /// Memory limit, such as 64m; 0 for unlimited
     #[arg(short, long, value_name = "BYTES", value_parser = parse_size)]
     memory: Option<u64>,
+    /// Limit of memory and swap together, such as 1g; -1 for unlimited swap
+    #[arg(long, value_name = "BYTES", value_parser = swap, allow_negative_numbers = true)]
+    memory_swap: Option<i64>,
     /// CPU limit, such as 0.5; 0 for unlimited
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
     cpus: Option<u64>,
     /// Maximum processes and threads; 0 for unlimited
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = pids, allow_negative_numbers = true)]
     pids_limit: Option<u64>,
+    #[command(flatten)]
+    cgroup: CgroupArgs,
     /// Restart policy: no, on-failure, on-failure:3, always or unless-stopped
     #[arg(long, value_name = "POLICY", value_parser = restart)]
     pub(crate) restart: Option<(RestartPolicy, u64)>,
@@ -53,12 +59,19 @@ pub(crate) struct Update {
 
 impl Update {
     /// The limits of a container that has had these.
-    pub(crate) fn limits(&self, mut limits: Resources) -> Option<Resources> {
-        let before = limits.clone();
+    pub(crate) fn applied_to(
+        &self,
+        mut update: ContainerUpdate,
+    ) -> Result<ContainerUpdate, OptionError> {
+        let limits = &mut update.resources;
+        let before = limits.limit_memory_bytes;
         limits.limit_memory_bytes = self.memory.unwrap_or(limits.limit_memory_bytes);
         limits.limit_nano_cpus = self.cpus.unwrap_or(limits.limit_nano_cpus);
         limits.limit_pids = self.pids_limit.unwrap_or(limits.limit_pids);
-        (limits != before).then_some(limits)
+        self.cgroup.clone().apply(&mut update.cgroup);
+        let (total, memory) = (self.memory_swap.unwrap_or(0), limits.limit_memory_bytes);
+        update.cgroup.set_total_swap(total, (before, memory))?;
+        Ok(update)
     }
 }
 
@@ -130,6 +143,8 @@ pub(crate) struct Connect {
     /// IP address of the container on the network [default: allocated]
     #[arg(long, value_name = "ADDRESS")]
     ip: Option<IpAddr>,
+    #[command(flatten)]
+    interface: InterfaceArgs,
     /// Network to connect to
     #[arg(value_name = "NETWORK", value_parser = NonEmptyStringValueParser::new())]
     network: String,
@@ -145,6 +160,7 @@ impl Connect {
             network: self.network,
             aliases: self.alias,
             address: self.ip,
+            interface: self.interface.spec(),
         }
     }
 }

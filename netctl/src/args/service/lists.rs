@@ -1,11 +1,11 @@
 //! Options that stand for several values each: ranges of ports, and variables from the shell or a file.
 
-use std::env;
-use std::ops::RangeInclusive;
+use std::{env, fmt};
 
+use api::ContainerPort;
 use api::cluster::Publish;
 
-use crate::args::value::{number, publish, read_protocol};
+use crate::args::value::{ingress_port, publish};
 
 /// The ports of one `--publish`.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,41 +15,56 @@ pub(in crate::args) struct Ports(pub(in crate::args) Vec<Publish>);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::args) struct Variables(Vec<String>);
 
-/// One port, as [`publish`] reads it, or a range: `8000-8010:80-90/udp`.
+/// One port, as [`publish`] reads it, or the short form with ranges: `8000-8010:80-90/udp`. As in Swarm, all ports of
+/// `8000-8010:80` are published.
 pub(in crate::args) fn ports(text: &str) -> Result<Ports, String> {
-    if text.contains('=') || !text.contains('-') {
+    if text.contains('=') {
         return Ok(Ports(vec![publish(text)?]));
     }
-    let (ranges, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = read_protocol(protocol)?;
-    let (published, targets) = match ranges.split_once(':') {
-        Some((published, targets)) => (Some(range(published)?), range(targets)?),
-        None => (None, range(ranges)?),
-    };
-    if let Some(published) = &published
-        && published.len() != targets.len()
-    {
-        return Err(
-            "both ranges must have the same number of ports, such as 8000-8010:80-90".to_owned(),
-        );
+    let mut all = Vec::new();
+    for it in ContainerPort::from_publish(text).map_err(|error| error.to_string())? {
+        if it.address.is_some() {
+            return Err("a service publishes its ports on all addresses".to_owned());
+        }
+        let port = |number| ingress_port(number, it.target, it.protocol);
+        match it.port.zip(it.last_port) {
+            Some((first, last)) => all.extend((first..=last).map(Some).map(port)),
+            None => all.push(port(it.port)),
+        }
     }
-    let mut published = published.into_iter().flatten();
-    let ports = targets.map(|target| {
-        let mut port = publish(&target.to_string())?;
-        port.port = published.next();
-        port.protocol = protocol;
-        Ok(port)
-    });
-    Ok(Ports(ports.collect::<Result<_, String>>()?))
+    Ok(Ports(all))
 }
 
-fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let (first, last) = (number(first)?, number(last)?);
-    if first == 0 || first > last {
-        return Err(format!("{text} is not a port range"));
+/// The ports of one `--publish-rm`.
+#[derive(Clone, Debug)]
+pub(super) struct RemovedPorts {
+    text: String,
+    ports: Ports,
+}
+
+impl RemovedPorts {
+    pub(super) fn read(text: &str) -> Result<Self, String> {
+        Ok(Self {
+            text: text.to_owned(),
+            ports: ports(text)?,
+        })
     }
-    Ok(first..=last)
+
+    /// A number alone stands for all ports with that target.
+    pub(super) fn include(&self, port: &Publish) -> bool {
+        let is_bare = self.text.parse::<u16>().is_ok();
+        self.ports.0.iter().any(|it| {
+            let is_like = (it.protocol, it.mode) == (port.protocol, port.mode)
+                && (it.port.is_none() || it.port == port.port);
+            it.target == port.target && (is_bare || is_like)
+        })
+    }
+}
+
+impl fmt::Display for RemovedPorts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
 }
 
 /// `NAME=VALUE`, or `NAME` for the value that the shell has, if it has one.
@@ -133,10 +148,12 @@ mod tests {
         assert!(read.iter().all(|it| it.protocol == Protocol::Udp));
         let free = ports("80-81").unwrap().0;
         assert!(free.len() == 2 && free.iter().all(|it| it.port.is_none()));
-        assert_eq!(ports("8080:80").unwrap().0, [publish("8080:80").unwrap()]);
+        assert_eq!(ports("8080:80"), ports("published=8080,target=80"));
+        assert_eq!(ports("8000-8002:80").unwrap().0.len(), 3);
         for text in [
             "1-3:1-2",
             "3-1",
+            "127.0.0.1:1:1",
             "0-1",
             "1-x",
             "1-2:1-2:1-2",

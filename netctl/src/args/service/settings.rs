@@ -6,7 +6,7 @@ use api::cluster::{
 };
 use api::parse_size;
 
-use crate::args::value::{millis, nano_cpus};
+use crate::args::value::{millis, nano_cpus, pids};
 
 const ALGORITHMS: [&str; 12] = [
     "rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sh", "sed", "nq", "mh", "p2c",
@@ -18,6 +18,9 @@ pub(super) struct Settings {
     /// Number of tasks [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(super) replicas: Option<u64>,
+    /// Maximum concurrent tasks of a job [default: all]
+    #[arg(long, value_name = "NUMBER")]
+    pub(super) max_concurrent: Option<u64>,
     /// Hostname of tasks, such as {{.Node.Hostname}}
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
@@ -66,7 +69,7 @@ struct ResourceArgs {
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     limit_memory: Option<u64>,
     /// Maximum processes and threads per task [default: unlimited]
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = pids, allow_negative_numbers = true)]
     limit_pids: Option<u64>,
     /// CPUs reserved per task [default: 0]
     #[arg(long, value_name = "CPUS", value_parser = nano_cpus)]
@@ -160,9 +163,28 @@ policies! {
 }
 
 impl Settings {
+    /// Warnings for the options that mean nothing in this mode.
+    pub(super) fn unused(&self, mode: Mode) -> Vec<String> {
+        let is_global = matches!(mode, Mode::Global | Mode::GlobalJob);
+        let is_counted_job = matches!(mode, Mode::ReplicatedJob { .. });
+        let options = [
+            self.replicas.filter(|_| is_global).map(|_| "replicas"),
+            self.max_concurrent
+                .filter(|_| !is_counted_job)
+                .map(|_| "max-concurrent"),
+        ];
+        let text = |option| format!("--{option} has no effect in mode {}", mode.as_str());
+        options.into_iter().flatten().map(text).collect()
+    }
+
     pub(super) fn apply(self, spec: &mut ServiceSpec) {
-        if let (Mode::Replicated { replicas }, Some(wanted)) = (&mut spec.mode, self.replicas) {
-            *replicas = wanted;
+        match &mut spec.mode {
+            Mode::Replicated { replicas } => set(replicas, self.replicas),
+            Mode::ReplicatedJob { concurrent, total } => {
+                set(total, self.replicas);
+                set(concurrent, self.max_concurrent);
+            }
+            Mode::Global | Mode::GlobalJob => {}
         }
         set(&mut spec.endpoint_mode, self.endpoint_mode);
         keep(&mut spec.algorithm, self.algorithm);
@@ -241,13 +263,13 @@ impl HealthArgs {
     }
 }
 
-fn set<T>(place: &mut T, value: Option<T>) {
+pub(super) fn set<T>(place: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *place = value;
     }
 }
 
-fn keep<T>(place: &mut Option<T>, value: Option<T>) {
+pub(super) fn keep<T>(place: &mut Option<T>, value: Option<T>) {
     if value.is_some() {
         *place = value;
     }

@@ -1,3 +1,5 @@
+mod round_trip;
+
 use api::cluster::{EndpointMode, FailureAction, UpdateOrder};
 use clap::Parser;
 
@@ -22,7 +24,7 @@ fn created(line: &str) -> ServiceSpec {
 
 fn updated(mut spec: ServiceSpec, line: &str) -> ServiceSpec {
     match read(&format!("update web {line}")).unwrap() {
-        Line::Update(update) => update.apply(&mut spec),
+        Line::Update(update) => drop(update.apply(&mut spec)),
         Line::Create(create) => panic!("{create:?}"),
     }
     spec
@@ -126,4 +128,25 @@ fn capabilities_are_added_to_the_default_and_dropped_from_it() {
     let spec = updated(spec, "--cap-add mknod --cap-drop NET_ADMIN");
     assert_eq!(lists(&spec), (names(&["MKNOD"]), names(&["NET_ADMIN"])));
     assert_eq!(lists(&updated(created("sh"), "--force")), (None, None));
+}
+
+#[test]
+fn switches_and_the_numbers_of_a_job_can_be_changed() {
+    let job = created("--mode replicated-job --image a -t --read-only --pid host");
+    let line = "--tty=false --read-only=false --pid private --replicas 4 --max-concurrent 2";
+    let expected = created("--mode replicated-job --image a --replicas 4 --max-concurrent 2");
+    assert_eq!(updated(job, line), expected);
+}
+
+#[test]
+fn options_without_effect_are_reported() {
+    let line = "update web --mount-rm /a --env-rm A --host-rm db --replicas 2";
+    let Line::Update(update) = read(line).unwrap() else {
+        panic!("{line}")
+    };
+    let mut spec = created("--mode global serve");
+    let warnings = update.apply(&mut spec);
+    assert_eq!(warnings.len(), 4);
+    assert_eq!(warnings[1], "--env-rm A: the service has no such entry");
+    assert_eq!(spec, created("--mode global serve"));
 }

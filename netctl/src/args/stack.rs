@@ -1,0 +1,182 @@
+//! Subcommands for stacks.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
+
+use super::ListArgs;
+use super::managed::Logs;
+use super::value::millis;
+use crate::noun::task;
+
+/// Subcommands for stacks.
+#[derive(Debug, Subcommand)]
+pub(crate) enum StackVerb {
+    /// Create or update a stack from Compose files, and wait until it runs
+    ///
+    /// Services are deployed in the order of `depends_on`; those that have not changed keep their tasks. A deploy that
+    /// fails lists its changes, and can be repeated or rolled back.
+    #[command(visible_alias = "up")]
+    Deploy {
+        #[command(flatten)]
+        wanted: Wanted,
+        /// Build all images that have `build`, also those that the node has
+        #[arg(long, conflicts_with = "no_build")]
+        build: bool,
+        /// Build no image
+        #[arg(long)]
+        no_build: bool,
+        #[command(flatten)]
+        waiting: Waiting,
+    },
+    /// Show the changes that `deploy` would make
+    Diff {
+        #[command(flatten)]
+        wanted: Wanted,
+        /// Exit with status 3 if there are changes
+        #[arg(long)]
+        exit_code: bool,
+        /// Output format: table, json, or a Go template
+        #[arg(long, value_name = "FORMAT")]
+        format: Option<String>,
+    },
+    /// Restore the services, secrets and configs that a stack had before its last deploy
+    Rollback {
+        #[command(flatten)]
+        stack: Name,
+        #[command(flatten)]
+        waiting: Waiting,
+    },
+    /// Remove stacks but for their volumes, and wait until they are gone
+    #[command(visible_aliases = ["remove", "down"])]
+    Rm {
+        /// Name of the stack
+        #[arg(required = true, value_name = "STACK", value_parser = NonEmptyStringValueParser::new())]
+        names: Vec<String>,
+        /// Output format: table, json, or a Go template
+        #[arg(long, value_name = "FORMAT")]
+        format: Option<String>,
+    },
+    /// List stacks
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// Show the tasks of a stack
+    Ps {
+        #[command(flatten)]
+        stack: Name,
+        #[command(flatten)]
+        filter: task::Filter,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// List the services of a stack
+    Services {
+        #[command(flatten)]
+        stack: Name,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Show Compose files after merging and interpolation; needs no netd
+    Config {
+        #[command(flatten)]
+        source: Source,
+        /// Output format
+        #[arg(long, value_name = "FORMAT", default_value = "yaml", value_parser = ["yaml", "json"])]
+        format: String,
+        /// Only check the files
+        #[arg(short, long)]
+        quiet: bool,
+    },
+    /// Show the logs of a stack's services
+    Logs(StackLogs),
+}
+
+/// Logs to show.
+#[derive(Debug, clap::Args)]
+#[command(mut_args(name_the_stack))]
+pub(crate) struct StackLogs {
+    #[command(flatten)]
+    pub(crate) logs: Logs,
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    pub(crate) services: Vec<String>,
+}
+
+fn name_the_stack(argument: clap::Arg) -> clap::Arg {
+    if argument.get_id() == "name" {
+        return argument.value_name("STACK").help("Name of the stack");
+    }
+    argument
+}
+
+/// A stack in the cluster.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Name {
+    /// Name of the stack
+    #[arg(value_name = "STACK", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) name: String,
+}
+
+/// The files of a stack.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Source {
+    /// Name of the stack [default: `name` in the files, or the name of their directory]
+    #[arg(value_name = "STACK", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) name: Option<String>,
+    /// Compose file, or - for standard input; later files override earlier ones [default: compose.yaml]
+    #[arg(
+        short,
+        long,
+        value_name = "FILE",
+        visible_short_alias = 'c',
+        alias = "compose-file"
+    )]
+    pub(crate) file: Vec<PathBuf>,
+    /// File of variables for interpolation [default: .env]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) env_file: Vec<PathBuf>,
+    /// Also use the services of this profile
+    #[arg(long, value_name = "NAME")]
+    pub(crate) profile: Vec<String>,
+    /// Base of relative paths and place of .env [default: the directory of the first file]
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) project_directory: Option<PathBuf>,
+}
+
+/// The desired state of a stack.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Wanted {
+    #[command(flatten)]
+    pub(crate) source: Source,
+    /// Only these services, with the jobs that they wait for and dependencies that do not exist yet
+    #[arg(value_name = "SERVICE")]
+    pub(crate) services: Vec<String>,
+    /// Remove the stack's services, networks, secrets and configs that are not in the files
+    #[arg(long, conflicts_with = "services")]
+    pub(crate) prune: bool,
+    /// Look up the tags of all images again, and update services whose image has changed
+    #[arg(long)]
+    pub(crate) pull: bool,
+    /// Send the registry credentials from `docker login` to the nodes that pull the images
+    #[arg(long)]
+    pub(crate) with_registry_auth: bool,
+}
+
+/// Waiting for a stack, and its output.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Waiting {
+    /// Return once managers have all changes; dependencies are still waited for
+    #[arg(short, long, num_args = 0..=1, require_equals = true, default_value = "false",
+        default_missing_value = "true", value_name = "BOOL", action = clap::ArgAction::Set)]
+    pub(crate) detach: bool,
+    /// Maximum time to wait for services; 0 for no limit
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = millis)]
+    pub(crate) timeout: u64,
+    /// Show only warnings and errors
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+    /// Output format: table, json, or a Go template
+    #[arg(long, value_name = "FORMAT")]
+    pub(crate) format: Option<String>,
+}

@@ -1,0 +1,238 @@
+//! `netctl stack`.
+//!
+//! A deploy reads the files (`source`), builds images (`build`), has managers check the whole stack (`plan`), and applies
+//! it in the order of its dependencies (`rollout`), which `status` judges by their tasks.
+
+mod build;
+mod console;
+mod context;
+mod plan;
+mod rollout;
+mod source;
+mod status;
+
+use std::io::Write;
+
+use api::cluster::{Service, Task};
+use api::{Client, NodeApi as _, STACK_LABEL};
+
+use self::console::Console;
+use self::plan::Plan;
+use self::rollout::Rollout;
+use self::status::Snapshot;
+use super::mutation::say;
+use crate::args::stack::{Source, Waiting, Wanted};
+use crate::failure::Failure;
+use crate::noun::stack::describe_plan;
+use crate::output::{Format, single};
+use crate::request::{Builds, StackRequest};
+
+/// Exit status of `diff --exit-code` for changes; 1 and 2 are errors.
+const HAS_CHANGES: u8 = 3;
+
+pub(super) async fn execute(
+    client: &Client,
+    request: StackRequest,
+    format: &Format,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    match request {
+        StackRequest::Deploy(wanted, builds, waiting) => {
+            let mut console = Console::new(format, out).quiet_if(waiting.quiet);
+            let result = deploy(client, (&wanted, builds), &waiting, &mut console).await;
+            console.conclude(result)
+        }
+        StackRequest::RollBack(name, waiting) => {
+            let mut console = Console::new(format, out).quiet_if(waiting.quiet);
+            console.outcome.name = name;
+            let result = roll_back(client, &waiting, &mut console).await;
+            console.conclude(result)
+        }
+        StackRequest::Diff { wanted, exit_code } => {
+            let has_changes = diff(client, &wanted, format, out).await?;
+            if exit_code && has_changes {
+                return Err(Failure::Exit(HAS_CHANGES));
+            }
+            Ok(())
+        }
+        StackRequest::Remove(names) => remove(client, names, format, out).await,
+        StackRequest::Config { source, quiet } => config(&source, quiet, format, out),
+    }
+}
+
+async fn deploy(
+    client: &Client,
+    (wanted, builds): (&Wanted, Builds),
+    waiting: &Waiting,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let (mut plan, before) = Plan::load(client, wanted, console).await?;
+    for service in &plan.services {
+        if build::provide(client, service, (builds, wanted.pull), console).await? {
+            plan.step.resolve.push(service.name.clone());
+        }
+    }
+    let has_work = !plan.check(client, &before, console).await?.is_empty();
+    let rollout = Rollout::of_deploy(client, plan, has_work, &before, console);
+    rollout.run(before, waiting).await?;
+    let state = match (console.outcome.changes.is_empty(), waiting.detach) {
+        (true, _) => "is up to date",
+        (false, true) => "is being deployed",
+        (false, false) => "is deployed",
+    };
+    console.note(&format!("stack {} {state}", console.outcome.name));
+    Ok(())
+}
+
+async fn roll_back(
+    client: &Client,
+    waiting: &Waiting,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let name = console.outcome.name.clone();
+    let before = Snapshot::read(client, &name).await?;
+    let report = client.roll_back_stack(&name).await?;
+    let failures = report.failures.clone();
+    console.record(report);
+    let now = Snapshot::read(client, &name).await?;
+    let result = Rollout::of_rollback(client, &before, &now, console)
+        .run(now, waiting)
+        .await;
+    if !failures.is_empty() {
+        let list = failures.join("\n  ");
+        let rest = result
+            .err()
+            .map(|it| format!("\n{}", it.explanation()))
+            .unwrap_or_default();
+        return Err(Failure::Over(format!(
+            "stack {name} is rolled back only in part:\n  {list}{rest}"
+        )));
+    }
+    result?;
+    let state = if waiting.detach { "is being" } else { "is" };
+    console.note(&format!("stack {name} {state} rolled back"));
+    Ok(())
+}
+
+/// Shows the plan, and returns whether it has changes.
+async fn diff(
+    client: &Client,
+    wanted: &Wanted,
+    format: &Format,
+    mut out: &mut dyn Write,
+) -> Result<bool, Failure> {
+    let mut console = Console::new(format, out);
+    let (mut plan, before) = Plan::load(client, wanted, &mut console).await?;
+    for service in plan.services.iter().filter(|it| it.build.is_some()) {
+        let name = &service.name;
+        console.warn(format!(
+            "{name}: diff builds no image, and so does not see changes of its context"
+        ));
+        if build::provide(client, service, (Builds::None, false), &mut console).await? {
+            plan.step.resolve.push(name.clone());
+        }
+    }
+    let changes = plan.check(client, &before, &mut console).await?;
+    if changes.is_empty() {
+        console.note(&format!("stack {} is up to date", console.outcome.name));
+    }
+    let mut outcome = console.outcome;
+    outcome.changes = changes;
+    single(&outcome, format, describe_plan, &mut out)?;
+    Ok(!outcome.changes.is_empty())
+}
+
+async fn remove(
+    client: &Client,
+    names: Vec<String>,
+    format: &Format,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let mut result = Ok(());
+    for name in names {
+        let mut console = Console::new(format, out);
+        let removed = client.remove_stack(&name).await.map(|report| {
+            console.record(report);
+            console.note(&format!(
+                "stack {name} is removed; volumes stay: see `netctl volume ls`"
+            ));
+        });
+        console.outcome.name = name;
+        if let Err(failure) = console.conclude(removed.map_err(Failure::from)) {
+            console::complain(&failure.explanation());
+            result = Err(Failure::Incomplete);
+        }
+    }
+    result
+}
+
+fn config(
+    source: &Source,
+    quiet: bool,
+    format: &Format,
+    mut out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let project = source::load(source, &[])?;
+    let (warnings, text) = match format {
+        _ if quiet => (project.deployment(&source::Disk)?.warnings, None),
+        Format::Json => (
+            project.warnings.clone(),
+            Some(format!("{:#}", project.to_json())),
+        ),
+        Format::Human | Format::JsonLines | Format::Template(_) | Format::TemplateTable(_) => {
+            let text = project.to_yaml();
+            let text = text.strip_suffix('\n').unwrap_or(&text).to_owned();
+            (project.warnings, Some(text))
+        }
+    };
+    for warning in warnings {
+        console::complain(&format!("warning: {warning}"));
+    }
+    say(text.as_slice(), &mut out)
+}
+
+/// The services of a stack, which must exist.
+pub(super) async fn services(client: &Client, stack: &str) -> Result<Vec<Service>, Failure> {
+    let mut services = client.services().await?;
+    services.retain(|it| {
+        it.spec
+            .labels
+            .get(STACK_LABEL)
+            .is_some_and(|it| it == stack)
+    });
+    if services.is_empty() && client.stacks().await?.iter().all(|it| it.name != stack) {
+        return Err(Failure::UnknownStack(stack.to_owned()));
+    }
+    Ok(services)
+}
+
+/// The tasks of a stack, in the order of their services.
+pub(super) async fn tasks(client: &Client, stack: &str) -> Result<Vec<Task>, Failure> {
+    let mut tasks = Vec::new();
+    for service in services(client, stack).await? {
+        tasks.extend(client.tasks_of(&service.id).await?);
+    }
+    Ok(tasks)
+}
+
+/// The services with these names, as in the files or as in the cluster; all without names.
+pub(super) async fn named(
+    client: &Client,
+    stack: &str,
+    names: &[String],
+) -> Result<Vec<Service>, Failure> {
+    let mut services = services(client, stack).await?;
+    let is_named = |service: &Service, name: &String| {
+        [name, &format!("{stack}_{name}")].contains(&&service.name)
+    };
+    if let Some(name) = names
+        .iter()
+        .find(|name| !services.iter().any(|it| is_named(it, name)))
+    {
+        let why =
+            format!("stack {stack} has no service {name}: see `netctl stack services {stack}`");
+        return Err(Failure::Over(why));
+    }
+    services.retain(|it| names.is_empty() || names.iter().any(|name| is_named(it, name)));
+    Ok(services)
+}

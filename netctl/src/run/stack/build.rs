@@ -1,0 +1,115 @@
+//! Builds the images of services on the node that is asked.
+
+use std::collections::VecDeque;
+
+use api::cluster::RegistryLogin;
+use api::{BuildEvent, BuildSpec, Client, ImagePull, NodeApi as _, read_archive};
+use compose::{Build, Pull, Service};
+
+use super::console::Console;
+use super::context::{Context, DOCKERFILE};
+use crate::failure::Failure;
+use crate::request::Builds;
+use crate::run::login;
+
+/// Lines of a failed build that are repeated if its output was not shown.
+const LAST_LINES: usize = 20;
+
+/// Builds the image of a service where that is due. Returns whether the node has the image, so that the service is to follow
+/// its tag, also after a build whose deploy has failed.
+pub(super) async fn provide(
+    client: &Client,
+    service: &Service,
+    (builds, pulls): (Builds, bool),
+    console: &mut Console<'_>,
+) -> Result<bool, Failure> {
+    let Some(build) = &service.build else {
+        return Ok(false);
+    };
+    let name = &service.name;
+    let is_due = builds == Builds::All || builds == Builds::Missing && service.pull == Pull::Build;
+    if !is_due {
+        if exists(client, build).await? {
+            if builds == Builds::Missing {
+                console.note(&format!(
+                    "{name}: using the image {}; --build builds it again",
+                    tag(build)
+                ));
+            }
+            return Ok(true);
+        }
+        if builds == Builds::None || build.has_image && is_published(client, build).await {
+            return Ok(false);
+        }
+    }
+    console.note(&format!("{name}: building {}", tag(build)));
+    let built = run(client, build, pulls, console).await;
+    built.map_err(|it| Failure::Over(format!("build of {name}: {}", it.explanation())))?;
+    Ok(true)
+}
+
+fn tag(build: &Build) -> &str {
+    build.spec.tags.first().map_or("", String::as_str)
+}
+
+/// Whether the node has the image.
+async fn exists(client: &Client, build: &Build) -> Result<bool, Failure> {
+    match client.image(tag(build)).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.status() == Some(404) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Whether its registry or another node has the image.
+async fn is_published(client: &Client, build: &Build) -> bool {
+    let (user, password) = login::credentials(tag(build)).unwrap_or_default();
+    let image = ImagePull {
+        name: tag(build).to_owned(),
+        user,
+        password,
+        ..ImagePull::default()
+    };
+    client.image_digest(&image).await.is_ok()
+}
+
+async fn run(
+    client: &Client,
+    build: &Build,
+    pulls: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let context = Context::open(build)?;
+    let logins = login::all().into_iter();
+    let spec = BuildSpec {
+        dockerfile: Some(DOCKERFILE.to_owned()),
+        pulls: pulls || build.spec.pulls,
+        logins: logins
+            .map(|(host, (user, password))| (host, RegistryLogin { user, password }))
+            .collect(),
+        ..build.spec.clone()
+    };
+    let (archive, writer) = context.stream().map_err(Failure::Start)?;
+    let events = client.build_image(&spec, read_archive(archive)).await;
+    // A file that cannot be read ends the archive early; dropping the build cancels it.
+    writer
+        .await
+        .map_err(|error| Failure::Start(error.into()))??;
+    let (mut events, mut last) = (events?, VecDeque::new());
+    while let Some(event) = events.next().await? {
+        match event {
+            BuildEvent::Output(text) if console.is_quiet() => {
+                last.push_back(format!("\n  {}", text.trim_end()));
+                last.drain(..last.len().saturating_sub(LAST_LINES));
+            }
+            BuildEvent::Output(text) => console.note(&format!("  {}", text.trim_end())),
+            BuildEvent::Done(_) => return Ok(()),
+            BuildEvent::Failed(error) => {
+                return Err(Failure::Over(error.message + &String::from_iter(last)));
+            }
+        }
+    }
+    Err(Failure::Over(
+        "netd stopped before the image was complete".to_owned(),
+    ))
+}

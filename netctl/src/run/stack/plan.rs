@@ -1,0 +1,262 @@
+//! The services that a deploy concerns, and the check of the whole stack before anything changes.
+
+use std::collections::BTreeSet;
+
+use api::{Client, NodeApi as _, StackChange, StackObject, StackStep};
+use compose::{Condition, Dependency, Externals, Pull, Service};
+
+use super::console::Console;
+use super::source;
+use super::status::Snapshot;
+use crate::args::stack::Wanted;
+use crate::failure::Failure;
+use crate::run::mutation::add_login;
+
+pub(super) struct Plan {
+    /// The whole deploy as one step.
+    pub(super) step: StackStep,
+    /// The selected services, each after its dependencies.
+    pub(super) services: Vec<Service>,
+}
+
+impl Plan {
+    /// Reads the files and the present state of their stack.
+    pub(super) async fn load(
+        client: &Client,
+        wanted: &Wanted,
+        console: &mut Console<'_>,
+    ) -> Result<(Self, Snapshot), Failure> {
+        let project = source::load(&wanted.source, &wanted.services)?;
+        console.outcome.name.clone_from(&project.name);
+        let mut deployment = project.deployment(&source::Disk)?;
+        for warning in &deployment.warnings {
+            console.warn(warning.to_string());
+        }
+        if wanted.with_registry_auth {
+            deployment.spec.services.iter_mut().for_each(add_login);
+        }
+        let before = Snapshot::read(client, &project.name).await?;
+        let name = &project.name;
+        let is_service = deployment.services.iter().any(|it| it.key == *name);
+        let is_stated = wanted.source.name.is_some() && wanted.services.is_empty();
+        if is_stated && is_service && before.services.is_empty() {
+            console.warn(format!(
+                "{name} is a new stack with all services; for the service alone: `netctl stack deploy STACK {name}`"
+            ));
+        }
+        check_externals(client, &deployment.externals).await?;
+        let exists = |name: &str| before.service(name).is_some();
+        let services = select(deployment.services, &wanted.services, exists)?;
+        let pulled = services
+            .iter()
+            .filter(|it| wanted.pull || it.pull == Pull::Always);
+        let step = StackStep {
+            spec: deployment.spec,
+            services: services.iter().map(|it| it.name.clone()).collect(),
+            resolve: pulled.map(|it| it.name.clone()).collect(),
+            rerun: Vec::new(),
+            prune: wanted.prune,
+            finish: true,
+        };
+        Ok((Self { step, services }, before))
+    }
+
+    /// Has managers check the step, and adds the services that run again. Returns all changes.
+    pub(super) async fn check(
+        &mut self,
+        client: &Client,
+        before: &Snapshot,
+        console: &mut Console<'_>,
+    ) -> Result<Vec<StackChange>, Failure> {
+        self.resolve_alike();
+        let report = client.plan_stack(&console.outcome.name, &self.step).await?;
+        for warning in report.warnings {
+            console.warn(warning);
+        }
+        let changed = report
+            .changes
+            .iter()
+            .filter(|it| it.kind == StackObject::Service);
+        let changed = changed.map(|it| it.name.as_str()).collect();
+        self.step.rerun = reruns(&self.services, &changed, |name| before.is_stuck(name));
+        self.step.rerun.retain(|it| self.step.services.contains(it));
+        if !self.step.rerun.is_empty() {
+            return Ok(client
+                .plan_stack(&console.outcome.name, &self.step)
+                .await?
+                .changes);
+        }
+        Ok(report.changes)
+    }
+
+    /// Has all services follow a tag that is looked up for one of them, such as a migration with the image that `app` builds.
+    fn resolve_alike(&mut self) {
+        let step = &mut self.step;
+        let services = step
+            .spec
+            .services
+            .iter()
+            .filter(|it| step.services.contains(&it.name));
+        let images = services.filter_map(|it| {
+            let image = &it.task.container.as_ref()?.image;
+            Some((&it.name, image.trim_end_matches(":latest")))
+        });
+        let resolved = images
+            .clone()
+            .filter(|(name, _)| step.resolve.contains(name));
+        let tags: BTreeSet<_> = resolved.map(|(_, image)| image).collect();
+        let alike = images.filter(|(_, image)| tags.contains(image));
+        step.resolve = alike.map(|(name, _)| name.clone()).collect();
+    }
+}
+
+/// The named services, the jobs that they wait for, and dependencies that the cluster lacks. All without names.
+fn select(
+    mut services: Vec<Service>,
+    names: &[String],
+    exists: impl Fn(&str) -> bool,
+) -> Result<Vec<Service>, Failure> {
+    let mut selected = BTreeSet::new();
+    for name in names {
+        let Some(service) = services.iter().find(|it| it.key == *name) else {
+            let known: Vec<_> = services.iter().map(|it| it.key.as_str()).collect();
+            return Err(Failure::Over(format!(
+                "the files have no service {name}, only {}",
+                known.join(", ")
+            )));
+        };
+        selected.insert(service.name.clone());
+    }
+    for service in services.iter().rev() {
+        if selected.contains(&service.name) {
+            let is_needed =
+                |it: &&Dependency| it.condition == Condition::Completed || !exists(&it.service);
+            selected.extend(
+                service
+                    .dependencies
+                    .iter()
+                    .filter(is_needed)
+                    .map(|it| it.service.clone()),
+            );
+        }
+    }
+    services.retain(|it| names.is_empty() || selected.contains(&it.name));
+    Ok(services)
+}
+
+/// The unchanged services that get new tasks: those that have failed for good, jobs that a changing service waits for, and
+/// services that restart with a changing dependency.
+fn reruns(
+    services: &[Service],
+    changed: &BTreeSet<&str>,
+    is_stuck: impl Fn(&str) -> bool,
+) -> Vec<String> {
+    let mut all = changed.clone();
+    all.extend(
+        services
+            .iter()
+            .map(|it| it.name.as_str())
+            .filter(|it| is_stuck(it)),
+    );
+    let mut count = 0;
+    while count < all.len() {
+        count = all.len();
+        for service in services {
+            for dependency in &service.dependencies {
+                if dependency.condition == Condition::Completed
+                    && all.contains(service.name.as_str())
+                {
+                    all.insert(&dependency.service);
+                }
+                if dependency.restarts && all.contains(dependency.service.as_str()) {
+                    all.insert(&service.name);
+                }
+            }
+        }
+    }
+    all.difference(changed).map(|it| (*it).to_owned()).collect()
+}
+
+async fn check_externals(client: &Client, externals: &Externals) -> Result<(), Failure> {
+    let mut missing = Vec::new();
+    let mut check = |kind: &str, names: &BTreeSet<String>, exists: &dyn Fn(&String) -> bool| {
+        let names = names.iter().filter(|it| !exists(it));
+        missing.extend(names.map(|name| {
+            format!("external {kind} {name} does not exist: see `netctl {kind} create`")
+        }));
+    };
+    if externals.networks.len() + externals.secrets.len() + externals.configs.len() > 0 {
+        let known = client.references().await?;
+        check("network", &externals.networks, &|it| {
+            known.networks.contains_key(it)
+        });
+        check("secret", &externals.secrets, &|it| {
+            known.secrets.contains_key(it)
+        });
+        check("config", &externals.configs, &|it| {
+            known.configs.contains_key(it)
+        });
+    }
+    if !externals.volumes.is_empty() {
+        let known = client.cluster_volumes().await?;
+        check("volume", &externals.volumes, &|name| {
+            known.iter().any(|it| it.name == *name)
+        });
+    }
+    if missing.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Over(missing.join("\n")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_single_service_brings_its_jobs_and_missing_dependencies() {
+        let selected = |name: &str, exists: bool| {
+            let services = select(shop(), &[name.to_owned()], |_| exists).unwrap();
+            services.into_iter().map(|it| it.name).collect::<Vec<_>>()
+        };
+        assert_eq!(selected("web", true), ["web"]);
+        assert_eq!(selected("app", true), ["migrate", "seed", "app"]);
+        assert_eq!(selected("seed", false), ["db", "migrate", "seed"]);
+        select(shop(), &["ap".to_owned()], |_| true).unwrap_err();
+    }
+
+    #[test]
+    fn jobs_run_again_for_services_that_change() {
+        let again = |changed: &[&str], stuck: &str| {
+            reruns(&shop(), &changed.iter().copied().collect(), |it| {
+                it == stuck
+            })
+        };
+        assert!(again(&[], "").is_empty() && again(&["db", "web"], "").is_empty());
+        assert_eq!(again(&["app"], ""), ["migrate", "seed", "web"]);
+        assert_eq!(again(&[], "migrate"), ["migrate"]);
+    }
+
+    fn shop() -> Vec<Service> {
+        let service = |name: &str, after: Option<(&str, Condition)>| Service {
+            key: name.to_owned(),
+            name: name.to_owned(),
+            dependencies: Vec::from_iter(after.map(|(service, condition)| Dependency {
+                service: service.to_owned(),
+                condition,
+                is_required: true,
+                restarts: name == "web",
+            })),
+            build: None,
+            pull: Pull::Missing,
+        };
+        vec![
+            service("db", None),
+            service("migrate", Some(("db", Condition::Healthy))),
+            service("seed", Some(("migrate", Condition::Completed))),
+            service("app", Some(("seed", Condition::Completed))),
+            service("web", Some(("app", Condition::Started))),
+        ]
+    }
+}

@@ -1,0 +1,330 @@
+//! Applies services as soon as their dependencies hold, and waits until all have converged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use api::cluster::{FailureAction, LogEvent, LogQuery, Task};
+use api::{Client, ClientError, NodeApi as _, StackObject, StackStep};
+use compose::{Dependency, Service};
+use tokio::time::{self, Instant};
+
+use super::console::Console;
+use super::plan::Plan;
+use super::status::{Snapshot, Status, Watch, describe, is_job};
+use crate::args::stack::Waiting;
+use crate::failure::Failure;
+use crate::noun::stack::done;
+use crate::run::progress::SILENCE;
+
+/// Least time between two looks.
+const PAUSE: Duration = Duration::from_millis(40);
+/// Pause after a look, as a multiple of its duration: the lists of a large cluster keep a manager busy.
+const PAUSE_FACTOR: u32 = 3;
+/// Lines of a failing task's output that are shown, and the time limit for reading them.
+const LAST_LINES: u64 = 20;
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) struct Rollout<'a, 'b> {
+    client: &'a Client,
+    console: &'a mut Console<'b>,
+    /// The whole deploy; empty for a rollback.
+    step: StackStep,
+    /// Services that have not been applied yet.
+    pending: Vec<Service>,
+    watches: BTreeMap<String, Watch>,
+    /// The last status of each service that is not pending.
+    statuses: BTreeMap<String, Status>,
+    /// Services whose failure is a warning, since all that depend on them say `required: false`.
+    optional: BTreeSet<String>,
+    /// The task that explains the failure.
+    culprit: Option<Task>,
+}
+
+impl<'a, 'b> Rollout<'a, 'b> {
+    fn new(client: &'a Client, console: &'a mut Console<'b>) -> Self {
+        Self {
+            client,
+            console,
+            step: StackStep::default(),
+            pending: Vec::new(),
+            watches: BTreeMap::new(),
+            statuses: BTreeMap::new(),
+            optional: BTreeSet::new(),
+            culprit: None,
+        }
+    }
+
+    pub(super) fn of_deploy(
+        client: &'a Client,
+        plan: Plan,
+        has_work: bool,
+        before: &Snapshot,
+        console: &'a mut Console<'b>,
+    ) -> Self {
+        let mut rollout = Self::new(client, console);
+        let dependencies = || plan.services.iter().flat_map(|it| &it.dependencies);
+        for name in plan
+            .step
+            .services
+            .iter()
+            .chain(dependencies().map(|it| &it.service))
+        {
+            rollout
+                .watches
+                .insert(name.clone(), Watch::new(before, name));
+        }
+        rollout.optional = dependencies().map(|it| it.service.clone()).collect();
+        for required in dependencies().filter(|it| it.is_required) {
+            rollout.optional.remove(&required.service);
+        }
+        rollout.step = plan.step;
+        if has_work {
+            rollout.pending = plan.services;
+        }
+        rollout
+    }
+
+    pub(super) fn of_rollback(
+        client: &'a Client,
+        before: &Snapshot,
+        now: &Snapshot,
+        console: &'a mut Console<'b>,
+    ) -> Self {
+        let mut rollout = Self::new(client, console);
+        for (name, (service, _)) in &now.services {
+            // The failed run of a job is a usual reason for a rollback, and does not hinder it.
+            let is_same_run = before
+                .service(name)
+                .is_some_and(|it| it.iteration == service.iteration);
+            if !(is_job(service) && is_same_run) {
+                rollout
+                    .watches
+                    .insert(name.clone(), Watch::new(before, name));
+            }
+        }
+        rollout
+    }
+
+    /// Runs to the end, to the time limit, or until Ctrl-C. Only a success, or `--detach`, finishes the revision, so that a rollback after
+    /// any number of failed attempts restores the last one that has worked.
+    pub(super) async fn run(
+        mut self,
+        snapshot: Snapshot,
+        waiting: &Waiting,
+    ) -> Result<(), Failure> {
+        let limit = Duration::from_millis(waiting.timeout);
+        let reason = tokio::select! {
+            result = self.complete(snapshot, waiting.detach) => match result {
+                Ok(()) => return Ok(()),
+                Err(failure) => failure.explanation(),
+            },
+            () = time::sleep(limit), if !limit.is_zero() => {
+                self.delay(&format!("not done after {}", humantime::format_duration(limit)))
+            }
+            Ok(()) = tokio::signal::ctrl_c() => self.delay("interrupted"),
+        };
+        Err(Failure::Over(self.report(reason).await))
+    }
+
+    async fn complete(&mut self, mut snapshot: Snapshot, detaches: bool) -> Result<(), Failure> {
+        let mut pause = PAUSE;
+        while !(detaches && self.pending.is_empty()) {
+            self.observe(&snapshot)?;
+            let holds = |dependency: &Dependency| {
+                let status = self.statuses.get(&dependency.service);
+                status.is_some_and(|it| it.meets(dependency.condition) || it.failure.is_some())
+            };
+            let ready = self
+                .pending
+                .iter()
+                .filter(|it| it.dependencies.iter().all(holds));
+            let ready: Vec<_> = ready.map(|it| it.name.clone()).collect();
+            if !ready.is_empty() {
+                self.apply(ready).await?;
+            } else if self.pending.is_empty() && self.unsettled().next().is_none() {
+                break;
+            } else {
+                let states = self.statuses.values().filter(|it| is_open(it));
+                self.console
+                    .progress(&states.map(|it| it.text.as_str()).collect::<Vec<_>>());
+                time::sleep(pause).await;
+            }
+            (snapshot, pause) = self.look().await?;
+        }
+        self.finish().await
+    }
+
+    /// Reads the stack, also across an election. Returns the pause before the next look, too.
+    async fn look(&self) -> Result<(Snapshot, Duration), ClientError> {
+        let first = Instant::now();
+        loop {
+            let begin = Instant::now();
+            match Snapshot::read(self.client, &self.console.outcome.name).await {
+                Ok(snapshot) => {
+                    let pause =
+                        (begin.elapsed() * PAUSE_FACTOR).clamp(PAUSE, Duration::from_secs(2));
+                    return Ok((snapshot, pause));
+                }
+                Err(error) if first.elapsed() > SILENCE => return Err(error),
+                Err(_) => time::sleep(5 * PAUSE).await,
+            }
+        }
+    }
+
+    fn observe(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
+        let pending: BTreeSet<_> = self.pending.iter().map(|it| &it.name).collect();
+        for (name, watch) in self.watches.iter_mut().filter(|it| !pending.contains(it.0)) {
+            let before = self.statuses.get(name);
+            if before.is_some_and(|it| it.failure.is_some()) {
+                continue;
+            }
+            let status = watch.observe(snapshot, name);
+            let status =
+                status.ok_or_else(|| Failure::Over(format!("service {name} was removed")))?;
+            if let Some(failure) = &status.failure {
+                let cause = status
+                    .culprit
+                    .as_ref()
+                    .map(|it| format!(": {}", describe(it)));
+                let text = format!("{failure}{}", cause.unwrap_or_default());
+                if !self.optional.contains(name) {
+                    self.culprit = status.culprit;
+                    return Err(Failure::Over(text));
+                }
+                self.console.warn(format!("{text}; it is not required"));
+            } else if let Some(warning) = &status.warning {
+                self.console.warn(warning.clone());
+            } else if status.is_settled && before.is_some_and(|it| !it.is_settled) {
+                self.console.settled(&status.text);
+            }
+            self.statuses.insert(name.clone(), status);
+        }
+        Ok(())
+    }
+
+    async fn apply(&mut self, services: Vec<String>) -> Result<(), Failure> {
+        let among = |names: &[String]| {
+            names
+                .iter()
+                .filter(|it| services.contains(it))
+                .cloned()
+                .collect()
+        };
+        let step = StackStep {
+            spec: self.step.spec.clone(),
+            resolve: among(&self.step.resolve),
+            rerun: among(&self.step.rerun),
+            services,
+            prune: self.step.prune,
+            finish: false,
+        };
+        let report = self
+            .client
+            .apply_stack(&self.console.outcome.name, &step)
+            .await?;
+        self.pending.retain(|it| !step.services.contains(&it.name));
+        for spec in &step.spec.services {
+            let mut changes = report.changes.iter();
+            if let Some(watch) = self.watches.get_mut(&spec.name)
+                && changes.any(|it| it.kind == StackObject::Service && it.name == spec.name)
+            {
+                let policy = &spec.update;
+                watch.submit(
+                    policy.monitor_ms.is_some() || policy.failure_action == FailureAction::Rollback,
+                );
+            }
+        }
+        self.console.record(report);
+        Ok(())
+    }
+
+    async fn finish(&mut self) -> Result<(), Failure> {
+        let step = StackStep {
+            spec: std::mem::take(&mut self.step.spec),
+            prune: self.step.prune,
+            finish: true,
+            ..StackStep::default()
+        };
+        let report = self
+            .client
+            .apply_stack(&self.console.outcome.name, &step)
+            .await?;
+        self.console.record(report);
+        Ok(())
+    }
+
+    fn unsettled(&self) -> impl Iterator<Item = &Status> {
+        self.statuses.values().filter(|it| is_open(it))
+    }
+
+    /// Adds the services that are waited for to a reason.
+    fn delay(&mut self, reason: &str) -> String {
+        let culprit = self.unsettled().find_map(|it| it.culprit.clone());
+        self.culprit = culprit;
+        let states = self.unsettled().map(|it| format!("\n  {}", it.text));
+        format!("{reason}{}", states.collect::<String>())
+    }
+
+    /// Adds the last output, the state of the stack and the next commands to the reason of a failure.
+    async fn report(&self, reason: String) -> String {
+        let mut lines = vec![reason];
+        let mut list = |title: String, items: Vec<String>| {
+            if !items.is_empty() {
+                lines.push(title);
+                lines.extend(items.iter().map(|it| format!("  {it}")));
+            }
+        };
+        if let Some(task) = &self.culprit {
+            list(
+                format!("Last output of {}:", task.name),
+                last_output(self.client, task).await,
+            );
+        }
+        let outcome = &self.console.outcome;
+        list(
+            "Changed so far:".to_owned(),
+            outcome.changes.iter().map(done).collect(),
+        );
+        list(
+            "Not deployed:".to_owned(),
+            self.pending.iter().map(|it| it.name.clone()).collect(),
+        );
+        let name = &outcome.name;
+        let stacks = time::timeout(LOG_TIMEOUT, self.client.stacks()).await;
+        let mut stacks = stacks.into_iter().flatten().flatten();
+        lines.push(if self.step.services.is_empty() {
+            format!("The stack has its previous specification: see `netctl stack ps {name}`.")
+        } else if stacks.any(|it| it.name == *name && it.can_roll_back) {
+            format!(
+                "Repeat the deploy to continue, or undo it with `netctl stack rollback {name}`."
+            )
+        } else {
+            format!(
+                "Repeat the deploy to continue, or remove the stack with `netctl stack rm {name}`."
+            )
+        });
+        lines.join("\n")
+    }
+}
+
+const fn is_open(status: &Status) -> bool {
+    !status.is_settled && status.failure.is_none()
+}
+
+/// The last lines of a task, as far as its node answers in time.
+async fn last_output(client: &Client, task: &Task) -> Vec<String> {
+    let query = LogQuery {
+        tail: Some(LAST_LINES),
+        ..LogQuery::default()
+    };
+    let mut lines = Vec::new();
+    let read = async {
+        let mut log = client.task_logs(&task.id, &query).await?;
+        while let Some(LogEvent::Line(line)) = log.next().await? {
+            lines.push(line.text.trim_end().to_owned());
+        }
+        Ok::<_, ClientError>(())
+    };
+    let _ = time::timeout(LOG_TIMEOUT, read).await;
+    lines
+}

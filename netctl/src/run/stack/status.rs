@@ -1,0 +1,414 @@
+//! Progress of a stack's services, judged by their tasks.
+//!
+//! The status of an update is of little use here: it has no end before its monitor period, and calls the regular end of a
+//! one-shot task a failure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use api::cluster::{Mode, RestartCondition, Service, Task};
+use api::{Client, ClientError, NodeApi as _, STACK_LABEL, Timestamp};
+use compose::Condition;
+
+/// Time for which a task has to run: programs with a wrong setting end at once.
+const STEADY: Duration = Duration::from_secs(1);
+/// The same for a task whose predecessor has crashed.
+const STEADY_AFTER_CRASH: Duration = Duration::from_secs(5);
+/// Crashes in one slot that fail a deploy. The first ones may be for lack of a service that is still starting.
+const MOST_CRASHES: u64 = 3;
+
+/// The services of a stack, with their tasks.
+pub(super) struct Snapshot {
+    pub(super) services: BTreeMap<String, (Service, Vec<Task>)>,
+    time: SystemTime,
+}
+
+impl Snapshot {
+    pub(super) async fn read(client: &Client, stack: &str) -> Result<Self, ClientError> {
+        // Tasks come first: after a rollback by managers the old ones are up to date, and only the service tells why.
+        let tasks = client.tasks().await?;
+        let services = client.services().await?.into_iter();
+        let services = services.filter(|it| {
+            it.spec
+                .labels
+                .get(STACK_LABEL)
+                .is_some_and(|it| it == stack)
+        });
+        let mut services: BTreeMap<_, _> = services
+            .map(|it| (it.name.clone(), (it, Vec::new())))
+            .collect();
+        for task in tasks {
+            if let Some((_, tasks)) = services.get_mut(&task.service) {
+                tasks.push(task);
+            }
+        }
+        Ok(Self {
+            services,
+            time: SystemTime::now(),
+        })
+    }
+
+    pub(super) fn service(&self, name: &str) -> Option<&Service> {
+        self.services.get(name).map(|(service, _)| service)
+    }
+
+    /// Whether managers have given up a service, so that it needs new tasks although its specification stays.
+    pub(super) fn is_stuck(&self, name: &str) -> bool {
+        self.services.get(name).is_some_and(|(service, tasks)| {
+            let has_ended = |slot: &Vec<&Task>| {
+                has_crashed(service, slot[0]) && !slot.iter().any(|it| is_wanted(it))
+            };
+            let is_behind = |it: &Task| is_wanted(it) && !(it.up_to_date && it.state == "running");
+            slots(service, tasks).iter().any(has_ended)
+                || is_paused(service) && tasks.iter().any(is_behind)
+        })
+    }
+}
+
+/// The state of a service at one moment.
+#[derive(Debug)]
+pub(super) struct Status {
+    is_started: bool,
+    /// Whether all tasks are up to date and healthy, or have succeeded.
+    is_ready: bool,
+    /// Whether they also have been so for long enough.
+    pub(super) is_settled: bool,
+    /// The reason why waiting is of no use.
+    pub(super) failure: Option<String>,
+    pub(super) warning: Option<String>,
+    /// The task that explains a failure or a delay.
+    pub(super) culprit: Option<Task>,
+    pub(super) text: String,
+}
+
+impl Status {
+    pub(super) const fn meets(&self, condition: Condition) -> bool {
+        match condition {
+            Condition::Started => self.is_started,
+            Condition::Healthy | Condition::Completed => self.is_ready,
+        }
+    }
+}
+
+/// Numbers of a service's tasks.
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    /// Up to date, and with a process.
+    started: u64,
+    running: u64,
+    /// Running and up to date.
+    new: u64,
+    succeeded: u64,
+    /// On nodes that are down.
+    stranded: u64,
+    /// Slots that have a task, or whose task has ended by itself.
+    filled: u64,
+    has_outdated: bool,
+    /// Whether one has not run for long enough.
+    has_young: bool,
+}
+
+/// The history of a service during one command.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// Whether the command has submitted a specification, whose rollback by managers is a failure.
+    is_submitted: bool,
+    /// Whether the update's monitor period is waited for.
+    is_monitored: bool,
+    /// Tasks that had ended before the command.
+    ended: BTreeSet<String>,
+    /// The time at which a task was first seen in a state. Other nodes have other clocks.
+    since: BTreeMap<(String, String), SystemTime>,
+    /// The tasks that have crashed, by slot.
+    crashes: BTreeMap<String, BTreeSet<String>>,
+    first_look: Option<SystemTime>,
+    was_paused: bool,
+}
+
+impl Watch {
+    pub(super) fn new(before: &Snapshot, name: &str) -> Self {
+        let mut watch = Self::default();
+        let Some((service, tasks)) = before.services.get(name) else {
+            return watch;
+        };
+        for task in tasks {
+            if has_ended(task) {
+                watch.ended.insert(task.id.clone());
+            }
+            watch.since.insert(
+                (task.id.clone(), task.state.clone()),
+                task.since.0.min(before.time),
+            );
+        }
+        watch.first_look = Some(service.updated.0.min(before.time));
+        watch
+    }
+
+    /// Notes that the command has changed the service.
+    pub(super) const fn submit(&mut self, is_monitored: bool) {
+        self.is_submitted = true;
+        self.is_monitored = is_monitored;
+        self.first_look = None;
+    }
+
+    /// The status of a service; `None` if it does not exist.
+    pub(super) fn observe(&mut self, snapshot: &Snapshot, name: &str) -> Option<Status> {
+        let (service, tasks) = snapshot.services.get(name)?;
+        let slots = slots(service, tasks);
+        let counts = self.count(service, &slots, snapshot.time);
+        let Counts {
+            started,
+            running,
+            succeeded,
+            filled,
+            ..
+        } = counts;
+        let (wanted, is_known) = match service.spec.mode {
+            Mode::Replicated { replicas: count } | Mode::ReplicatedJob { total: count, .. } => {
+                (count, true)
+            }
+            // Without tasks, either no node fits or managers have yet to create them.
+            Mode::Global | Mode::GlobalJob => {
+                let first = Timestamp(*self.first_look.get_or_insert(snapshot.time));
+                (filled, filled > 0 || first.age(snapshot.time) >= STEADY)
+            }
+        };
+        let (done, is_ready) = if is_job(service) {
+            (succeeded, succeeded >= wanted)
+        } else {
+            // An update leaves the tasks of a global service on paused nodes as they are.
+            let is_replaced = !counts.has_outdated || update_state(service) == "completed";
+            (
+                counts.new + succeeded,
+                running + succeeded >= wanted && is_replaced,
+            )
+        };
+        let is_ready = is_ready && is_known;
+        let is_watched = self.is_monitored && update_state(service) == "updating";
+        let has_no_node =
+            is_known && wanted == 0 && matches!(service.spec.mode, Mode::Global | Mode::GlobalJob);
+        let no_node = has_no_node.then(|| format!("{name} fits no node"));
+        let culprit = self.culprit(service, tasks);
+        let verb = if is_job(service) || succeeded > 0 {
+            "completed"
+        } else if counts.has_outdated && !is_ready {
+            "updated"
+        } else {
+            "running"
+        };
+        let mut text = format!("{name}: {done} of {wanted} tasks {verb}");
+        match &culprit {
+            _ if is_ready && is_watched => text.push_str("; monitoring the update"),
+            _ if is_ready => {}
+            Some(task) if self.is_notable(task, snapshot.time) => {
+                text.push_str(&format!("; {}", describe(task)))
+            }
+            _ if counts.stranded > 0 => text.push_str("; the node of a task is down"),
+            _ => {}
+        }
+        let least = if is_job(service) { 1 } else { wanted };
+        let failure = self.failure(service, &slots, is_ready);
+        Some(Status {
+            is_started: is_ready || is_known && started + succeeded >= least,
+            is_ready,
+            is_settled: is_ready && !counts.has_young && !is_watched,
+            failure: failure.or_else(|| no_node.clone().filter(|_| is_job(service))),
+            warning: no_node,
+            culprit,
+            text,
+        })
+    }
+
+    fn count(&mut self, service: &Service, slots: &[Vec<&Task>], now: SystemTime) -> Counts {
+        let mut counts = Counts::default();
+        for slot in slots {
+            let has_failed = has_crashed(service, slot[0]);
+            let has_succeeded =
+                is_current(service, slot[0]) && slot[0].state == "complete" && !has_failed;
+            counts.succeeded += u64::from(has_succeeded);
+            counts.filled +=
+                u64::from(has_succeeded || has_failed || slot.iter().any(|it| is_wanted(it)));
+            let has_relapsed = slot.get(1).is_some_and(|it| has_crashed(service, it));
+            let steady = if has_relapsed {
+                STEADY_AFTER_CRASH
+            } else {
+                STEADY
+            };
+            for task in slot.iter().filter(|it| is_wanted(it) && !has_ended(it)) {
+                let key = (task.id.clone(), task.state.clone());
+                let age = Timestamp(*self.since.entry(key).or_insert(now)).age(now);
+                let (runs, is_new) = (task.state == "running", is_current(service, task));
+                counts.has_outdated |= !is_new;
+                counts.has_young |= age < steady;
+                counts.running += u64::from(runs);
+                counts.new += u64::from(runs && is_new);
+                // A task with a health check is `starting` until that passes.
+                let is_checked = task.state == "starting" && age >= STEADY;
+                counts.started += u64::from(is_new && (runs || is_checked));
+            }
+        }
+        // A task on a node that is down keeps its state, but the service does not count it.
+        counts.stranded = counts.running.saturating_sub(service.running);
+        for count in [&mut counts.running, &mut counts.new, &mut counts.started] {
+            *count = count.saturating_sub(counts.stranded);
+        }
+        if service.spec.mode == Mode::Global {
+            counts.filled = counts.filled.saturating_sub(counts.stranded);
+        }
+        counts
+    }
+
+    fn failure(
+        &mut self,
+        service: &Service,
+        slots: &[Vec<&Task>],
+        is_ready: bool,
+    ) -> Option<String> {
+        let name = &service.name;
+        if self.is_submitted && update_state(service).starts_with("rollback") {
+            return Some(format!(
+                "the update of {name} has failed, and managers roll that service back"
+            ));
+        }
+        let policy = &service.spec.task.restart;
+        let most = match (policy.condition, policy.max_attempts) {
+            (RestartCondition::None, _) => 1,
+            (_, 0) => MOST_CRASHES,
+            (_, attempts) => MOST_CRASHES.min(attempts.saturating_add(1)),
+        };
+        for slot in slots {
+            let crashed = slot
+                .iter()
+                .filter(|it| has_crashed(service, it) && !self.ended.contains(&it.id));
+            let crashes = self.crashes.entry(slot[0].name.clone()).or_default();
+            crashes.extend(crashed.map(|it| it.id.clone()));
+            if most == 1 && has_crashed(service, slot[0]) {
+                return Some(format!("{name} has failed"));
+            }
+            if crashes.len() as u64 >= most {
+                return Some(
+                    if slot
+                        .iter()
+                        .all(|it| it.state != "failed" && it.state != "rejected")
+                    {
+                        format!("tasks of {name} keep ending, which needs `restart: \"no\"`")
+                    } else {
+                        format!("tasks of {name} keep failing")
+                    },
+                );
+            }
+        }
+        // The tasks are older than the service: the next look may find that they have succeeded.
+        let is_halted = is_paused(service) && !is_ready;
+        let was_halted = std::mem::replace(&mut self.was_paused, is_halted);
+        (is_halted && was_halted).then(|| format!("the update of {name} has failed, and is paused"))
+    }
+
+    /// Whether a task's state is worth showing: it passes most states within milliseconds.
+    fn is_notable(&self, task: &Task, now: SystemTime) -> bool {
+        let since = self.since.get(&(task.id.clone(), task.state.clone()));
+        has_ended(task)
+            || !task.error.is_empty()
+            || since.is_some_and(|it| Timestamp(*it).age(now) >= STEADY)
+    }
+
+    /// The last task that has crashed, or else one that does not run yet.
+    fn culprit(&self, service: &Service, tasks: &[Task]) -> Option<Task> {
+        let is_news = |it: &&Task| {
+            let has_failed =
+                matches!(it.state.as_str(), "failed" | "rejected") || has_crashed(service, it);
+            has_failed && !self.ended.contains(&it.id)
+        };
+        let crashed = tasks.iter().filter(is_news).max_by_key(|it| it.since);
+        let waiting = tasks
+            .iter()
+            .filter(|it| is_wanted(it) && it.state != "running" && !has_ended(it));
+        let earlier = || {
+            tasks
+                .iter()
+                .filter(|it| has_crashed(service, it))
+                .max_by_key(|it| it.since)
+        };
+        crashed
+            .or_else(|| waiting.max_by_key(|it| !it.error.is_empty()))
+            .or_else(earlier)
+            .cloned()
+    }
+}
+
+/// A task's state with its reason: `shop_web.1 on n1 is pending: no suitable node`.
+pub(super) fn describe(task: &Task) -> String {
+    let place = if task.node.is_empty() {
+        String::new()
+    } else {
+        format!(" on {}", task.node)
+    };
+    let state = match task.state.as_str() {
+        "complete" => "has exited with status 0".to_owned(),
+        "failed" => "has failed".to_owned(),
+        state => format!("is {state}"),
+    };
+    let colon = if task.error.is_empty() { "" } else { ": " };
+    format!("{}{place} {state}{colon}{}", task.name, task.error)
+}
+
+/// The tasks of each slot, the newest first. Of a job, only those of its last run.
+fn slots<'a>(service: &Service, tasks: &'a [Task]) -> Vec<Vec<&'a Task>> {
+    let mut slots: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for task in tasks {
+        if task.desired_state != "remove" && (!is_job(service) || is_current(service, task)) {
+            slots.entry(&task.name).or_default().push(task);
+        }
+    }
+    let mut slots: Vec<_> = slots.into_values().collect();
+    for slot in &mut slots {
+        slot.sort_by_key(|it| std::cmp::Reverse(it.created));
+    }
+    slots
+}
+
+pub(super) const fn is_job(service: &Service) -> bool {
+    matches!(
+        service.spec.mode,
+        Mode::ReplicatedJob { .. } | Mode::GlobalJob
+    )
+}
+
+const fn is_current(service: &Service, task: &Task) -> bool {
+    if is_job(service) {
+        task.iteration == service.iteration
+    } else {
+        task.up_to_date
+    }
+}
+
+fn is_wanted(task: &Task) -> bool {
+    matches!(task.desired_state.as_str(), "ready" | "running")
+}
+
+fn has_ended(task: &Task) -> bool {
+    matches!(
+        task.state.as_str(),
+        "complete" | "failed" | "rejected" | "shutdown" | "orphaned"
+    )
+}
+
+/// Whether a task of the present specification has failed, or has ended although it is to run for ever.
+fn has_crashed(service: &Service, task: &Task) -> bool {
+    let is_endless =
+        !is_job(service) && service.spec.task.restart.condition == RestartCondition::Any;
+    let state = task.state.as_str();
+    is_current(service, task)
+        && (matches!(state, "failed" | "rejected") || is_endless && state == "complete")
+}
+
+fn update_state(service: &Service) -> &str {
+    service.update.as_ref().map_or("", |it| &it.state)
+}
+
+fn is_paused(service: &Service) -> bool {
+    update_state(service).ends_with("paused")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,132 @@
+use super::*;
+use crate::output::Shown as _;
+
+#[test]
+fn a_task_has_to_run_for_a_second() {
+    let (mut watch, web) = (Watch::default(), service(RestartCondition::Any, ""));
+    let status = look(&mut watch, 10, &web, &["running"]);
+    assert!(status.is_ready && !status.is_settled);
+    assert!(look(&mut watch, 11, &web, &["running"]).is_settled);
+}
+
+#[test]
+fn an_old_task_is_not_waited_for_even_during_the_monitor_period() {
+    let web = service(RestartCondition::Any, "updating");
+    let mut watch = Watch::new(&snapshot(10, &web, &["running"]), "web");
+    assert!(look(&mut watch, 10, &web, &["running"]).is_settled);
+    watch.is_monitored = true;
+    assert!(!look(&mut watch, 10, &web, &["running"]).is_settled);
+}
+
+#[test]
+fn a_task_that_waits_for_its_health_check_has_started() {
+    let (mut watch, web) = (Watch::default(), service(RestartCondition::Any, ""));
+    assert!(!look(&mut watch, 10, &web, &["starting"]).meets(Condition::Started));
+    let status = look(&mut watch, 11, &web, &["starting"]);
+    assert!(status.meets(Condition::Started) && !status.meets(Condition::Healthy));
+}
+
+#[test]
+fn the_third_new_crash_is_a_failure() {
+    let web = service(RestartCondition::Any, "");
+    let mut watch = Watch::new(&snapshot(9, &web, &["failed"]), "web");
+    let tasks = ["failed", "failed", "complete", "running"];
+    assert_eq!(look(&mut watch, 10, &web, &tasks).failure, None);
+    assert!(!look(&mut watch, 12, &web, &tasks).is_settled);
+    let status = look(
+        &mut watch,
+        13,
+        &web,
+        &["failed", "failed", "complete", "failed"],
+    );
+    assert_eq!(status.failure.unwrap(), "tasks of web keep failing");
+    assert_eq!(status.culprit.unwrap().id, "3");
+}
+
+#[test]
+fn a_one_shot_task_may_succeed_although_that_pauses_its_update() {
+    let (mut watch, once) = (Watch::default(), service(RestartCondition::None, "paused"));
+    assert_eq!(look(&mut watch, 10, &once, &["starting"]).failure, None);
+    let status = look(&mut watch, 10, &once, &["complete"]);
+    assert!(status.is_settled && status.failure.is_none());
+    assert!(look(&mut watch, 10, &once, &["failed"]).failure.is_some());
+    assert!(snapshot(10, &once, &["failed"]).is_stuck("web"));
+    assert!(!snapshot(10, &once, &["failed", "complete"]).is_stuck("web"));
+}
+
+#[test]
+fn only_the_rollback_of_a_submitted_specification_is_a_failure() {
+    let (mut watch, web) = (
+        Watch::default(),
+        service(RestartCondition::Any, "rollback_completed"),
+    );
+    assert_eq!(look(&mut watch, 10, &web, &["running"]).failure, None);
+    watch.is_submitted = true;
+    assert!(look(&mut watch, 10, &web, &["running"]).failure.is_some());
+}
+
+#[test]
+fn a_job_counts_only_its_last_run() {
+    let mut job = service(RestartCondition::None, "");
+    job.spec.mode = Mode::GlobalJob;
+    assert!(look(&mut Watch::default(), 10, &job, &["complete"]).meets(Condition::Completed));
+    assert!(!look(&mut Watch::default(), 10, &job, &["running"]).meets(Condition::Completed));
+    job.iteration += 1;
+    assert!(!look(&mut Watch::default(), 10, &job, &["complete"]).meets(Condition::Completed));
+}
+
+#[test]
+fn a_task_on_a_lost_node_does_not_count() {
+    let mut web = service(RestartCondition::Any, "");
+    web.running = 0;
+    let status = look(&mut Watch::default(), 10, &web, &["running"]);
+    assert!(!status.meets(Condition::Started) && !status.meets(Condition::Healthy));
+}
+
+#[test]
+fn a_global_job_without_a_node_fails() {
+    let (mut watch, mut job) = (Watch::default(), service(RestartCondition::None, ""));
+    job.spec.mode = Mode::GlobalJob;
+    assert_eq!(look(&mut watch, 10, &job, &[]).failure, None);
+    assert_eq!(
+        look(&mut watch, 11, &job, &[]).failure.unwrap(),
+        "web fits no node"
+    );
+}
+
+fn service(condition: RestartCondition, update: &str) -> Service {
+    let mut service = Service::example();
+    service.spec.mode = Mode::Replicated { replicas: 1 };
+    service.spec.task.restart.condition = condition;
+    update.clone_into(&mut service.update.as_mut().unwrap().state);
+    service
+}
+
+/// One slot whose tasks have these states, the oldest first.
+fn snapshot(second: u64, service: &Service, states: &[&str]) -> Snapshot {
+    let at = |second| SystemTime::UNIX_EPOCH + Duration::from_secs(second);
+    let task = |(number, state): (u64, &&str)| {
+        let mut task = Task {
+            id: number.to_string(),
+            state: (*state).to_owned(),
+            since: Timestamp(at(number)),
+            created: Some(Timestamp(at(number))),
+            ..Task::example()
+        };
+        if has_ended(&task) {
+            "shutdown".clone_into(&mut task.desired_state);
+        }
+        task
+    };
+    let tasks = (0..).zip(states).map(task).collect();
+    Snapshot {
+        services: [("web".to_owned(), (service.clone(), tasks))].into(),
+        time: at(second),
+    }
+}
+
+fn look(watch: &mut Watch, second: u64, service: &Service, states: &[&str]) -> Status {
+    watch
+        .observe(&snapshot(second, service, states), "web")
+        .unwrap()
+}
