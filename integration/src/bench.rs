@@ -4,6 +4,7 @@
 //! server included. Ways that are compared are used in turn, round after round, so that whatever
 //! else the machine does meets all of them.
 
+mod catalog;
 mod change;
 mod cluster;
 mod containers;
@@ -115,6 +116,10 @@ pub enum Measurement {
     Encrypted,
     /// Docker's API with 10,000 services and a long log, against dockerd.
     Api,
+    /// A stack of 20 services until they run, and its deploy without changes, against dockerd.
+    Stack,
+    /// A change until a waiting query of the catalog has it, and the cost of 1,000 such queries, against Consul.
+    Catalog,
     /// A volume of 1 GB moves to another node, against rsync.
     VolumeMove,
 }
@@ -167,6 +172,8 @@ pub fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>> {
         Measurement::ShimMemory => containers::memory(),
         Measurement::Encrypted => encrypted::run(effort),
         Measurement::Api => containers::api(),
+        Measurement::Stack => containers::stack(effort),
+        Measurement::Catalog => catalog::run(effort),
         Measurement::VolumeMove => volume::run(effort),
     }
 }

@@ -1,5 +1,6 @@
 //! Programs for tests that Debian lacks or has in old releases, from conda-forge.
 
+use std::fs::{self, File};
 use std::path::PathBuf;
 
 use anyhow::Result;
@@ -36,14 +37,45 @@ pub fn traefik() -> Result<Option<PathBuf>> {
 /// # Errors
 /// When the installation fails.
 pub fn buildx() -> Result<Option<PathBuf>> {
-    let is_there = |name: &str| command::run(name, &["version"]).is_ok();
-    find("docker-buildx", "0.34.1", is_there)
+    find("docker-buildx", "0.34.1", has_version)
+}
+
+/// Finds Consul, or installs it as [`compose`] does.
+///
+/// # Errors
+/// When the installation fails.
+pub fn consul() -> Result<Option<PathBuf>> {
+    find("consul", "1.7.3", has_version)
+}
+
+/// Finds Nomad, which contains consul-template, or installs it as [`compose`] does.
+///
+/// # Errors
+/// When the installation fails.
+pub fn nomad() -> Result<Option<PathBuf>> {
+    find("nomad", "1.11.3", has_version)
+}
+
+/// Finds a Prometheus that can read Consul, which Debian's cannot, or installs it as [`compose`] does.
+///
+/// # Errors
+/// When the installation fails.
+pub fn prometheus() -> Result<Option<PathBuf>> {
+    let is_conda = |name: &str| name.contains('/') && command::run(name, &["--version"]).is_ok();
+    find("prometheus", "2.34.0", is_conda)
+}
+
+fn has_version(program: &str) -> bool {
+    command::run(program, &["version"]).is_ok()
 }
 
 fn find(program: &str, release: &str, is_usable: impl Fn(&str) -> bool) -> Result<Option<PathBuf>> {
-    let place = binaries::find("netd")?
-        .with_file_name("conda")
-        .join(program);
+    let all = binaries::find("netd")?.with_file_name("conda");
+    // Tests in other threads and processes must not install the same program, or run half of it.
+    fs::create_dir_all(&all)?;
+    let lock = File::create(all.join(format!("{program}.lock")))?;
+    lock.lock()?;
+    let place = all.join(program);
     let own = place.join("bin").join(program);
     for found in [own.clone(), program.into()] {
         if is_usable(&found.display().to_string()) {

@@ -121,18 +121,25 @@ pub fn write_request(
 pub fn read_response(reader: &mut impl BufRead) -> io::Result<Response> {
     let head = Head::read(reader)?.ok_or_else(cut)?;
     let status = head.status()?;
-    let body = if head.header("transfer-encoding").is_some() {
-        read_chunks(reader)?
-    } else {
-        let mut body = Vec::new();
-        let length = head.content_length()?;
-        reader.take(length).read_to_end(&mut body)?;
-        if body.len() as u64 != length {
-            return Err(cut());
-        }
-        body
-    };
+    let body = read_body(&head, reader)?;
     Ok(Response { status, body })
+}
+
+/// Reads the body that follows a head.
+///
+/// # Errors
+/// As [`read_response`].
+pub fn read_body(head: &Head, reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
+    if head.header("transfer-encoding").is_some() {
+        return read_chunks(reader);
+    }
+    let mut body = Vec::new();
+    let length = head.content_length()?;
+    reader.take(length).read_to_end(&mut body)?;
+    if body.len() as u64 != length {
+        return Err(cut());
+    }
+    Ok(body)
 }
 
 fn read_chunks(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {

@@ -10,6 +10,7 @@ pub mod api;
 pub mod bench;
 pub mod binaries;
 pub mod capture;
+pub mod catalog;
 pub mod command;
 pub mod conda;
 pub mod dockerd;
@@ -24,6 +25,7 @@ pub mod process;
 pub mod registry;
 pub mod resolver;
 pub mod serve;
+pub mod shop;
 pub mod testrun;
 pub mod wait;
 

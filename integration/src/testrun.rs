@@ -113,8 +113,32 @@ impl Kernel {
     /// # Errors
     /// When it does not exist, or the kernel rejects it.
     pub fn load() -> Result<Self> {
+        Self::load_by(EbpfLoader::new())
+    }
+
+    /// The same with room for few services, for tests that fill and list the maps hundreds of
+    /// times: listing a hash map visits all its buckets, up to a million.
+    ///
+    /// # Errors
+    /// As [`Kernel::load`].
+    pub fn load_small() -> Result<Self> {
+        let mut loader = EbpfLoader::new();
+        for name in [
+            "BACKENDS",
+            "CURSORS",
+            "ENDPOINTS",
+            "LOADS",
+            "PUBLISHED",
+            "SERVICES",
+        ] {
+            loader.map_max_entries(name, PICKS);
+        }
+        Self::load_by(loader)
+    }
+
+    fn load_by(mut loader: EbpfLoader<'_>) -> Result<Self> {
         let path = object();
-        let mut ebpf = EbpfLoader::new()
+        let mut ebpf = loader
             .map_max_entries("PICKS", PICKS)
             .load_file(&path)
             .with_context(|| format!("load {}; made by `cargo xtask build`", path.display()))?;

@@ -70,7 +70,7 @@ fn containers_work_as_with_docker() -> Result<()> {
         docker rmi copy:2 >/dev/null; docker save web:1 | tar -t | grep -c manifest.json
         docker events --since 1h --until $(($(date +%s) + 1)) --filter container=server --format '{{.Action}}'
         docker rm -f other talker server >/dev/null; docker network rm net; docker ps -aq | wc -l
-        docker inspect missing 2>&1 | grep -o 'No such object: missing'; echo FROM web:1 | docker build - 2>&1 | grep -o 'netd does not build images by itself'
+        docker inspect missing 2>&1 | grep -o 'No such object: missing'
         docker run --pull never none:1 2>&1 | grep -o 'No such image: none:1'
         docker run -d --name old -v data:/data web:1 sh -c 'echo new > /new; rm -r /www; sleep 1000' >/dev/null
         until docker exec old test -f /new && ! docker exec old test -d /www; do sleep 0.1; done
@@ -87,7 +87,7 @@ fn containers_work_as_with_docker() -> Result<()> {
     let expected = "Loaded image: web:1\nin\n3\n127\n2 3\n4\nsame\nbox web:1 127.0.0.1:8090->8080/tcp running\n\
         true 1 unless-stopped [\"httpd\",\"-f\",\"-p\",\"8080\",\"-h\",\"/www\"]\n8080/tcp -> 127.0.0.1:8090\nhttpd\ncopy\nbox 1\n\
         box\npaused\nbox\n/other no\nother\nother\nother\n137\none\ntwo\nfrom an image\nhas active endpoints\ndata\ncopy:2\n1\n\
-        create\nstart\nnet\n0\nNo such object: missing\nnetd does not build images by itself\n\
+        create\nstart\nnet\n0\nNo such object: missing\n\
         No such image: none:1\nA /new\nD /www\n1\n1\nnew\nold\n52428800\n1\n/data\n0\nmust force\nold\nx\nnet\ndata\n1\nimported\n";
     ensure!(output == expected, "{output}");
     lab.down()
@@ -103,7 +103,7 @@ fn events_tell_how_containers_end() -> Result<()> {
         docker load -q -i web.tar >/dev/null; docker swarm init >/dev/null
         events() {
             docker events --since 1h --until $(($(date +%s) + 1)) --filter "$1" \
-                --format '{{.Action}}{{index .Actor.Attributes "signal"}}{{index .Actor.Attributes "exitCode"}}' | xargs
+                --format '{{.Action}}{{index .Actor.Attributes "signal"}}{{index .Actor.Attributes "exitCode"}}' | grep -v ^exec_ | xargs
         }
         docker run -d --name box --stop-signal USR1 web:1 sleep 1000 >/dev/null
         docker exec -u missing box true 2>&1 | grep -o 'unable to find user missing'; docker exec -u missing box true 2>/dev/null; echo $?
@@ -122,7 +122,7 @@ fn events_tell_how_containers_end() -> Result<()> {
     let output = run(&lab, script)?;
     let expected = "unable to find user missing\n126\n\
         create start kill1 kill10 kill9 die137 stop start restart kill10 kill9 die137 stop start kill9 die137 start kill9 die137 destroy\n\
-        create start kill15 kill9 die137 stop\ncreate start oom die137\nstart oom die137\n";
+        create start kill15 kill9 die137 stop\ncreate attach start oom die137\ncreate start oom die137\n";
     ensure!(output == expected, "{output}");
     lab.down()
 }
@@ -352,7 +352,7 @@ fn the_cluster_is_one_host() -> Result<()> {
         "#;
     let output = run(&lab, script)?;
     let expected = "Loaded image: web:1\nfast n3\n[\"A=1\"]\n1\n13\nout\nerror\n3\nin\n4\nn1 n2 n3\nalready in use\nalready in use\n\
-        b\napp\nlate\nUnable to find a node that satisfies the following conditions: [storage==tape\ntext\nfast\n4 4\n0\nfast\nfast n3\nfast\na\nb\nc\n0\n";
+        b\nappbridge\nlate\nUnable to find a node that satisfies the following conditions: [storage==tape\ntext\nfast\n4 4\n0\nfast\nfast n3\nfast\na\nb\nc\n0\n";
     ensure!(output == expected, "{output}");
     // Events go on when a node's connection has broken off.
     lab.kill("n3")?;

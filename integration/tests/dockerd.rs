@@ -162,8 +162,6 @@ const VARIABLE: &[&str] = &[
     "Addr Gateway PrefixLen Subnet",
     // Defaults of other releases of Docker.
     ".Engine. CgroupnsMode NetworkMode OomKillDisable RestartPolicy.Name Mounts[].Mode",
-    // Managers pin the image to its digest.
-    "ContainerSpec.Image",
 ];
 
 #[test]

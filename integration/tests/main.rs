@@ -16,6 +16,7 @@ mod drain;
 mod dsr;
 mod edit;
 mod encapsulation;
+mod engine;
 mod errors;
 mod failover;
 mod faults;

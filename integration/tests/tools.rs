@@ -129,7 +129,7 @@ fn tools_find_the_fields_that_they_read() -> Result<()> {
 }
 
 #[test]
-fn traefik_forwards_to_the_tasks_of_services() -> Result<()> {
+fn traefik_follows_services_through_a_restart_of_netd() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
@@ -137,27 +137,43 @@ fn traefik_forwards_to_the_tasks_of_services() -> Result<()> {
         integration::report_skip("neither Traefik nor micromamba is there");
         return Ok(());
     };
-    let lab = nodes("traefik", 2)?;
+    let mut lab = nodes("traefik", 2)?;
     image::write_program("traefik:3", &lab.file("traefik.tar"), &traefik)?;
     let script = r#"
         docker swarm init >/dev/null; address=$(docker info --format '{{(index .Swarm.RemoteManagers 0).Addr}}')
         docker2 swarm join --token $(docker swarm join-token -q worker) $address >/dev/null
         docker load -q -i web.tar; docker load -q -i traefik.tar; docker network create -d overlay app >/dev/null
-        docker service create -q --name web --replicas 2 --network app --label 'traefik.http.routers.web.rule=Host(`web.test`)' \
+        docker service create -q --name web --replicas 2 --stop-signal KILL --network app --label 'traefik.http.routers.web.rule=Host(`web.test`)' \
             --label traefik.http.services.web.loadbalancer.server.port=8080 web:1 >/dev/null
         docker service create -q --name traefik --constraint node.role==manager --publish 80:80 --network app \
-            --mount type=bind,source=$PWD/n1.sock,target=/var/run/docker.sock traefik:3 traefik --entrypoints.web.address=:80 \
+            --mount type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock traefik:3 traefik --entrypoints.web.address=:80 \
             --providers.swarm.endpoint=unix:///var/run/docker.sock --providers.swarm.refreshSeconds=1 --providers.swarm.network=app >/dev/null
         docker node inspect --format '{{.Status.Addr}}' n2
         "#;
     let output = run(&lab, script)?;
     let address = output.lines().last().context("the address of n2")?;
-    let request = format!(
-        "for i in $(seq 100); do wget -q -O- --header 'Host: web.test' http://{address}/ && exit; sleep 0.2; done; exit 1"
-    );
     let client = lab.namespace("client");
-    let page = integration::command::run_inside(&client, "sh", &["-c", &request])?;
-    ensure!(page == "from an image\n", "{page}");
+    let expect_page = |host: &str| {
+        let request = format!(
+            "for i in $(seq 200); do wget -q -O- --header 'Host: {host}' http://{address}/ && exit; sleep 0.2; done; exit 1"
+        );
+        let page = integration::command::run_inside(&client, "sh", &["-c", &request])?;
+        ensure!(page == "from an image\n", "{page}");
+        Ok(())
+    };
+    expect_page("web.test")?;
+
+    let proxy = "docker ps -q -f name=traefik";
+    let before = run(&lab, proxy)?;
+    lab.kill("n1")?;
+    lab.start("n1")?;
+    let update = "docker service update -d --force --label-add 'traefik.http.routers.web.rule=Host(`new.test`)' web";
+    run(
+        &lab,
+        &format!("for i in $(seq 50); do {update} && exit; sleep 0.2; done; exit 1"),
+    )?;
+    expect_page("new.test")?;
+    ensure!(run(&lab, proxy)? == before, "Traefik was replaced");
     lab.down()
 }
 

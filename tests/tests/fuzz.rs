@@ -5,7 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use simulation::foreign::TARGETS;
+use simulation::foreign::{TARGETS, Target};
+
+#[path = "../fuzz/src/archives.rs"]
+mod archives;
+#[path = "../fuzz/src/stacks.rs"]
+mod stacks;
 
 /// What cargo-fuzz gives the compiler: counters at each edge and comparison, which libFuzzer reads.
 const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
@@ -14,13 +19,20 @@ const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-l
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 const SECONDS: u32 = 600;
 
+fn targets() -> impl Iterator<Item = (&'static str, Target)> {
+    TARGETS
+        .into_iter()
+        .chain(archives::TARGETS)
+        .chain(stacks::TARGETS)
+}
+
 fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz")
 }
 
 #[test]
 fn what_was_found_does_no_harm() {
-    for (name, target) in TARGETS {
+    for (name, target) in targets() {
         let corpus = fs::read_dir(directory().join("corpus").join(name)).unwrap();
         let mut tried = 0;
         for file in corpus {
@@ -48,7 +60,7 @@ fn nothing_is_found_in_ten_minutes() {
         .status();
     assert!(built.unwrap().success());
     let program = output.join(TARGET).join("release/netd-fuzz");
-    let running = TARGETS.map(|(name, _)| {
+    let running = targets().map(|(name, _)| {
         let found = tempfile::tempdir().unwrap();
         let fuzzer = Command::new(&program)
             .arg(format!("-max_total_time={SECONDS}"))
@@ -59,7 +71,7 @@ fn nothing_is_found_in_ten_minutes() {
             .spawn();
         (name, found, fuzzer.unwrap())
     });
-    for (name, _found, mut fuzzer) in running {
+    for (name, _found, mut fuzzer) in running.collect::<Vec<_>>() {
         let ended = fuzzer.wait().unwrap();
         assert!(
             ended.success(),

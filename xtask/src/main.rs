@@ -148,6 +148,8 @@ fn execute(task: Task) -> Result<ExitCode> {
         Task::Demo(passed) => {
             if passed.arguments.iter().any(|it| it == "--docker") {
                 setup::docker_client(&workspace)?;
+            } else {
+                setup::shop()?;
             }
             lab(&workspace, Profile::Dev, &["demo"], passed)?;
         }

@@ -128,10 +128,11 @@ fn fill(workspace: &Workspace, built: &Path, root: &Path) -> Result<()> {
 fn describe(workspace: &Workspace, root: &Path, version: &str, architecture: &str) -> Result<()> {
     let programs = PROGRAMS.map(|(_, to)| root.join(to));
     let library = library(&programs)?;
+    // Not docker.io for the client: it has dockerd, which would take Docker's socket.
     let control = format!(
         "Package: netd\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: netd\nSection: net\n\
-         Priority: optional\nDepends: libc6 (>= {library}), nftables, rsync, tar, crun | runc\n\
-         Recommends: catatonit\n\
+         Priority: optional\nDepends: libc6 (>= {library}), ca-certificates, nftables, passwd, rsync, tar, crun | runc\n\
+         Recommends: buildah, catatonit, docker-cli | docker-ce-cli, nfs-common, procps\n\
          Description: Docker-Swarm-compatible clusters with a network in the kernel\n \
          Managers place tasks and replace lost ones; eBPF programs carry overlay networks,\n \
          virtual IPs and published ports.\n",

@@ -1,6 +1,7 @@
 //! Containers: how fast they start and images arrive, and what they cost while they do nothing.
 
 mod api;
+mod stack;
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 pub(super) use self::api::run as api;
+pub(super) use self::stack::run as stack;
 use super::report::{Row, median};
 use super::{Effort, progress};
 use crate::dockerd::Dockerd;

@@ -1,8 +1,8 @@
 //! The steps of the demo, in order.
 
-mod database;
 mod encryption;
 mod failures;
+mod stack;
 mod under_load;
 
 use std::net::SocketAddr;
@@ -55,7 +55,8 @@ pub(super) fn run_all(session: &mut Session) -> Result<()> {
     refusals(session)?;
     under_load::scale(session)?;
     under_load::update(session)?;
-    database::drain(session)?;
+    stack::deploy(session)?;
+    stack::drain(session)?;
     under_load::drain(session)?;
     failures::fail_leader(session)?;
     failures::fail_node(session)?;

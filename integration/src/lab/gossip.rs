@@ -25,7 +25,8 @@ impl Lab {
         Ok(())
     }
 
-    /// The gossip arguments of a node: all join the first node, and the first joins the second.
+    /// The gossip arguments of a node: all join the first node, and the first joins the second, unless they have
+    /// `--discovery`.
     pub(super) fn gossip_args(&self, node: &str) -> Result<Vec<String>> {
         let address = |name: &str| self.vtep(name).map(|it| it.to_string());
         let key_file = self.file(&format!("{node}.key"));
@@ -48,7 +49,8 @@ impl Lab {
             self.name().to_owned(),
         ];
         let seed = if node == "n1" { "n2" } else { "n1" };
-        if self.nodes().iter().any(|it| it == seed) {
+        let mut given = self.spec.node_args.get(node).into_iter().flatten();
+        if self.nodes().iter().any(|it| it == seed) && !given.any(|it| it == "--discovery") {
             args.extend(["--join".to_owned(), address(seed)?]);
         }
         Ok(args)

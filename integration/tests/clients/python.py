@@ -182,12 +182,12 @@ def task_tells_its_host_port():
     service.remove()
 
 
-def old_version_drops_sysctls():
+def old_version_applies_sysctls():
     sysctls = {"net.core.somaxconn": "321"}
     spec = {"TaskTemplate": {"ContainerSpec": {"Image": IMAGE, "Sysctls": sysctls}}, "Mode": {"Replicated": {"Replicas": 0}}}
-    for minor, expected in (39, None), (40, sysctls):
+    for minor in 39, 40:
         same(request("POST", f"/v1.{minor}/services/create", json={"Name": f"v{minor}", **spec}).status_code, 201)
-        same(n1.api.inspect_service(f"v{minor}")["Spec"]["TaskTemplate"]["ContainerSpec"].get("Sysctls"), expected)
+        same(n1.api.inspect_service(f"v{minor}")["Spec"]["TaskTemplate"]["ContainerSpec"].get("Sysctls"), sysctls)
 
 
 def oversized_body_harms_nobody():
@@ -222,7 +222,7 @@ for trial in (
     foreign_gateway_is_refused,
     service_is_updated_and_old_tasks_keep_their_spec,
     task_tells_its_host_port,
-    old_version_drops_sysctls,
+    old_version_applies_sysctls,
     oversized_body_harms_nobody,
     idle_connections_harm_nobody,
 ):

@@ -118,10 +118,13 @@ fn netd_can_be_killed_at_any_time_in_the_life_of_a_container() -> Result<()> {
             after().is_ok_and(|it| it.is_empty())
         })
         .with_context(|| format!("after {} ms: {:?}", 25 * step, after()))?;
-        for id in known {
-            let group = format!("*{id}*");
-            let groups = command::run("find", &["/sys/fs/cgroup", "-name", &group])?;
-            ensure!(groups.is_empty(), "{groups}");
+        for id in known.iter().filter_map(|it| it.parse::<model::Id>().ok()) {
+            let group = format!("netd/netd-{}", id.container_id());
+            // With cgroup v1, each controller has a hierarchy.
+            let root = Path::new("/sys/fs/cgroup");
+            let hierarchies = names(root).map(|it| root.join(it)).chain([root.to_owned()]);
+            let mut groups = hierarchies.map(|it| it.join(&group));
+            ensure!(groups.all(|it| !it.exists()), "{group} is left");
         }
     }
     lab.down()

@@ -242,9 +242,9 @@ fn nothing_is_left(lab: &Lab) -> Result<()> {
                 .map(|it| String::from_utf8_lossy(&it).replace('\0', " "))
                 .collect())
         };
-        // netd, and the process that holds its DNS sockets during a restart.
+        // netd, and the processes that hold its DNS and API sockets during a restart.
         wait::until(RECOVERY_TIMEOUT, "no process of a task is left", || {
-            words().is_ok_and(|it| it.len() <= 2)
+            words().is_ok_and(|it| it.len() <= 3)
         })
         .with_context(|| format!("{node}: {:?}", words()))?;
     }

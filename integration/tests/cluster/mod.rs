@@ -2,6 +2,7 @@
 //! or fail.
 
 mod attachments;
+mod catalog;
 mod containers;
 mod encrypted;
 mod endurance;
@@ -15,9 +16,13 @@ mod logs;
 mod losses;
 mod mounts;
 mod objects;
+mod outsiders;
 mod registry;
+mod roles;
 mod shutdown;
+mod stacks;
 mod standalone;
+mod stores;
 mod subnets;
 mod trust;
 mod under_load;

@@ -20,7 +20,7 @@ fn a_shutdown_gives_each_container_its_signal_and_keeps_restart_policies() -> Re
         mkdir data
         echo 'trap "echo saved >>/data/$1; exit" $2; echo up >>/data/$1; sleep 1000 & wait' >data/db
         data=type=bind,source=$PWD/data,target=/data
-        netctl service create --detach --name db --restart-delay 0s --stop-signal USR1 --mount $data --image web:1 sh /data/db task USR1 >&2
+        netctl service create --detach --name db --label netd.deregister-delay=200ms --restart-delay 0s --stop-signal USR1 --mount $data --image web:1 sh /data/db task USR1 >&2
         netctl run -d --name box --restart unless-stopped --stop-signal USR2 --mount $data web:1 sh /data/db box USR2 >&2
         soon test -s data/task -a -s data/box
         "#;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::keys::three;
 use super::{REPLACED, alone};
 
-fn credentials(lab: &Lab, node: &str) -> Result<Tls> {
+pub(super) fn credentials(lab: &Lab, node: &str) -> Result<Tls> {
     let directory = lab.file(node).join("cluster/certificates");
     Ok(Tls::new(&Credentials::load(&directory, None)?)?)
 }

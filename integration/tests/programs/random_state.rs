@@ -346,8 +346,13 @@ impl RandomState {
                 backends[family].push(self.backend(rng, self.ingress, address, vtep));
             }
             if ifindex != 0 {
+                let flags = if is_on_bridge(host) {
+                    endpoint::BRIDGE
+                } else {
+                    0
+                };
                 for address in pair(POOL, host) {
-                    self.endpoint(NetId::GATEWAY, address, endpoint);
+                    self.endpoint(NetId::GATEWAY, address, Endpoint { flags, ..endpoint });
                 }
             }
         }
@@ -441,7 +446,7 @@ impl RandomState {
         let published = !rng.percent(15);
         let iface = Iface {
             net: NetId::GATEWAY,
-            flags: iface::GATEWAY,
+            flags: iface::GATEWAY | if is_on_bridge(host) { iface::BRIDGE } else { 0 },
             v4,
             v6,
             ingress_v4: if published {
@@ -461,6 +466,10 @@ impl RandomState {
         self.gateways.push(ifindex);
         ifindex
     }
+}
+
+const fn is_on_bridge(host: u8) -> bool {
+    !host.is_multiple_of(3)
 }
 
 fn task(rng: &mut Rng, vtep: u32, ifindex: u32, host: u8, backs: bool) -> Endpoint {

@@ -87,7 +87,7 @@ pub(crate) fn run(name: &str, entry_point: EntryPoint, fates: &[&str]) -> Result
     }
     let (first, wanted) = extent()?;
     let seen = Namespace::new(name)?.inside(|| {
-        let mut kernel = Kernel::load()?;
+        let mut kernel = Kernel::load_small()?;
         let mut seen = Tally::new();
         let mut seed = first;
         while seen.values().sum::<usize>() < wanted {

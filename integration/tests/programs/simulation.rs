@@ -348,7 +348,7 @@ fn simulation_matches_the_programs() -> Result<()> {
     let (first, wanted) = runner::extent()?;
     let wanted = wanted / 5;
     let tally = Namespace::new("explain")?.inside(|| {
-        let mut kernel = Kernel::load()?;
+        let mut kernel = Kernel::load_small()?;
         let mut tally = Tally::new();
         let mut seed = first;
         while tally.values().sum::<usize>() < wanted {

@@ -53,6 +53,8 @@ fn order(draft: &mut Draft, to: Option<Id>) -> Result<(), CommandError> {
         },
         subpath: None,
         recursion: None,
+        tmpfs_options: Vec::new(),
+        creates_source: false,
     };
     let mut spec = ServiceSpec::new("db".parse().unwrap(), &["serve"]);
     spec.task.process.container = Some(Box::new(Container {

@@ -10,7 +10,7 @@ use super::apt;
 use crate::process::find;
 use crate::workspace::Workspace;
 
-/// A program, or several with `|` of which one is enough, and its Debian package.
+/// A program or an absolute path, or several with `|` of which one is enough, and its Debian package.
 pub(super) type Tool = (&'static str, &'static str);
 
 /// Programs for labs and the demo, whose nodes run containers.
@@ -28,20 +28,25 @@ pub(super) const LAB: &[Tool] = &[
     ("sysctl", "procps"),
 ];
 
+/// The programs of `examples/shop`, for the demo and for tests.
+pub(super) const SHOP: &[Tool] = &[("nginx", "nginx"), ("pg_ctlcluster", "postgresql")];
+
 /// Further programs for tests.
 pub(super) const TESTS: &[Tool] = &[
+    ("buildah", "buildah"),
     ("catatonit", "catatonit"),
     ("cfssl", "golang-cfssl"),
     DIG,
     DOCKERD,
+    ETCD,
     ("git", "git"),
+    HAPROXY,
     ("musl-gcc", "musl-tools"),
-    ("nginx", "nginx"),
-    ("pg_ctlcluster", "postgresql"),
     REGISTRY,
     ("runc", "runc"),
     SKOPEO,
     ("xz", "xz-utils"),
+    ("/usr/share/java/zookeeper.jar", "zookeeper"),
 ];
 
 /// Programs for emulating a machine and creating its image.
@@ -67,13 +72,15 @@ const PEERS: &[(&str, &[Tool])] = &[
     ),
     ("ingress", &[HAPROXY]),
     ("pull", &[REGISTRY, SKOPEO, ("umoci", "umoci")]),
-    ("raft", &[("etcd", "etcd-server")]),
+    ("raft", &[ETCD]),
     ("run", &[DOCKERD]),
+    ("stack", &[DOCKERD]),
     ("vip", &[HAPROXY]),
 ];
 
 const DIG: Tool = ("dig", "bind9-dnsutils");
 const DOCKERD: Tool = ("dockerd", "docker.io");
+const ETCD: Tool = ("etcd", "etcd-server");
 const HAPROXY: Tool = ("haproxy", "haproxy");
 const REGISTRY: Tool = ("docker-registry", "docker-registry");
 const SKOPEO: Tool = ("skopeo", "skopeo");

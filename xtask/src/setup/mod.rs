@@ -20,9 +20,14 @@ pub(crate) fn lab() -> Result<Toolchain> {
     Toolchain::ensure()
 }
 
+/// Sets up the programs of the demo's stack.
+pub(crate) fn shop() -> Result<()> {
+    host::ensure(host::SHOP)
+}
+
 /// Sets up the programs that tests start.
 pub(crate) fn tests(workspace: &Workspace) -> Result<Toolchain> {
-    host::ensure(&[host::LAB, host::TESTS].concat())?;
+    host::ensure(&[host::LAB, host::SHOP, host::TESTS].concat())?;
     docker_client(workspace)?;
     Toolchain::ensure()
 }

@@ -24,7 +24,7 @@ const KNOWN: &[(&str, &str)] = &[
     ),
     (
         "crates/docker",
-        "archive container data events exec image logs network node server service swarm system \
+        "archive build container data events exec image logs network node server service swarm system \
          task usage volume",
     ),
     (

@@ -138,10 +138,21 @@ const LAYERS: &[Layer] = &[
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {
+        package: "netd-compose",
+        ours: &["netd-api"],
+        foreign: Foreign::AllBut(SYSTEM),
+    },
+    Layer {
+        package: "netd-catalog",
+        ours: &["netd-api", "netd-control", "netd-model"],
+        foreign: Foreign::AllBut(SYSTEM),
+    },
+    Layer {
         package: "netd-shim",
         ours: &[],
         foreign: Foreign::Only(&[
             "anyhow",
+            "flate2",
             "humantime",
             "nix",
             "rustix",
@@ -207,6 +218,7 @@ const LAYERS: &[Layer] = &[
         package: "netd-server",
         ours: &[
             "netd-api",
+            "netd-catalog",
             "netd-control",
             "netd-dataplane",
             "netd-dns",
@@ -229,6 +241,7 @@ const LAYERS: &[Layer] = &[
         package: "netd",
         ours: &[
             "netd-api",
+            "netd-catalog",
             "netd-dataplane",
             "netd-dns",
             "netd-docker",
@@ -245,7 +258,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netctl",
-        ours: &["netd-api"],
+        ours: &["netd-api", "netd-compose"],
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {
@@ -256,10 +269,13 @@ const LAYERS: &[Layer] = &[
     Layer {
         package: "netd-tests",
         ours: &[
+            "netd-catalog",
+            "netd-compose",
             "netd-control",
             "netd-dns",
             "netd-formats",
             "netd-gossip",
+            "netd-images",
             "netd-model",
             "netd-raft",
         ],

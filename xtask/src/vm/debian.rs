@@ -9,8 +9,7 @@ use crate::process::{command, output, say};
 use crate::workspace::Workspace;
 
 /// Packages in addition to those of every Debian installation.
-const PACKAGES: &str =
-    "linux-image-cloud-amd64,initramfs-tools,apparmor,catatonit,crun,busybox-static,rsync";
+const PACKAGES: &str = "linux-image-cloud-amd64,initramfs-tools,apparmor,buildah,ca-certificates,catatonit,crun,busybox-static,rsync";
 
 /// Settings of apt that package sources may need.
 const APT: &[&str] = &[

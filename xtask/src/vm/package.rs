@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use super::debian::Debian;
 use super::machine::{Boot, Machine};
 use crate::package;
-use crate::process::{command, output, say};
+use crate::process::{command, find, output, say};
 use crate::testing::Tally;
 use crate::workspace::Workspace;
 
@@ -33,8 +33,10 @@ pub(super) fn run(workspace: &Workspace) -> Result<Tally> {
     let machine = Machine::new(workspace)?;
     let later = machine.directory().join("later.deb");
     rebuild(&package, &later)?;
+    let docker = find("docker").context("find Docker's client")?;
     for (path, content) in [
         ("srv/script", SCRIPT.as_bytes()),
+        ("srv/docker", &read(&docker)?),
         ("srv/netd.deb", &read(&package)?),
         ("srv/later.deb", &read(&later)?),
         ("etc/systemd/system/package.service", SERVICE.as_bytes()),

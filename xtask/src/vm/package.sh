@@ -9,13 +9,24 @@ cd "${0%/*}" || exit
 KEPT=/var/lib/netd/default/volumes/kept/_data
 
 installation_starts_netd() {
+    install docker /usr/local/bin
+    # As `docker run -v` leaves it on a host without the socket.
+    mkdir /var/run/docker.sock
     apt install --yes ./netd.deb
     systemctl is-active netd
     systemctl is-enabled netd
 }
 
+docker_works_for_root_and_its_group() {
+    docker ps
+    useradd --create-home --groups docker member
+    runuser --user member -- /usr/local/bin/docker ps
+    useradd --create-home stranger
+    runuser --user stranger -- /usr/local/bin/docker ps 2>&1 | grep 'permission denied'
+}
+
 cluster_is_created() {
-    netctl cluster init
+    docker swarm init
     netctl node ls | grep -i leader
 }
 
@@ -65,16 +76,49 @@ apparmor_confines_containers() {
     not netctl run --rm --security-opt apparmor=missing box:1 true
 }
 
+stack_keeps_the_socket_through_restarts() {
+    local before
+    cat >stack.yml <<'END'
+version: "3.8"
+services:
+  proxy:
+    image: box:1
+    command: [sleep, "8888"]
+    stop_grace_period: 1s
+    volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro", "/var/lib/docker/volumes:/volumes:ro"]
+END
+    docker stack deploy --compose-file stack.yml edge
+    soon proxy_has_the_api
+    before=$(proxy)
+    systemctl restart netd
+    soon proxy_has_the_api
+    systemctl stop netd
+    timeout 60 docker ps 2>&1 | grep 'netd is not running'
+    systemctl start netd
+    soon proxy_has_the_api
+    kill -KILL "$(systemctl show --property=MainPID --value netd)"
+    soon proxy_has_the_api
+    same "$(proxy)" "$before"
+}
+
+image_is_built() {
+    mkdir context
+    printf '%s\n' 'FROM box:1' 'RUN ["/busybox", "touch", "/built"]' >context/Dockerfile
+    DOCKER_BUILDKIT=0 docker build --tag built:1 context
+    docker run --rm built:1 ls /built
+}
+
 upgrade_keeps_settings_and_tasks() {
     local before
-    before=$(tasks)
+    before=$(tasks; proxy)
     echo 'log = "debug"' >>/etc/netd/netd.toml
     cp /etc/netd/netd.toml settings
     apt install --yes ./later.deb
     dpkg-query --show netd | grep later
     cmp /etc/netd/netd.toml settings
     systemctl is-active netd
-    same "$(tasks)" "$before"
+    same "$(tasks; proxy)" "$before"
+    soon proxy_has_the_api
     soon netctl service scale limited=3
     limits_hold_for 3
 }
@@ -83,6 +127,8 @@ removal_ends_tasks_and_keeps_settings() {
     netctl run --rm --volume kept:/data box:1 touch /data/rows
     apt remove --yes netd
     not pgrep --exact --list-full 'netd|netd-shim|sleep|busybox'
+    not pgrep --full --list-full '^netd hold'
+    not test -e /var/run/docker.sock
     not systemctl cat netd
     not ls -d /sys/fs/bpf/netd-*
     same "$(ip -brief link show type vxlan; ip -brief link show type veth; nft list tables)" ''
@@ -121,6 +167,16 @@ power_off_stops_containers_before_the_network() {
 
 tasks() {
     pgrep --full --exact 'sleep infinity'
+}
+
+proxy() {
+    pgrep --full --exact '/busybox sleep 8888'
+}
+
+proxy_has_the_api() {
+    local files
+    files=/proc/$(proxy)/root
+    timeout 60 docker --host "unix://$files/var/run/docker.sock" service ls | grep edge_proxy
 }
 
 limits_hold_for() {
@@ -175,9 +231,10 @@ check() {
 }
 
 if [ $# = 0 ]; then
-    echo 'running 11 tests'
-    for name in installation_starts_netd cluster_is_created memory_of_tasks_is_limited \
+    echo 'running 14 tests'
+    for name in installation_starts_netd docker_works_for_root_and_its_group cluster_is_created memory_of_tasks_is_limited \
         tasks_and_limits_outlive_a_restart containers_have_groups_of_version_2 apparmor_confines_containers \
+        stack_keeps_the_socket_through_restarts image_is_built \
         upgrade_keeps_settings_and_tasks removal_ends_tasks_and_keeps_settings purge_removes_all_but_volumes \
         volumes_are_found_under_a_new_host_name; do
         check $name

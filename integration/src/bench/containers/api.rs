@@ -231,7 +231,7 @@ fn connect(socket: &Path) -> Result<BufReader<UnixStream>> {
     Ok(BufReader::new(UnixStream::connect(socket)?))
 }
 
-fn ask(socket: &Path, request: &Request) -> Result<Vec<u8>> {
+pub(super) fn ask(socket: &Path, request: &Request) -> Result<Vec<u8>> {
     exchange(&mut connect(socket)?, &encode(request, "close")?)
 }
 

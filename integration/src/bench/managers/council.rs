@@ -201,5 +201,7 @@ impl Services for Door {
 
     async fn accept_tunnel(&self, _: Identity, _: u64, _: Tunnel) {}
 
+    async fn serve_api(&self, _: Identity, _: Tunnel) {}
+
     async fn receive_blob(&self, _: Identity, _: u64, _: MessageReceiver<BlobPart>) {}
 }

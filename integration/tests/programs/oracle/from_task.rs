@@ -184,8 +184,11 @@ impl Oracle {
         if is_tunnel && is_node {
             return Err(DropReason::VxlanFromTask);
         }
-        if self.endpoint(NetId::GATEWAY, reading.destination).is_some() {
-            return Err(DropReason::CrossNetwork);
+        if let Some(other) = self.endpoint(NetId::GATEWAY, reading.destination) {
+            if iface.flags & abi::iface::BRIDGE == 0 || other.flags & endpoint::BRIDGE == 0 {
+                return Err(DropReason::CrossNetwork);
+            }
+            return Ok(Action::Sent(to_mac(Sent::unchanged(packet), other.mac)));
         }
         self.enter(packet, reading, Some(iface))
     }

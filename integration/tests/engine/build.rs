@@ -1,0 +1,46 @@
+//! `docker build` without BuildKit.
+
+use anyhow::{Result, ensure};
+use integration::{can_make_labs, command, report_skip};
+
+use crate::docker::{nodes, run};
+
+#[test]
+fn images_are_built_from_those_of_the_node() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    if command::run("buildah", &["--version"]).is_err() {
+        report_skip("needs buildah");
+        return Ok(());
+    }
+    let lab = nodes("build", 1)?;
+    let script = r#"
+        export DOCKER_BUILDKIT=0; docker load -q -i web.tar >/dev/null
+        mkdir context; echo one >context/a; echo two >context/b; echo b >context/.dockerignore
+        printf '%s\n' 'ARG BASE=missing' 'FROM $BASE AS first' 'ARG WORD' 'RUN echo "$WORD" >/word; grep db /etc/hosts >/host' \
+            'FROM web:1 AS second' 'COPY --from=first /word /host /' 'COPY --from=web:1 /www/index.html /page' 'COPY . /context' \
+            'HEALTHCHECK CMD true' 'FROM localhost:1/unused' >context/Other
+        docker build -f context/Other -t app:1 -t app --target second --build-arg BASE=web:1 --build-arg 'WORD=--x, $(y)' \
+            --label a=b --add-host db:192.0.2.1 --cache-from web:1 --memory 64m context 2>&1 |
+            grep -o -e 'cachefrom has no effect' -e 'FROM web:1 AS first' -e 'Successfully built' -e 'tagged.*'
+        docker run --rm app sh -c 'cat /word /page; echo $(cat /host) /context/*'
+        docker inspect -f '{{.Config.Labels.a}} {{.Config.Cmd}}' app:1
+        id=$(printf 'FROM web:1\nRUN ls /sys/class/net >/nets\n' | docker build -q --network none - 2>/dev/null); docker run --rm $id cat /nets
+        printf 'FROM web:1\nRUN exit 3\n' | docker build - >out 2>&1 || tail -1 out | grep -o 'non-zero code: 3'
+        echo 'FROM oci:/' | docker build - 2>&1 | grep -o 'invalid reference format'
+        post() { tar -C context -cz . | curl -s --unix-socket n1.sock --data-binary @- "$@"; }
+        post 'http://localhost/build?dockerfile=../../../../../etc/passwd' | grep -o 'Cannot locate specified Dockerfile'
+        printf 'FROM web:1\nRUN exec sleep 7%s\n' $$ >context/Dockerfile; runs() { pgrep -xf "sleep 7$$" >/dev/null; }
+        soon() { for i in $(seq 300); do eval "$1" && return; sleep 0.1; done; echo "not $1"; }
+        tar -C context -cf context.tar .; curl -s --unix-socket n1.sock --data-binary @context.tar 'http://localhost/build?version=2' >out &
+        soon runs; kill $!; soon '! runs'
+        soon 'docker builder prune -f | grep -q buildah'; ls "$(docker info -f '{{.DockerRootDir}}')/build"
+        "#;
+    let output = run(&lab, script)?;
+    let expected = "cachefrom has no effect\nFROM web:1 AS first\nSuccessfully built\ntagged app:1\ntagged app:latest\n\
+        --x, $(y)\nfrom an image\n192.0.2.1 db /context/Other /context/a\nb [httpd -f -p 8080 -h /www]\nlo\nnon-zero code: 3\n\
+        invalid reference format\nCannot locate specified Dockerfile\n";
+    ensure!(output == expected, "{output}");
+    lab.down()
+}
