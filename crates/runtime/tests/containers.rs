@@ -398,6 +398,26 @@ async fn limits_hold_and_nothing_is_left() {
     assert!(!mounts.contains(host.directory.path().to_str().unwrap()));
 }
 
+/// netd can be killed while it writes the files of a container, and while it removes them.
+#[tokio::test]
+async fn a_container_is_removed_whichever_of_its_files_is_missing() {
+    let host = Host::new();
+    for missing in 0.. {
+        let task = host.executor.start(host.task("true")).await.unwrap();
+        task.wait().await.unwrap();
+        let entries = fs::read_dir(task.directory()).unwrap().flatten();
+        let mut files: Vec<_> = entries.map(|it| it.path()).collect();
+        files.retain(|it| it.is_file());
+        files.sort();
+        let Some(file) = files.get(missing) else {
+            assert!(missing >= 4, "{files:?}");
+            return;
+        };
+        fs::remove_file(file).unwrap();
+        remove(&task).await;
+    }
+}
+
 async fn remove(task: &Running) {
     let _ = task.signal(Signal::KILL).await;
     task.remove().await.unwrap();

@@ -296,21 +296,21 @@ fn receive(listener: &UnixListener) -> Result<OwnedFd> {
 
 /// Removes a container whose supervisor was killed, with its processes.
 pub(crate) fn delete(directory: &Path) -> Result<()> {
-    let task: Task = shim::read(&directory.join(shim::TASK)).context("read the task")?;
-    match &task.container {
-        Some(container) if !container.runtime.exists() => {
-            // It was uninstalled meanwhile: what it has made is known.
-            let status: Status = shim::read(&directory.join(shim::STATUS))?;
-            cgroup::kill(&status.groups)?;
-            Ok(cgroup::remove(&status.groups)?)
-        }
-        Some(container)
-            if fs::read_dir(directory.join(STATE)).is_ok_and(|mut it| it.next().is_some()) =>
-        {
-            Runtime::new(directory, &task, container).delete()
-        }
-        _ => Ok(()),
+    // The runtime has state only between a complete preparation and the first step of a removal. At other
+    // times any file may be missing, since netd can be killed in both.
+    if !fs::read_dir(directory.join(STATE)).is_ok_and(|mut it| it.next().is_some()) {
+        return Ok(());
     }
+    let task = shim::read::<Task>(&directory.join(shim::TASK));
+    if let Ok(task) = &task
+        && let Some(container) = task.container.as_ref().filter(|it| it.runtime.exists())
+    {
+        return Runtime::new(directory, task, container).delete();
+    }
+    // The runtime has been uninstalled, or a power failure has lost the settings.
+    let status: Status = shim::read(&directory.join(shim::STATUS)).unwrap_or_default();
+    cgroup::kill(&status.groups)?;
+    Ok(cgroup::remove(&status.groups)?)
 }
 
 /// A further process of a container.
