@@ -70,6 +70,8 @@ const NETWORKS: &str = "networks.json";
 const VIEW: &str = "view";
 /// How long the removal of a container waits for copies of its files.
 const COPYING: Duration = Duration::from_secs(3);
+/// How long a client waits for the end of a container that is removed by force.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Where their processes are.
 const RUNNING: &str = runtime::STANDALONE;
 
@@ -354,7 +356,8 @@ impl Containers {
             if !force {
                 return Err(ContainerError::Running(container.name()));
             }
-            container.end(Stop::KILL).await;
+            let ended = timeout(REMOVE_TIMEOUT, container.end(Stop::KILL)).await;
+            ended.map_err(|_| ContainerError::Stuck(container.name()))?;
         }
         self.forget(container).await;
         Ok(())

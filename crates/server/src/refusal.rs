@@ -200,6 +200,7 @@ const fn container(error: &ContainerError) -> StatusCode {
         | ContainerError::OfService(_)
         | ContainerError::Running(_)
         | ContainerError::Removing(_)
+        | ContainerError::Stuck(_)
         | ContainerError::NotRunning(_)
         | ContainerError::Shared(_)
         | ContainerError::Frozen(_)

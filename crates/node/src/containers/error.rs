@@ -51,6 +51,9 @@ pub enum ContainerError {
     /// The files of an ended task are still being removed.
     #[error("removal of container {0} is already in progress")]
     Removing(String),
+    /// It has been killed, but its processes, mounts or namespace are still there.
+    #[error("container {0} cannot be removed yet: netd keeps trying, and its log has the reason")]
+    Stuck(String),
     /// It does not run.
     #[error("container {0} is not running")]
     NotRunning(String),
