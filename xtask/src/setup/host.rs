@@ -36,6 +36,7 @@ pub(super) const TESTS: &[Tool] = &[
     ("buildah", "buildah"),
     ("catatonit", "catatonit"),
     ("cfssl", "golang-cfssl"),
+    ("crun", "crun"),
     DIG,
     DOCKERD,
     ETCD,
