@@ -10,8 +10,8 @@ mod too_big;
 mod unreachable;
 
 use abi::{
-    Address, Bytes, DropReason, Family, Header, Mac, MeshDirection, MeshHeader, Verdict, checksum,
-    protocol,
+    Address, Bytes, DropReason, Family, Header, Mac, MeshDirection, MeshHeader, NetId, Verdict,
+    checksum, protocol,
 };
 
 use aya_ebpf::helpers::generated::bpf_csum_diff;
@@ -39,6 +39,13 @@ pub(crate) enum ReplyPath {
         /// The Ethernet address of its side.
         mac: Mac,
     },
+    /// A task on another node.
+    Overlay {
+        /// The network.
+        net: NetId,
+        /// Its node, a key of `vteps`.
+        vtep: u32,
+    },
     /// A client outside.
     Uplink {
         /// Redirect to the client by the node's routes.
@@ -61,6 +68,9 @@ impl ReplyPath {
             Self::Task { ifindex, mac } => {
                 rewrite::to_task(skb, mac)?;
                 Ok(node::to_veth_peer(ifindex))
+            }
+            Self::Overlay { net, vtep } => {
+                encapsulation::send(skb, deliver::settings()?, net, vtep)
             }
             Self::Uplink { verdict } => Ok(verdict),
             Self::Mesh { vtep, backend } => {

@@ -1,5 +1,7 @@
 //! Delivery of a packet to a local task, another node or an uplink.
 
+pub(crate) mod policy;
+
 use abi::{
     Address, Delivery, DropReason, Endpoint, EndpointKey, EndpointKind, Flow, MeshDirection,
     MeshHeader, NetId, Seen, Settings, Verdict, delivery,

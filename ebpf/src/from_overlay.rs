@@ -1,10 +1,13 @@
 //! Packets received from other nodes through the tunnel.
 
-use abi::{Address, DropReason, Endpoint, EndpointKind, Header, HeaderError, Verdict, endpoint};
+use abi::{
+    Address, DropReason, Endpoint, EndpointKind, Header, HeaderError, NetId, Verdict, endpoint,
+};
 
 use crate::{
     action::Parsed,
-    deliver,
+    answer::{self, ReplyPath},
+    deliver::{self, policy},
     encapsulation::{self, Origin, encrypted},
     flows::FastPath,
     link,
@@ -61,31 +64,42 @@ fn in_network(skb: Skb, origin: &Origin, header: &mut Header) -> Result<Verdict,
     let sender =
         recent::endpoint(origin.net, &header.source).ok_or_else(|| unknown_sender(origin))?;
     authenticate(sender, origin)?;
+    let vtep = sender.vtep;
     let mut target = header.destination;
+    let mut is_reply = false;
     if sender.flags & endpoint::BACKEND != 0 {
         match vip::fast_path_reply(skb, origin.net, header) {
             FastPath::Hit(flow) => {
                 rewrite::source_here(skb, header, &flow.peer, flow.peer_port)?;
+                is_reply = true;
             }
             FastPath::Miss => {}
             FastPath::Slow => {
                 if let Some(translation) = vip::reply(skb, origin.net, header) {
                     vip::apply_reply(skb, header, translation)?;
                     target = translation.client;
+                    is_reply = true;
                 }
             }
         }
     }
-    to_task(skb, origin, &target)
+    let net = origin.net;
+    let task = local_task(net, &target)?;
+    let (server, port) = (&header.destination, header.destination_port);
+    if !is_reply && policy::refuses(net, task.flags, header, server, port) {
+        let back = ReplyPath::Overlay { net, vtep };
+        return answer::reject(skb, header, DropReason::Policy, back);
+    }
+    deliver::to_endpoint(skb, net, task)
 }
 
 #[inline(always)]
-fn to_task(skb: Skb, origin: &Origin, target: &Address) -> Result<Verdict, DropReason> {
-    let task = recent::endpoint(origin.net, target).ok_or(DropReason::NoEndpoint)?;
+fn local_task(net: NetId, address: &Address) -> Result<&'static Endpoint, DropReason> {
+    let task = recent::endpoint(net, address).ok_or(DropReason::NoEndpoint)?;
     if task.vtep != 0 || EndpointKind::from_u8(task.kind) != Some(EndpointKind::Task) {
         return Err(DropReason::NotLocal);
     }
-    deliver::to_endpoint(skb, origin.net, task)
+    Ok(task)
 }
 
 /// Checks that the inner source address belongs to an endpoint on the node with the outer source

@@ -8,7 +8,8 @@ use abi::{
 use crate::{
     action::Parsed,
     answer::{self, ReplyPath},
-    deliver, direct, encapsulation,
+    deliver::{self, policy},
+    direct, encapsulation,
     flows::FastPath,
     mesh,
     mesh::Client,
@@ -61,6 +62,11 @@ fn from_network(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict,
     let Some(target) = recent::endpoint(net, &header.destination) else {
         return answer::reject(skb, header, DropReason::NoEndpoint, reply_path(skb, iface));
     };
+    policy::expect_replies(net, iface.flags, header);
+    let (server, port) = (&header.destination, header.destination_port);
+    if policy::refuses(net, target.flags, header, server, port) {
+        return answer::reject(skb, header, DropReason::Policy, reply_path(skb, iface));
+    }
     match EndpointKind::from_u8(target.kind) {
         Some(EndpointKind::Vip) => match vip::fast_path(skb, net, header) {
             FastPath::Hit(flow) => {
@@ -201,6 +207,9 @@ fn to_outside(
         }
         rewrite::to_task(skb, other.mac)?;
         return Ok(Verdict::peer(other.ifindex));
+    }
+    if policy::confines(iface.flags, header) {
+        return answer::reject(skb, header, DropReason::Policy, reply_path(skb, iface));
     }
     mesh::from_client(skb, settings, header, Client::Task(iface))
 }

@@ -24,7 +24,7 @@ use crate::{
     trace::PacketReason,
 };
 
-const GROWS: usize = BPF_F_NO_PREALLOC as usize;
+pub(crate) const GROWS: usize = BPF_F_NO_PREALLOC as usize;
 
 #[btf_map]
 pub(crate) static SETTINGS: Array<Settings, 1> = Array::new();

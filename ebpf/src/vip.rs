@@ -7,11 +7,13 @@ use abi::{
 
 use crate::{
     answer::{self, ReplyPath},
-    balance, deliver, flows,
+    balance,
+    deliver::{self, policy},
+    flows,
     flows::{FastPath, Opening, Translation},
     fragments, icmp,
     maps::NETWORKS,
-    rewrite, size,
+    recent, rewrite, size,
     skb::Skb,
 };
 
@@ -64,11 +66,24 @@ pub(crate) fn forward(
             flows::translation()?
         }
     };
+    if is_refused(iface.net, header, translation) {
+        return answer::reject(skb, header, DropReason::Policy, back);
+    }
     if translation.delivery.kind == delivery::TUNNEL && !size::fits(skb, header)? {
         return answer::too_big(skb, header, &hairpin_client(iface.net, header)?, back);
     }
     apply_forward(skb, header, translation)?;
     deliver::by_translation(skb, iface.net, translation, MeshDirection::Forward)
+}
+
+/// Whether the policy of a backend on this node refuses the packet. Other nodes judge for their own.
+#[inline(always)]
+fn is_refused(net: NetId, header: &Header, flow: &Translation) -> bool {
+    flow.delivery.kind == delivery::TASK
+        && header.may_open()
+        && recent::endpoint(net, &flow.peer).is_some_and(|task| {
+            policy::refuses(net, task.flags, header, &flow.peer, flow.peer_port)
+        })
 }
 
 /// The translation for a backend's packet; `None` if it is not a reply of a translated flow.

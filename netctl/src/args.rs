@@ -4,6 +4,7 @@ pub(crate) mod cluster;
 pub(crate) mod container;
 pub(crate) mod image;
 pub(crate) mod managed;
+pub(crate) mod policy;
 pub(crate) mod service;
 pub(crate) mod stack;
 pub(crate) mod token;
@@ -20,6 +21,7 @@ use cluster::ClusterVerb;
 use container::{ContainerVerb, ExecArgs, Run};
 use image::ImageVerb;
 use managed::{DataVerb, NetworkVerb, NodeVerb, ServiceVerb, TaskVerb};
+use policy::PolicyVerb;
 use stack::StackVerb;
 use token::TokenVerb;
 use volume::VolumeVerb;
@@ -102,6 +104,9 @@ pub(crate) enum Noun {
     /// A manager lists all networks of the cluster; other nodes list only the networks that they use.
     #[command(subcommand)]
     Network(NetworkVerb),
+    /// Show the network policy: who may reach whom, denials, suggested rules
+    #[command(subcommand)]
+    Policy(PolicyVerb),
     /// Manage secrets
     #[command(subcommand)]
     Secret(DataVerb),

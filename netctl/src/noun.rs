@@ -16,6 +16,7 @@ pub(crate) mod log;
 pub(crate) mod member;
 pub(crate) mod network;
 pub(crate) mod node;
+pub(crate) mod policy;
 pub(crate) mod port;
 pub(crate) mod service;
 pub(crate) mod stack;

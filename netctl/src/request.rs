@@ -2,11 +2,13 @@
 
 mod cluster;
 mod managed;
+mod policy;
 mod stack;
 mod token;
 
 pub(crate) use cluster::ClusterRequest;
 pub(crate) use managed::{LogStyle, LogsOf, Mutation, TasksOf, Wait};
+pub(crate) use policy::PolicyRequest;
 pub(crate) use stack::{Builds, StackRequest};
 pub(crate) use token::TokenRequest;
 
@@ -76,6 +78,8 @@ pub(crate) enum Question {
     Volume(VolumeVerb),
     /// Something about containers of the node.
     Container(ContainerVerb),
+    /// Something about the network policy.
+    Policy(PolicyRequest),
     /// Something about API tokens.
     Token(TokenRequest),
     /// A packet trace.
@@ -207,6 +211,7 @@ impl Request {
             Noun::Container(verb) => containers(verb)?,
             Noun::Secret(verb) => managed::secrets(verb)?,
             Noun::Config(verb) => managed::configs(verb)?,
+            Noun::Policy(verb) => Question::Policy(policy::request(verb)?),
             Noun::Token(verb) => Question::Token(token::request(verb)?),
             Noun::Endpoint(verb) => endpoints(verb)?,
             Noun::Vip(verb) => named(verb, Named::Vip, List::Vips)?,

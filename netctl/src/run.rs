@@ -27,6 +27,7 @@ mod image;
 mod login;
 mod logs;
 mod mutation;
+mod policy;
 mod probe;
 mod progress;
 mod render;
@@ -95,6 +96,7 @@ pub(crate) async fn run(request: Request, out: &mut impl Write) -> Result<(), Fa
             until_interrupted(container::execute(&client, verb, out)).await
         }
         Question::Cluster(request) => cluster::execute(&client, request, out).await,
+        Question::Policy(request) => policy::execute(&client, request, out).await,
         Question::Token(request) => token::execute(&client, request, out).await,
         Question::Trace(ends, format) => {
             let others = request.others.into_iter().map(token::client);

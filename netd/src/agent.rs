@@ -11,6 +11,7 @@ mod drains;
 mod driver;
 mod node;
 mod peers;
+mod policies;
 mod state_dir;
 mod supervisor;
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod load;
 mod new_backends;
 mod own;
 mod parse;
+mod policy;
 mod spare;
 mod watch;
 
@@ -17,5 +18,6 @@ pub(crate) use load::{Loaded, load, unfit};
 pub(crate) use new_backends::NewBackends;
 pub(crate) use node::agent::LoadError;
 pub(crate) use own::Own;
+pub(crate) use policy::add_policies;
 pub(crate) use spare::spare;
 pub(crate) use watch::Watch;

@@ -38,6 +38,10 @@ pub mod iface {
     pub const VRF: u32 = 1 << 3;
     /// The gateway attachment is on the default network: it reaches the others that are.
     pub const BRIDGE: u32 = 1 << 4;
+    /// The task has a policy on this attachment: for its clients, or on a gateway attachment for the outside.
+    pub const GUARDED: u32 = 1 << 5;
+    /// The policy for the outside only counts.
+    pub const AUDIT: u32 = 1 << 6;
 }
 
 /// Key of `endpoints`.
@@ -79,6 +83,10 @@ pub mod endpoint {
     pub const HAS_BACKENDS: u8 = 1 << 1;
     /// The address is that of a gateway attachment on the default network.
     pub const BRIDGE: u8 = 1 << 2;
+    /// The task is on this node, and has a policy for its clients.
+    pub const GUARDED: u8 = 1 << 3;
+    /// That policy only counts.
+    pub const AUDIT: u8 = 1 << 4;
 }
 
 /// Kind of an endpoint address.

@@ -109,6 +109,8 @@ reasons! {
     Unencrypted = 36, "unencrypted";
     /// The network is encrypted, and the other node has no address inside the tunnel yet.
     NoTunnel = 37, "no-tunnel";
+    /// No rule of the network policy allows the connection; the client was told.
+    Policy = 38, "policy";
 }
 
 impl DropReason {
@@ -133,6 +135,7 @@ impl DropReason {
                 | Self::PortReserved
                 | Self::NoEndpoint
                 | Self::NotAllowed
+                | Self::Policy
         )
     }
 

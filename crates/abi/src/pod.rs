@@ -2,10 +2,11 @@
 #![cfg(feature = "user")]
 
 use crate::{
-    Address, Affinity, AffinityKey, AllowedKey, Backend, Correction, DropCounter, DropSample,
-    EncryptedNetwork, Endpoint, EndpointKey, Flow, FlowKey, FragmentKey, FragmentPorts, Iface,
-    Load, Locality, NetId, Netns, NetnsNetwork, Network, Probe, PublishedKey, Service, ServiceKey,
-    Settings, SocketTranslation, SocketTranslations, TraceRecord, Vtep,
+    Address, Affinity, AffinityKey, AllowedKey, Backend, Correction, DenialCount, DenialKey,
+    DropCounter, DropSample, EncryptedNetwork, Endpoint, EndpointKey, Flow, FlowKey, FragmentKey,
+    FragmentPorts, Identity, Iface, Load, Locality, NetId, Netns, NetnsNetwork, Network, PrefixKey,
+    Probe, PublishedKey, RuleKey, Service, ServiceKey, Settings, SocketTranslation,
+    SocketTranslations, TraceRecord, Vtep,
 };
 
 macro_rules! pod {
@@ -26,6 +27,8 @@ pod!(
     AllowedKey,
     Backend,
     Correction,
+    DenialCount,
+    DenialKey,
     DropCounter,
     DropSample,
     EncryptedNetwork,
@@ -35,6 +38,7 @@ pod!(
     FlowKey,
     FragmentKey,
     FragmentPorts,
+    Identity,
     Iface,
     SocketTranslation,
     SocketTranslations,
@@ -44,8 +48,10 @@ pod!(
     Netns,
     NetnsNetwork,
     Network,
+    PrefixKey,
     Probe,
     PublishedKey,
+    RuleKey,
     Service,
     ServiceKey,
     Settings,

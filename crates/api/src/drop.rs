@@ -42,6 +42,12 @@ pub struct DropSample {
     pub source: String,
     /// Destination address, with the port where there is one.
     pub destination: String,
+    /// The service or container that has the source address; empty if there is none.
+    #[serde(default)]
+    pub source_name: String,
+    /// The same for the destination.
+    #[serde(default)]
+    pub destination_name: String,
     /// Length of the frame in bytes.
     pub length: u32,
 }

@@ -34,6 +34,7 @@ mod member;
 mod network;
 pub mod operations;
 pub mod path;
+mod policy;
 mod port;
 mod probe;
 mod protocol;
@@ -78,6 +79,7 @@ pub use local::{
 pub use member::{Departure, Member, MemberState};
 pub use network::{Network, NetworkDetail, NetworkSettings};
 pub use operations::{NodeApi, Pending, SharedApi};
+pub use policy::*;
 pub use port::{Port, PortMode};
 pub use probe::{Probe, ProbeAnswer, ProbeSent, ProbeWait, Sighting, SightingKind, Watched};
 pub use protocol::Protocol;

@@ -36,7 +36,9 @@ pub use crate::cluster::{
     References, Resources, Restoring, Role, Scale, Service, ServiceSpec, Succession, Task,
     UnlockKey,
 };
-pub use crate::{Accepted, BuildEvent, BuildSpec, Host};
+pub use crate::{
+    Accepted, BuildEvent, BuildSpec, Denial, Denials, Host, PolicyRule, PolicySuggestion,
+};
 pub use crate::{
     Acknowledged, Archive, Commit, Connecting, Container, ContainerSpec, ContainerUpdate,
     Convergence, DataKind, Departure, DiskSize, DnsAnswer, DnsCounts, DnsQuestion, DropCount,
@@ -87,6 +89,8 @@ macro_rules! operations {
         fn flows() -> json Vec<Flow> = GET "/flows" Usual;
         /// Every drop reason, also those that never occurred.
         fn drops() -> json Vec<DropCount> = GET "/drops" Usual;
+        /// The traffic that the policies of this node's tasks have refused or audited.
+        fn node_denials() -> json Vec<Denial> = GET "/denials" Usual;
         /// Resolves a name as a task would.
         fn dns(query question: &'a DnsQuestion) -> json DnsAnswer = GET "/dns" Usual;
         /// Counters of the DNS queries of this node's tasks.
@@ -191,6 +195,12 @@ macro_rules! operations {
         fn roll_back_stack(path name: &'a str) -> json StackReport = POST "/stacks/{name}/rollback" Slow;
         /// Removes a stack but for its volumes, and returns when its tasks and networks are gone.
         fn remove_stack(path name: &'a str) -> json StackReport = POST "/stacks/{name}/remove" Long;
+        /// The network policy of all services.
+        fn policy_rules() -> json Vec<PolicyRule> = GET "/policy/rules" Usual;
+        /// The traffic that policies have refused or audited, on all nodes.
+        fn denials() -> json Denials = GET "/policy/denials" Usual;
+        /// Rules for the audited traffic of all services, or of those in a stack.
+        fn suggest_policy(option stack: Option<String>) -> json PolicySuggestion = GET "/policy/suggestion" Usual;
         /// All API tokens.
         fn tokens() -> json Vec<Token> = GET "/tokens" Usual;
         /// Creates an API token. Its secret is returned only here.

@@ -10,6 +10,7 @@ mod error;
 mod keys;
 mod network;
 mod node;
+mod policy;
 mod service;
 mod stack;
 mod standalone;
@@ -34,6 +35,7 @@ pub use node::{
     Removal, add_node, register_manager, remove_node, remove_other_managers, reset_other_nodes,
     set_node_role, update_node,
 };
+pub use policy::policy_warnings;
 pub use service::{Rollback, create_service, remove_service, roll_back_service, update_service};
 pub use stack::{
     DeployStep, StackMember, StackRefusal, StackRemarks, VERSION_LABEL, deploy_stack,

@@ -184,6 +184,7 @@ impl Dataplane {
             });
         }
         applied.follow(edit, &changes);
+        crate::edit::write(&mut self.identities, &edit.identities);
         self.applied = Some(applied);
         Ok(Report {
             changes: outcome.done,

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use abi::{Algorithm, Mac, NetId};
 use ipnetwork::IpNetwork;
 
+use crate::policy::{Identities, Policy};
+
 /// The desired state of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Desired {
@@ -50,6 +52,10 @@ pub struct Desired {
     pub ingress_from: Vec<IpNetwork>,
     /// Backends by their cluster-wide number.
     pub backends: BTreeMap<u32, Backend>,
+    /// The network policy of this node's tasks.
+    pub policy: Policy,
+    /// Identities of addresses, for the policy.
+    pub identities: Identities,
 }
 
 impl Desired {
@@ -75,6 +81,8 @@ impl Desired {
             published: BTreeMap::new(),
             ingress_from: Vec::new(),
             backends: BTreeMap::new(),
+            policy: Policy::default(),
+            identities: Identities::new(),
         }
     }
 

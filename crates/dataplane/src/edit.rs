@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use abi::NetId;
 
@@ -19,6 +20,8 @@ pub struct Edit {
     pub services: BTreeMap<Frontend, Option<Service>>,
     /// Of [`Desired::published`]; the set of published ports must stay the same.
     pub published: BTreeMap<Published, Service>,
+    /// Of [`Desired::identities`].
+    pub identities: BTreeMap<(NetId, IpAddr), Option<Arc<str>>>,
 }
 
 impl Edit {
@@ -45,6 +48,8 @@ impl Edit {
             published,
             ingress_from,
             backends,
+            policy,
+            identities,
         } = old;
         let rest = *address == new.address
             && *encapsulation == new.encapsulation
@@ -60,12 +65,14 @@ impl Edit {
             && *gateways == new.gateways
             && *resolvers == new.resolvers
             && *ingress_from == new.ingress_from
+            && *policy == new.policy
             && published.len() == new.published.len();
         let published = differences(published, &new.published).into_iter();
         Some(Self {
             endpoints: differences(endpoints, &new.endpoints),
             backends: differences(backends, &new.backends),
             services: differences(services, &new.services),
+            identities: differences(identities, &new.identities),
             published: published
                 .map(|(key, service)| Some((key, service?)))
                 .collect::<Option<_>>()?,
@@ -76,7 +83,8 @@ impl Edit {
     /// Number of changed entries.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.endpoints.len() + self.backends.len() + self.services.len() + self.published.len()
+        let frontends = self.services.len() + self.published.len();
+        self.endpoints.len() + self.backends.len() + frontends + self.identities.len()
     }
 
     /// Whether the states are equal.
@@ -90,6 +98,7 @@ impl Edit {
         write(&mut desired.endpoints, &self.endpoints);
         write(&mut desired.backends, &self.backends);
         write(&mut desired.services, &self.services);
+        write(&mut desired.identities, &self.identities);
         let published = self.published.iter();
         desired
             .published
@@ -97,7 +106,10 @@ impl Edit {
     }
 }
 
-fn write<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, edits: &BTreeMap<K, Option<V>>) {
+pub(crate) fn write<K: Ord + Clone, V: Clone>(
+    map: &mut BTreeMap<K, V>,
+    edits: &BTreeMap<K, Option<V>>,
+) {
     for (key, value) in edits {
         match value {
             Some(value) => drop(map.insert(key.clone(), value.clone())),

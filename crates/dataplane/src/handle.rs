@@ -31,6 +31,7 @@ use crate::next_hops::NextHopCache;
 use crate::observe::{self, Node, Nodes, Sources};
 use crate::plan::rejection::{self, Rejections};
 use crate::plan::{Change, Observed, TableChange, plan};
+use crate::policy::{Identities, Policy};
 use crate::problem::{Problem, ProblemCode};
 use crate::record::Record;
 use crate::repair;
@@ -41,6 +42,7 @@ use crate::tampering::{Expected, Tampering, Watched};
 use crate::watch::Events;
 
 mod direct_return;
+mod forbidden;
 mod guard;
 mod rejections;
 mod tunnel_route;
@@ -158,6 +160,11 @@ pub struct Dataplane {
     /// `None` if the kernel state has to be read before the next change.
     pub(crate) applied: Option<Applied>,
     watched: Watched,
+    /// The policy in the maps, and the names of its identities.
+    pub(crate) policy: Policy,
+    pub(crate) identities: Identities,
+    /// Whether connections from before that policy may be open.
+    has_unjudged: bool,
 }
 
 /// Input of the planner.
@@ -234,6 +241,9 @@ impl Dataplane {
             status: Status::default(),
             applied: None,
             watched: Watched::default(),
+            policy: Policy::default(),
+            identities: Identities::new(),
+            has_unjudged: false,
         };
         dataplane.status.problems = requirements::warnings(&dataplane.names.gateway_prefix());
         Node::observe(&dataplane.netlink).await.map_err(refused)?;
@@ -290,6 +300,7 @@ impl Dataplane {
         self.quarantine_freed(&changes, &observed);
         let (mut outcome, index) = self.execute(&changes, index).await;
         self.close_stale_sockets(&changes, &outcome, &facts.cookies);
+        outcome.degraded.extend(self.end_forbidden(desired).err());
         if outcome.lacks_socket_hooks() {
             resolver::remove_files(&self.names);
         }

@@ -133,6 +133,12 @@ fn entries(change: &TableChange) -> Vec<String> {
         }
         TableChange::PutAllowed(it) => each("put", it),
         TableChange::RemoveAllowed(it) => each("remove", it),
+        TableChange::PutRules(it) => each("put", it),
+        TableChange::RemoveRules(it) => each("remove", it),
+        TableChange::PutPrefixes(it) => each("put", it),
+        TableChange::RemovePrefixes(it) => each("remove", it),
+        TableChange::PutIdentities(it) => each("put", it),
+        TableChange::RemoveIdentities(it) => each("remove", it),
         TableChange::PutNetns(it) => each("put", it),
         TableChange::RemoveNetns(it) => each("remove", it),
         TableChange::RemoveFrontends(it) => each("remove", it),

@@ -250,6 +250,10 @@ impl Selection<'_> {
             backends: subset(&old.backends, &self.backends),
             services: subset(&old.services, &self.services),
             published: subset(&old.published, &self.published),
+            identities: subset(
+                &old.identities,
+                &self.edit.identities.keys().copied().collect(),
+            ),
             ..common_part(old)
         };
         for location in self.locations() {
@@ -258,11 +262,17 @@ impl Selection<'_> {
                     let attachment = old.attachments.get_key_value(name);
                     let attachment = attachment.map(|(name, it)| (name.clone(), it.clone()));
                     slice.attachments.extend(attachment);
+                    let guard = old.policy.attachments.get(name);
+                    let guard = guard.map(|it| (name.clone(), *it));
+                    slice.policy.attachments.extend(guard);
                 }
                 Location::Gateway(namespace) => {
                     let gateway = old.gateways.get_key_value(namespace);
                     let gateway = gateway.map(|(path, it)| (path.clone(), it.clone()));
                     slice.gateways.extend(gateway);
+                    let guard = old.policy.gateways.get(namespace);
+                    let guard = guard.map(|it| (namespace.clone(), *it));
+                    slice.policy.gateways.extend(guard);
                 }
                 Location::Node(_) => {}
             }

@@ -8,8 +8,8 @@ mod previous;
 use std::collections::{BTreeMap, BTreeSet};
 
 use abi::{
-    Address, Algorithm, AllowedKey, Backend, EncryptedNetwork, Endpoint, EndpointKey, Iface, NetId,
-    Netns, Network, PublishedKey, ServiceKey, Settings, Vtep,
+    Address, Algorithm, AllowedKey, Backend, EncryptedNetwork, Endpoint, EndpointKey, Identity,
+    Iface, NetId, Netns, Network, PrefixKey, PublishedKey, RuleKey, ServiceKey, Settings, Vtep,
 };
 
 use crate::backend_table::BackendTable;
@@ -49,6 +49,10 @@ pub(crate) struct Tables {
     pub(crate) frontends: BTreeMap<FrontendKey, Balancer>,
     /// The allowed clients of restricted published ports.
     pub(crate) allowed: BTreeSet<AllowedKey>,
+    pub(crate) identities: BTreeMap<EndpointKey, Identity>,
+    pub(crate) rules: BTreeSet<RuleKey>,
+    /// The outside prefixes in rules.
+    pub(crate) prefixes: BTreeMap<PrefixKey, Identity>,
     /// Services with a round robin cursor, whose value the eBPF programs maintain.
     pub(crate) cursors: BTreeSet<u32>,
     /// Backends with load counters, which the eBPF programs maintain.

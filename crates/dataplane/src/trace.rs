@@ -10,6 +10,7 @@ mod flows;
 mod kernel;
 mod loads;
 mod network;
+mod policy;
 mod published;
 
 pub use self::algorithm::algorithm_name;
@@ -22,6 +23,8 @@ use abi::{
     Load, Locality, NetId, Network, PublishedKey, Service, ServiceKey, Settings, Vtep, encrypted,
     vtep,
 };
+
+use crate::policy::{Connection, Judgement};
 
 /// Read access to the maps.
 pub trait Tables {
@@ -49,6 +52,10 @@ pub trait Tables {
     fn published(&self, key: PublishedKey) -> Option<Service>;
     /// Whether a client is on a list of allowed clients.
     fn is_allowed(&self, list: PublishedKey, client: Address) -> bool;
+    /// The decision of the network policy. Maps have no names, so it comes from the applied rules.
+    fn judge(&self, _connection: &Connection) -> Judgement {
+        Judgement::Unknown
+    }
     /// The round robin cursor of a service.
     fn cursor(&self, key: u32) -> Option<u32>;
     /// An entry of the shared backend table array.

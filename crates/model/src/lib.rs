@@ -15,6 +15,7 @@ mod host;
 mod id;
 mod local;
 mod name;
+pub mod policy;
 mod port;
 mod problem;
 pub mod raw;

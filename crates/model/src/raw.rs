@@ -1,7 +1,11 @@
 //! A topology as somebody wrote it: nothing checked but the shape, every value with its line. Its parts
 //! also travel between nodes that find each other, each node's own.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+
+use crate::policy::TaskPolicy;
 
 /// A value and the line, from 1, on which it was written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -77,6 +81,10 @@ pub struct Topology {
     pub endpoints: Vec<Located<Endpoint>>,
     /// The services, in order.
     pub services: Vec<Located<Service>>,
+    /// The policies of a node's own tasks by their namespaces' names, as far as it knows them; `None` for an open
+    /// task. They come from managers, and are in no file and no record.
+    #[serde(skip)]
+    pub policies: BTreeMap<String, Option<TaskPolicy>>,
 }
 
 /// The network of the mesh.

@@ -11,6 +11,7 @@ mod name;
 mod network;
 mod node;
 mod placement;
+pub mod policy;
 mod service;
 mod task;
 mod update;
@@ -35,6 +36,9 @@ pub use task::{
     DataFile, Health, NetworkUse, Process, Resources, RestartCondition, RestartSpec, TaskSpec,
 };
 pub use update::{FailureAction, UpdateOrder, UpdateSpec};
+
+/// The label with the name of an object's stack.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// What people and programs note about an object.
 pub type Labels = BTreeMap<String, String>;

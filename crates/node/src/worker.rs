@@ -8,6 +8,7 @@ mod assigned;
 mod attachments;
 mod files;
 mod part;
+mod policy;
 mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,7 @@ pub(crate) use files::etc;
 pub(crate) use files::open_owned;
 pub use files::volumes;
 pub use part::{full_name, part};
+pub use policy::{endpoint_identity, service_identity};
 use steps::TaskSteps;
 
 /// Statuses that may wait for the worker.

@@ -1,17 +1,50 @@
+//! Dropped packets, and traffic that the network policy has refused or audited.
+
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use api::{DropCount, DropSample};
+use api::{Denial, DropCount, DropSample};
+use dataplane::Identity;
 
 use super::names::{Names, protocol};
 use super::refusal::Refusal;
 use crate::Handle;
 use node::agent;
+use node::worker::endpoint_identity;
 
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<DropCount>, Refusal> {
     let drops = agent.live.drops().await?;
     let topology = agent.state.borrow().topology.clone();
     let names = Names::new(topology.as_deref());
     Ok(drops.iter().map(|drop| count(&names, drop)).collect())
+}
+
+pub(crate) async fn denials(agent: &Handle) -> Result<Vec<Denial>, Refusal> {
+    let denials = agent.live.denials().await?;
+    let topology = agent.state.borrow().topology.clone();
+    let endpoints = topology.iter().flat_map(|it| &it.endpoints);
+    let names = endpoints.map(|(name, it)| endpoint_identity(name, it));
+    let names: BTreeMap<_, _> = names.map(|it| (Identity::of(&it), it)).collect();
+    let name = |it| names.get(&it).cloned().unwrap_or_else(|| unnamed(it));
+    let denials = denials.into_iter().map(|it| Denial {
+        client: name(it.client),
+        server: it
+            .outside
+            .map_or_else(|| name(it.server), |it| it.to_string()),
+        outside: it.outside.is_some(),
+        protocol: protocol(it.protocol),
+        port: it.port,
+        audited: it.is_audit,
+        count: it.count,
+        first: it.first.into(),
+        last: it.last.into(),
+    });
+    Ok(denials.collect())
+}
+
+/// The text for an identity that no task has at present.
+pub(crate) fn unnamed(Identity([high, low]): Identity) -> String {
+    format!("#{high:08x}{low:08x}")
 }
 
 fn count(names: &Names<'_>, drop: &agent::Drop) -> DropCount {
@@ -26,7 +59,11 @@ fn count(names: &Names<'_>, drop: &agent::Drop) -> DropCount {
 }
 
 fn sample(names: &Names<'_>, sample: &agent::Sample) -> DropSample {
+    let name =
+        |place: Option<SocketAddr>| place.map(|it| names.identity(it.ip())).unwrap_or_default();
     DropSample {
+        source_name: name(sample.source),
+        destination_name: name(sample.destination),
         time: sample.time.into(),
         interface: sample.interface.clone(),
         network: match sample.net {

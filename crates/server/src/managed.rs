@@ -10,6 +10,7 @@ pub(crate) mod logs;
 pub(crate) mod network;
 pub(crate) mod node;
 mod own_ports;
+pub(crate) mod policy;
 pub(crate) mod service;
 pub(crate) mod stack;
 pub(crate) mod task;

@@ -6,7 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 
 use dataplane::{Encryption, NetId};
-use model::{Backend, BackendId, Topology};
+use model::{Backend, BackendId, PerFamily, Topology};
+use node::worker::{endpoint_identity, service_identity};
 
 use super::snapshot::INGRESS;
 
@@ -79,6 +80,20 @@ impl<'a> Names<'a> {
     pub(super) fn node(&self, address: IpAddr) -> String {
         let name = self.nodes.get(&address);
         name.map_or_else(|| address.to_string(), ToString::to_string)
+    }
+
+    /// The identity of the service or container that has an address; empty if there is none.
+    pub(super) fn identity(&self, address: IpAddr) -> String {
+        let has = |addresses: &PerFamily<IpAddr>| addresses.iter().any(|it| *it == address);
+        let found = self.topology.and_then(|topology| {
+            let mut endpoints = topology.endpoints.iter();
+            let endpoint =
+                endpoints.find(|(_, it)| has(&it.addresses) || has(&topology.task_of(it).gateway));
+            let service = || topology.services.iter().find(|(_, it)| has(&it.vips));
+            let of_endpoint = endpoint.map(|(name, it)| endpoint_identity(name, it));
+            of_endpoint.or_else(|| Some(service_identity(service()?.0)))
+        });
+        found.unwrap_or_default()
     }
 
     /// A backend's address, with the port that was dialled where it keeps that.

@@ -7,7 +7,7 @@ use crate::build::{build as build_image, prune as prune_builds};
 use crate::discovery::feed::catalog;
 use crate::dns::{counts as dns_counts, show as dns};
 use crate::doctor::list as doctor;
-use crate::drops::list as drops;
+use crate::drops::{denials as node_denials, list as drops};
 use crate::endpoint::{endpoints, named as endpoint};
 use crate::events::stream as events;
 use crate::flow::list as flows;
@@ -47,6 +47,7 @@ use crate::managed::network::{attach, create as create_network, update as update
 use crate::managed::node::{
     force_remove as force_remove_node, list as nodes, show as node, update as update_node,
 };
+use crate::managed::policy::{denials, rules as policy_rules, suggest as suggest_policy};
 use crate::managed::service::{
     create as create_service, list as services, roll_back, scale, show as service,
     update as update_service,

@@ -17,6 +17,7 @@ mod losses;
 mod mounts;
 mod objects;
 mod outsiders;
+mod policy;
 mod registry;
 mod roles;
 mod shutdown;

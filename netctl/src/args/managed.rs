@@ -115,6 +115,14 @@ pub(crate) struct NetworkArgs {
     /// Allow standalone containers and attachments on the network
     #[arg(long)]
     pub(crate) attachable: bool,
+    /// Allow only these clients, besides those that each service allows: proxy, edge_*:80, or none
+    #[arg(
+        long,
+        value_name = "RULE",
+        value_delimiter = ',',
+        conflicts_with = "local"
+    )]
+    pub(crate) allow_from: Vec<String>,
     /// Encrypt packets between nodes
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value = "false",
         default_missing_value = "true", hide_default_value = true, conflicts_with = "local")]

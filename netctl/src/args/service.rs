@@ -10,6 +10,7 @@ use api::cluster::{DataUse, Mode, NetworkUse, ServiceSpec, TaskSpec};
 use clap::ValueEnum;
 
 use super::managed::Detach;
+use super::policy::{PolicyArgs, PolicyChanges};
 use super::value::{Pair, data, label, network, pair, preference};
 pub(super) use cgroup::CgroupArgs;
 pub(super) use container::ContainerSettings;
@@ -65,6 +66,8 @@ pub(crate) struct Create {
     /// Reserve generic resources of a node for each task: gpu=1
     #[arg(long, value_name = "KIND=COUNT", value_parser = pair::<u64>)]
     generic_resource: Vec<Pair<u64>>,
+    #[command(flatten)]
+    policy: PolicyArgs,
     #[command(flatten)]
     capabilities: CapabilityArgs,
     #[command(flatten)]
@@ -142,6 +145,7 @@ impl Create {
         };
         spec.ports = all_ports(self.publish).collect();
         spec.labels = pairs(self.label).collect();
+        self.policy.apply(&mut spec);
         let task = &mut spec.task;
         task.command = self.command;
         task.networks = self.network;
@@ -241,6 +245,8 @@ pub(crate) struct Update {
     )]
     args: Option<String>,
     #[command(flatten)]
+    policy: PolicyChanges,
+    #[command(flatten)]
     lists: ListChanges,
     #[command(flatten)]
     capabilities: CapabilityArgs,
@@ -268,6 +274,7 @@ impl Update {
         let mut warnings = Warnings(self.settings.unused(spec.mode));
         warnings.remove_names("label", &mut spec.labels, self.label_rm);
         spec.labels.extend(pairs(self.label_add));
+        warnings.0.extend(self.policy.apply(spec));
         warnings.remove(
             "publish",
             &mut spec.ports,

@@ -54,6 +54,8 @@ impl Shown for DropCount {
                 protocol: "tcp".to_owned(),
                 source: "10.0.1.11:4711".to_owned(),
                 destination: "10.0.1.2:80".to_owned(),
+                source_name: "web".to_owned(),
+                destination_name: "db".to_owned(),
                 length: 74,
             }),
         }
@@ -77,15 +79,21 @@ impl Row for DropCount {
     }
 }
 
-/// `3s ago on eth0 in app: tcp 10.0.1.11:4711 -> 10.0.1.2:80, 74 bytes`
+/// `3s ago on eth0 in app: tcp 10.0.1.11:4711 -> 10.0.1.2:80, 74 bytes (web -> db)`
 fn sample(sample: &DropSample) -> String {
     let age = cell::span(sample.time.age(SystemTime::now()));
     let network = match sample.network.as_str() {
         "" => String::new(),
         network => format!(" in {network}"),
     };
+    let names = match (&*sample.source_name, &*sample.destination_name) {
+        ("", "") => String::new(),
+        (source, destination) => {
+            format!(" ({} -> {})", cell::text(source), cell::text(destination))
+        }
+    };
     format!(
-        "{age} ago on {}{network}: {} {} -> {}, {} bytes",
+        "{age} ago on {}{network}: {} {} -> {}, {} bytes{names}",
         cell::text(&sample.interface),
         cell::text(&sample.protocol),
         cell::text(&sample.source),

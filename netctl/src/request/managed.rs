@@ -289,6 +289,8 @@ fn network(args: NetworkArgs) -> NetworkSpec {
             of.range = Some(range);
         }
     }
+    let default = (api::ALLOW_FROM.to_owned(), args.allow_from.join(","));
+    let default = Some(default).filter(|_| !args.allow_from.is_empty());
     NetworkSpec {
         name: args.name,
         labels: labels(args.label),
@@ -299,7 +301,7 @@ fn network(args: NetworkArgs) -> NetworkSpec {
         ingress: args.ingress,
         mtu: args.mtu,
         vni: args.vni,
-        driver_options: Labels::new(),
+        driver_options: default.into_iter().collect(),
         encrypted: args.encrypted,
         local: args.local,
     }

@@ -224,7 +224,7 @@ fn accepted(Accepted { id, warnings }: Accepted) -> Reference {
     Reference { id }
 }
 
-fn warn(warnings: &[String]) {
+pub(super) fn warn(warnings: &[String]) {
     for warning in warnings {
         let _ = writeln!(io::stderr(), "netctl: {warning}");
     }

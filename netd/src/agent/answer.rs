@@ -33,6 +33,7 @@ pub(super) fn answer(
             let all = dataplane.drops();
             send(to, all.map(|all| all.iter().map(dropped).collect()));
         }
+        Question::Denials(to) => send(to, dataplane.denials()),
         Question::Loads(to) => {
             let load = |(id, load): (u32, _)| (id, backend_load(&load));
             send(
@@ -63,6 +64,7 @@ fn refuse(question: Question) {
         Question::Flows(to) => drop(to.send(Err(why()))),
         Question::FlowCount(to) => drop(to.send(Err(why()))),
         Question::Drops(to) => drop(to.send(Err(why()))),
+        Question::Denials(to) => drop(to.send(Err(why()))),
         Question::Loads(to) => drop(to.send(Err(why()))),
         Question::Attached(to) => drop(to.send(Err(why()))),
         Question::Subject(to) => drop(to.send(Err(why()))),

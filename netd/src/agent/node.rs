@@ -22,6 +22,7 @@ use tracing::warn;
 
 use super::answer;
 use super::peers::{MergeOutcome, Peers};
+use super::policies::Policies;
 use crate::config::Config;
 use crate::topology::{self, Loaded, NewBackends};
 use dns::server::{Lookup, Names};
@@ -52,6 +53,7 @@ pub(super) struct NodeAgent {
     cluster: watch::Sender<Option<members::Cluster>>,
     /// Latest desired state from the managers, including peer discovery.
     desired_state: DesiredState,
+    policies: Policies,
     gossip: Option<Arc<Gossip>>,
     /// Until when the node waits for what managers assign to it.
     part_due: Option<Instant>,
@@ -113,6 +115,7 @@ impl NodeAgent {
         Self {
             names: Names::start(config.node.clone(), &config.instance, config.dns.clone()),
             host_name: config.node.clone(),
+            policies: Policies::load(&config.state_dir),
             config,
             since,
             dataplane: None,

@@ -53,6 +53,8 @@ pub(crate) fn desired(topology: &Topology, node: &NodeName) -> Option<Desired> {
         published,
         ingress_from: Vec::new(),
         backends: part.backends(),
+        policy: dataplane::policy::Policy::default(),
+        identities: BTreeMap::new(),
     };
     part.add_link_local(&mut desired);
     Some(desired)

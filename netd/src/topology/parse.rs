@@ -28,6 +28,7 @@ impl Reader {
             nodes: self.all(root, ("node", "[[node]]"), Self::node),
             networks: self.all(root, ("network", "[[network]]"), Self::network),
             endpoints: self.all(root, ("endpoint", "[[endpoint]]"), Self::endpoint),
+            policies: std::collections::BTreeMap::new(),
             services: self.all(root, ("service", "[[service]]"), Self::service),
         }
     }

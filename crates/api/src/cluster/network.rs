@@ -47,7 +47,7 @@ impl NetworkSpec {
     pub const VXLAN_IDS: &str = "com.docker.network.driver.overlay.vxlanid_list";
 }
 
-/// Keys of [`NetworkSpec::driver_options`] that have an effect on a local network.
+/// Keys of [`NetworkSpec::driver_options`] that have an effect on a local network; [`Self::ICC`] also on an overlay.
 impl NetworkSpec {
     /// The address of published ports that state none.
     pub const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";

@@ -93,8 +93,13 @@ impl Lowering<'_> {
                         .insert(key.to_owned(), value.as_str().to_owned());
                     continue;
                 }
+                // Managers check the policy, and refuse misspelt options of it.
+                _ if key == NetworkSpec::ICC || key.starts_with("netd.") => {
+                    spec.driver_options
+                        .insert(key.to_owned(), value.as_str().to_owned());
+                    continue;
+                }
                 NetworkSpec::HOST_BINDING => value.as_str() != "0.0.0.0",
-                NetworkSpec::ICC => is_off,
                 "com.docker.network.bridge.enable_ip_masquerade" => is_off && !spec.internal,
                 _ => false,
             };

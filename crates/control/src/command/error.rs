@@ -39,6 +39,11 @@ pub enum CommandError {
     /// The label `netd.api` cannot be applied.
     #[error("invalid label netd.api: {0}")]
     ApiLabel(&'static str),
+    /// A rule for the outside has addresses of a network of the cluster.
+    #[error(
+        "netd.allow.to: rule `{rule}` is inside network {network}: name the client in netd.allow.from of the server"
+    )]
+    OverlayPrefix { rule: String, network: String },
     /// No node could expand a template in the service's spec.
     #[error(transparent)]
     Template(#[from] BadTemplate),
@@ -280,6 +285,7 @@ impl CommandError {
             | Self::Config(_)
             | Self::TokenName(_)
             | Self::ApiLabel(_)
+            | Self::OverlayPrefix { .. }
             | Self::Limit { .. }
             | Self::PortTaken { .. }
             | Self::NoClient { .. }

@@ -33,6 +33,7 @@ pub fn create_network(draft: &mut Draft, spec: NetworkSpec) -> Result<Id, Comman
         });
     }
     check_encryption(draft, spec.is_encrypted())?;
+    super::policy::check_network(draft, &spec)?;
     if spec.ingress
         && let Some(network) = ingress(draft)
     {

@@ -118,6 +118,7 @@ fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> 
     spec.check()?;
     limits::check(draft, id, spec)?;
     api_label::check(draft, spec)?;
+    super::policy::check_service(draft, spec)?;
     super::data::check_syntax(draft, template::check(spec)?)?;
     super::volume::check_scope(spec)?;
     check_networks(draft, spec)?;

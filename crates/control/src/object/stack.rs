@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Config, Meta, Network, Secret};
 
 /// The label with the name of an object's stack, as `docker stack` sets it.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+pub const STACK_LABEL: &str = model::spec::STACK_LABEL;
 
 /// The stack of an object with these labels.
 #[must_use]

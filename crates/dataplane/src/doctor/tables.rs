@@ -12,7 +12,7 @@ use crate::problem::{Problem, ProblemCode};
 use crate::tables::{FrontendKey, MapUsage, TableLocation, Tables};
 
 /// Effect of a full map, and the remedy.
-const WHEN_FULL: [(&str, &str, &str); 11] = [
+const WHEN_FULL: [(&str, &str, &str); 14] = [
     (
         "flows",
         "established flows stay; new flows remain in the map of half-open flows, where newer ones may evict them",
@@ -36,9 +36,14 @@ const WHEN_FULL: [(&str, &str, &str); 11] = [
     ("networks", REFUSED, SMALLER),
     ("nodes", REFUSED, SMALLER),
     ("allowed", REFUSED, SMALLER),
+    ("identities", DENIED, SMALLER),
+    ("rules", DENIED, FEWER_RULES),
+    ("prefixes", DENIED, FEWER_RULES),
 ];
 
 const REFUSED: &str = "new objects that need it are left out, and all others go on";
+const DENIED: &str = "the network policy refuses connections that new rules or clients need";
+const FEWER_RULES: &str = "fewer rules in network policies";
 const SMALLER: &str = "a smaller topology";
 
 /// Counts the entries of every map that can fill up.
@@ -90,6 +95,13 @@ impl MapUsage {
             Self::new("networks", tables.networks.len(), maps.networks.capacity()),
             Self::new("nodes", tables.vteps.len(), maps.vteps.capacity()),
             Self::new("allowed", tables.allowed.len(), maps.allowed.capacity()),
+            Self::new(
+                "identities",
+                tables.identities.len(),
+                maps.identities.capacity(),
+            ),
+            Self::new("rules", tables.rules.len(), maps.rules.capacity()),
+            Self::new("prefixes", tables.prefixes.len(), maps.prefixes.capacity()),
         ]
     }
 

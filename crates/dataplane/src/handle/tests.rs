@@ -6,6 +6,7 @@ mod connections;
 mod files;
 mod leftovers;
 mod loads;
+mod policy;
 mod program_cache;
 mod state;
 mod traffic;

@@ -1,4 +1,4 @@
-//! Closes sockets connected to removed backends (sock_diag(7)).
+//! Closes sockets connected to removed backends or forbidden peers (sock_diag(7)).
 //!
 //! TCP sockets are listed together with their entries in a map of socket-local storage
 //! (`INET_DIAG_REQ_SK_BPF_STORAGES`), which selects those that the socket hooks have translated.
@@ -6,8 +6,10 @@
 //! sockets are matched by cookie. `SOCK_DESTROY` then closes each socket: blocked calls return
 //! `ECONNABORTED`.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
+use std::net::{IpAddr, SocketAddr as Place};
 use std::os::fd::{AsFd, AsRawFd};
 
 use abi::{SocketTranslation, protocol};
@@ -65,6 +67,41 @@ pub(crate) fn close_tcp_sockets(
 pub(crate) fn close_udp_sockets(cookies: &BTreeSet<u64>) -> io::Result<usize> {
     close_matching(protocol::UDP, &[], |body| {
         read_cookie(body).is_some_and(|cookie| cookies.contains(&cookie))
+    })
+}
+
+/// A TCP connection of a namespace.
+pub(crate) struct Established {
+    pub(crate) local: Place,
+    pub(crate) remote: Place,
+    /// Whether a socket listens on the local port.
+    pub(crate) is_accepted: bool,
+}
+
+/// Resets the TCP connections of the calling thread's namespace that match; returns their number.
+///
+/// # Errors
+/// As [`close_tcp_sockets`].
+pub(crate) fn close_connections(is_meant: impl Fn(&Established) -> bool) -> io::Result<usize> {
+    const LISTEN: u8 = 10;
+    const TIME_WAIT: u8 = 6;
+    let listening = RefCell::new(BTreeSet::new());
+    close_matching(protocol::TCP, &[], |body| {
+        if let Some((LISTEN, local, _)) = read_ends(body) {
+            listening.borrow_mut().insert(local.port());
+        }
+        false
+    })?;
+    let listening = listening.into_inner();
+    close_matching(protocol::TCP, &[], |body| {
+        read_ends(body).is_some_and(|(state, local, remote)| {
+            let connection = Established {
+                local,
+                remote,
+                is_accepted: listening.contains(&local.port()),
+            };
+            ![LISTEN, TIME_WAIT].contains(&state) && is_meant(&connection)
+        })
     })
 }
 
@@ -177,6 +214,22 @@ fn result(body: &[u8]) -> io::Result<()> {
 /// The socket identity in a `struct inet_diag_msg`.
 fn read_id(body: &[u8]) -> Option<Id> {
     body.get(4..4 + ID)?.first_chunk().copied()
+}
+
+/// The state, the local and the remote end in a `struct inet_diag_msg`.
+fn read_ends(body: &[u8]) -> Option<(u8, Place, Place)> {
+    let (&[family, state], id) = (body.first_chunk()?, read_id(body)?);
+    let end = |port: usize, address: usize| {
+        let address = match i32::from(family) {
+            libc::AF_INET => IpAddr::from(*id[address..].first_chunk::<4>()?),
+            _ => IpAddr::from(*id[address..].first_chunk::<16>()?).to_canonical(),
+        };
+        Some(Place::new(
+            address,
+            u16::from_be_bytes(*id[port..].first_chunk()?),
+        ))
+    };
+    Some((state, end(0, 4)?, end(2, 20)?))
 }
 
 /// The cookie: the last two words of a socket's identity.

@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 use abi::{Address, EndpointKey, NetId};
 
 use super::pairs;
-use super::tables::{allowed, published_key, service_key, unresolved};
+use super::tables::{allowed, policy, published_key, service_key, unresolved};
 use crate::desired::{Desired, Location, Service};
 use crate::kernel_state::LinkName;
 use crate::names::Names;
 use crate::plan::rejection::{Object, Rejections, explain, frontend_name, full};
+use crate::policy::Peer;
 use crate::problem::Problem;
 use crate::tables::{FrontendKey, LinkRef, MapUsage, Tables};
 
@@ -41,6 +42,7 @@ impl Admission<'_> {
         let lost = self.backends(desired, &mut admitted);
         self.vips(&mut admitted, &lost);
         self.ports(&mut admitted, &lost);
+        self.policy(&mut admitted);
         (admitted, self.rejections)
     }
 
@@ -182,6 +184,41 @@ impl Admission<'_> {
             }
             self.frontend(room, &key, service, lost)
         });
+    }
+
+    /// A task keeps its policy without the rules and identities that find no room, and so refuses more.
+    fn policy(&mut self, desired: &mut Desired) {
+        desired.identities.retain(|&(net, address), _| {
+            let key = EndpointKey {
+                net,
+                address: address.into(),
+            };
+            let room = self.take("identities", self.present.identities.contains_key(&key));
+            self.check(room, || {
+                (
+                    Object::Address(net, address),
+                    format!("the identity of {address}"),
+                )
+            })
+        });
+        for (task, rules) in &mut desired.policy.rules {
+            let all = rules.clone();
+            rules.retain(|rule| {
+                let mut keys = policy::rule_keys(task, rule, &all).into_iter();
+                let mut room =
+                    keys.try_for_each(|key| self.take("rules", self.present.rules.contains(&key)));
+                if let (Ok(()), Peer::Outside(prefix)) = (&room, &rule.peer) {
+                    let key = policy::prefix_key(task, *prefix);
+                    room = self.take("prefixes", self.present.prefixes.contains_key(&key));
+                }
+                self.check(room, || {
+                    (
+                        Object::Policy(task.to_string()),
+                        format!("rule {} of {task}", rule.text),
+                    )
+                })
+            });
+        }
     }
 
     /// Whether a frontend is admitted. It stays without its `lost` backends.

@@ -1,6 +1,7 @@
 //! Computes the desired contents of the eBPF maps.
 
 pub(super) mod allowed;
+pub(super) mod policy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -82,6 +83,9 @@ pub(super) fn lower(
         loads: desired.backends.keys().copied().collect(),
         frontends,
         allowed,
+        identities: policy::identities(desired),
+        rules: policy::rules(desired),
+        prefixes: policy::prefixes(desired),
         vteps: super::encapsulation::lower(desired, facts, &vteps),
     }
 }
@@ -174,9 +178,10 @@ impl Lowering<'_> {
         for (name, attachment) in &self.desired.attachments {
             let addresses: Vec<IpAddr> = attachment.addresses.iter().map(|a| a.ip()).collect();
             let (v4, v6) = by_family(&addresses);
+            let guard = policy::iface_flags(self.desired.policy.attachments.get(name));
             let iface = Iface {
                 net: attachment.net,
-                flags: self.backs(attachment.net, &addresses, iface::BACKEND),
+                flags: guard | self.backs(attachment.net, &addresses, iface::BACKEND),
                 v4,
                 v6,
                 mac: attachment.task_mac(name),
@@ -189,9 +194,10 @@ impl Lowering<'_> {
             let (ingress_v4, ingress_v6) = by_family(&gateway.ingress);
             let ingress = self.desired.ingress.unwrap_or_default();
             let kind = iface::GATEWAY | gateway.bridge.map_or(0, |_| iface::BRIDGE);
+            let guard = policy::iface_flags(self.desired.policy.gateways.get(namespace));
             let iface = Iface {
                 net: NetId::GATEWAY,
-                flags: kind | self.backs(ingress, &gateway.ingress, iface::BACKEND),
+                flags: kind | guard | self.backs(ingress, &gateway.ingress, iface::BACKEND),
                 v4,
                 v6,
                 ingress_v4,
@@ -307,12 +313,16 @@ impl Lowering<'_> {
             ),
         };
         let backs = self.backend_addresses.contains(&(net, address));
+        let guard = match at {
+            Location::Attachment(name) => self.desired.policy.attachments.get(name),
+            Location::Gateway(_) | Location::Node(_) => None,
+        };
         let value = Endpoint {
             ifindex: 0,
             vtep,
             mac,
             kind: EndpointKind::Task as u8,
-            flags: if backs { endpoint::BACKEND } else { 0 },
+            flags: policy::endpoint_flags(guard) | if backs { endpoint::BACKEND } else { 0 },
         };
         Some(Linked {
             link: link.map(LinkRef::Named),

@@ -309,6 +309,7 @@ impl Model {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each change")]
     fn table(&mut self, change: &TableChange) {
         let tables = &mut self.kernel_state.tables;
         match change {
@@ -365,6 +366,14 @@ impl Model {
             TableChange::RemoveAllowed(keys) => {
                 tables.allowed.retain(|key| !keys.contains(key));
                 self.check_lists();
+            }
+            TableChange::PutRules(keys) => tables.rules.extend(keys),
+            TableChange::RemoveRules(keys) => tables.rules.retain(|it| !keys.contains(it)),
+            TableChange::PutPrefixes(all) => tables.prefixes.extend(all.iter().copied()),
+            TableChange::RemovePrefixes(keys) => tables.prefixes.retain(|it, _| !keys.contains(it)),
+            TableChange::PutIdentities(all) => tables.identities.extend(all.iter().copied()),
+            TableChange::RemoveIdentities(keys) => {
+                tables.identities.retain(|it, _| !keys.contains(it));
             }
             TableChange::PutNetns(namespaces) => tables.netns.extend(namespaces.iter().copied()),
             TableChange::RemoveNetns(keys) => {

@@ -26,6 +26,8 @@ pub enum Object {
     Task(PathBuf),
     /// A service, by its number.
     Service(u32),
+    /// The network policy of a service or container, by its identity.
+    Policy(String),
     /// An address on another node.
     Address(NetId, IpAddr),
 }

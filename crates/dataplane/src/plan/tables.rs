@@ -6,8 +6,8 @@ mod frontends;
 use std::collections::{BTreeMap, BTreeSet};
 
 use abi::{
-    Address, AllowedKey, Backend, EncryptedNetwork, Endpoint, EndpointKey, Iface, NetId, Netns,
-    Network, Service, Settings, Vtep,
+    Address, AllowedKey, Backend, EncryptedNetwork, Endpoint, EndpointKey, Identity, Iface, NetId,
+    Netns, Network, PrefixKey, RuleKey, Service, Settings, Vtep,
 };
 
 use super::Observed;
@@ -26,6 +26,12 @@ pub(crate) enum TableChange {
     PutTunnels(Vec<(u32, Address)>),
     /// Adds encrypted networks.
     PutEncrypted(Vec<(NetId, EncryptedNetwork)>),
+    /// Adds rules of the network policy.
+    PutRules(Vec<RuleKey>),
+    /// Adds the outside prefixes of rules.
+    PutPrefixes(Vec<(PrefixKey, Identity)>),
+    /// Adds identities of addresses.
+    PutIdentities(Vec<(EndpointKey, Identity)>),
     /// Adds interfaces.
     PutIfaces(Vec<(LinkRef, Iface)>),
     /// Adds addresses of the node.
@@ -60,6 +66,9 @@ pub(crate) enum TableChange {
     RemoveEndpoints(Vec<EndpointKey>),
     RemoveAddresses(Vec<Address>),
     RemoveIfaces(Vec<LinkRef>),
+    RemoveIdentities(Vec<EndpointKey>),
+    RemovePrefixes(Vec<PrefixKey>),
+    RemoveRules(Vec<RuleKey>),
     RemoveNetworks(Vec<NetId>),
     RemoveEncrypted(Vec<NetId>),
     RemoveTunnels(Vec<(u32, Address)>),
@@ -95,6 +104,11 @@ impl TableChange {
             Self::RemoveFrontends(it) => ("frontends", it.len()),
             Self::PutAllowed(it) => ("allowed", it.len()),
             Self::RemoveAllowed(it) => ("allowed", it.len()),
+            Self::PutRules(it) | Self::RemoveRules(it) => ("rules", it.len()),
+            Self::PutPrefixes(it) => ("prefixes", it.len()),
+            Self::RemovePrefixes(it) => ("prefixes", it.len()),
+            Self::PutIdentities(it) => ("identities", it.len()),
+            Self::RemoveIdentities(it) => ("identities", it.len()),
             Self::PutNetns(it) => ("netns", it.len()),
             Self::RemoveNetns(it) => ("netns", it.len()),
             Self::WriteBackendTables(_) | Self::PurgeFlows(_) => return None,
@@ -172,6 +186,7 @@ fn put(wanted: &Tables, present: &Tables, changes: &mut Vec<TableChange>) {
         new(&wanted.encrypted, &present.encrypted),
         TableChange::PutEncrypted,
     );
+    put_policy(wanted, present, changes);
     // A new interface may have the index of a removed one.
     let (gone, _) = old_ifaces(wanted, present);
     push(changes, gone, TableChange::RemoveIfaces);
@@ -211,6 +226,25 @@ fn put(wanted: &Tables, present: &Tables, changes: &mut Vec<TableChange>) {
         missing(&wanted.allowed, &present.allowed),
         TableChange::PutAllowed,
     );
+}
+
+/// Before the endpoints and interfaces that the policy judges: an allowed client is never refused.
+fn put_policy(wanted: &Tables, present: &Tables, changes: &mut Vec<TableChange>) {
+    let rules = missing(&wanted.rules, &present.rules);
+    push(changes, rules, TableChange::PutRules);
+    let prefixes = new(&wanted.prefixes, &present.prefixes);
+    push(changes, prefixes, TableChange::PutPrefixes);
+    let identities = new(&wanted.identities, &present.identities);
+    push(changes, identities, TableChange::PutIdentities);
+}
+
+fn remove_policy(wanted: &Tables, present: &Tables, changes: &mut Vec<TableChange>) {
+    let identities = old(&wanted.identities, &present.identities);
+    push(changes, identities, TableChange::RemoveIdentities);
+    let prefixes = old(&wanted.prefixes, &present.prefixes);
+    push(changes, prefixes, TableChange::RemovePrefixes);
+    let rules = missing(&present.rules, &wanted.rules);
+    push(changes, rules, TableChange::RemoveRules);
 }
 
 fn remove(wanted: &Tables, present: &Tables, changes: &mut Vec<TableChange>) {
@@ -260,6 +294,7 @@ fn remove(wanted: &Tables, present: &Tables, changes: &mut Vec<TableChange>) {
     );
     let (_, there) = old_ifaces(wanted, present);
     push(changes, there, TableChange::RemoveIfaces);
+    remove_policy(wanted, present, changes);
     push(
         changes,
         old(&wanted.networks, &present.networks),

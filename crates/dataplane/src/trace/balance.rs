@@ -29,6 +29,13 @@ impl Simulation<'_> {
             None => self.open_vip(ifindex, net).map_err(Stop::reported)?,
         };
         self.path.backend = flow.backend;
+        if let Some(task) = self.tables.endpoint(net, flow.peer) {
+            self.admit(
+                net,
+                &task,
+                SocketAddr::new(flow.peer.into(), flow.peer_port),
+            )?;
+        }
         self.translate(&flow);
         self.send_to_target(net, &flow.delivery, flow.backend)
     }

@@ -13,6 +13,7 @@ use abi::{
 use super::{Entry, Packet, PacketPath, Tables, simulate};
 use crate::handle::Dataplane;
 use crate::kernel::bpf::{Maps, TableError, now_ns};
+use crate::policy::{Connection, Identities, Judgement, Policy};
 use crate::read::{ReadError, ReadFailure};
 use crate::watch::link_index;
 
@@ -50,6 +51,8 @@ pub enum TraceError {
 /// The maps, and the first read error.
 struct Kernel<'a> {
     maps: &'a Maps,
+    policy: &'a Policy,
+    identities: &'a Identities,
     error: RefCell<Option<TableError>>,
 }
 
@@ -62,6 +65,8 @@ impl Dataplane {
         let entry = self.entry(place)?;
         let kernel = Kernel {
             maps: &self.maps,
+            policy: &self.policy,
+            identities: &self.identities,
             error: RefCell::new(None),
         };
         let path = simulate(&kernel, entry, packet);
@@ -157,6 +162,10 @@ impl Tables for Kernel<'_> {
         let bits = AllowedKey::BITS;
         let key = AllowedKey { bits, port, client };
         self.read(self.maps.allowed.get(&key)).is_some()
+    }
+
+    fn judge(&self, connection: &Connection) -> Judgement {
+        self.policy.judge(self.identities, connection)
     }
 
     fn cursor(&self, key: u32) -> Option<u32> {

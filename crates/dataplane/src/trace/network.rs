@@ -40,6 +40,7 @@ impl Simulation<'_> {
         }
         let target = self.endpoint(iface.net, self.destination());
         let target = target.ok_or_else(|| Stop::from(DropReason::NoEndpoint).reported())?;
+        self.admit(iface.net, &target, self.path.packet.destination)?;
         match EndpointKind::from_u8(target.kind) {
             Some(EndpointKind::Vip) => self.deliver_to_vip(ifindex, iface.net),
             Some(EndpointKind::Task) => self.deliver_to_task(iface, &target),
@@ -167,15 +168,18 @@ impl Simulation<'_> {
                 reason.into()
             });
         }
-        let mut target = self.destination();
-        if sender.flags & endpoint::BACKEND != 0
-            && let Some(client) = self.reply(net, self.source())?
-        {
-            target = client;
-        }
+        let destination = self.destination();
+        let client = match sender.flags & endpoint::BACKEND {
+            0 => None,
+            _ => self.reply(net, self.source())?,
+        };
+        let target = client.unwrap_or(destination);
         let task = self.endpoint(net, target).ok_or(DropReason::NoEndpoint)?;
         if task.vtep != 0 || EndpointKind::from_u8(task.kind) != Some(EndpointKind::Task) {
             return Err(DropReason::NotLocal.into());
+        }
+        if client.is_none() {
+            self.admit(net, &task, self.path.packet.destination)?;
         }
         self.deliver(net, &task)
     }

@@ -83,6 +83,7 @@ impl Simulation<'_> {
             }
             return Ok(Outcome::Task(other.ifindex));
         }
+        self.let_leave(iface)?;
         self.deliver_to_published(ifindex, settings.ingress_net, false)
     }
 

@@ -129,7 +129,7 @@ impl Create {
             let is_applied = if is_local {
                 self.is_applied_locally(name, value)?
             } else {
-                name == "encrypted"
+                ["encrypted", api::ALLOW_FROM, NetworkSpec::ICC].contains(&name.as_str())
             };
             ignored.extend((!is_applied).then(|| format!("the driver option {name}")));
         }
@@ -207,7 +207,7 @@ mod tests {
             wired.ok().map(|(_, ignored)| ignored.len())
         };
         assert_eq!(ignored("bridge", "enable_icc", "false"), Some(0));
-        assert_eq!(ignored("overlay", "enable_icc", "false"), Some(1));
+        assert_eq!(ignored("overlay", "enable_icc", "false"), Some(0));
         assert_eq!(ignored("bridge", "name", "br0"), Some(1));
         assert_eq!(ignored("bridge", "enable_ip_masquerade", "1"), Some(0));
         assert_eq!(ignored("bridge", "enable_ip_masquerade", "false"), None);

@@ -3,6 +3,7 @@
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
+use super::policy::{self, BadPolicy};
 use super::{BadObjectName, Labels, parse_name};
 use crate::validate::{check_mtu, fault};
 use crate::{BadVni, Family, NetworkName, PerFamily, ProblemKind, Vni};
@@ -59,6 +60,9 @@ pub enum BadNetwork {
         /// What is not part of it.
         range: IpNetwork,
     },
+    /// Its default policy is invalid.
+    #[error(transparent)]
+    Policy(#[from] BadPolicy),
     /// Its VNI is none.
     #[error(transparent)]
     Vni(#[from] BadVni),
@@ -136,7 +140,7 @@ impl NetworkSpec {
         if let Some(vni) = self.vni {
             Vni::try_from(i64::from(vni))?;
         }
-        Ok(())
+        Ok(policy::check_network(self)?)
     }
 }
 

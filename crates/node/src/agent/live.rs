@@ -58,6 +58,8 @@ pub enum Question {
     FlowCount(Answer<usize>),
     /// Every reason for which a packet has been dropped.
     Drops(Answer<Vec<Drop>>),
+    /// The traffic that policies have refused or audited.
+    Denials(Answer<Vec<dataplane::Denial>>),
     /// Connections of each backend, by its number.
     Loads(Answer<BTreeMap<u32, Load>>),
     /// Objects that the data plane has created for tasks and attached to interfaces.
@@ -108,6 +110,11 @@ impl Live {
     /// Every reason for which a packet has been dropped, with its count.
     pub async fn drops(&self) -> Result<Vec<Drop>, Unanswered> {
         self.ask(Question::Drops).await
+    }
+
+    /// The traffic that the policies of this node's tasks have refused or audited.
+    pub async fn denials(&self) -> Result<Vec<dataplane::Denial>, Unanswered> {
+        self.ask(Question::Denials).await
     }
 
     /// Connections of each backend that this node has picked, by the backend's number.

@@ -268,6 +268,9 @@ impl Networks {
         if name.trim().is_empty() || name.len() > 255 || name.contains(is_forbidden) {
             return Err(NetworkError::Name(name));
         }
+        if model::spec::policy::refuse([&spec.labels, &spec.driver_options], "").is_err() {
+            return Err(NetworkError::Setting("network policy"));
+        }
         let has_two = |family| {
             let subnets = spec.subnets.iter().map(|it| Family::of_subnet(it.subnet));
             subnets.filter(|it| *it == family).count() > 1

@@ -139,6 +139,8 @@ pub(super) fn check(spec: &ContainerSpec) -> Result<(), String> {
     if !task.secrets.is_empty() || !task.configs.is_empty() {
         return Err("secrets and configs are for services".to_owned());
     }
+    let object = "a container without a service: give its overlay network a default";
+    model::spec::policy::refuse([&task.labels], object).map_err(|error| error.to_string())?;
     if spec.auto_remove && spec.restart != RestartPolicy::No {
         return Err("can't create 'AutoRemove' container with restart policy".to_owned());
     }

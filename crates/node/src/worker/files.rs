@@ -23,7 +23,7 @@ const SECRETS: &str = "/run/secrets";
 const CONFIGS: &str = "/";
 
 /// Length of the host name of a task whose service states none.
-const HOSTNAME: usize = 12;
+pub(super) const HOSTNAME: usize = 12;
 
 /// Why a task cannot be started on any node.
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,7 @@ use model::spec::NetworkUse;
 use model::{Alias, BackendState, EndpointMode, Id, PublishMode};
 
 use super::files::{default_hostname, facts};
-use super::namespace_name;
+use super::{namespace_name, policy};
 
 /// This node's part of the topology, in the form of a file. `state` returns a task's current state.
 ///
@@ -45,7 +45,14 @@ pub fn part(
     }
     let services =
         services.flat_map(|it| view.services(it, running.remove(&it.id).unwrap_or_default()));
+    let policies = tasks.iter().filter(has_namespace).filter_map(|task| {
+        Some((
+            namespace_name(instance, task.id),
+            policy::of_task(assignment, task)?,
+        ))
+    });
     raw::Topology {
+        policies: policies.collect(),
         ingress: ingress.map(|it| ingress_table(it).into()),
         nodes: assignment.all().map(|it| node(it).into()).collect(),
         networks: networks()

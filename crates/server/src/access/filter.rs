@@ -20,9 +20,9 @@ macro_rules! unfiltered {
 
 // The rule of the operation decides about all of the answer.
 unfiltered! {
-    Accepted, Acknowledged, Archive, Authority, Backup, Convergence, Departure, DiskSize, DnsAnswer, DnsCounts, DropCount,
+    Accepted, Acknowledged, Archive, Authority, Backup, Convergence, Denial, Denials, Departure, DiskSize, DnsAnswer, DnsCounts, DropCount,
     Endpoint, Feed<BuildEvent>, Feed<Catalog>, Feed<LogEvent>, Feed<PullEvent>, FileChange, FileStat, Finding, Flow, Host,
-    ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, Port, ProbeSent, Process,
+    ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, PolicyRule, PolicySuggestion, Port, ProbeSent, Process,
     ProcessTable, Pruned, Reference, Sighting, Stack, Streams, Token, TokenSecret, Trace, UnlockKey, Usage, Vip,
     VolumeOwner, Watched,
 }

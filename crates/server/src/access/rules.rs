@@ -25,7 +25,7 @@ pub(super) const RULES: Rules = rules! {
         nodes node services service list_tasks task stacks networks network
         list_containers container images image volumes volume;
     Read:
-        doctor flows drops dns dns_counts trace members convergence
+        doctor flows drops node_denials denials policy_rules suggest_policy dns dns_counts trace members convergence
         service_logs task_logs list_data data volume_size cluster_volumes volume_owner
         container_logs container_size wait_for_container processes usage;
     // `updates` limits the last two.

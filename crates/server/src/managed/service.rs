@@ -154,9 +154,11 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
         command::adopt_volumes(draft, id, &copies);
         Ok(id)
     });
+    let id = creating.await?;
+    let of_policy = command::policy_warnings(&manager.state(), &wanted, &[]);
     Ok(Accepted {
-        id: creating.await?.to_string(),
-        warnings: Vec::from_iter(warning),
+        id: id.to_string(),
+        warnings: warning.into_iter().chain(of_policy).collect(),
     })
 }
 
@@ -192,9 +194,10 @@ pub(crate) async fn update(
         Ok(())
     });
     updating.await?;
+    let of_policy = command::policy_warnings(&state, &wanted, &[]);
     Ok(Accepted {
         id: id.to_string(),
-        warnings: Vec::from_iter(warning),
+        warnings: warning.into_iter().chain(of_policy).collect(),
     })
 }
 

@@ -20,7 +20,7 @@ use crate::refusal::Refusal;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The API of any node of the cluster, through the leader.
-fn client(agent: &ThisNode, node: Id) -> Client {
+pub(super) fn client(agent: &ThisNode, node: Id) -> Client {
     let others = agent.images.others().clone();
     Client::with_dial("its API", move || {
         let others = others.clone();

@@ -257,6 +257,7 @@ async fn answer(
                 drop(to.send(works.then(|| flows(&topology).len()).ok_or_else(silent)));
             }
             Question::Drops(to) => drop(to.send(works.then(drops).ok_or_else(silent))),
+            Question::Denials(to) => drop(to.send(works.then(Vec::new).ok_or_else(silent))),
             Question::Loads(to) => {
                 drop(to.send(works.then(|| loads(&topology)).ok_or_else(silent)))
             }

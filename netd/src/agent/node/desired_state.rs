@@ -60,6 +60,12 @@ impl NodeAgent {
     /// Applies the latest desired state: joins or leaves gossip, and takes the assignment. Failures
     /// are retried in the next pass.
     pub(super) async fn take_desired_state(&mut self) {
+        if let Some(part) = &self.desired_state.part
+            && self.policies.update(part)
+        {
+            // The topology may stay as it is.
+            self.audit_due = Instant::now();
+        }
         let wanted = self.desired_state.gossip.clone();
         let is_part_coming = self.desired_state.part.is_none() && self.desired_state.is_part_coming;
         if wanted.is_some() && self.peers.is_none() && is_part_coming {

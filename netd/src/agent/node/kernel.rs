@@ -177,6 +177,7 @@ impl NodeAgent {
         };
         let mut desired = desired;
         topology::spare(&mut desired, &self.desired_state.host);
+        topology::add_policies(&mut desired, topology, self.policies.all());
         desired.encryption = (*self.desired_state.encryption).clone();
         desired.ingress_from = self.config.ingress_from.iter().collect();
         if self.peers.is_none() {

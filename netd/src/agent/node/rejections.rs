@@ -26,6 +26,7 @@ pub(super) fn of_kernel<'a>(
         Some(match object {
             Object::Node(address) => format!("node/{address}"),
             Object::Address(_, address) => format!("address/{address}"),
+            Object::Policy(identity) => format!("service/{identity}"),
             Object::Endpoint(name) => format!("endpoint/{name}"),
             Object::Network(net) => {
                 let mut networks = topology.networks.iter();

@@ -64,6 +64,7 @@ impl Transition<'_> {
             self.warn(format!("network {name} exists, and these settings of it are not changed: {fixed}; give it another name, or remove the stack first"));
         }
         if spec != now.spec {
+            crate::command::policy::check_network(&self.draft, &spec)?;
             self.is_revised = true;
             self.draft.change(now.id, |it: &mut Network| it.spec = spec);
         }

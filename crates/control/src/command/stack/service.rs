@@ -8,7 +8,7 @@ use model::spec::{Mode, RegistryLogin, RestartCondition, ServiceSpec};
 use model::{Id, Port, Protocol};
 
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
-use crate::command::{CommandError, Rollback, create_service, update_service};
+use crate::command::{CommandError, Rollback, create_service, policy_warnings, update_service};
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState};
 use crate::state::State;
 use crate::volumes::{VOLUMES_SINCE, claim};
@@ -35,6 +35,14 @@ impl<'a> Transition<'a> {
             self.warn(format!(
                 "service {name} is not in the files and stays: remove it with --prune"
             ));
+        }
+    }
+
+    pub(super) fn warn_of_policies(&mut self) {
+        for spec in &self.wanted.services {
+            for warning in policy_warnings(&self.draft, spec, &self.wanted.services) {
+                self.warn(warning);
+            }
         }
     }
 

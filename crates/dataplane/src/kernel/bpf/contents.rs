@@ -72,6 +72,9 @@ impl Maps {
                 .collect(),
             backends: self.backends.entries()?.into_iter().collect(),
             allowed: self.allowed.entries()?.into_iter().map(|it| it.0).collect(),
+            identities: self.identities.entries()?.into_iter().collect(),
+            rules: self.rules.entries()?.into_iter().map(|it| it.0).collect(),
+            prefixes: self.prefixes.entries()?.into_iter().collect(),
             cursors: keys(&self.cursors)?,
             loads: keys(&self.loads)?,
             frontends,
@@ -191,6 +194,17 @@ impl Maps {
                 Ok(self.allowed.put_all(&entries)?)
             }
             TableChange::RemoveAllowed(keys) => Ok(self.allowed.remove_all(keys).map(drop)?),
+            TableChange::PutRules(keys) => {
+                let entries: Vec<_> = keys.iter().map(|key| (*key, 1)).collect();
+                Ok(self.rules.put_all(&entries)?)
+            }
+            TableChange::RemoveRules(keys) => Ok(self.rules.remove_all(keys).map(drop)?),
+            TableChange::PutPrefixes(all) => Ok(self.prefixes.put_all(all)?),
+            TableChange::RemovePrefixes(keys) => Ok(self.prefixes.remove_all(keys).map(drop)?),
+            TableChange::PutIdentities(all) => Ok(self.identities.put_all(all)?),
+            TableChange::RemoveIdentities(keys) => {
+                Ok(self.identities.remove_all(keys).map(drop)?)
+            }
             TableChange::PutNetns(namespaces) => Ok(self.netns.put_all(namespaces)?),
             TableChange::RemoveNetns(cookies) => Ok(self.netns.remove_all(cookies).map(drop)?),
             TableChange::RemoveFrontends(keys) => {

@@ -24,7 +24,7 @@ use crate::kernel_state::{Program, SocketHook};
 static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("NETD_EBPF_OBJECT"));
 
 /// The pinned maps, by their names in the object.
-const PINNED: [&str; 31] = [
+const PINNED: [&str; 36] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -33,12 +33,14 @@ const PINNED: [&str; 31] = [
     "CONNECTED",
     "CURSORS",
     "DATAGRAMS",
+    "DENIALS",
     "DROPS",
     "EMBRYOS",
     "ENCRYPTED",
     "ENDPOINTS",
     "FLOWS",
     "FRAGMENTS",
+    "IDENTITIES",
     "IFACES",
     "LATER_DROPS",
     "LOADS",
@@ -46,8 +48,11 @@ const PINNED: [&str; 31] = [
     "NETNS",
     "NETWORKS",
     "PICKS",
+    "PREFIXES",
     "PROBE",
     "PUBLISHED",
+    "REPLIES",
+    "RULES",
     "SAMPLES",
     "SERVICES",
     "SETTINGS",
@@ -59,11 +64,13 @@ const PINNED: [&str; 31] = [
 ];
 
 /// The LRU maps, with their minimum capacity as in the object.
-const LRU_MAPS: [(&str, u32); 4] = [
+const LRU_MAPS: [(&str, u32); 6] = [
     ("AFFINITIES", 65_536),
     ("EMBRYOS", 16_384),
     ("FRAGMENTS", 4096),
     ("LOCALITIES", 4096),
+    ("DENIALS", 8192),
+    ("REPLIES", 16_384),
 ];
 
 /// Entries of an LRU map for each CPU. A CPU reserves 128 free entries at a time
@@ -163,6 +170,11 @@ pub(crate) struct Maps {
     pub(crate) later_drops: CpuTable<DropCounter>,
     /// Clients allowed to connect to published ports; the values are unused.
     pub(crate) allowed: Table<abi::AllowedKey, u32>,
+    pub(crate) identities: Table<abi::EndpointKey, abi::Identity>,
+    /// Rules of the network policy; the values are unused.
+    pub(crate) rules: Table<abi::RuleKey, u32>,
+    pub(crate) prefixes: Table<abi::PrefixKey, abi::Identity>,
+    pub(crate) denials: Table<abi::DenialKey, abi::DenialCount>,
     /// Filter for packets to trace.
     pub(crate) probe: Table<u32, abi::Probe>,
     /// The program that adds to `loads` on behalf of user space.
@@ -486,6 +498,10 @@ impl Maps {
             drops: CpuTable::new("DROPS", open(pins, "DROPS")?)?,
             later_drops: CpuTable::new("LATER_DROPS", open(pins, "LATER_DROPS")?)?,
             allowed: table(pins, "ALLOWED")?,
+            identities: table(pins, "IDENTITIES")?,
+            rules: table(pins, "RULES")?,
+            prefixes: table(pins, "PREFIXES")?,
+            denials: table(pins, "DENIALS")?,
             probe: table(pins, "PROBE")?,
             correct,
         })

@@ -63,6 +63,19 @@ impl Maps {
         Ok(Backends { known, retired })
     }
 
+    /// Removes the flows other than TCP that `is_forbidden` selects by their reverse key: the fast path does not
+    /// ask the policy. A TCP flow has to translate the reset that ends it.
+    pub(crate) fn remove_forbidden_flows(
+        &self,
+        is_forbidden: impl Fn(&FlowKey) -> bool,
+    ) -> Result<(), TableError> {
+        let mut flows = flow_entries(&self.flows)?;
+        flows.retain(|(key, _)| {
+            key.side == Side::Reverse as u8 && key.protocol != protocol::TCP && is_forbidden(key)
+        });
+        self.remove_flows(&self.flows, &flows)
+    }
+
     /// Removes stale flows that a process left behind by ending between an update of the maps and
     /// the purge. Returns their number.
     pub(crate) fn remove_stale_flows(&self, now: u64) -> Result<usize, TableError> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{EndpointSpec, Mode, ServiceSpec};
+use crate::spec::policy::{self, BadPolicy};
 use crate::spec::{
     BadContainer, BadObjectName, DataFile, Health, Process, Resources, UpdateSpec, parse_name,
 };
@@ -92,6 +93,9 @@ pub enum BadService {
     /// It publishes one port twice.
     #[error("EndpointSpec: duplicate published ports provided")]
     SamePort,
+    /// Its network policy is invalid.
+    #[error(transparent)]
+    Policy(#[from] BadPolicy),
     /// A label that netd reads has an invalid value.
     #[error("label {label}: `{value}` is not {expected}")]
     Label {
@@ -115,6 +119,7 @@ impl ServiceSpec {
         check_process(&self.task.process)?;
         check_mode(self.mode)?;
         self.check_discovery()?;
+        policy::check_service(self)?;
         if self.mode.is_job() && self.update != UpdateSpec::default() {
             return Err(BadService::JobUpdate);
         }

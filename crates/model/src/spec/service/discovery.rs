@@ -40,7 +40,7 @@ impl ServiceSpec {
     }
 
     /// A label of the service, or else of its containers.
-    fn label(&self, name: &str) -> Option<&str> {
+    pub(crate) fn label(&self, name: &str) -> Option<&str> {
         let own = self.labels.get(name);
         let value = own.or_else(|| self.task.process.labels.get(name));
         value.map(String::as_str)

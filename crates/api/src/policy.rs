@@ -1,0 +1,90 @@
+//! Network policy: the rules of services, the traffic without a rule, and rules for that traffic.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Timestamp;
+
+/// The label of a service, or option of a network, with the clients that may connect.
+pub const ALLOW_FROM: &str = "netd.allow.from";
+/// The label of a service with the destinations outside that it may reach.
+pub const ALLOW_TO: &str = "netd.allow.to";
+/// The label of a service that is `enforce` or `audit`.
+pub const POLICY_MODE: &str = "netd.policy";
+
+/// One way to or from a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PolicyRule {
+    /// The service.
+    pub service: String,
+    /// Its stack; empty for none.
+    pub stack: String,
+    /// `from` for its clients, `to` for destinations outside.
+    pub direction: String,
+    /// The clients' network; empty for `to`.
+    pub network: String,
+    /// The rule as it was written, `none`, or `*` without a list.
+    pub rule: String,
+    /// `enforce`, `audit`, or `open` without a list.
+    pub mode: String,
+    /// The services on the network that the rule names; `null` unless it names services.
+    pub clients: Option<Vec<String>>,
+}
+
+/// Traffic that no rule allows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Denial {
+    /// A service, `container:NAME`, or `#` and a number for one that is gone.
+    pub client: String,
+    /// The same, or an address outside.
+    pub server: String,
+    /// Whether the server is outside.
+    pub outside: bool,
+    /// `tcp`, `udp`, `icmp`, or the protocol's number.
+    pub protocol: String,
+    /// The server's own port; 0 without ports.
+    pub port: u16,
+    /// Whether an audit has let it pass. Otherwise it was refused.
+    pub audited: bool,
+    /// Attempts to connect for TCP, otherwise packets.
+    pub count: u64,
+    /// Time of the first.
+    pub first: Timestamp,
+    /// Time of the last.
+    pub last: Timestamp,
+}
+
+/// The traffic without a rule on all nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Denials {
+    /// The sums, ordered by client and server.
+    pub denials: Vec<Denial>,
+    /// A sentence for each node that has not answered.
+    pub warnings: Vec<String>,
+}
+
+/// Labels for the services under audit.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PolicySuggestion {
+    /// The services, by name.
+    pub services: Vec<SuggestedLabels>,
+    /// Time of the oldest traffic that has added a rule.
+    pub since: Option<Timestamp>,
+    /// Nodes that have not answered, and traffic that has got no rule.
+    pub warnings: Vec<String>,
+}
+
+/// A service's present rules, with those that its audited traffic needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct SuggestedLabels {
+    /// The service's full name.
+    pub service: String,
+    /// The value of `netd.allow.from`.
+    pub from: String,
+    /// The value of `netd.allow.to`.
+    pub to: String,
+}

@@ -1,0 +1,322 @@
+//! Network policy with real traffic on one node.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+use abi::hash::murmur3_words;
+use abi::protocol::{TCP, UDP};
+use abi::{Algorithm, DropReason, Identity, NetId};
+
+use super::{NET, desired, settings};
+use crate::desired::{Backend, Desired, Frontend, Service};
+use crate::kernel::testing::{Namespace, in_node, run};
+use crate::policy::{Enforcement, Peer, Policy, Rule};
+use crate::trace::{Outcome, Packet};
+use crate::{Dataplane, trace::TraceOrigin};
+
+const PORTS: [u16; 2] = [80, 81];
+const WAIT: Duration = Duration::from_secs(20);
+
+fn ip(text: &str) -> IpAddr {
+    text.parse().unwrap()
+}
+
+fn name(task: u8) -> Arc<str> {
+    format!("service{task}").into()
+}
+
+/// A task's own addresses, and the VIP that has it as its only backend.
+fn addresses(task: u8) -> [IpAddr; 3] {
+    ["10.0.1.1", "fd00:1::1", "10.0.1.20"].map(|it| ip(&format!("{it}{task}")))
+}
+
+/// Tasks 1, 2 and so on, each a service of its own.
+fn services(tasks: &[&Namespace]) -> Desired {
+    let mut desired = desired(tasks);
+    for (task, _) in (1..).zip(tasks) {
+        let [address, _, vip] = addresses(task);
+        let id = 200 + u32::from(task);
+        let backend = Backend {
+            port: 0,
+            address,
+            ..desired.backends[&u32::from(task)].clone()
+        };
+        desired.backends.insert(id, backend);
+        let frontend = Frontend {
+            net: NET,
+            address: vip,
+            port: None,
+        };
+        let service = Service {
+            id,
+            algorithm: Algorithm::RoundRobin,
+            affinity_seconds: 0,
+            returns_direct: false,
+            from: Vec::new(),
+            backends: vec![id],
+        };
+        desired.services.insert(frontend, service);
+        let gateway =
+            ["172.30.1.", "fd00:6e::"].map(|it| (NetId::GATEWAY, ip(&format!("{it}{task}"))));
+        let all = addresses(task)
+            .map(|it| (NET, it))
+            .into_iter()
+            .chain(gateway);
+        desired.identities.extend(all.map(|it| (it, name(task))));
+    }
+    desired
+}
+
+fn rule(peer: Peer, ports: Option<(u8, u16, u16)>) -> Rule {
+    Rule {
+        peer,
+        ports: ports.map(|(protocol, first, last)| (protocol, first..=last)),
+        text: "a rule".into(),
+    }
+}
+
+/// Echoes on [`PORTS`], by TCP and UDP in both families.
+fn echo(place: &Namespace) {
+    place.enter(|| {
+        for port in PORTS {
+            let listener = TcpListener::bind(("::", port)).unwrap();
+            std::thread::spawn(move || {
+                for stream in listener.incoming().flatten() {
+                    std::thread::spawn(move || std::io::copy(&mut &stream, &mut &stream));
+                }
+            });
+            let socket = UdpSocket::bind(("::", port)).unwrap();
+            std::thread::spawn(move || {
+                while let Ok((_, client)) = socket.recv_from(&mut [0]) {
+                    let _ = socket.send_to(b"x", client);
+                }
+            });
+        }
+    });
+}
+
+fn datagrams(client: &Namespace, server: SocketAddr) -> UdpSocket {
+    let any = if server.is_ipv4() { "0.0.0.0" } else { "::" };
+    let socket = client.enter(|| {
+        let socket = UdpSocket::bind((any, 0)).unwrap();
+        socket.connect(server).map(|()| socket).unwrap()
+    });
+    socket.set_read_timeout(Some(WAIT)).unwrap();
+    socket
+}
+
+/// True for an answer, false for a refusal. Anything else, such as a timeout, fails the test.
+fn is_answer<T>(result: std::io::Result<T>) -> bool {
+    match result.map_err(|error| error.kind()) {
+        Ok(_) => true,
+        Err(ErrorKind::ConnectionRefused) => false,
+        Err(kind) => panic!("neither answered nor refused: {kind}"),
+    }
+}
+
+fn is_echoed(socket: &UdpSocket) -> bool {
+    is_answer(socket.send(b"x").and_then(|_| socket.recv(&mut [0])))
+}
+
+fn reaches(client: &Namespace, protocol: u8, server: SocketAddr) -> bool {
+    if protocol == TCP {
+        return is_answer(client.enter(|| TcpStream::connect_timeout(&server, WAIT)));
+    }
+    // ICMP errors are limited to 1,000 a second, refilled at the kernel's ticks.
+    std::thread::sleep(Duration::from_millis(2));
+    is_echoed(&datagrams(client, server))
+}
+
+/// A rule of the oracle: the server, the client or any, and protocol and ports or all.
+type Allowed = (u8, Option<u8>, Option<(u8, u16, u16)>);
+
+fn random_rules(round: u32) -> Vec<Allowed> {
+    let rule = |index: u32| {
+        let [server, client, ports, _] = murmur3_words(&[round, index], 0).to_le_bytes();
+        let all = [(TCP, 80, 80), (UDP, 81, 81), (TCP, 81, 1000), (UDP, 1, 80)];
+        let client = Some(client % 4).filter(|it| *it != 0);
+        (
+            server % 3 + 1,
+            client,
+            all.get(usize::from(ports % 5)).copied(),
+        )
+    };
+    (0..5).map(rule).collect()
+}
+
+#[test]
+fn random_policies_allow_what_the_oracle_allows_on_every_path() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let tasks = [(); 3].map(|()| Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&tasks.each_ref());
+        tasks.iter().for_each(echo);
+        let mut refused = 0;
+        for round in 0..8 {
+            let (rules, open) = (random_rules(round), u8::try_from(round % 4).unwrap());
+            desired.networks.get_mut(&NET).unwrap().socket_lb = round % 2 == 0;
+            desired.policy = Policy::default();
+            for task in (1..=3).filter(|it| *it != open) {
+                let guarded = &mut desired.policy.attachments;
+                guarded.insert(format!("web-{task}"), Enforcement::Enforce);
+            }
+            for &(server, client, ports) in &rules {
+                let peer = client.map_or(Peer::Any(NET), |it| Peer::Client(NET, name(it)));
+                let own = desired.policy.rules.entry(name(server)).or_default();
+                own.push(rule(peer, ports));
+            }
+            dataplane.apply(&desired).await.unwrap();
+            assert_eq!(dataplane.apply(&desired).await.unwrap().changes, 0);
+            for (client, server) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
+                for (protocol, port) in [(TCP, 80), (TCP, 81), (UDP, 80), (UDP, 81)] {
+                    let allows = |&(to, from, ports): &Allowed| {
+                        to == server
+                            && from.is_none_or(|it| it == client)
+                            && ports
+                                .is_none_or(|it| it.0 == protocol && it.1 <= port && port <= it.2)
+                    };
+                    let expected = server == open || rules.iter().any(allows);
+                    for address in addresses(server) {
+                        let destination = SocketAddr::new(address, port);
+                        let case =
+                            format!("round {round}: {client} by {protocol} to {destination}");
+                        let task = &tasks[usize::from(client - 1)];
+                        assert_eq!(reaches(task, protocol, destination), expected, "{case}");
+                        refused += u64::from(!expected);
+                        let packet = Packet {
+                            protocol,
+                            source: (addresses(client)[usize::from(address.is_ipv6())], 1).into(),
+                            destination,
+                        };
+                        let origin = TraceOrigin::Attachment(format!("web-{client}"));
+                        let outcome = dataplane.trace(&origin, packet).unwrap().outcome;
+                        assert_eq!(matches!(outcome, Outcome::Task(_)), expected, "{case}");
+                    }
+                }
+            }
+        }
+        assert!((100..500).contains(&refused), "{refused} of 576");
+        let counted: u64 = dataplane.denials().unwrap().iter().map(|it| it.count).sum();
+        let dropped = dataplane.drops().unwrap()[DropReason::Policy as usize].count;
+        assert!(
+            counted >= refused && counted == dropped,
+            "{counted} {dropped}"
+        );
+    });
+}
+
+fn open(client: &Namespace, server: SocketAddr) -> TcpStream {
+    let mut stream = client.enter(|| TcpStream::connect_timeout(&server, WAIT).unwrap());
+    stream.set_read_timeout(Some(WAIT)).unwrap();
+    assert!(is_open(&mut stream));
+    stream
+}
+
+fn is_open(stream: &mut TcpStream) -> bool {
+    let echoed = stream
+        .write_all(b"x")
+        .and_then(|()| stream.read_exact(&mut [0]));
+    assert!(
+        !echoed
+            .as_ref()
+            .is_err_and(|it| it.kind() == ErrorKind::WouldBlock)
+    );
+    echoed.is_ok()
+}
+
+#[test]
+fn audit_only_counts_and_enforcement_ends_forbidden_connections() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let (client, server) = (Namespace::new(), Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&[&client, &server]);
+        desired.networks.get_mut(&NET).unwrap().socket_lb = false;
+        let allowed = rule(Peer::Client(NET, name(1)), Some((TCP, 80, 80)));
+        desired.policy.rules.insert(name(2), vec![allowed]);
+        desired
+            .policy
+            .attachments
+            .insert("web-2".to_owned(), Enforcement::Audit);
+        dataplane.apply(&desired).await.unwrap();
+        echo(&server);
+        echo(&client);
+        let mut streams = PORTS.map(|port| addresses(2).map(|it| open(&client, (it, port).into())));
+        let denial = dataplane.denials().unwrap().pop().unwrap();
+        assert_eq!((denial.port, denial.count, denial.is_audit), (81, 3, true));
+        assert_eq!(
+            [denial.client, denial.server],
+            [1, 2].map(|it| Identity::of(&name(it)))
+        );
+        let sockets = addresses(2).map(|it| datagrams(&client, (it, 80).into()));
+        assert!(sockets.iter().all(|it| is_echoed(it) && is_echoed(it)));
+        let mut outgoing = open(&server, (addresses(1)[0], 81).into());
+
+        // The policy changes while netd does not run.
+        dataplane.close();
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        desired
+            .policy
+            .attachments
+            .insert("web-2".to_owned(), Enforcement::Enforce);
+        dataplane.apply(&desired).await.unwrap();
+        let [kept, ended] = &mut streams;
+        assert!(kept.iter_mut().all(is_open) && is_open(&mut outgoing));
+        assert!(!ended.iter_mut().any(is_open));
+        assert!(!sockets.iter().any(is_echoed));
+        client.run("ping -c 1 -W 20 10.0.1.12");
+        server.run("ping -c 1 -W 20 fd00:1::11");
+
+        // The address of an allowed client goes to another service.
+        desired.identities.insert((NET, addresses(1)[0]), name(3));
+        assert!(!dataplane.apply(&desired).await.unwrap().audited);
+        assert!(!reaches(&client, TCP, (addresses(2)[0], 80).into()));
+    });
+}
+
+#[test]
+fn task_reaches_only_the_outside_prefixes_and_ports_of_its_rules() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let (task, outside) = (Namespace::new(), Namespace::new());
+        run(&format!(
+            "ip link set wire netns {}",
+            outside.path().display()
+        ));
+        outside.run("ip address add 192.0.2.100/24 dev wire");
+        outside.run("ip link set wire up");
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&[&task]);
+        dataplane.apply(&desired).await.unwrap();
+        echo(&outside);
+        echo(&task);
+        let at = |port| SocketAddr::new(ip("192.0.2.100"), port);
+        let [mut kept, mut ended] = PORTS.map(|port| open(&task, at(port)));
+
+        let to = |prefix: &str, ports| rule(Peer::Outside(prefix.parse().unwrap()), ports);
+        let rules = vec![
+            to("192.0.2.64/26", Some((TCP, 80, 80))),
+            to("192.0.2.100/32", Some((UDP, 81, 81))),
+            to("::/0", None),
+        ];
+        desired.policy.rules.insert(name(1), rules);
+        let namespace = task.path().to_owned();
+        desired
+            .policy
+            .gateways
+            .insert(namespace, Enforcement::Enforce);
+        dataplane.apply(&desired).await.unwrap();
+        assert_eq!(dataplane.apply(&desired).await.unwrap().changes, 0);
+        assert!(is_open(&mut kept) && !is_open(&mut ended));
+        let cases = [(TCP, 80), (TCP, 81), (UDP, 80), (UDP, 81)];
+        let reached = cases.map(|(protocol, port)| reaches(&task, protocol, at(port)));
+        assert_eq!(reached, [true, false, false, true]);
+        task.run("ping -c 1 -W 20 192.0.2.100");
+
+        // The node's published ports are outside, too. Its processes still get answers.
+        assert!(!reaches(&task, TCP, (ip("192.0.2.1"), 8080).into()));
+        let denials = dataplane.denials().unwrap();
+        assert!(denials.iter().any(|it| it.outside == Some(ip("192.0.2.1"))));
+        TcpStream::connect_timeout(&(ip("172.30.1.1"), 80).into(), WAIT).unwrap();
+    });
+}

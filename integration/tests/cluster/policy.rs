@@ -1,0 +1,103 @@
+//! Network policy in a cluster: from an audit to enforcement, between nodes, and without managers.
+
+use anyhow::Result;
+use integration::lab::{Lab, Mode, Spec};
+use integration::{can_make_labs, image};
+
+use super::run_in;
+
+/// Shell functions. `task SERVICE` runs a command in its task on either node, `gets CLIENT HOST` fetches a page, and
+/// `refused` expects a refusal instead of a timeout.
+const PRELUDE: &str = r#"
+    soon() { limit=$(($(date +%s) + 60)); until "$@" 2>soon.err; do test $(date +%s) -lt $limit || { cat soon.err >&2; return 1; }; sleep 0.2; done; }
+    fails() { text=$1; shift; if "$@" >failure 2>&1; then return 1; fi; cat failure >&2; grep -q "$text" failure; }
+    shows() { text=$1; shift; "$@" >shown 2>&1 || true; cat shown >&2; grep -Eq "$text" shown; }
+    worker() { DOCKER_HOST=unix://$WORKER docker "$@"; }
+    task() {
+        name=$1; shift
+        case $name in shop_db | shop_near) on=worker ;; *) on=docker ;; esac
+        $on exec $($on ps -q -f name=$name) "$@"
+    }
+    gets() { task $1 timeout 10 wget -qO- http://$2:8080 | grep -q 'from an image'; }
+    refused() { fails 'Connection refused' task $1 timeout 10 wget -qO- http://$2:8080; }
+    "#;
+
+const STACK: &str = r#"
+    cat >compose.yaml <<END
+x-common: &common {image: "web:1", stop_signal: KILL, networks: [app]}
+x-manager: &manager {placement: {constraints: [node.role==manager]}}
+x-worker: &worker {placement: {constraints: [node.role==worker]}}
+services:
+  db: {<<: *common, deploy: {<<: *worker, labels: {netd.policy: audit}}}
+  api: {<<: *common, deploy: *manager}
+  web: {<<: *common, deploy: *manager}
+  near: {<<: *common, deploy: *worker}
+networks:
+  app: {attachable: true, enable_ipv6: true, driver_opts: {encrypted: ""}}
+END
+    netctl image load web.tar; netctl stack deploy shop; worker ps -q >before
+    soon gets shop_api db
+    netctl policy suggest shop >policy.yaml; cat policy.yaml >&2
+    grep -q 'netd.allow.from: "api:8080"' policy.yaml; grep -q 'netd.allow.to: "none"' policy.yaml
+    shows 'shop_api +shop_db +8080/tcp +audited' netctl policy denials
+
+    netctl stack deploy shop -c compose.yaml -c policy.yaml
+    soon refused shop_web db; refused shop_near db; refused shop_web tasks.db; gets shop_api db; gets shop_db web
+    refused shop_db $NODE; worker ps -q | cmp - before
+    shows 'shop_db +from +shop_app +api:8080 +enforce +shop_api' netctl policy ls shop
+    shows 'shop_web +shop_db +8080/tcp +refused' netctl policy denials
+    shows '^policy .*\(shop_[a-z]+ -> ' $netctl --socket $WORKER drop ls
+    trace() { $netctl --socket $NETCTL_SOCKET --socket $WORKER trace $(docker ps -f name=$1 --format '{{.Names}}') shop_db:8080; }
+    shows 'no rule lets shop_web reach port 8080 of shop_db' trace shop_web
+    shows 'shop_db has the rule api:8080' trace shop_api
+
+    # A container cannot pose as a task.
+    docker run -d --stop-signal KILL --name shop_api.1 --network shop_app web:1
+    posing() { docker exec shop_api.1 timeout 10 wget -qO- http://db:8080; }
+    soon fails 'Connection refused' posing
+    netctl service update -d --allow-from-add container:shop_api.1,near:8080 shop_db
+    soon posing; soon gets shop_near db; docker rm -f shop_api.1
+
+    fails 'unknown label' netctl service update -d --label-add netd.allow.form=api shop_web
+    subnet=$(docker network inspect shop_app -f '{{(index .IPAM.Config 0).Subnet}}')
+    fails 'inside network shop_app' netctl service update -d --allow-to-add $subnet shop_web
+    fails 'without a service' docker run --label netd.allow.from=none web:1 true
+    shows 'names no service' netctl service update -d --allow-from-add apii shop_db
+    "#;
+
+#[test]
+fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("policy"), 2)
+    })?;
+    image::write("web:1", &lab.file("web.tar"))?;
+    let prelude = format!("WORKER={}{PRELUDE}", lab.socket("n2").display());
+    let run = |lab: &Lab, script: &str| run_in(lab, &[&prelude, script].concat());
+    run(&lab, STACK)?;
+
+    let script =
+        "netctl service update -d --allow-from-rm near:8080 shop_db; soon refused shop_near db";
+    run(&lab, script)?;
+    lab.kill("n1")?;
+    lab.kill("n2")?;
+    lab.start("n2")?;
+    let script = r#"
+        soon shows shop_db $netctl --socket $WORKER vip ls
+        soon gets shop_db near; refused shop_near db; refused shop_db $NODE
+        "#;
+    run(&lab, script)?;
+
+    lab.start("n1")?;
+    let script = r#"
+        soon gets shop_api db
+        soon netctl service update -d --label-rm netd.allow.from shop_db; soon gets shop_near db
+        sed -i 's/encrypted: ""/&, com.docker.network.bridge.enable_icc: "false"/' compose.yaml
+        netctl stack deploy shop; soon refused shop_api web; soon refused shop_api near; gets shop_web web
+        "#;
+    run(&lab, script)?;
+    lab.down()
+}

@@ -1,0 +1,125 @@
+//! Network policy: the tables of rules and denials, and suggested labels.
+
+use std::time::SystemTime;
+
+use api::{
+    ALLOW_FROM, ALLOW_TO, Denial, POLICY_MODE, PolicyRule, PolicySuggestion, SuggestedLabels,
+    Timestamp,
+};
+
+use crate::cell;
+use crate::output::{Row, Shown, Width};
+
+impl Shown for PolicyRule {
+    fn example() -> Self {
+        Self {
+            clients: Some(vec![String::new()]),
+            ..Self::default()
+        }
+    }
+}
+
+impl Row for PolicyRule {
+    const HEADERS: &'static [&'static str] =
+        &["SERVICE", "DIRECTION", "NETWORK", "RULE", "MODE", "CLIENTS"];
+
+    fn cells(&self, width: Width) -> Vec<String> {
+        let clients = self.clients.as_deref().map(|all| match all {
+            [] => "no such service".to_owned(),
+            all => cell::shorten(cell::list(all), width),
+        });
+        vec![
+            self.service.clone(),
+            self.direction.clone(),
+            cell::text(&self.network),
+            self.rule.clone(),
+            self.mode.clone(),
+            cell::optional(clients),
+        ]
+    }
+
+    fn reference(&self) -> String {
+        self.service.clone()
+    }
+}
+
+impl Shown for Denial {
+    fn example() -> Self {
+        Self {
+            client: "web".to_owned(),
+            server: "db".to_owned(),
+            outside: false,
+            protocol: "tcp".to_owned(),
+            port: 5432,
+            audited: false,
+            count: 1,
+            first: Timestamp(SystemTime::UNIX_EPOCH),
+            last: Timestamp(SystemTime::UNIX_EPOCH),
+        }
+    }
+}
+
+impl Row for Denial {
+    const HEADERS: &'static [&'static str] =
+        &["CLIENT", "SERVER", "PORT", "VERDICT", "COUNT", "LAST"];
+
+    fn cells(&self, _: Width) -> Vec<String> {
+        let port = match self.port {
+            0 => self.protocol.clone(),
+            port => format!("{port}/{}", self.protocol),
+        };
+        vec![
+            self.client.clone(),
+            self.server.clone(),
+            port,
+            if self.audited { "audited" } else { "refused" }.to_owned(),
+            self.count.to_string(),
+            format!("{} ago", cell::span(self.last.age(SystemTime::now()))),
+        ]
+    }
+
+    fn reference(&self) -> String {
+        self.client.clone()
+    }
+}
+
+impl Shown for PolicySuggestion {
+    fn example() -> Self {
+        Self {
+            services: vec![SuggestedLabels::default()],
+            since: Some(Timestamp(SystemTime::UNIX_EPOCH)),
+            warnings: vec![String::new()],
+        }
+    }
+}
+
+/// A Compose file with the labels, in which the services of `stack` have their short names.
+pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Vec<String> {
+    let age = suggestion
+        .since
+        .map(|it| cell::span(it.age(SystemTime::now())));
+    let head = match age {
+        Some(age) => {
+            format!("# Rules for the traffic of the last {age}. Add those for rare connections.")
+        }
+        None => "# No traffic without a rule has been seen.".to_owned(),
+    };
+    let prefix = stack.map(|it| format!("{it}_")).unwrap_or_default();
+    let services = suggestion.services.iter().flat_map(|it| {
+        [
+            format!(
+                "  {}:",
+                it.service.strip_prefix(&prefix).unwrap_or(&it.service)
+            ),
+            "    deploy:".to_owned(),
+            "      labels:".to_owned(),
+            format!("        {ALLOW_FROM}: \"{}\"", it.from),
+            format!("        {ALLOW_TO}: \"{}\"", it.to),
+            format!("        {POLICY_MODE}: enforce"),
+        ]
+    });
+    [head, "services:".to_owned()]
+        .into_iter()
+        .chain(services)
+        .collect()
+}
