@@ -41,8 +41,8 @@ mod vip;
 
 use abi::Observer;
 use aya_ebpf::{
-    macros::{cgroup_sock, cgroup_sock_addr, classifier},
-    programs::{SockAddrContext, SockContext, TcContext},
+    macros::{cgroup_sock, cgroup_sock_addr, classifier, sock_ops},
+    programs::{SockAddrContext, SockContext, SockOpsContext, TcContext},
 };
 
 use crate::{skb::Skb, socket::Dial};
@@ -153,6 +153,12 @@ pub(crate) fn bind6(context: SockAddrContext) -> i32 {
 #[cgroup_sock(sock_release)]
 pub(crate) fn sock_release(context: SockContext) -> i32 {
     socket::release::run(&context)
+}
+
+/// Events of TCP sockets.
+#[sock_ops]
+pub(crate) fn count_traffic(context: SockOpsContext) -> u32 {
+    socket::traffic::run(&context)
 }
 
 /// Encapsulates and decapsulates a frame, to test that the kernel supports it. Never attached.

@@ -16,6 +16,7 @@ pub(crate) mod receive;
 pub(crate) mod release;
 mod resolver;
 pub(crate) mod send;
+pub(crate) mod traffic;
 mod translation;
 
 use abi::{DropReason, Netns};

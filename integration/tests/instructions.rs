@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use aya::programs::{CgroupSock, CgroupSockAddr, Program, SchedClassifier};
+use aya::programs::{CgroupSock, CgroupSockAddr, Program, SchedClassifier, SockOps};
 use aya::{Ebpf, EbpfLoader};
 use integration::{can_make_labs, testrun};
 use serde::Deserialize;
@@ -139,6 +139,9 @@ fn load(program: &mut Program) -> Result<()> {
         return Ok(program.load()?);
     }
     if let Ok(program) = <&mut CgroupSockAddr>::try_from(&mut *program) {
+        return Ok(program.load()?);
+    }
+    if let Ok(program) = <&mut SockOps>::try_from(&mut *program) {
         return Ok(program.load()?);
     }
     let program: &mut CgroupSock = program.try_into()?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod container;
+pub(crate) mod edge;
 pub(crate) mod image;
 pub(crate) mod managed;
 pub(crate) mod policy;
@@ -19,6 +20,7 @@ use clap::{Parser, Subcommand};
 
 use cluster::ClusterVerb;
 use container::{ContainerVerb, ExecArgs, Run};
+use edge::{AddressVerb, BlockVerb};
 use image::ImageVerb;
 use managed::{DataVerb, NetworkVerb, NodeVerb, ServiceVerb, TaskVerb};
 use policy::PolicyVerb;
@@ -107,6 +109,23 @@ pub(crate) enum Noun {
     /// Show the network policy: who may reach whom, denials, suggested rules
     #[command(subcommand)]
     Policy(PolicyVerb),
+    /// Show the TCP connections between services, from all nodes: counts, bytes, round-trip times
+    Traffic {
+        /// Only the connections from and to the services of this stack
+        stack: Option<String>,
+        /// Keep printing the rows that change
+        #[arg(short, long)]
+        watch: bool,
+        /// Output format: table, json, dot for Graphviz, or a Go template
+        #[arg(short, long, value_name = "FORMAT")]
+        format: Option<String>,
+    },
+    /// Manage floating addresses: addresses of the cluster that outlive a node
+    #[command(subcommand)]
+    Address(AddressVerb),
+    /// Block clients of published ports
+    #[command(subcommand)]
+    Block(BlockVerb),
     /// Manage secrets
     #[command(subcommand)]
     Secret(DataVerb),

@@ -1,16 +1,20 @@
 //! The command line as it is meant.
 
 mod cluster;
+mod edge;
 mod managed;
 mod policy;
 mod stack;
 mod token;
+mod traffic;
 
 pub(crate) use cluster::ClusterRequest;
+pub(crate) use edge::EdgeRequest;
 pub(crate) use managed::{LogStyle, LogsOf, Mutation, TasksOf, Wait};
 pub(crate) use policy::PolicyRequest;
 pub(crate) use stack::{Builds, StackRequest};
 pub(crate) use token::TokenRequest;
+pub(crate) use traffic::TrafficRequest;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -80,6 +84,10 @@ pub(crate) enum Question {
     Container(ContainerVerb),
     /// Something about the network policy.
     Policy(PolicyRequest),
+    /// The traffic map.
+    Traffic(TrafficRequest),
+    /// Something about floating addresses or blocked clients.
+    Edge(EdgeRequest),
     /// Something about API tokens.
     Token(TokenRequest),
     /// A packet trace.
@@ -212,6 +220,13 @@ impl Request {
             Noun::Secret(verb) => managed::secrets(verb)?,
             Noun::Config(verb) => managed::configs(verb)?,
             Noun::Policy(verb) => Question::Policy(policy::request(verb)?),
+            Noun::Traffic {
+                stack,
+                watch,
+                format,
+            } => Question::Traffic(traffic::request(stack, watch, format.as_deref())?),
+            Noun::Address(verb) => Question::Edge(edge::addresses(verb)?),
+            Noun::Block(verb) => Question::Edge(edge::blocks(verb)?),
             Noun::Token(verb) => Question::Token(token::request(verb)?),
             Noun::Endpoint(verb) => endpoints(verb)?,
             Noun::Vip(verb) => named(verb, Named::Vip, List::Vips)?,

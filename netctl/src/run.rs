@@ -23,6 +23,7 @@ mod change;
 mod cluster;
 mod container;
 mod copy;
+mod edge;
 mod image;
 mod login;
 mod logs;
@@ -34,6 +35,7 @@ mod render;
 mod stack;
 mod stream;
 mod token;
+mod traffic;
 mod volume;
 
 /// Does what was asked; the answer goes to `out`.
@@ -97,6 +99,10 @@ pub(crate) async fn run(request: Request, out: &mut impl Write) -> Result<(), Fa
         }
         Question::Cluster(request) => cluster::execute(&client, request, out).await,
         Question::Policy(request) => policy::execute(&client, request, out).await,
+        Question::Traffic(request) => {
+            until_interrupted(traffic::execute(&client, request, out)).await
+        }
+        Question::Edge(request) => edge::execute(&client, request, out).await,
         Question::Token(request) => token::execute(&client, request, out).await,
         Question::Trace(ends, format) => {
             let others = request.others.into_iter().map(token::client);

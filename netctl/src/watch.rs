@@ -57,14 +57,14 @@ pub(crate) async fn drops(
 
 /// When to ask, and what to do when there is no answer: before the first one that is a failure;
 /// later netd may be restarting, and the watch goes on.
-struct Pace {
+pub(crate) struct Pace {
     ticks: Interval,
     answered: bool,
     silent: bool,
 }
 
 impl Pace {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut ticks = interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
@@ -75,7 +75,7 @@ impl Pace {
     }
 
     /// Waits for the next second and asks; `None` when netd did not answer this time.
-    async fn next<T>(
+    pub(crate) async fn next<T>(
         &mut self,
         question: impl Future<Output = Result<T, ClientError>>,
     ) -> Result<Option<T>, Failure> {

@@ -9,9 +9,11 @@ mod discovery;
 mod docker;
 mod drains;
 mod driver;
+mod floating;
 mod node;
 mod peers;
 mod policies;
+mod saved;
 mod state_dir;
 mod supervisor;
 #[cfg(test)]

@@ -76,6 +76,8 @@ pub(crate) struct Config {
     pub(crate) registries: images::Settings,
     /// `private_addr`: the address to which a NAT translates the advertised one; gossip listens there. Default: none.
     pub(crate) private_address: Option<IpAddr>,
+    /// `address_hook`: a program that is run with `take` or `release` and a floating address. Default: none.
+    pub(crate) address_hook: Option<PathBuf>,
     /// `oci_runtime`: name or path of the program that starts containers. Default: crun or runc.
     pub(crate) oci_runtime: Option<String>,
     /// `log_driver`, `log_options`: the log of containers that name no driver. Default: `json-file`.
@@ -299,6 +301,10 @@ impl Given {
                 ingress_from,
                 registries,
                 private_address,
+                address_hook: self
+                    .text("address_hook")
+                    .filter(|it| !it.is_empty())
+                    .map(PathBuf::from),
                 oci_runtime: self.text("oci_runtime").filter(|it| !it.is_empty()),
                 container_log,
                 docker_socket,

@@ -18,6 +18,6 @@ pub(crate) use load::{Loaded, load, unfit};
 pub(crate) use new_backends::NewBackends;
 pub(crate) use node::agent::LoadError;
 pub(crate) use own::Own;
-pub(crate) use policy::add_policies;
+pub(crate) use policy::{ResolvedNames, add_policies};
 pub(crate) use spare::spare;
 pub(crate) use watch::Watch;

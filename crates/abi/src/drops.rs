@@ -111,6 +111,10 @@ reasons! {
     NoTunnel = 37, "no-tunnel";
     /// No rule of the network policy allows the connection; the client was told.
     Policy = 38, "policy";
+    /// The client of a published port is blocked: see `netctl block ls`.
+    Blocked = 39, "blocked";
+    /// The client has opened more connections to a published port than its rate allows.
+    RateLimited = 40, "rate-limited";
 }
 
 impl DropReason {

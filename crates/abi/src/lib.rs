@@ -26,9 +26,11 @@ mod pod;
 mod policy;
 mod probe;
 mod quote;
+mod rate;
 mod segment;
 mod service;
 mod socket;
+mod traffic;
 mod verdict;
 pub mod vxlan;
 
@@ -56,6 +58,7 @@ pub use pick::{client_hash, connection_hash, cursor_key, pick_index};
 pub use policy::{DenialCount, DenialKey, Identity, PrefixKey, ReplyKey, RuleKey};
 pub use probe::{Observer, Probe, ProbeRole, TraceRecord, TunnelKey, decision};
 pub use quote::Quote;
+pub use rate::{Rate, RateKey};
 pub use segment::{SegmentSize, TcpOption, packet_length};
 pub use service::{
     AllowedKey, Backend, PublishedKey, Service, ServiceKey, backend_state, service_flag,
@@ -63,4 +66,5 @@ pub use service::{
 pub use socket::{
     Netns, NetnsNetwork, SocketTranslation, SocketTranslations, netns, netns_network,
 };
+pub use traffic::{TrafficCount, TrafficKey};
 pub use verdict::{Action, Verdict};

@@ -6,7 +6,7 @@ use crate::{
     DropCounter, DropSample, EncryptedNetwork, Endpoint, EndpointKey, Flow, FlowKey, FragmentKey,
     FragmentPorts, Identity, Iface, Load, Locality, NetId, Netns, NetnsNetwork, Network, PrefixKey,
     Probe, PublishedKey, RuleKey, Service, ServiceKey, Settings, SocketTranslation,
-    SocketTranslations, TraceRecord, Vtep,
+    SocketTranslations, TraceRecord, TrafficCount, TrafficKey, Vtep,
 };
 
 macro_rules! pod {
@@ -56,5 +56,7 @@ pod!(
     ServiceKey,
     Settings,
     TraceRecord,
+    TrafficCount,
+    TrafficKey,
     Vtep,
 );

@@ -37,6 +37,9 @@ pub struct PublishedKey {
 const _: () = assert!(size_of::<PublishedKey>() == 20);
 
 impl PublishedKey {
+    /// The protocol in the key of the list of blocked clients; reserved by IANA.
+    pub const BLOCKED: u8 = 255;
+
     /// The wildcard key of a port for the family of `address`.
     #[inline(always)]
     #[must_use]
@@ -57,7 +60,8 @@ impl PublishedKey {
 /// Key of `allowed`, an LPM trie of clients that may connect to published ports.
 ///
 /// The prefix starts with the port's key in `published`. The node's list, for all ports, uses the
-/// family's wildcard address with port 0 and protocol 0.
+/// family's wildcard address with port 0 and protocol 0. So does the list of blocked clients, with
+/// [`PublishedKey::BLOCKED`].
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AllowedKey {
@@ -133,6 +137,12 @@ pub mod service_flag {
     pub const ADDRESSED: u32 = 1 << 5;
     /// The node's list in `allowed` applies.
     pub const NODE_FILTERED: u32 = 1 << 6;
+    /// The list of blocked clients in `allowed` applies.
+    pub const BLOCKS: u32 = 1 << 7;
+    /// The period of the [`Rate`](crate::Rate) is a minute.
+    pub const PER_MINUTE: u32 = 1 << 8;
+    /// The count of that rate.
+    pub const RATE: u32 = u32::MAX << 9;
 }
 
 /// Value of `backends`, keyed by the cluster-wide backend number (u32, never 0).

@@ -37,7 +37,8 @@ pub use crate::cluster::{
     UnlockKey,
 };
 pub use crate::{
-    Accepted, BuildEvent, BuildSpec, Denial, Denials, Host, PolicyRule, PolicySuggestion,
+    Accepted, AddressSpec, Block, BlockSpec, BuildEvent, BuildSpec, Denial, Denials,
+    FloatingAddress, Host, PolicyRule, PolicySuggestion, TrafficMap, TrafficRow,
 };
 pub use crate::{
     Acknowledged, Archive, Commit, Connecting, Container, ContainerSpec, ContainerUpdate,
@@ -91,6 +92,8 @@ macro_rules! operations {
         fn drops() -> json Vec<DropCount> = GET "/drops" Usual;
         /// The traffic that the policies of this node's tasks have refused or audited.
         fn node_denials() -> json Vec<Denial> = GET "/denials" Usual;
+        /// The connections of this node's tasks.
+        fn node_traffic() -> json Vec<TrafficRow> = GET "/traffic/node" Usual;
         /// Resolves a name as a task would.
         fn dns(query question: &'a DnsQuestion) -> json DnsAnswer = GET "/dns" Usual;
         /// Counters of the DNS queries of this node's tasks.
@@ -201,6 +204,22 @@ macro_rules! operations {
         fn denials() -> json Denials = GET "/policy/denials" Usual;
         /// Rules for the audited traffic of all services, or of those in a stack.
         fn suggest_policy(option stack: Option<String>) -> json PolicySuggestion = GET "/policy/suggestion" Usual;
+        /// The connections of the tasks of all nodes, or those from and to a stack.
+        fn traffic(option stack: Option<String>) -> json TrafficMap = GET "/traffic" Usual;
+        /// All floating addresses.
+        fn addresses() -> json Vec<FloatingAddress> = GET "/addresses" Usual;
+        /// Creates a floating address, and waits some seconds for its holder. One that another machine has is refused.
+        fn create_address(json spec: &'a AddressSpec) -> json FloatingAddress = POST "/addresses/create" Slow;
+        /// Has a node take a floating address, and waits until it has.
+        fn move_address(path name: &'a str, text node: &'a str) -> json FloatingAddress = POST "/addresses/{name}/move" Slow;
+        /// Removes a floating address.
+        fn remove_address(path name: &'a str) -> json Reference = POST "/addresses/{name}/remove" Usual;
+        /// The clients that published ports ignore.
+        fn blocks() -> json Vec<Block> = GET "/blocks" Usual;
+        /// Blocks clients, and ends their connections.
+        fn add_blocks(json spec: &'a BlockSpec) -> json Vec<Block> = POST "/blocks/add" Usual;
+        /// Ends a block.
+        fn remove_block(text prefix: &'a str) -> json Reference = POST "/blocks/remove" Usual;
         /// All API tokens.
         fn tokens() -> json Vec<Token> = GET "/tokens" Usual;
         /// Creates an API token. Its secret is returned only here.

@@ -46,6 +46,9 @@ pub struct Port {
     /// The only clients that may connect, by prefixes of their addresses; empty for all.
     #[serde(default)]
     pub from: Vec<String>,
+    /// The limit of each client's new connections, such as `100/s`; `null` for none.
+    #[serde(default)]
+    pub rate: Option<String>,
     /// How many endpoints stand behind it.
     pub backends: u64,
     /// Flows by it that this node knows, as the way in or as the backend's node, and that have not

@@ -32,6 +32,9 @@ pub struct Vip {
     /// For how many seconds a client stays with its backend after its last new flow; 0 for no
     /// affinity.
     pub affinity: u32,
+    /// The backends that come first: `node`, `zone` or `node,zone`; left out for none. Shares are then this node's.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub prefer: String,
     /// The backends, one for each endpoint, address and target port.
     pub backends: Vec<Backend>,
     /// The same of the service's published ports, at their addresses in the ingress network.

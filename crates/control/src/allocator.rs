@@ -150,6 +150,7 @@ impl Allocator {
             | Kind::Volume
             | Kind::ApiToken
             | Kind::StackHistory
+            | Kind::Edge
             | Kind::NodeContainers => Ok(()),
         };
         let freed = self.ledger.trim(holder, &claims::of(draft, holder));

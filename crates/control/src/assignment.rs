@@ -4,14 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::Id;
+use model::edge::{self, Floating};
+use model::spec::Availability;
 use serde::{Deserialize, Serialize};
 
 use crate::object::{
-    Config, Kind, Network, Node, Object, Secret, Service, Stored, Task, TaskState, Volume,
+    Config, Edge, Kind, Network, Node, Object, Secret, Service, Stored, Task, TaskState, Volume,
 };
+use crate::scheduler::meets;
 use crate::state::State;
 
-/// The node itself, and the tasks that it has to run or to end, with their services, networks, secrets, configs
+/// The node itself, the edge, and the tasks that it has to run or to end, with their services, networks, secrets, configs
 /// and volumes. Ended tasks are not included.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Assignment(BTreeMap<(Kind, Id), Object>);
@@ -30,7 +33,7 @@ impl Assignment {
     #[must_use]
     pub fn of(state: &State, node: Id) -> Self {
         let mut all = Self::default();
-        let mut needed = BTreeSet::from([(Node::KIND, node)]);
+        let mut needed = BTreeSet::from([(Node::KIND, node), (Edge::KIND, Edge::ID)]);
         let ingress = state.get::<Node>(node).and_then(|it| it.ingress.as_ref());
         needed.extend(ingress.map(|it| (Network::KIND, it.network)));
         for task in state.tasks_on(node) {
@@ -87,6 +90,35 @@ impl Assignment {
     pub fn may_start(&self, task: Id) -> bool {
         let mut uses = self.all::<Volume>().filter_map(|it| it.users.get(&task));
         uses.all(|it| it.may_start)
+    }
+
+    /// The node's part of the edge.
+    #[must_use]
+    pub fn edge(&self) -> edge::Edge {
+        let (Some(all), Some(node)) = (self.get::<Edge>(Edge::ID), self.all::<Node>().next())
+        else {
+            return edge::Edge::default();
+        };
+        let addresses = all.addresses.iter().map(|(address, it)| {
+            let exclusion = if meets(node, &it.constraints) {
+                (node.spec.availability == Availability::Drain).then_some("it is drained")
+            } else {
+                Some("it does not meet the constraints")
+            };
+            let moved = it.moved.filter(|(target, _)| *target == node.id);
+            let floating = Floating {
+                is_on_all: it.is_on_all,
+                interface: it.interface.clone(),
+                exclusion: exclusion.map(str::to_owned),
+                move_term: moved.map_or(0, |(_, term)| term),
+            };
+            (*address, floating)
+        });
+        let blocks = all.blocks.iter();
+        edge::Edge {
+            addresses: addresses.collect(),
+            blocks: blocks.map(|(it, end)| (*it, end.map(|it| it.0))).collect(),
+        }
     }
 
     /// All objects of a kind, by identifier.

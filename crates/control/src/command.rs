@@ -6,6 +6,7 @@
 
 mod cluster;
 mod data;
+mod edge;
 mod error;
 mod keys;
 mod network;
@@ -24,6 +25,7 @@ pub use cluster::{create_cluster, replace_ca, rotate_secret, rotate_unlock_key, 
 pub use data::{
     create_config, create_secret, remove_config, remove_secret, update_config, update_secret,
 };
+pub use edge::{BadEdge, block, create_address, move_address, remove_address, unblock};
 pub use error::{CommandError, CommandErrorKind};
 pub(crate) use keys::revoke_keys;
 pub use keys::{adopt_keys, advance_keys, rotate_keys};

@@ -51,12 +51,12 @@ pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
 pub use nodes::{Faults, GossipState};
 pub use object::{
-    ApiToken, Attachment, BadGenericResource, CONTAINERS_SINCE, Cluster, Config, Description,
-    Endpoint, GenericResources, Kind, Manager, Meta, Move, MoveFailure, MoveProgress, MoveState,
-    Network, Node, NodeContainers, NodeState, NodeStatus, Object, Origin, Published, Reachability,
-    Revision, STACK_LABEL, Secret, Service, Slot, StackHistory, StandaloneContainer,
-    StandalonePort, Stored, Task, TaskState, TaskStatus, TokenRole, Update, UpdateState, Vip,
-    Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
+    ApiToken, Attachment, BadGenericResource, CONTAINERS_SINCE, Cluster, Config, Description, Edge,
+    Endpoint, FloatingAddress, GenericResources, Kind, Manager, Meta, Move, MoveFailure,
+    MoveProgress, MoveState, Network, Node, NodeContainers, NodeState, NodeStatus, Object, Origin,
+    Published, Reachability, Revision, STACK_LABEL, Secret, Service, Slot, StackHistory,
+    StandaloneContainer, StandalonePort, Stored, Task, TaskState, TaskStatus, TokenRole, Update,
+    UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use roles::{Step, next_step};
 pub use state::{Change, Event, FindError, Refusal, State, Table, Transaction};

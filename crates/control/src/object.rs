@@ -1,5 +1,6 @@
 //! Objects of the replicated state.
 
+mod edge;
 mod generic;
 mod network;
 mod node;
@@ -18,6 +19,7 @@ use model::Id;
 use model::spec::{ClusterSpec, ConfigSpec, SecretSpec};
 use serde::{Deserialize, Serialize};
 
+pub use edge::{Edge, FloatingAddress};
 pub use generic::{BadGenericResource, GenericResources};
 pub use network::Network;
 pub use node::{Description, Manager, Node, NodeState, NodeStatus, Origin, Reachability};
@@ -187,6 +189,8 @@ objects! {
     StackHistory stacks "stack" |it| Some(&it.name);
     /// The standalone containers of a node.
     NodeContainers containers "list of containers" |_| None;
+    /// Floating addresses and blocked clients; there is at most one.
+    Edge edges "list of addresses and blocks" |_| None;
 }
 
 /// Settings of the whole cluster.

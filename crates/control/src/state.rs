@@ -8,8 +8,8 @@ use model::Id;
 use serde::{Deserialize, Serialize};
 
 use crate::object::{
-    ApiToken, Cluster, Config, Kind, Meta, Network, Node, NodeContainers, Object, Secret, Service,
-    Slot, StackHistory, Stored, Task, Volume,
+    ApiToken, Cluster, Config, Edge, Kind, Meta, Network, Node, NodeContainers, Object, Secret,
+    Service, Slot, StackHistory, Stored, Task, Volume,
 };
 use crate::time::Time;
 
@@ -37,6 +37,7 @@ pub struct State {
     pub(crate) tokens: Table<ApiToken>,
     pub(crate) stacks: Table<StackHistory>,
     pub(crate) containers: Table<NodeContainers>,
+    pub(crate) edges: Table<Edge>,
     names: OrdMap<(Kind, Arc<str>), Id>,
     tasks_of_services: OrdSet<(Id, Slot, Id)>,
     tasks_on_nodes: OrdSet<(Id, Id)>,
@@ -143,6 +144,7 @@ impl State {
             .chain(each(&self.tokens))
             .chain(each(&self.stacks))
             .chain(each(&self.containers))
+            .chain(each(&self.edges))
     }
 
     /// The cluster's settings, once it is created.
@@ -264,6 +266,7 @@ impl State {
             Kind::ApiToken => self.get(id).cloned().map(ApiToken::wrap),
             Kind::StackHistory => self.get(id).cloned().map(StackHistory::wrap),
             Kind::NodeContainers => self.get(id).cloned().map(NodeContainers::wrap),
+            Kind::Edge => self.get(id).cloned().map(Edge::wrap),
         }
     }
 
@@ -293,6 +296,7 @@ impl State {
             Object::ApiToken(_) => drop(self.tokens.remove(&id)),
             Object::StackHistory(_) => drop(self.stacks.remove(&id)),
             Object::NodeContainers(_) => drop(self.containers.remove(&id)),
+            Object::Edge(_) => drop(self.edges.remove(&id)),
             Object::Task(task) => {
                 self.tasks.remove(&id);
                 self.tasks_of_services
@@ -320,6 +324,7 @@ impl State {
             Object::ApiToken(it) => drop(self.tokens.insert(id, it.clone())),
             Object::StackHistory(it) => drop(self.stacks.insert(id, it.clone())),
             Object::NodeContainers(it) => drop(self.containers.insert(id, it.clone())),
+            Object::Edge(it) => drop(self.edges.insert(id, it.clone())),
             Object::Task(task) => {
                 self.tasks.insert(id, task.clone());
                 self.tasks_of_services.insert((task.service, task.slot, id));
@@ -389,7 +394,8 @@ impl From<State> for Contents {
             .chain(each(state.volumes))
             .chain(each(state.tokens))
             .chain(each(state.stacks))
-            .chain(each(state.containers));
+            .chain(each(state.containers))
+            .chain(each(state.edges));
         Self {
             objects: objects.collect(),
             recent,

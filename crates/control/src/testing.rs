@@ -164,6 +164,7 @@ pub(crate) fn port(number: i64) -> PublishSpec {
         },
         returns: Returns::Via,
         from: Sources::default(),
+        rate: None,
     }
 }
 

@@ -186,6 +186,24 @@ impl Cleaner<'_> {
             let removed = EncryptedDevice::remove_routes(&netlink).await;
             self.record_result(removed);
         }
+        self.floating_addresses(&netlink, own.as_ref()).await;
+    }
+
+    async fn floating_addresses(&mut self, netlink: &Netlink, own: Option<&Names>) {
+        let all = match netlink.marked_addresses().await {
+            Ok(all) => all,
+            Err(error) => return self.record_error(&error),
+        };
+        for (it, mark) in all {
+            let is_theirs = |names: &Names| names.address_mark() == mark;
+            if own.map_or(names::ADDRESS_MARKS.contains(&mark), is_theirs)
+                && !self.is_busy(is_theirs)
+                && self.record_removal(format!("floating address {}", it.address.ip()))
+            {
+                let removed = netlink.remove_address(it.index, it.address).await;
+                self.record_result(removed);
+            }
+        }
     }
 
     fn pins(&mut self) {

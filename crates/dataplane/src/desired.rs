@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
-use abi::{Algorithm, Mac, NetId};
+use abi::{Algorithm, Mac, NetId, Rate};
 use ipnetwork::IpNetwork;
 
 use crate::policy::{Identities, Policy};
@@ -50,6 +50,10 @@ pub struct Desired {
     pub published: BTreeMap<Published, Service>,
     /// Clients allowed to connect to any published port of this node; empty for all.
     pub ingress_from: Vec<IpNetwork>,
+    /// Clients that all published ports ignore.
+    pub blocked: BTreeSet<IpNetwork>,
+    /// Addresses on which published ports answer whether or not an interface has them: one may move here at any time.
+    pub floating: BTreeSet<IpAddr>,
     /// Backends by their cluster-wide number.
     pub backends: BTreeMap<u32, Backend>,
     /// The network policy of this node's tasks.
@@ -80,6 +84,8 @@ impl Desired {
             services: BTreeMap::new(),
             published: BTreeMap::new(),
             ingress_from: Vec::new(),
+            blocked: BTreeSet::new(),
+            floating: BTreeSet::new(),
             backends: BTreeMap::new(),
             policy: Policy::default(),
             identities: Identities::new(),
@@ -243,6 +249,8 @@ pub struct Service {
     /// Clients allowed to connect to a published port; empty for all. Prefixes of the other address
     /// family are ignored.
     pub from: Vec<IpNetwork>,
+    /// The limit of each client's new connections to a published port.
+    pub rate: Option<Rate>,
     /// The backends, keys of [`Desired::backends`]. IPv4 and IPv6 frontends have separate backends.
     pub backends: Vec<u32>,
 }

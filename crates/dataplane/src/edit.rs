@@ -47,6 +47,8 @@ impl Edit {
             services,
             published,
             ingress_from,
+            blocked,
+            floating,
             backends,
             policy,
             identities,
@@ -65,6 +67,8 @@ impl Edit {
             && *gateways == new.gateways
             && *resolvers == new.resolvers
             && *ingress_from == new.ingress_from
+            && *blocked == new.blocked
+            && *floating == new.floating
             && *policy == new.policy
             && published.len() == new.published.len();
         let published = differences(published, &new.published).into_iter();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use abi::hash::murmur3_32;
+use ipnetwork::IpNetwork;
 
 use crate::applied::Applied;
 use crate::apply::{Executor, Outcome};
@@ -39,6 +40,7 @@ use crate::resolver;
 use crate::status::Status;
 use crate::tables::{FrontendKey, MapUsage, PreviousTables, TableLocation};
 use crate::tampering::{Expected, Tampering, Watched};
+use crate::traffic::TrafficReader;
 use crate::watch::Events;
 
 mod direct_return;
@@ -165,6 +167,9 @@ pub struct Dataplane {
     pub(crate) identities: Identities,
     /// Whether connections from before that policy may be open.
     has_unjudged: bool,
+    /// The blocked clients whose flows have been removed.
+    blocked: BTreeSet<IpNetwork>,
+    pub(crate) traffic: TrafficReader,
 }
 
 /// Input of the planner.
@@ -244,6 +249,8 @@ impl Dataplane {
             policy: Policy::default(),
             identities: Identities::new(),
             has_unjudged: false,
+            blocked: BTreeSet::new(),
+            traffic: TrafficReader::default(),
         };
         dataplane.status.problems = requirements::warnings(&dataplane.names.gateway_prefix());
         Node::observe(&dataplane.netlink).await.map_err(refused)?;
@@ -300,7 +307,11 @@ impl Dataplane {
         self.quarantine_freed(&changes, &observed);
         let (mut outcome, index) = self.execute(&changes, index).await;
         self.close_stale_sockets(&changes, &outcome, &facts.cookies);
-        outcome.degraded.extend(self.end_forbidden(desired).err());
+        if !outcome.maps_outdated {
+            outcome.degraded.extend(self.end_forbidden(desired).err());
+            outcome.degraded.extend(self.end_blocked(desired).err());
+        }
+        self.traffic.note(&facts.cookies);
         if outcome.lacks_socket_hooks() {
             resolver::remove_files(&self.names);
         }

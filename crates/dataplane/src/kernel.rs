@@ -9,6 +9,7 @@ pub(crate) mod dial;
 pub(crate) mod direct_return;
 pub(crate) mod ethtool;
 pub(crate) mod iptables;
+pub(crate) mod neighbours;
 pub(crate) mod netlink;
 pub(crate) mod netns;
 pub(crate) mod nft;

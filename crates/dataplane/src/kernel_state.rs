@@ -271,10 +271,11 @@ pub(crate) enum SocketHook {
     Connect6,
     Bind4,
     Bind6,
+    Traffic,
 }
 
 impl SocketHook {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Release,
         Self::Receive4,
         Self::Receive6,
@@ -286,6 +287,7 @@ impl SocketHook {
         Self::Connect6,
         Self::Bind4,
         Self::Bind6,
+        Self::Traffic,
     ];
 
     /// The program's name in the object file, in pins and in output.
@@ -302,12 +304,14 @@ impl SocketHook {
             Self::Connect6 => "connect6",
             Self::Bind4 => "bind4",
             Self::Bind6 => "bind6",
+            Self::Traffic => "count_traffic",
         }
     }
 
     /// Its number in `enum bpf_attach_type` of linux/bpf.h.
     pub(crate) const fn attach_type(self) -> u32 {
         match self {
+            Self::Traffic => 3,
             Self::Bind4 => 8,
             Self::Bind6 => 9,
             Self::Connect4 => 10,

@@ -29,6 +29,9 @@ pub(crate) enum LinkRole {
     NodeFar,
 }
 
+/// The protocol numbers (`IFA_PROTO`) of floating addresses.
+pub(crate) const ADDRESS_MARKS: std::ops::RangeInclusive<u8> = 110..=125;
+
 impl Names {
     pub(crate) fn new(instance: &str) -> Self {
         let tag = format!("{:06x}", murmur3_32(instance.as_bytes(), 0) >> 8);
@@ -40,6 +43,11 @@ impl Names {
 
     pub(crate) fn instance(&self) -> &str {
         &self.instance
+    }
+
+    /// The protocol number that marks the instance's floating addresses, among [`ADDRESS_MARKS`].
+    pub(crate) fn address_mark(&self) -> u8 {
+        ADDRESS_MARKS.start() + murmur3_32(self.instance.as_bytes(), 0).to_le_bytes()[0] % 16
     }
 
     pub(crate) fn tunnel(&self) -> LinkName {

@@ -85,6 +85,16 @@ pub enum Judgement {
 }
 
 impl Policy {
+    /// Whether it allows all that an earlier policy has, as far as the order of their rules shows that.
+    pub(crate) fn only_adds_to(&self, earlier: &Self) -> bool {
+        let are_kept = |(task, rules): (&Arc<str>, &Vec<Rule>)| {
+            let mut own = self.rules.get(task).into_iter().flatten();
+            rules.iter().all(|rule| own.any(|it| it == rule))
+        };
+        (&self.attachments, &self.gateways) == (&earlier.attachments, &earlier.gateways)
+            && earlier.rules.iter().all(are_kept)
+    }
+
     /// Judges a connection to or from a task that has a policy.
     pub(crate) fn judge(&self, identities: &Identities, connection: &Connection) -> Judgement {
         let Connection {

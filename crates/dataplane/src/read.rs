@@ -11,6 +11,7 @@ use abi::{
 
 use crate::handle::Dataplane;
 use crate::kernel::bpf::{TableError, now_ns, source_node};
+use crate::traffic::Traffic;
 use crate::watch::link_name;
 
 /// A map cannot be read.
@@ -112,6 +113,15 @@ pub struct Denial {
 }
 
 impl Dataplane {
+    /// The connections that have closed since the last call, and the failed attempts. The first call after a restart
+    /// also returns the sums that the last process has read.
+    ///
+    /// # Errors
+    /// When the map cannot be read.
+    pub fn closed_connections(&mut self) -> Result<Vec<Traffic>, ReadError> {
+        Ok(self.traffic.read(&self.maps).map_err(failure)?)
+    }
+
     /// The traffic that the policies of this node's tasks have refused or audited.
     ///
     /// # Errors

@@ -300,6 +300,8 @@ fn common_part(desired: &Desired) -> Desired {
         vteps: desired.vteps.clone(),
         encryption: desired.encryption.clone(),
         ingress_from: desired.ingress_from.clone(),
+        // Frontends depend only on whether there is a block.
+        blocked: desired.blocked.first().copied().into_iter().collect(),
         ..Desired::empty(desired.address)
     }
 }

@@ -16,6 +16,7 @@ pub mod holder;
 mod kept;
 mod lookup;
 mod names;
+mod observer;
 mod resolvers;
 mod streams;
 mod thread;
@@ -23,3 +24,4 @@ mod upstream;
 
 pub use lookup::{Lookup, Unresolved};
 pub use names::Names;
+pub use observer::{Observer, Resolved};

@@ -273,6 +273,7 @@ impl PortConfig {
             affinity: 0,
             direct_return: false,
             from: Vec::new(),
+            rate: None,
         })
     }
 

@@ -9,6 +9,7 @@
 mod joined;
 mod marks;
 mod sources;
+mod steering;
 #[cfg(test)]
 mod tests;
 
@@ -70,6 +71,7 @@ pub fn join(owners: &[Owner<'_>], data_path_port: Port) -> Cluster {
             Err(problems) => refusals.extend(sources.refuse(&problems)),
         }
     };
+    topology.steering = steering::join(owners);
     marks::mark(&mut topology, owners);
     marks::remove_replaced(&mut topology, owners);
     refusals.sort();

@@ -8,6 +8,7 @@ pub mod cluster;
 mod confirmations;
 mod departed;
 mod effect;
+pub mod floating;
 mod gossip;
 pub mod limits;
 pub mod loads;

@@ -7,6 +7,7 @@
 //! know: those nodes do not answer such ports, instead of answering every client. Ports that exceed a record travel as [`spans`].
 
 mod spans;
+pub(crate) mod steering;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -50,11 +51,12 @@ type Filtered = Vec<(Located<Publish>, Vec<String>)>;
 /// Prefix of the key of a [`Filtered`]. It sorts after that of services: these records are written last, and the last
 /// ones are sent first.
 const FILTERED: &str = "source/";
-const SERVICE: &str = "service/";
+pub(crate) const SERVICE: &str = "service/";
 
 /// Cuts a node's file, completed by [`model::complete`], into records.
 #[must_use]
 pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
+    let steering = steering::cut(&file);
     let services = std::mem::take(&mut file.services);
     let single = [
         file.ingress.map(Record::Ingress),
@@ -69,6 +71,7 @@ pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
     records
         .map(|record| (record.key(), record.encode()))
         .chain(services.into_iter().flat_map(cut_service))
+        .chain(steering)
         .collect()
 }
 
@@ -93,11 +96,12 @@ fn cut_service(mut service: Located<Service>) -> Vec<(String, Arc<[u8]>)> {
     records
 }
 
-/// The key of the object that a record describes: that of the service, for a record of its ports.
+/// The key of the object that a record describes: that of the service, for a record of its ports or its steering.
 #[must_use]
 pub fn object(key: &str) -> Cow<'_, str> {
     let of_spans = || Some(spans::parse_key(key)?.0);
-    match key.strip_prefix(FILTERED).or_else(of_spans) {
+    let of_steering = key.strip_prefix(steering::STEERING);
+    match key.strip_prefix(FILTERED).or(of_steering).or_else(of_spans) {
         Some(service) => format!("{SERVICE}{service}").into(),
         None => key.into(),
     }
@@ -135,7 +139,7 @@ pub fn read<'a>(
                 Ok(ports) => filtered.push((format!("{SERVICE}{service}"), ports)),
                 Err(bad) => drop(read.insert(key, Err(bad))),
             }
-        } else if Record::has_key(key) {
+        } else if Record::has_key(key) && !steering::has_key(key) {
             read.insert(key, Record::decode(body));
         }
     }
@@ -178,6 +182,9 @@ fn is_same_place(one: &Publish, other: &Publish) -> bool {
 #[must_use]
 pub fn join(records: &BTreeMap<String, Arc<[u8]>>) -> Topology {
     let mut file = Topology::default();
+    for (key, body) in records {
+        steering::add(&mut file, key, body);
+    }
     let records = read(records.iter().map(|(key, body)| (key.as_str(), body)));
     for record in records.into_values().filter_map(Result::ok) {
         match record {
@@ -218,6 +225,7 @@ impl Record {
             "ingress", "gateway", "node", "network", "endpoint", "service", "source", "spans",
         ]
         .contains(&kind)
+            || steering::has_key(key)
     }
 
     /// Encodes the part without the line numbers inside it, so that an edit above it only changes the order.

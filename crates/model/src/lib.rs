@@ -10,6 +10,7 @@
 mod balancing;
 mod carrier;
 mod chain;
+pub mod edge;
 mod family;
 mod host;
 mod id;
@@ -21,6 +22,7 @@ mod problem;
 pub mod raw;
 mod sources;
 pub mod spec;
+pub mod steering;
 mod topology;
 mod validate;
 mod vni;

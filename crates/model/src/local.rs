@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use ipnetwork::IpNetwork;
 
+use crate::steering::Steering;
 use crate::validate::{Numbers, own_addresses};
 use crate::{
     Affinity, Algorithm, Alias, Backend, BackendId, BackendKind, BackendState, Balancing, Carrier,
@@ -166,6 +167,7 @@ impl Topology {
             ingress: PerFamily::default(),
         };
         Self {
+            steering: Steering::default(),
             data_path_port,
             ingress: None,
             local: LocalBlocks::default(),

@@ -25,7 +25,7 @@ pub struct TaskPolicy {
     /// The networks on which clients need a rule.
     pub from: BTreeMap<NetworkName, Vec<Rule<Clients>>>,
     /// The destinations outside; `None` for all.
-    pub to: Option<Vec<Rule<IpNetwork>>>,
+    pub to: Option<Vec<Rule<Destination>>>,
 }
 
 /// Allows connections with a peer.
@@ -54,6 +54,15 @@ pub struct Ports {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clients(Vec<String>);
 
+/// Servers outside.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Destination {
+    /// Those with an address in a prefix.
+    Prefix(IpNetwork),
+    /// Those whose addresses the task has got for a DNS name, in lowercase. A leading `*.` stands for one or more labels.
+    Name(String),
+}
+
 /// The fault of a rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadRule {
@@ -65,8 +74,10 @@ pub enum BadRule {
     /// The ports are invalid.
     #[error("ports are written as 80, 8000-8100 or 53/udp")]
     Ports,
-    /// The destination is a DNS name.
-    #[error("netd has no rules by DNS name: give an address or a prefix")]
+    /// The destination is neither a prefix nor a DNS name.
+    #[error(
+        "a destination is an address, a prefix, or a DNS name such as example.com or *.example.com"
+    )]
     Name,
     /// The destination is not a prefix.
     #[error(transparent)]
@@ -111,7 +122,7 @@ impl Rule<Clients> {
     }
 }
 
-impl Rule<IpNetwork> {
+impl Rule<Destination> {
     /// Reads a rule of `netd.allow.to`. An IPv6 prefix with ports is in brackets.
     pub(crate) fn outside(text: &str) -> Result<Self, BadRule> {
         let parts = match text.strip_prefix('[') {
@@ -119,15 +130,42 @@ impl Rule<IpNetwork> {
             None => text.split_once(':').filter(|(_, rest)| !rest.contains(':')),
         };
         let (prefix, ports) = with_ports(parts, text.trim_matches(['[', ']']))?;
-        if !prefix.contains(':') && prefix.contains(|it: char| it.is_alphabetic() || it == '*') {
-            return Err(BadRule::Name);
-        }
-        let peer = Sources::read([prefix])?.iter().next();
+        let is_name = |it: char| it.is_alphabetic() || it == '*';
+        let peer = if !prefix.contains(':') && prefix.contains(is_name) {
+            Destination::name(prefix)
+        } else {
+            let prefix = Sources::read([prefix])?.iter().next();
+            prefix.map(Destination::Prefix)
+        };
         Ok(Self {
             peer: peer.ok_or(BadRule::Name)?,
             ports,
             text: text.to_owned(),
         })
+    }
+}
+
+impl Destination {
+    /// A name without a dot is refused: it would be that of a service.
+    fn name(text: &str) -> Option<Self> {
+        let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
+        let is_valid = |it: char| it.is_ascii_alphanumeric() || "-_".contains(it);
+        let is_label = |it: &str| (1..=63).contains(&it.len()) && it.chars().all(is_valid);
+        let mut labels = name.strip_prefix("*.").unwrap_or(&name).split('.');
+        let is_name = name.len() <= 253 && name.contains('.') && labels.all(is_label);
+        is_name.then_some(Self::Name(name))
+    }
+
+    /// Whether it stands for a DNS name, which is in lowercase and without the final dot.
+    #[must_use]
+    pub fn has_name(&self, name: &str) -> bool {
+        match self {
+            Self::Prefix(_) => false,
+            Self::Name(own) => match own.strip_prefix('*') {
+                Some(domain) => name.ends_with(domain),
+                None => own == name,
+            },
+        }
     }
 }
 

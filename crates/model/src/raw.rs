@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::edge::Edge;
 use crate::policy::TaskPolicy;
+use crate::steering::ServiceSteering;
 
 /// A value and the line, from 1, on which it was written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -85,6 +87,15 @@ pub struct Topology {
     /// task. They come from managers, and are in no file and no record.
     #[serde(skip)]
     pub policies: BTreeMap<String, Option<TaskPolicy>>,
+    /// The node's part of the edge; `None` unless managers have assigned this.
+    #[serde(skip)]
+    pub edge: Option<Edge>,
+    /// The node's zone. Like `steering` it comes from managers, and has a record of its own.
+    #[serde(skip)]
+    pub zone: Option<String>,
+    /// The settings of the services that have any, by their names.
+    #[serde(skip)]
+    pub steering: BTreeMap<String, ServiceSteering>,
 }
 
 /// The network of the mesh.

@@ -1,5 +1,7 @@
 //! A cluster whose every reference resolves and whose every address is decided.
 
+mod nearest;
+
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -9,6 +11,7 @@ use std::str::FromStr;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
+use crate::steering::Steering;
 use crate::{
     Alias, BackendId, BackendState, Balancing, Carrier, EndpointName, Family, LocalBlocks,
     LocalInterfaces, NetworkName, NodeName, PerFamily, Port, Protocol, ServiceEndpoint, ServiceId,
@@ -39,6 +42,8 @@ pub struct Topology {
     pub services: BTreeMap<ServiceName, Service>,
     /// The backends that frontends name.
     pub backends: BTreeMap<BackendId, Backend>,
+    /// Zones, preferences and rates. Only a cluster with managers has them.
+    pub steering: Steering,
 }
 
 /// The network in which published ports meet their backends.

@@ -14,7 +14,7 @@ use model::{HostNetworks, NodeName, Port, raw};
 
 pub use live::{
     Answer, Attached, Direction, DrainError, Drop, Flow, FlowState, Interface, Live,
-    Load as BackendLoad, Question, Sample, TraceOrigin, Transfer, Unanswered,
+    Load as BackendLoad, Question, Sample, TraceOrigin, TrafficSums, Transfer, Unanswered,
 };
 pub use reconcile::complete;
 pub use state::{Applied, Audit, Load, LoadError, Obstacle, Rejection, Repair, State};

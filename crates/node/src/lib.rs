@@ -17,6 +17,7 @@ pub mod images;
 mod lifecycle;
 pub mod other_nodes;
 pub mod spec;
+pub mod traffic;
 pub mod volumes;
 pub mod worker;
 

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use control::{Assignment, Difference, Object, Service, Slot, Task, TaskState, TaskStatus};
 use dataplane::Namespace;
-use model::{Id, NAMESPACES, raw};
+use model::{EndpointMode, Id, NAMESPACES, raw};
 use raft::NodeReport;
 use runtime::{Executor, Volumes};
 use tokio::sync::{mpsc, watch};
@@ -376,9 +376,19 @@ impl Worker {
         });
     }
 
-    /// The assignment in which delayed tasks are still wanted: the data plane gives them new connections.
+    /// The assignment in which delayed tasks are still wanted: the data plane gives them new connections. A removed
+    /// service stays without its addresses and ports, so that its tasks keep their names and identity.
     fn with_delays(&self) -> Arc<Assignment> {
         let mut assignment = self.assignment.clone();
+        for service in self.host.assigned.get().all::<Service>() {
+            if self.assignment.get::<Service>(service.id).is_none() {
+                let mut removed = Service::clone(service);
+                removed.endpoint = control::Endpoint::default();
+                removed.spec.endpoint.mode = EndpointMode::Vip;
+                let (put, gone) = (vec![Object::Service(removed.into())], Vec::new());
+                Arc::make_mut(&mut assignment).apply(Difference { put, gone });
+            }
+        }
         let delayed = self.delayed.keys();
         for task in delayed.filter_map(|id| self.assignment.get::<Task>(*id)) {
             let wanted = Task {

@@ -43,6 +43,7 @@ mod testing;
 mod tests;
 mod this_node;
 mod trace;
+mod traffic;
 mod vip;
 mod volume;
 

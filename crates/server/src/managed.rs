@@ -3,9 +3,12 @@
 //! Queries read the latest state committed by a quorum. Changes are only translated here into
 //! commands of `control`, which validates them.
 
+pub(crate) mod address;
 mod backup;
+pub(crate) mod block;
 pub(crate) mod cluster;
 pub(crate) mod data;
+mod gather;
 pub(crate) mod logs;
 pub(crate) mod network;
 pub(crate) mod node;
@@ -15,6 +18,7 @@ pub(crate) mod service;
 pub(crate) mod stack;
 pub(crate) mod task;
 pub(crate) mod token;
+pub(crate) mod traffic;
 pub(crate) mod volume;
 
 use ::node::spec::{self, BadSpec, timestamp};

@@ -34,6 +34,10 @@ use crate::local::{
     signal as signal_container, start as start_container, stop as stop_container, usage,
     wait as wait_for_container,
 };
+use crate::managed::address::{
+    create as create_address, list as addresses, move_to as move_address, remove as remove_address,
+};
+use crate::managed::block::{add as add_blocks, list as blocks, remove as remove_block};
 use crate::managed::cluster::{
     back_up, force_leave as force_leave_cluster, found, join, join_tokens, leave as leave_cluster,
     replace_authority, restore, rotate as rotate_token, rotate_unlock_key, show as membership,
@@ -60,6 +64,7 @@ use crate::managed::task::{list as list_tasks, show as task};
 use crate::managed::token::{
     check as check_token, create as create_token, list as tokens, remove as remove_token,
 };
+use crate::managed::traffic::map as traffic;
 use crate::managed::volume::{
     export as export_volume_on, import as import_volume_on, list as cluster_volumes,
     move_to as move_volume, owner as volume_owner, recover as recover_volume,
@@ -72,6 +77,7 @@ use crate::port::list as ports;
 use crate::probe::{collect, send, watch};
 use crate::status::show as status;
 use crate::trace::show as trace;
+use crate::traffic::list as node_traffic;
 use crate::vip::{show as vip, vips};
 use crate::volume::{
     create as create_volume, export as export_volume, import as import_volume, list as volumes,

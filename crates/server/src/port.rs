@@ -48,6 +48,10 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Port>, Refusal> {
                     .iter()
                     .map(|it| it.to_string())
                     .collect(),
+                rate: topology
+                    .steering
+                    .rate(name, (mapping.port, mapping.protocol))
+                    .map(|it| it.to_string()),
                 backends: backends(topology, service, published),
                 active: active
                     .as_ref()

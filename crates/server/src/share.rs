@@ -2,18 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use model::{Algorithm, Backend, BackendId, BackendState, Frontend, Topology};
+use model::steering::Prefer;
+use model::{
+    Algorithm, Backend, BackendId, BackendState, Frontend, NodeName, ServiceName, Topology,
+};
 
 /// Per cent of the new flows of a frontend, by backend.
 pub(super) struct Shares(BTreeMap<BackendId, f64>);
 
 impl Shares {
-    /// Of frontends that share no backend unless they are balanced alike.
-    pub(super) fn of(topology: &Topology, frontends: &[&Frontend]) -> Self {
+    /// Of a service's frontends that share no backend unless they are balanced alike. With a preference, they are the
+    /// shares of the flows from `node`.
+    pub(super) fn of(
+        topology: &Topology,
+        (service, node): (&ServiceName, &NodeName),
+        frontends: &[&Frontend],
+    ) -> Self {
         let mut shares = BTreeMap::new();
         for frontend in frontends {
-            let backends: Vec<_> = frontend
-                .backends
+            let chosen = if topology.steering.prefer(service) == Prefer::default() {
+                frontend.backends.clone()
+            } else {
+                topology.nearest(service, frontend, node)
+            };
+            let backends: Vec<_> = chosen
                 .iter()
                 .map(|id| (*id, &topology.backends[id]))
                 .collect();

@@ -36,11 +36,11 @@ pub(crate) async fn vips(agent: &Handle) -> Result<Vec<Vip>, Refusal> {
     let loads = agent.live.loads().await.ok();
     let services = snapshot.topology.services.iter();
     Ok(services
-        .map(|(name, service)| vip(&snapshot.topology, &loads, name, service))
+        .map(|(name, service)| vip(&snapshot, &loads, name, service))
         .collect())
 }
 
-fn vip(topology: &Topology, loads: &Loads, name: &ServiceName, service: &Service) -> Vip {
+fn vip(snapshot: &Snapshot, loads: &Loads, name: &ServiceName, service: &Service) -> Vip {
     let ports = service.ports.iter().map(|mapping| VipPort {
         port: mapping.port.get(),
         target: mapping.target.get(),
@@ -64,10 +64,11 @@ fn vip(topology: &Topology, loads: &Loads, name: &ServiceName, service: &Service
         ports: ports.collect(),
         algorithm: service.balancing.algorithm.to_string(),
         affinity: service.balancing.affinity.seconds(),
-        backends: backends(topology, loads, service, |it| {
+        prefer: snapshot.topology.steering.prefer(name).to_string(),
+        backends: backends(snapshot, loads, (name, service), |it| {
             matches!(it, FrontendKind::Vip(_))
         }),
-        published: backends(topology, loads, service, |it| {
+        published: backends(snapshot, loads, (name, service), |it| {
             matches!(it, FrontendKind::Published(_))
         }),
         published_ports: published.collect(),
@@ -76,12 +77,12 @@ fn vip(topology: &Topology, loads: &Loads, name: &ServiceName, service: &Service
 
 /// The backends of all frontends of some kind that a service has, each once.
 fn backends(
-    topology: &Topology,
+    snapshot: &Snapshot,
     loads: &Loads,
-    service: &Service,
+    (name, service): (&ServiceName, &Service),
     is_meant: impl Fn(FrontendKind) -> bool,
 ) -> Vec<Backend> {
-    let frontends = service.frontends.iter();
+    let (topology, frontends) = (&*snapshot.topology, service.frontends.iter());
     let frontends: Vec<_> = frontends.filter(|it| is_meant(it.kind)).collect();
     let mut ids: Vec<_> = frontends
         .iter()
@@ -89,7 +90,7 @@ fn backends(
         .collect();
     ids.sort_by_key(|id| order(topology, *id));
     ids.dedup();
-    let shares = Shares::of(topology, &frontends);
+    let shares = Shares::of(topology, (name, &snapshot.state.node), &frontends);
     ids.into_iter()
         .map(|id| backend(topology, loads, id, shares.one(id)))
         .collect()

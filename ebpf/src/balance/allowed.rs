@@ -1,12 +1,13 @@
-//! Client allow lists of published ports.
+//! Admission of the clients of published ports: allow lists, blocks and rates.
 
-use abi::{AllowedKey, DropReason, Header, PublishedKey, Service, service_flag};
+use abi::{AllowedKey, DropReason, Header, PublishedKey, Rate, RateKey, Service, service_flag};
 use aya_ebpf::{
-    btf_maps::{LpmTrie, lpm_trie::Key},
+    bindings::BPF_ANY,
+    btf_maps::{LpmTrie, LruHashMap, lpm_trie::Key},
     macros::btf_map,
 };
 
-use crate::global::global;
+use crate::{drops::now_ns, global::global};
 
 /// The part of an [`AllowedKey`] after the prefix length.
 #[repr(C)]
@@ -22,18 +23,62 @@ const _: () = assert!(size_of::<Key<Client>>() == size_of::<AllowedKey>());
 #[btf_map]
 pub(crate) static ALLOWED: LpmTrie<Client, u32, 262_144> = LpmTrie::new();
 
-/// Checks the client of a new flow to a published port. Ports without a list cost one comparison.
+#[btf_map]
+static RATES: LruHashMap<RateKey, u64, 16_384> = LruHashMap::new();
+
+const LISTS: u32 = service_flag::FILTERED | service_flag::NODE_FILTERED | service_flag::BLOCKS;
+
+/// Checks the client of a new flow to a published port. Ports without a list or a rate cost two comparisons.
 #[inline(always)]
 pub(crate) fn check(service: &Service, header: &Header) -> Result<(), DropReason> {
-    if service.flags & (service_flag::FILTERED | service_flag::NODE_FILTERED) == 0 {
+    if service.flags & LISTS != 0 {
+        check_lists(service, header)?;
+    }
+    if service.flags & service_flag::RATE == 0 {
         return Ok(());
     }
-    check_lists(service, header)
+    check_rate(service.flags, header)
 }
 
 global! {
     fn check_lists(service: &Service, header: &Header) -> Result<(), DropReason>
         = look_up as check_client_lists;
+
+    fn check_rate(flags: u32, header: &Header) -> Result<(), DropReason>
+        = count as check_client_rate;
+}
+
+/// CPUs that admit connections of one client at the same moment count them as one.
+#[inline(always)]
+#[expect(
+    clippy::needless_borrows_for_generic_args,
+    reason = "a key by value would be copied"
+)]
+fn count(flags: u32, header: &Header) -> Result<(), DropReason> {
+    // Connections that arrive from the middle, after their address has moved, are not new.
+    if !header.may_open() {
+        return Ok(());
+    }
+    let mut key = RateKey {
+        client: header.source,
+        port: header.destination_port,
+        protocol: header.protocol.into(),
+    };
+    if !header.source.is_v4() {
+        (key.client.words[2], key.client.words[3]) = (0, 0);
+    }
+    let known = RATES.get_ptr_mut(&key);
+    // SAFETY: the pointer came from the map during this run; one aligned word.
+    let rested = known.map_or(0, |it| unsafe { *it });
+    let next = Rate::from_flags(flags).admit(rested, now_ns());
+    let next = next.ok_or(DropReason::RateLimited)?;
+    match known {
+        // SAFETY: as above.
+        Some(rested) => unsafe { *rested = next },
+        // An LRU map makes room.
+        None => drop(RATES.insert(&key, &next, BPF_ANY.into())),
+    }
+    Ok(())
 }
 
 #[inline(always)]
@@ -43,6 +88,13 @@ fn look_up(service: &Service, header: &Header) -> Result<(), DropReason> {
         client: header.source,
     };
     let mut key = Key::new(AllowedKey::BITS, client);
+    if service.flags & service_flag::BLOCKS != 0 {
+        key.data.port.protocol = PublishedKey::BLOCKED;
+        if ALLOWED.get(&key).is_some() {
+            return Err(DropReason::Blocked);
+        }
+        key.data.port.protocol = 0;
+    }
     if service.flags & service_flag::NODE_FILTERED != 0 && ALLOWED.get(&key).is_none() {
         return Err(DropReason::NotAllowed);
     }

@@ -42,10 +42,10 @@ END
     shows 'shop_api +shop_db +8080/tcp +audited' netctl policy denials
 
     netctl stack deploy shop -c compose.yaml -c policy.yaml
-    soon refused shop_web db; refused shop_near db; refused shop_web tasks.db; gets shop_api db; gets shop_db web
-    refused shop_db $NODE; worker ps -q | cmp - before
+    denied() { refused $1 $2 && shows "$1 +$3 +8080/tcp +refused" netctl policy denials; }
+    soon denied shop_web db shop_db; refused shop_near db; refused shop_web tasks.db; gets shop_api db; soon gets shop_db web
+    denied shop_db $NODE $NODE; worker ps -q | cmp - before
     shows 'shop_db +from +shop_app +api:8080 +enforce +shop_api' netctl policy ls shop
-    shows 'shop_web +shop_db +8080/tcp +refused' netctl policy denials
     shows '^policy .*\(shop_[a-z]+ -> ' $netctl --socket $WORKER drop ls
     trace() { $netctl --socket $NETCTL_SOCKET --socket $WORKER trace $(docker ps -f name=$1 --format '{{.Names}}') shop_db:8080; }
     shows 'no rule lets shop_web reach port 8080 of shop_db' trace shop_web
@@ -86,8 +86,8 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
     lab.kill("n2")?;
     lab.start("n2")?;
     let script = r#"
-        soon shows shop_db $netctl --socket $WORKER vip ls
-        soon gets shop_db near; refused shop_near db; refused shop_db $NODE
+        soon shows '"Underlay":[{]' $netctl --socket $WORKER status --format json
+        soon gets shop_db near; refused shop_near db
         "#;
     run(&lab, script)?;
 

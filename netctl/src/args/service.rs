@@ -33,7 +33,7 @@ pub(crate) struct Create {
     mode: ModeWord,
     /// Publish a port: 8080:80, 53:53/udp, a range 8000-8010:80-90, or published=8080,target=80 with any of
     /// protocol=tcp|udp, mode=ingress|host, from=PREFIX (repeatable: the only clients that may connect),
-    /// algorithm=NAME, affinity=SECONDS, return=via|dsr
+    /// algorithm=NAME, affinity=SECONDS, return=via|dsr, rate=100/s or 10/m (each client's new connections)
     #[arg(short, long, value_name = "PORT", value_parser = ports)]
     publish: Vec<Ports>,
     /// Network to attach tasks to: app, or name=app,alias=db

@@ -123,10 +123,11 @@ pub(crate) const fn ingress_port(port: Option<u16>, target: u16, protocol: Proto
         affinity: 0,
         direct_return: false,
         from: Vec::new(),
+        rate: None,
     }
 }
 
-/// `published=8080,target=80,protocol=tcp,mode=host,from=192.0.2.0/24`; `from` may be repeated.
+/// `published=8080,target=80,protocol=tcp,mode=host,from=192.0.2.0/24,rate=100/s`; `from` may be repeated.
 pub(crate) fn publish(text: &str) -> Result<Publish, String> {
     let mut publish = ingress_port(None, 0, Protocol::Tcp);
     for (name, value) in fields(text)? {
@@ -151,6 +152,7 @@ pub(crate) fn publish(text: &str) -> Result<Publish, String> {
                 }
             }
             "from" => publish.from.push(value.to_owned()),
+            "rate" => publish.rate = Some(value.to_owned()),
             _ => return Err(format!("unknown field {name}")),
         }
     }

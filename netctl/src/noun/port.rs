@@ -44,6 +44,7 @@ impl Shown for Port {
             addresses: Vec::new(),
             r#return: "via".to_owned(),
             from: Vec::new(),
+            rate: None,
             backends: 2,
             active: Some(1),
         }
@@ -74,6 +75,7 @@ impl Row for Port {
         "BACKENDS",
         "ACTIVE",
         "FROM",
+        "RATE",
     ];
 
     fn cells(&self, width: Width) -> Vec<String> {
@@ -88,6 +90,7 @@ impl Row for Port {
             self.backends.to_string(),
             cell::optional(self.active),
             cell::shorten(cell::list(&self.from), width),
+            cell::optional(self.rate.as_ref()),
         ]
     }
 

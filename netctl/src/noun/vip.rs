@@ -41,6 +41,7 @@ impl Shown for Vip {
                 protocol: Protocol::Tcp,
             }],
             algorithm: "rr".to_owned(),
+            prefer: "node".to_owned(),
             affinity: 600,
             backends: vec![Backend {
                 id: "0badf00d".to_owned(),
@@ -111,6 +112,12 @@ pub(crate) fn describe(vip: &Vip) -> Vec<String> {
         format!("Algorithm:\t{}", algorithms(vip)),
         format!("Affinity:\t{}", cell::seconds(vip.affinity)),
     ]);
+    if !vip.prefer.is_empty() {
+        lines.push(format!(
+            "Prefer:      {}; shares are those of this node",
+            vip.prefer
+        ));
+    }
     if !vip.backends.is_empty() {
         lines.push("Backends:".to_owned());
         lines.extend(table(&vip.backends));

@@ -53,7 +53,10 @@ pub(super) fn answer(
         Question::Watch(client, time, to) => send(to, dataplane.watch(&client, time)),
         Question::Sightings(to) => send(to, dataplane.trace_events()),
         // The agent has already answered these: they need no data plane.
-        Question::Subject(_) | Question::Drain(..) | Question::Depart(..) => {}
+        Question::Subject(_)
+        | Question::Traffic(_)
+        | Question::Drain(..)
+        | Question::Depart(..) => {}
     }
 }
 
@@ -65,6 +68,7 @@ fn refuse(question: Question) {
         Question::FlowCount(to) => drop(to.send(Err(why()))),
         Question::Drops(to) => drop(to.send(Err(why()))),
         Question::Denials(to) => drop(to.send(Err(why()))),
+        Question::Traffic(to) => drop(to.send(Err(why()))),
         Question::Loads(to) => drop(to.send(Err(why()))),
         Question::Attached(to) => drop(to.send(Err(why()))),
         Question::Subject(to) => drop(to.send(Err(why()))),

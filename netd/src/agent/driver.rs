@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use dataplane::{GARBAGE_INTERVAL, ShortGrace};
+use dns::server::Resolved;
 use model::LocalPart;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -67,7 +68,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     inputs.local = containers.part();
     let local = inputs.local.borrow_and_update().clone();
     let (host, listeners) = (config.host(), config.listeners());
-    let mut agent = NodeAgent::new(config, peers, local);
+    let mut agent = NodeAgent::new(config, peers, local, inputs.reports.clone());
     sockets.hold();
     containers.start(agent.states());
     let place = managed.map(|(config, managed)| {
@@ -76,6 +77,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         membership::start((config, managed), stored, (live, others), agent.states())
     });
     if let Some(place) = &place {
+        agent.hold_addresses();
         agent.rejoin(place.desired_state.clone()).await;
     }
     agent.reload().await;
@@ -194,6 +196,9 @@ struct Inputs {
     /// Desired state from the managers; `None` with a topology file.
     desired_state: Option<watch::Receiver<DesiredState>>,
     questions: mpsc::Receiver<Question>,
+    /// DNS answers that wait for the policy, and their sender.
+    resolved: mpsc::Receiver<Resolved>,
+    reports: mpsc::Sender<Resolved>,
     /// Signals a shutdown requested over the API.
     end: Arc<Notify>,
 }
@@ -202,7 +207,10 @@ impl Inputs {
     fn open(config: &Config) -> Result<Self> {
         let listen = |kind| signal(kind).context("listen for signals");
         let (_, questions) = mpsc::channel(1);
+        let (reports, resolved) = mpsc::channel(BACKLOG);
         Ok(Self {
+            resolved,
+            reports,
             terminate: listen(SignalKind::terminate())?,
             interrupt: listen(SignalKind::interrupt())?,
             hangup: listen(SignalKind::hangup())?,
@@ -292,6 +300,10 @@ async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members
             heard = agent.heard() => {
                 heard?;
                 agent.pass().await;
+            }
+            Some(first) = inputs.resolved.recv() => {
+                let more = std::iter::from_fn(|| inputs.resolved.try_recv().ok());
+                agent.allow_resolved([first].into_iter().chain(more).collect()).await;
             }
         }
     }

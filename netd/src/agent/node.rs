@@ -2,6 +2,7 @@
 
 mod address;
 mod desired_state;
+mod edge;
 mod kernel;
 mod local;
 mod publish;
@@ -15,17 +16,20 @@ use std::time::{Duration, SystemTime};
 use dataplane::{ApplyError, Dataplane, Problem};
 use gossip::cluster::Refusal;
 use model::{EndpointName, LocalConflict, LocalPart, NodeName, Topology};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::warn;
 
 use super::answer;
+use super::floating::Wanted;
 use super::peers::{MergeOutcome, Peers};
 use super::policies::Policies;
+use super::saved::Saved;
 use crate::config::Config;
 use crate::topology::{self, Loaded, NewBackends};
-use dns::server::{Lookup, Names};
+use dns::server::{Lookup, Names, Observer, Resolved};
+use model::edge::Edge;
 use node::agent::DesiredState;
 use node::agent::DrainError;
 use node::agent::Gossip;
@@ -54,6 +58,15 @@ pub(super) struct NodeAgent {
     /// Latest desired state from the managers, including peer discovery.
     desired_state: DesiredState,
     policies: Policies,
+    edge: Saved<Edge>,
+    floating: watch::Sender<Wanted>,
+    /// The floating addresses on which the data plane answers.
+    answered: BTreeSet<IpAddr>,
+    /// The end of the next block.
+    unblock_due: Option<Instant>,
+    traffic: node::traffic::Closed,
+    /// The time at which the kernel's sums were added to it.
+    traffic_read: Instant,
     gossip: Option<Arc<Gossip>>,
     /// Until when the node waits for what managers assign to it.
     part_due: Option<Instant>,
@@ -90,7 +103,13 @@ pub(super) struct NodeAgent {
 }
 
 impl NodeAgent {
-    pub(super) fn new(config: Config, peers: Option<Peers>, local: Arc<LocalPart>) -> Self {
+    /// `reports` receives the DNS answers for [`Self::allow_resolved`].
+    pub(super) fn new(
+        config: Config,
+        peers: Option<Peers>,
+        local: Arc<LocalPart>,
+        reports: mpsc::Sender<Resolved>,
+    ) -> Self {
         let load = Load {
             file: config.topology.clone(),
             loaded_at: None,
@@ -112,10 +131,32 @@ impl NodeAgent {
             rejections: Arc::default(),
             audit: Audit::default(),
         };
+        let policies = Policies::load(&config.state_dir);
+        let observer = Observer {
+            tasks: policies.resolving(),
+            reports,
+        };
+        let edge = Saved::<Edge>::load(&config.state_dir, "edge.json");
         Self {
-            names: Names::start(config.node.clone(), &config.instance, config.dns.clone()),
+            floating: watch::Sender::new(Wanted {
+                node: config.node.clone(),
+                addresses: edge.get().addresses.clone(),
+                answered: BTreeSet::new(),
+                underlay: None,
+            }),
+            edge,
+            answered: BTreeSet::new(),
+            unblock_due: None,
+            traffic: node::traffic::Closed::default(),
+            traffic_read: Instant::now(),
+            names: Names::start(
+                config.node.clone(),
+                &config.instance,
+                config.dns.clone(),
+                Some(observer),
+            ),
             host_name: config.node.clone(),
-            policies: Policies::load(&config.state_dir),
+            policies,
             config,
             since,
             dataplane: None,
@@ -248,6 +289,7 @@ impl NodeAgent {
         }
         self.rejections.update(self.rejected(), Instant::now());
         self.publish();
+        self.publish_addresses();
         self.next = self.deadline();
     }
 
@@ -282,8 +324,31 @@ impl NodeAgent {
         self.pending.is_some()
     }
 
-    /// Removes expired flows.
+    /// Has the policies allow the addresses in DNS answers. The tasks get them afterwards.
+    pub(super) async fn allow_resolved(&mut self, answers: Vec<Resolved>) {
+        if answers.iter().filter(|it| self.policies.learn(it)).count() > 0 {
+            self.audit().await;
+        }
+    }
+
+    /// Adds the connections that have closed to the traffic map, by the names in the current topology.
+    fn read_traffic(&mut self) {
+        let (Some(dataplane), Some(topology)) = (&mut self.dataplane, &self.current) else {
+            return;
+        };
+        self.traffic_read = Instant::now();
+        match dataplane.closed_connections() {
+            Ok(closed) => self.traffic.add((topology, &self.config.node), &closed),
+            Err(error) => warn!(error = model::chain(&error), "cannot read the traffic map"),
+        }
+    }
+
+    /// Removes expired flows and resolved addresses, and reads the traffic map.
     pub(super) fn collect_garbage(&mut self) {
+        self.read_traffic();
+        if self.policies.expire() {
+            (self.audit_due, self.next) = (Instant::now(), Instant::now());
+        }
         let Some(dataplane) = &mut self.dataplane else {
             return;
         };
@@ -327,6 +392,10 @@ impl NodeAgent {
             // The caller may have stopped waiting.
             return drop(to.send(Ok(subject)));
         }
+        if let Question::Traffic(to) = question {
+            self.read_traffic();
+            return drop(to.send(Ok(self.traffic.sums())));
+        }
         if let Question::Drain(endpoint, state, ack, to) = question {
             let taken = match &mut self.peers {
                 Some(peers) => peers.drain(&endpoint, state, ack),
@@ -365,7 +434,10 @@ impl NodeAgent {
             .map_or(self.audit_due, |end| end.min(self.audit_due));
         let now = Instant::now();
         let part_due = self.part_due.filter(|it| *it > now);
-        let others = part_due.into_iter().chain(self.rejections.due(now));
+        let others = part_due
+            .into_iter()
+            .chain(self.rejections.due(now))
+            .chain(self.unblock_due);
         let due = others.fold(due, Instant::min);
         let is_coming = self.desired_state.gossip.is_some();
         let may_fit = self.pending.is_some() || self.peers.is_some() || is_coming;

@@ -1,80 +1,233 @@
-//! The network policies of this node's tasks, remembered over restarts.
+//! The network policies of this node's tasks, and the addresses of the DNS names in them, remembered over restarts.
 //!
-//! A task keeps its last policy while managers say nothing about it: after a restart of netd without them, and
-//! while it stops after the removal of its service.
+//! A task keeps its last policy while managers say nothing about it, as after a restart of netd without them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
-use model::policy::TaskPolicy;
+use dataplane::traffic::open_connections;
+use dns::server::Resolved;
+use model::policy::{Destination, TaskPolicy};
 use model::{NAMESPACES, raw};
-use tracing::error;
+use tokio::sync::watch;
+use tracing::warn;
+
+use super::saved::{Saved, now_ms};
+use crate::topology::ResolvedNames;
+
+/// Time for which an address stays allowed after its last use. Many programs keep addresses beyond their TTL.
+const KEPT_MS: u64 = 3_600_000;
+/// The time of an address is not updated more often: that writes a file.
+const PRECISION_MS: u64 = 60_000;
+/// Maximum number of resolved addresses of a service; the least recent ones make room.
+const MAX_ADDRESSES: usize = 4096;
 
 /// Policies by the tasks' namespaces.
 #[derive(Debug)]
 pub(super) struct Policies {
-    file: PathBuf,
-    all: BTreeMap<PathBuf, TaskPolicy>,
-    is_saved: bool,
+    all: Saved<BTreeMap<PathBuf, TaskPolicy>>,
+    resolved: Saved<ResolvedNames>,
+    /// The tasks with a rule by DNS name.
+    resolving: watch::Sender<BTreeSet<PathBuf>>,
 }
 
 impl Policies {
-    /// Loads them from a state directory. A read error is logged.
+    /// Loads them from a state directory.
     pub(super) fn load(state_dir: &Path) -> Self {
-        let file = state_dir
-            .join(dataplane::DAEMON_STATE_DIR)
-            .join("policies.json");
-        let all = match fs::read(&file).and_then(|it| Ok(serde_json::from_slice(&it)?)) {
-            Ok(all) => all,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-            Err(error) => {
-                error!(file = %file.display(), %error, "cannot read the network policies: tasks are open until managers answer");
-                BTreeMap::new()
-            }
-        };
+        let all = Saved::load(state_dir, "policies.json");
         Self {
-            file,
+            resolving: watch::Sender::new(resolving(all.get())),
+            resolved: Saved::load(state_dir, "resolved.json"),
             all,
-            is_saved: true,
         }
     }
 
     pub(super) const fn all(&self) -> &BTreeMap<PathBuf, TaskPolicy> {
-        &self.all
+        self.all.get()
+    }
+
+    pub(super) const fn resolved(&self) -> &ResolvedNames {
+        self.resolved.get()
+    }
+
+    /// The tasks whose DNS answers [`Self::learn`] needs.
+    pub(super) fn resolving(&self) -> watch::Receiver<BTreeSet<PathBuf>> {
+        self.resolving.subscribe()
     }
 
     /// Takes the policies in an assignment, and forgets tasks whose namespaces are gone. Returns whether the policy
     /// of a task has changed.
     pub(super) fn update(&mut self, part: &raw::Topology) -> bool {
-        let count = self.all.len();
-        self.all.retain(|namespace, _| namespace.exists());
-        self.is_saved &= self.all.len() == count;
-        let mut has_changed = false;
-        for (name, policy) in &part.policies {
-            let namespace = Path::new(NAMESPACES).join(name);
-            let before = match policy {
-                Some(policy) => self.all.insert(namespace, policy.clone()),
-                None => self.all.remove(&namespace),
-            };
-            has_changed |= before != *policy;
-        }
-        if has_changed || !self.is_saved {
-            let saved = self.save().inspect_err(|error| {
-                error!(file = %self.file.display(), %error, "cannot save the network policies: a restart without managers would apply older ones");
-            });
-            self.is_saved = saved.is_ok();
-        }
+        let has_changed = self.all.change(|all| {
+            all.retain(|namespace, _| namespace.exists());
+            let mut has_changed = false;
+            for (name, policy) in &part.policies {
+                let namespace = Path::new(NAMESPACES).join(name);
+                let before = match policy {
+                    Some(policy) => all.insert(namespace, policy.clone()),
+                    None => all.remove(&namespace),
+                };
+                has_changed |= before != *policy;
+            }
+            has_changed
+        });
+        self.resolving.send_replace(resolving(self.all.get()));
         has_changed
     }
 
-    /// Without fsync: no task outlives the host.
-    fn save(&self) -> io::Result<()> {
-        if let Some(directory) = self.file.parent() {
-            fs::create_dir_all(directory)?;
+    /// Notes the addresses in an answer, if a rule of the task has its name. Returns whether one is new.
+    pub(super) fn learn(&mut self, answer: &Resolved) -> bool {
+        let has_name = |it: &&TaskPolicy| {
+            it.to
+                .iter()
+                .flatten()
+                .any(|it| it.peer.has_name(&answer.name))
+        };
+        let Some(policy) = self.all.get().get(&answer.namespace).filter(has_name) else {
+            return false;
+        };
+        let known = self
+            .resolved
+            .get()
+            .get(&policy.identity)
+            .and_then(|it| it.get(&answer.name));
+        let (times, now) = (
+            answer.addresses.iter().map(|it| known?.get(it).copied()),
+            now_ms(),
+        );
+        let oldest = times.min().flatten();
+        if oldest.is_some_and(|it| now < it + PRECISION_MS) {
+            return false;
         }
-        let draft = self.file.with_extension("new");
-        fs::write(&draft, serde_json::to_vec(&self.all)?)?;
-        fs::rename(draft, &self.file)
+        let identity = policy.identity.clone();
+        let count = self.resolved.change(|all| {
+            let names = all.entry(identity.clone()).or_default();
+            let addresses = names.entry(answer.name.clone()).or_default();
+            addresses.extend(answer.addresses.iter().map(|it| (*it, now)));
+            names.values().map(BTreeMap::len).sum::<usize>()
+        });
+        if count > MAX_ADDRESSES {
+            self.note_connections(now);
+            self.resolved
+                .change(|all| all.get_mut(&identity).map(make_room));
+        }
+        oldest.is_none()
+    }
+
+    /// Forgets the addresses that no task has resolved for a while, unless one is connected to them. Returns whether
+    /// there were any.
+    pub(super) fn expire(&mut self) -> bool {
+        let now = now_ms();
+        let is_old = |time: &u64| now > time + KEPT_MS;
+        let has_old = |all: &ResolvedNames| {
+            all.values()
+                .flat_map(BTreeMap::values)
+                .flat_map(BTreeMap::values)
+                .any(is_old)
+        };
+        if !has_old(self.resolved()) || !self.note_connections(now) || !has_old(self.resolved()) {
+            return false;
+        }
+        self.resolved.change(|all| {
+            all.retain(|_, names| {
+                retain(names, |_, time| !is_old(time));
+                !names.is_empty()
+            });
+        });
+        true
+    }
+
+    /// Counts open connections as a use of their addresses. Returns whether the kernel has listed them.
+    fn note_connections(&mut self, now: u64) -> bool {
+        let mut used = BTreeSet::new();
+        for namespace in self.resolving.borrow().iter() {
+            match open_connections(namespace, &[]) {
+                Ok(open) => used.extend(open.into_iter().filter_map(|it| it.server)),
+                Err(error) => {
+                    warn!(%error, "cannot list the connections to resolved addresses");
+                    return false;
+                }
+            }
+        }
+        self.resolved.change(|all| {
+            let addresses = all.values_mut().flat_map(BTreeMap::values_mut).flatten();
+            addresses
+                .filter(|(it, _)| used.contains(it))
+                .for_each(|(_, time)| *time = now);
+        });
+        true
+    }
+}
+
+type Names = BTreeMap<String, BTreeMap<IpAddr, u64>>;
+
+/// Removes the least recent eighth.
+fn make_room(names: &mut Names) {
+    let mut times: Vec<u64> = names.values().flat_map(BTreeMap::values).copied().collect();
+    times.sort_unstable();
+    let (mut excess, last) = (times.len() / 8, times[times.len() / 8]);
+    excess -= times.iter().filter(|it| **it < last).count();
+    retain(names, |_, time| {
+        let goes_too = *time == last && excess > 0;
+        excess -= usize::from(goes_too);
+        *time >= last && !goes_too
+    });
+}
+
+fn retain(names: &mut Names, mut stays: impl FnMut(&IpAddr, &mut u64) -> bool) {
+    names.retain(|_, addresses| {
+        addresses.retain(&mut stays);
+        !addresses.is_empty()
+    });
+}
+
+fn resolving(all: &BTreeMap<PathBuf, TaskPolicy>) -> BTreeSet<PathBuf> {
+    let has_names = |policy: &TaskPolicy| {
+        let mut rules = policy.to.iter().flatten();
+        rules.any(|it| matches!(it.peer, Destination::Name(_)))
+    };
+    let tasks = all.iter().filter(|(_, policy)| has_names(policy));
+    tasks.map(|(namespace, _)| namespace.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::spec::ServiceSpec;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn addresses_of_allowed_names_outlive_a_restart_and_expire() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spec = ServiceSpec::new("web".parse().unwrap(), &["serve"]);
+        spec.labels
+            .insert("netd.allow.to".to_owned(), "*.example.com".to_owned());
+        let mut part = raw::Topology::default();
+        part.policies.insert(
+            "gone".to_owned(),
+            TaskPolicy::new("web".to_owned(), Some(&spec), &[]),
+        );
+        let answer = |name: &str| Resolved {
+            namespace: Path::new(NAMESPACES).join("gone"),
+            name: name.to_owned(),
+            addresses: vec![[192, 0, 2, 7].into()],
+            pending: oneshot::channel().0,
+        };
+        let mut policies = Policies::load(directory.path());
+        assert!(policies.update(&part));
+        assert!(!policies.learn(&answer("example.org")));
+        assert!(policies.learn(&answer("api.example.com")));
+
+        let mut policies = Policies::load(directory.path());
+        assert!(!policies.learn(&answer("api.example.com")) && !policies.expire());
+        policies.resolved.change(|all| {
+            retain(all.get_mut("web").unwrap(), |_, time| {
+                *time -= KEPT_MS + 1;
+                true
+            });
+        });
+        assert!(policies.expire() && policies.resolved().is_empty());
     }
 }

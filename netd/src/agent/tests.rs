@@ -65,7 +65,12 @@ fn messages(state: &State) -> Vec<String> {
 #[tokio::test]
 async fn without_a_data_plane_the_topology_is_known_and_nothing_is_in_force() {
     let dir = TempDir::new().unwrap();
-    let mut agent = NodeAgent::new(config(dir.path()), None, Arc::default());
+    let mut agent = NodeAgent::new(
+        config(dir.path()),
+        None,
+        Arc::default(),
+        tokio::sync::mpsc::channel(1).0,
+    );
     agent.reload().await;
     let state = agent.states().borrow().clone();
     assert!(!state.is_ready());
@@ -77,7 +82,12 @@ async fn without_a_data_plane_the_topology_is_known_and_nothing_is_in_force() {
 #[tokio::test]
 async fn a_bad_edit_is_told_by_line_and_forgotten_when_it_is_mended() {
     let dir = TempDir::new().unwrap();
-    let mut agent = NodeAgent::new(config(dir.path()), None, Arc::default());
+    let mut agent = NodeAgent::new(
+        config(dir.path()),
+        None,
+        Arc::default(),
+        tokio::sync::mpsc::channel(1).0,
+    );
     edit(&dir, &fitting().replace("vni = 4097", "vni = 0"));
     agent.reload().await;
     let state = agent.states().borrow().clone();
@@ -94,7 +104,12 @@ async fn a_bad_edit_is_told_by_line_and_forgotten_when_it_is_mended() {
 #[tokio::test]
 async fn a_missing_namespace_is_looked_for_again_soon() {
     let dir = TempDir::new().unwrap();
-    let mut agent = NodeAgent::new(config(dir.path()), None, Arc::default());
+    let mut agent = NodeAgent::new(
+        config(dir.path()),
+        None,
+        Arc::default(),
+        tokio::sync::mpsc::channel(1).0,
+    );
     let missing = dir.path().join("ns");
     let path = format!("\"{}\"", missing.display());
     edit(&dir, &CLUSTER.replace("\"q-web-1\"", &path));
@@ -117,7 +132,12 @@ async fn a_missing_namespace_is_looked_for_again_soon() {
 #[tokio::test]
 async fn a_task_whose_names_cannot_be_served_is_told() {
     let dir = TempDir::new().unwrap();
-    let mut agent = NodeAgent::new(config(dir.path()), None, Arc::default());
+    let mut agent = NodeAgent::new(
+        config(dir.path()),
+        None,
+        Arc::default(),
+        tokio::sync::mpsc::channel(1).0,
+    );
     // A namespace, but none of the network.
     edit(
         &dir,

@@ -120,6 +120,9 @@ struct Daemon {
     /// [default: all]
     #[arg(long, env = "NETD_INGRESS_FROM", value_name = "PREFIX,…")]
     ingress_from: Option<String>,
+    /// Program that tells a cloud where a floating address is; it is run with `take` or `release` and the address
+    #[arg(long, env = "NETD_ADDRESS_HOOK", value_name = "PATH")]
+    address_hook: Option<String>,
     /// Docker Hub mirrors to try first, comma-separated
     #[arg(long, env = "NETD_REGISTRY_MIRROR", value_name = "HOST[:PORT],…")]
     registry_mirror: Option<String>,
@@ -364,6 +367,7 @@ impl Daemon {
             ("audit_interval", self.audit_interval),
             ("dns", self.dns),
             ("ingress_from", self.ingress_from),
+            ("address_hook", self.address_hook),
             ("registry_mirror", self.registry_mirror),
             ("insecure_registry", self.insecure_registry),
             ("private_addr", self.private_addr),

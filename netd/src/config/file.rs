@@ -31,6 +31,7 @@ const STRINGS: &[&str] = &[
     "forwarding",
     "dns",
     "ingress_from",
+    "address_hook",
     "registry_mirror",
     "insecure_registry",
     "private_addr",

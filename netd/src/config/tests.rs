@@ -71,7 +71,7 @@ fn everything_wrong_is_told_at_once() {
     assert_eq!(lines.len(), 6, "{told}");
     for (line, begin) in lines.iter().zip([
         "netd.toml:2: `log` takes a string, not an integer",
-        "netd.toml:1: the file has no key `nodes`; it has advertise_addr, api_address, api_tls, attach, audit_interval, ",
+        "netd.toml:1: the file has no key `nodes`; it has address_hook, advertise_addr, api_address, api_tls, attach, audit_interval, ",
         "--instance or NETD_INSTANCE: `a/b`: a name has 1 to 63 ",
         "--log or NETD_LOG: `=x`: `=x` is neither a level ",
         "netd.toml:4: `xml`: `text` or `json` is needed",

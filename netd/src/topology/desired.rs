@@ -1,12 +1,12 @@
 //! One node's part of the cluster, in the terms of the data plane.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
 use dataplane::{
     Algorithm, Attachment, Backend, Desired, Encapsulation, Endpoint, Frontend, Gateway, Location,
-    NetId, Network, Published, Service,
+    NetId, Network, Published, Rate, Service,
 };
 use ipnetwork::IpNetwork;
 use model::{
@@ -52,6 +52,8 @@ pub(crate) fn desired(topology: &Topology, node: &NodeName) -> Option<Desired> {
         services,
         published,
         ingress_from: Vec::new(),
+        blocked: BTreeSet::new(),
+        floating: BTreeSet::new(),
         backends: part.backends(),
         policy: dataplane::policy::Policy::default(),
         identities: BTreeMap::new(),
@@ -246,15 +248,24 @@ impl Part<'_> {
 
     fn frontends(&self) -> (BTreeMap<Frontend, Service>, BTreeMap<Published, Service>) {
         let (mut services, mut published) = (BTreeMap::new(), BTreeMap::new());
-        for service in self.topology.services.values() {
+        for (name, service) in &self.topology.services {
             for frontend in &service.frontends {
+                let backends = self.topology.nearest(name, frontend, self.node);
+                let port = frontend
+                    .port
+                    .filter(|_| matches!(frontend.kind, FrontendKind::Published(_)));
+                let rate = port.and_then(|it| self.topology.steering.rate(name, it));
                 let balanced = Service {
                     id: service.id.get(),
                     algorithm: algorithm(frontend.balancing.algorithm),
                     affinity_seconds: frontend.balancing.affinity.seconds(),
                     returns_direct: frontend.scope.returns == Returns::Direct,
                     from: frontend.scope.from.iter().collect(),
-                    backends: self.behind(frontend).map(|id| id.get()).collect(),
+                    rate: rate.map(|it| Rate {
+                        count: it.count,
+                        is_per_minute: it.is_per_minute,
+                    }),
+                    backends: backends.iter().map(|id| id.get()).collect(),
                 };
                 let port = frontend
                     .port
@@ -266,7 +277,7 @@ impl Part<'_> {
                         services.extend(frontend.map(|it| (it, balanced)));
                     }
                     (FrontendKind::Published(family), Some((port, protocol))) => {
-                        for address in self.answered(frontend, family) {
+                        for address in self.answered(frontend, family, &backends) {
                             let dialled = Published {
                                 address,
                                 port,
@@ -282,22 +293,15 @@ impl Part<'_> {
         (services, published)
     }
 
-    /// The backends to which this node sends a frontend's clients.
-    fn behind<'f>(
-        &'f self,
-        frontend: &'f model::Frontend,
-    ) -> impl Iterator<Item = &'f model::BackendId> {
-        let every = frontend.scope.mode == PublishMode::Ingress;
-        frontend.backends.iter().filter(move |id| {
-            let endpoint = &self.topology.backends[id].endpoint;
-            every || self.topology.endpoints[endpoint].task.node == *self.node
-        })
-    }
-
     /// The addresses on which this node answers a published port; none when it does not.
-    fn answered(&self, frontend: &model::Frontend, family: Family) -> Vec<IpAddr> {
+    fn answered(
+        &self,
+        frontend: &model::Frontend,
+        family: Family,
+        backends: &[model::BackendId],
+    ) -> Vec<IpAddr> {
         let scope = &frontend.scope;
-        let is_idle = scope.mode == PublishMode::Host && self.behind(frontend).next().is_none();
+        let is_idle = scope.mode == PublishMode::Host && backends.is_empty();
         if is_idle || !scope.includes(self.node) {
             return Vec::new();
         }
@@ -377,8 +381,6 @@ const fn algorithm(algorithm: model::Algorithm) -> Algorithm {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
     use crate::topology::load::check_text;
 

@@ -1,5 +1,7 @@
 //! The topology file's keys.
 
+use std::collections::BTreeMap;
+
 use model::raw::{
     Backend, Endpoint, Field, Gateway, Ingress, Located, Network, Node, Port, Publish, Service,
     Topology,
@@ -18,6 +20,9 @@ pub(super) fn parse(text: &str) -> (Topology, Vec<Mistake>) {
 impl Reader {
     fn topology(&mut self, root: &mut Table<'_>) -> Topology {
         Topology {
+            edge: None,
+            zone: None,
+            steering: BTreeMap::new(),
             data_path_port: self.integer(root, "data_path_port"),
             ingress: self
                 .table(root, ("ingress", "[ingress]"))
@@ -28,7 +33,7 @@ impl Reader {
             nodes: self.all(root, ("node", "[[node]]"), Self::node),
             networks: self.all(root, ("network", "[[network]]"), Self::network),
             endpoints: self.all(root, ("endpoint", "[[endpoint]]"), Self::endpoint),
-            policies: std::collections::BTreeMap::new(),
+            policies: BTreeMap::new(),
             services: self.all(root, ("service", "[[service]]"), Self::service),
         }
     }

@@ -1,20 +1,25 @@
 //! The network policies of this node's tasks, in the terms of the data plane.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use dataplane::policy::{Enforcement, Peer, Rule};
 use dataplane::{Desired, NetId};
-use model::policy::{self, TaskPolicy};
+use model::policy::{self, Destination, TaskPolicy};
 use model::{NetworkName, Topology};
 use node::worker::{endpoint_identity, service_identity};
+
+/// The addresses that tasks have got for DNS names, by identity and name, with the time in milliseconds since 1970.
+pub(crate) type ResolvedNames = BTreeMap<String, BTreeMap<String, BTreeMap<IpAddr, u64>>>;
 
 /// Adds the policies of tasks, given by their namespaces, and the identities on their networks.
 pub(crate) fn add_policies(
     desired: &mut Desired,
     topology: &Topology,
     policies: &BTreeMap<PathBuf, TaskPolicy>,
+    resolved: &ResolvedNames,
 ) {
     let net = |name: &NetworkName| Some(NetId(topology.networks.get(name)?.vni.get()));
     let guarded = policies.values().flat_map(|it| it.from.keys());
@@ -58,13 +63,22 @@ pub(crate) fn add_policies(
     for policy in distinct {
         let rules = desired.policy.rules.entry(policy.identity.as_str().into());
         let rules = rules.or_default();
-        rules.extend(
-            policy
-                .to
-                .iter()
-                .flatten()
-                .map(|it| rule(Peer::Outside(it.peer), it)),
-        );
+        for stated in policy.to.iter().flatten() {
+            let names = resolved.get(&policy.identity).into_iter().flatten();
+            let names = names.filter(|(name, _)| stated.peer.has_name(name));
+            let prefixes: BTreeSet<_> = match stated.peer {
+                Destination::Prefix(prefix) => [prefix].into(),
+                Destination::Name(_) => names
+                    .flat_map(|it| it.1.keys())
+                    .map(|it| (*it).into())
+                    .collect(),
+            };
+            rules.extend(
+                prefixes
+                    .into_iter()
+                    .map(|it| rule(Peer::Outside(it), stated)),
+            );
+        }
         for (net, stated) in policy
             .from
             .iter()

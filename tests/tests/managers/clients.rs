@@ -166,6 +166,7 @@ fn order(draft: &mut Draft, name: &str, what: usize, replicas: u64) -> Result<()
 
 fn port(clients: &str) -> PublishSpec {
     PublishSpec {
+        rate: None,
         published: None,
         target: 80.try_into().unwrap(),
         protocol: Protocol::Tcp,

@@ -33,6 +33,7 @@ pub(super) const SHOP: &[Tool] = &[("nginx", "nginx"), ("pg_ctlcluster", "postgr
 
 /// Further programs for tests.
 pub(super) const TESTS: &[Tool] = &[
+    ("bird", "bird2"),
     ("buildah", "buildah"),
     ("catatonit", "catatonit"),
     ("cfssl", "golang-cfssl"),
@@ -71,6 +72,7 @@ const PEERS: &[(&str, &[Tool])] = &[
             ("unbound", "unbound"),
         ],
     ),
+    ("failover", &[("keepalived", "keepalived")]),
     ("ingress", &[HAPROXY]),
     ("pull", &[REGISTRY, SKOPEO, ("umoci", "umoci")]),
     ("raft", &[ETCD]),

@@ -17,17 +17,17 @@ struct Habit {
 const HABITS: &[Habit] = &[
     Habit {
         phrases: &["whoever", "somebody", "nobody"],
-        limit: 116,
+        limit: 110,
         advice: "name the actor",
     },
     Habit {
         phrases: &["/// What", "/// Who", "//! What", "//! Who"],
-        limit: 374,
+        limit: 364,
         advice: "start with a noun or a verb",
     },
     Habit {
         phrases: &["octet", "octets"],
-        limit: 139,
+        limit: 138,
         advice: "say byte",
     },
     Habit {

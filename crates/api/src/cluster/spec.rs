@@ -135,6 +135,9 @@ pub struct Publish {
     /// release 0.1 do not know it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub from: Vec<String>,
+    /// The limit of each client's new connections, such as `100/s` or `10/m`; left out for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate: Option<String>,
 }
 
 /// A task that is to be. A task whose service says something else is replaced.

@@ -164,6 +164,7 @@ impl World {
         let published = |(port, target): &(i64, i64)| Published {
             port: Port::try_from(*port).unwrap(),
             spec: PublishSpec {
+                rate: None,
                 published: None,
                 target: Port::try_from(*target).unwrap(),
                 protocol: Protocol::Tcp,

@@ -72,6 +72,7 @@ impl Lowering<'_> {
             affinity: 0,
             direct_return: false,
             from,
+            rate: None,
         })
     }
 }

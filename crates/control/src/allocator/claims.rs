@@ -26,6 +26,7 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
         | Kind::Volume
         | Kind::ApiToken
         | Kind::StackHistory
+        | Kind::Edge
         | Kind::NodeContainers => Vec::new(),
     }
 }

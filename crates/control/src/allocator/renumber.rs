@@ -211,6 +211,7 @@ fn move_user(
         | Kind::Volume
         | Kind::ApiToken
         | Kind::StackHistory
+        | Kind::Edge
         | Kind::NodeContainers => {}
     }
 }

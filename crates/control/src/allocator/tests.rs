@@ -155,6 +155,7 @@ fn task(id: u128, service: &Service) -> Task {
 
 fn publish(port: Option<i64>, mode: PublishMode) -> PublishSpec {
     PublishSpec {
+        rate: None,
         published: port.map(|port| port.try_into().unwrap()),
         target: Port::try_from(80).unwrap(),
         protocol: Protocol::Tcp,

@@ -4,6 +4,7 @@ use ipnetwork::IpNetwork;
 use model::spec::{BadCluster, BadConfig, BadDataName, BadNetwork, BadSecret, BadService};
 use model::{BadName, Family, Id, Port, PublishMode, ServiceName};
 
+use super::BadEdge;
 use super::{StackRefusal, VolumeRefusal};
 use crate::object::Kind;
 use crate::state::{FindError, Refusal};
@@ -33,6 +34,9 @@ pub enum CommandError {
     /// The config's spec is invalid.
     #[error(transparent)]
     Config(#[from] BadConfig),
+    /// A floating address or a block is invalid.
+    #[error(transparent)]
+    Edge(#[from] BadEdge),
     /// The token's name is invalid.
     #[error(transparent)]
     TokenName(BadDataName),
@@ -251,7 +255,10 @@ impl CommandError {
     #[must_use]
     pub const fn kind(&self) -> CommandErrorKind {
         match self {
-            Self::Find(FindError::NotFound { .. }) | Self::NoMember => CommandErrorKind::NotFound,
+            Self::Find(FindError::NotFound { .. })
+            | Self::NoMember
+            | Self::Edge(BadEdge::NoAddress(_) | BadEdge::NoBlock(_)) => CommandErrorKind::NotFound,
+            Self::Edge(BadEdge::Exists(_)) => CommandErrorKind::AlreadyExists,
             Self::Refused(Refusal::Stale { .. }) => CommandErrorKind::OutOfSequence,
             Self::Refused(Refusal::Format { .. }) => CommandErrorKind::FailedPrecondition,
             Self::Refused(Refusal::NameTaken { .. }) | Self::SecondIngress { .. } => {
@@ -284,6 +291,7 @@ impl CommandError {
             | Self::Secret(_)
             | Self::Config(_)
             | Self::TokenName(_)
+            | Self::Edge(_)
             | Self::ApiLabel(_)
             | Self::OverlayPrefix { .. }
             | Self::Limit { .. }

@@ -1,6 +1,7 @@
 //! Checks of a network policy that need the state of the cluster.
 
 use formats::Format;
+use model::policy::Destination;
 use model::spec::policy::{FROM, Policy};
 use model::spec::{NetworkSpec, ServiceSpec};
 
@@ -15,9 +16,12 @@ pub(super) fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), Com
     let policy = Policy::of_service(spec).unwrap_or_default();
     check_format(state, policy.is_some())?;
     for rule in policy.to.into_iter().flatten() {
+        let Destination::Prefix(prefix) = rule.peer else {
+            continue;
+        };
         let has_it = |network: &&std::sync::Arc<Network>| {
             let mut subnets = network.subnets.iter();
-            subnets.any(|it| it.contains(rule.peer.network()) && it.prefix() <= rule.peer.prefix())
+            subnets.any(|it| it.contains(prefix.network()) && it.prefix() <= prefix.prefix())
         };
         if let Some(network) = state.all::<Network>().find(has_it) {
             let (rule, network) = (rule.text, network.spec.name.to_string());

@@ -343,6 +343,7 @@ fn host_port(protocol: Protocol) -> Published {
         affinity: model::Affinity::default(),
     };
     let spec = PublishSpec {
+        rate: None,
         published: Some(port),
         target: port,
         protocol,

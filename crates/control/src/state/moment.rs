@@ -52,6 +52,7 @@ impl Object {
             | Self::Config(_)
             | Self::ApiToken(_)
             | Self::StackHistory(_)
+            | Self::Edge(_)
             | Self::NodeContainers(_) => {}
         }
     }

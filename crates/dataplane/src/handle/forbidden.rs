@@ -1,11 +1,12 @@
-//! Ends the connections that a changed policy forbids: the programs judge only their first packets.
+//! Ends the connections that a changed policy or a new block forbids: the programs judge only their first packets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use abi::{NetId, protocol};
+use ipnetwork::IpNetwork;
 
 use super::Dataplane;
 use crate::desired::Desired;
@@ -22,8 +23,8 @@ impl Dataplane {
     pub(super) fn end_forbidden(&mut self, desired: &Desired) -> Result<(), Problem> {
         self.identities.clone_from(&desired.identities);
         if self.policy != desired.policy {
+            self.has_unjudged |= !desired.policy.only_adds_to(&self.policy);
             self.policy.clone_from(&desired.policy);
-            self.has_unjudged = true;
         }
         if self.has_unjudged {
             self.end_all(desired).map_err(|error| {
@@ -33,6 +34,27 @@ impl Dataplane {
             })?;
             self.has_unjudged = false;
         }
+        Ok(())
+    }
+
+    /// Removes the flows of clients that were not blocked before. After an error the next call tries again.
+    pub(super) fn end_blocked(&mut self, desired: &Desired) -> Result<(), Problem> {
+        let new = desired.blocked.difference(&self.blocked);
+        let lengths: BTreeSet<u8> = new.map(IpNetwork::prefix).collect();
+        let is_blocked = |client: IpAddr| {
+            let prefix = |length| {
+                IpNetwork::new(IpNetwork::new(client, length).ok()?.network(), length).ok()
+            };
+            let mut prefixes = lengths.iter().copied().filter_map(prefix);
+            prefixes.any(|it| desired.blocked.contains(&it))
+        };
+        if !lengths.is_empty() {
+            let removed = self.maps.remove_flows_where(|key| {
+                Some(key.net) == desired.ingress && is_blocked(key.client.into())
+            });
+            removed.map_err(|error| Problem::from_error(ProblemCode::Refused, &error))?;
+        }
+        self.blocked.clone_from(&desired.blocked);
         Ok(())
     }
 
@@ -59,10 +81,13 @@ impl Dataplane {
         for (path, guarded) in &tasks {
             let is_forbidden = |it: &Established| judged(guarded, it).is_some_and(is_denied);
             let close = || sock_diag::close_connections(is_forbidden);
-            // The sockets disappeared together with their namespace.
-            if let Ok(closed) = Netns::open(path).and_then(|namespace| namespace.run(close))
-                && let count @ 1.. = closed?
-            {
+            let count = match Netns::open(path).and_then(|namespace| namespace.run(close)) {
+                Ok(closed) => closed?,
+                // The sockets disappeared together with their namespace.
+                Err(error) if error.is_missing() => 0,
+                Err(error) => return Err(io::Error::other(error)),
+            };
+            if count > 0 {
                 let task = path.display();
                 tracing::info!(count, %task, "closed connections that the policy forbids");
             }

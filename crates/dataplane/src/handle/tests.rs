@@ -1,5 +1,6 @@
 //! Tests against the real kernel, in temporary network namespaces. They need root.
 
+mod accounting;
 mod audit;
 mod classic;
 mod connections;
@@ -89,6 +90,7 @@ fn desired(tasks: &[&Namespace]) -> Desired {
         algorithm,
         affinity_seconds: 0,
         returns_direct: false,
+        rate: None,
         from: Vec::new(),
         backends: backends_of(&desired, NetId(net)),
     };

@@ -1,4 +1,4 @@
-//! Closes sockets connected to removed backends or forbidden peers (sock_diag(7)).
+//! Lists connections, and closes sockets connected to removed backends or forbidden peers (sock_diag(7)).
 //!
 //! TCP sockets are listed together with their entries in a map of socket-local storage
 //! (`INET_DIAG_REQ_SK_BPF_STORAGES`), which selects those that the socket hooks have translated.
@@ -6,13 +6,12 @@
 //! sockets are matched by cookie. `SOCK_DESTROY` then closes each socket: blocked calls return
 //! `ECONNABORTED`.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr as Place};
 use std::os::fd::{AsFd, AsRawFd};
 
-use abi::{SocketTranslation, protocol};
+use abi::{SocketTranslation, TrafficCount, protocol};
 use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_SOCK_DIAG};
 
 use super::bpf::read_plain;
@@ -20,6 +19,7 @@ use super::bpf::read_plain;
 /// From linux/sock_diag.h, linux/inet_diag.h and linux/bpf.h.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const SOCK_DESTROY: u16 = 21;
+const INET_DIAG_INFO: u16 = 2;
 const INET_DIAG_REQ_SK_BPF_STORAGES: u16 = 2;
 const INET_DIAG_SK_BPF_STORAGES: u16 = 20;
 const SK_DIAG_BPF_STORAGE_REQ_MAP_FD: u16 = 1;
@@ -32,11 +32,20 @@ const REQUEST: usize = 56;
 const ID: usize = 48;
 const MESSAGE: usize = 72;
 
-/// Address family and protocol.
+/// States of TCP, from include/net/tcp_states.h.
+const SYN_SENT: u8 = 2;
+const SYN_RECV: u8 = 3;
+const TIME_WAIT: u8 = 6;
+const CLOSE: u8 = 7;
+const LISTEN: u8 = 10;
+
+/// The sockets that a request is about.
 #[derive(Clone, Copy)]
 struct Kind {
     family: i32,
     protocol: u8,
+    /// Whether `struct tcp_info` is wanted, which sockets in `TIME_WAIT` do not have.
+    has_info: bool,
 }
 
 /// A socket's identity: `struct inet_diag_sockid`.
@@ -74,7 +83,7 @@ pub(crate) fn close_udp_sockets(cookies: &BTreeSet<u64>) -> io::Result<usize> {
 pub(crate) struct Established {
     pub(crate) local: Place,
     pub(crate) remote: Place,
-    /// Whether a socket listens on the local port.
+    /// Whether a socket listens at the local end.
     pub(crate) is_accepted: bool,
 }
 
@@ -83,26 +92,75 @@ pub(crate) struct Established {
 /// # Errors
 /// As [`close_tcp_sockets`].
 pub(crate) fn close_connections(is_meant: impl Fn(&Established) -> bool) -> io::Result<usize> {
-    const LISTEN: u8 = 10;
-    const TIME_WAIT: u8 = 6;
-    let listening = RefCell::new(BTreeSet::new());
-    close_matching(protocol::TCP, &[], |body| {
-        if let Some((LISTEN, local, _)) = read_ends(body) {
-            listening.borrow_mut().insert(local.port());
-        }
-        false
-    })?;
-    let listening = listening.into_inner();
+    let mut listeners = Listeners::default();
+    each_tcp_socket(|body| listeners.add(body))?;
     close_matching(protocol::TCP, &[], |body| {
         read_ends(body).is_some_and(|(state, local, remote)| {
-            let connection = Established {
-                local,
-                remote,
-                is_accepted: listening.contains(&local.port()),
-            };
-            ![LISTEN, TIME_WAIT].contains(&state) && is_meant(&connection)
+            ![LISTEN, TIME_WAIT].contains(&state) && is_meant(&listeners.connection(local, remote))
         })
     })
+}
+
+/// The TCP connections of the calling thread's namespace after their handshake, with their counters.
+///
+/// # Errors
+/// The kernel rejects the request.
+pub(crate) fn connections() -> io::Result<Vec<(Established, TrafficCount)>> {
+    let (mut listeners, mut all) = (Listeners::default(), Vec::new());
+    each_tcp_socket(|body| {
+        listeners.add(body);
+        let ends =
+            read_ends(body).filter(|it| ![SYN_SENT, SYN_RECV, CLOSE, LISTEN].contains(&it.0));
+        all.extend(ends.zip(read_count(body)));
+    })?;
+    let all = all.into_iter();
+    let all = all.map(|((_, local, remote), count)| (listeners.connection(local, remote), count));
+    Ok(all.collect())
+}
+
+/// The addresses of listening sockets; `None` for a wildcard.
+#[derive(Default)]
+struct Listeners(BTreeSet<(Option<IpAddr>, u16)>);
+
+impl Listeners {
+    fn add(&mut self, body: &[u8]) {
+        if let Some((LISTEN, local, _)) = read_ends(body) {
+            let address = Some(local.ip()).filter(|it| !it.is_unspecified());
+            self.0.insert((address, local.port()));
+        }
+    }
+
+    fn connection(&self, local: Place, remote: Place) -> Established {
+        let has = |address| self.0.contains(&(address, local.port()));
+        Established {
+            local,
+            remote,
+            is_accepted: has(None) || has(Some(local.ip())),
+        }
+    }
+}
+
+fn each_tcp_socket(mut visit: impl FnMut(&[u8])) -> io::Result<()> {
+    let socket = open()?;
+    for family in [libc::AF_INET, libc::AF_INET6] {
+        let kind = Kind {
+            family,
+            protocol: protocol::TCP,
+            has_info: true,
+        };
+        list(&socket, kind, &[], |body| {
+            visit(body);
+            false
+        })?;
+    }
+    Ok(())
+}
+
+fn open() -> io::Result<Socket> {
+    let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
+    socket.bind_auto()?;
+    socket.connect(&SocketAddr::new(0, 0))?;
+    Ok(socket)
 }
 
 fn close_matching(
@@ -110,12 +168,14 @@ fn close_matching(
     wanted: &[u8],
     is_stale: impl Fn(&[u8]) -> bool,
 ) -> io::Result<usize> {
-    let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
-    socket.bind_auto()?;
-    socket.connect(&SocketAddr::new(0, 0))?;
+    let socket = open()?;
     let mut ended = 0;
     for family in [libc::AF_INET, libc::AF_INET6] {
-        let kind = Kind { family, protocol };
+        let kind = Kind {
+            family,
+            protocol,
+            has_info: false,
+        };
         for id in list(&socket, kind, wanted, &is_stale)? {
             let request = message(SOCK_DESTROY, libc::NLM_F_ACK, &request(kind, &id));
             socket.send(&request, 0)?;
@@ -135,7 +195,7 @@ fn list(
     socket: &Socket,
     kind: Kind,
     wanted: &[u8],
-    is_stale: impl Fn(&[u8]) -> bool,
+    mut is_stale: impl FnMut(&[u8]) -> bool,
 ) -> io::Result<Vec<Id>> {
     let mut body = request(kind, &[0; ID]);
     body.extend(wanted);
@@ -163,11 +223,13 @@ fn read_ack(socket: &Socket) -> io::Result<()> {
     result(body)
 }
 
-/// `struct inet_diag_req_v2`: sockets in every state, or the one with this identity.
+/// `struct inet_diag_req_v2`: all sockets of a kind, or the one with this identity.
 fn request(kind: Kind, id: &Id) -> Vec<u8> {
     let family = u8::try_from(kind.family).unwrap_or(0);
-    let mut body = vec![family, kind.protocol, 0, 0];
-    body.extend(u32::MAX.to_ne_bytes());
+    let extensions = u8::from(kind.has_info) << (INET_DIAG_INFO - 1);
+    let mut body = vec![family, kind.protocol, extensions, 0];
+    let left_out = u32::from(kind.has_info) << TIME_WAIT;
+    body.extend((!left_out).to_ne_bytes());
     body.extend(id);
     debug_assert_eq!(body.len(), REQUEST);
     body
@@ -230,6 +292,21 @@ fn read_ends(body: &[u8]) -> Option<(u8, Place, Place)> {
         ))
     };
     Some((state, end(0, 4)?, end(2, 20)?))
+}
+
+/// The counters in the `struct tcp_info` after a `struct inet_diag_msg`.
+fn read_count(body: &[u8]) -> Option<TrafficCount> {
+    let info = find(body.get(MESSAGE..)?, INET_DIAG_INFO)?;
+    let short = |at: usize| Some(u32::from_ne_bytes(*info.get(at..)?.first_chunk()?).into());
+    let long = |at: usize| Some(u64::from_ne_bytes(*info.get(at..)?.first_chunk()?));
+    Some(TrafficCount {
+        connections: 1,
+        failures: 0,
+        sent: long(120)?,
+        received: long(128)?,
+        retransmissions: short(100)?,
+        rtt_us: short(68)?,
+    })
 }
 
 /// The cookie: the last two words of a socket's identity.

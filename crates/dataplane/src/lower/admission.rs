@@ -158,7 +158,7 @@ impl Admission<'_> {
     }
 
     fn ports(&mut self, desired: &mut Desired, lost: &BTreeMap<u32, Problem>) {
-        // The node's own list is short, and restricts all ports.
+        // The node's own list and the blocks are limited, and restrict all ports.
         for key in allowed::of_node(desired) {
             drop(self.take("allowed", self.present.allowed.contains(&key)));
         }

@@ -146,9 +146,13 @@ pub(super) fn by_family(addresses: &[IpAddr]) -> (Address, Address) {
 fn own_addresses(desired: &Desired, facts: &Facts) -> BTreeMap<Address, LinkRef> {
     let mut addresses = BTreeMap::new();
     // Many interfaces have the gateway of the default network, and they come and go.
-    for bridge in desired.gateways.values().filter_map(|it| it.bridge) {
+    let bridges = desired.gateways.values().filter_map(|it| it.bridge);
+    for address in bridges
+        .map(IpAddr::V4)
+        .chain(desired.floating.iter().copied())
+    {
         let link = LinkRef::Named(facts.names.tunnel());
-        addresses.insert(Address::from(IpAddr::V4(bridge)), link);
+        addresses.insert(Address::from(address), link);
     }
     for (name, uplink) in &facts.uplinks {
         for address in &uplink.addresses {

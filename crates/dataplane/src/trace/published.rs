@@ -190,13 +190,18 @@ impl Simulation<'_> {
         Ok(flow)
     }
 
-    /// Checks the client lists of the node and of the port.
+    /// Checks the blocks, and the client lists of the node and of the port. The rate is not simulated.
     fn check_client(&mut self, service: &Service) -> Result<(), Stop> {
         let packet = self.path.packet;
         let (client, own) = (self.source(), self.destination());
         let mut port = PublishedKey::on_any(&own, packet.destination.port(), packet.protocol);
         if service.flags & service_flag::ADDRESSED != 0 {
             port.address = own;
+        }
+        let blocked = PublishedKey::on_any(&own, 0, PublishedKey::BLOCKED);
+        if service.flags & service_flag::BLOCKS != 0 && self.tables.is_allowed(blocked, client) {
+            self.record("allowed", packet.source.ip().to_string(), "is blocked");
+            return Err(DropReason::Blocked.into());
         }
         let lists = [
             (

@@ -12,6 +12,7 @@ use model::TaskId;
 use tokio::sync::{Semaphore, watch};
 
 use super::counts::{Counters, Loss};
+use super::observer::Observer;
 use super::resolvers::Source;
 use super::upstream::Upstream;
 
@@ -64,6 +65,7 @@ pub(super) struct ServerContext {
     others: RefCell<BTreeMap<Vec<SocketAddr>, Rc<Upstream>>>,
     /// Counts up from a random number; the order of addresses is a hash of it.
     pub(super) random: Cell<u64>,
+    pub(super) observer: Option<Observer>,
 }
 
 impl ServerContext {
@@ -73,6 +75,7 @@ impl ServerContext {
         Self {
             upstream: Rc::new(Upstream::new(source, Arc::clone(&counters))),
             others: RefCell::default(),
+            observer: None,
             counters,
             // Nothing else in the standard library is as hard to foresee.
             random: Cell::new(RandomState::new().hash_one(0)),
@@ -169,7 +172,11 @@ impl Client {
             return None;
         };
         counters.add(&counters.forwarded);
-        Some(self.upstream.answer(query, channel).await)
+        let reply = self.upstream.answer(query, channel).await;
+        if let Some(observer) = &self.context.observer {
+            observer.report(&self.task.namespace, &reply).await;
+        }
+        Some(reply)
     }
 
     fn keep_up(&self) {

@@ -16,6 +16,7 @@ use super::client::{ServerContext, Views};
 use super::counts::Counters;
 use super::holder::{self, Held};
 use super::lookup::Lookup;
+use super::observer::Observer;
 use super::thread::{self, ServerCommand};
 
 /// The name servers of this node's tasks.
@@ -48,7 +49,12 @@ struct Served {
 impl Names {
     /// Starts the thread that serves them, with the sockets that the last netd of this instance has left;
     /// `upstream` are the resolvers to ask instead of the node's own.
-    pub fn start(node: NodeName, instance: &str, upstream: Vec<SocketAddr>) -> Self {
+    pub fn start(
+        node: NodeName,
+        instance: &str,
+        upstream: Vec<SocketAddr>,
+        observer: Option<Observer>,
+    ) -> Self {
         open_many_files();
         let (commands, received) = mpsc::unbounded_channel();
         let (said, heard) = watch::channel(None);
@@ -56,7 +62,8 @@ impl Names {
         let shared = Arc::clone(&counters);
         let holder = holder::Client::new(instance, node.clone(), upstream.clone());
         let serve = move || {
-            let context = ServerContext::new(&upstream, shared);
+            let mut context = ServerContext::new(&upstream, shared);
+            context.observer = observer;
             if let Err(error) = thread::run(received, Views::Live(heard), context) {
                 warn!(%error, "tasks' names are not served");
             }

@@ -119,6 +119,7 @@ mod tests {
             affinity: 0,
             direct_return: false,
             from: from.iter().map(|it| (*it).to_owned()).collect(),
+            rate: None,
         };
         let mut spec = wire::ServiceSpec {
             ports: vec![publish(79, &[]), publish(80, &["192.0.2.0/24"])],

@@ -7,10 +7,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use ipnetwork::IpNetwork;
-
 use super::{Labels, NetworkSpec, STACK_LABEL, ServiceSpec};
-use crate::policy::{BadRule, Clients, Rule, TaskPolicy};
+use crate::policy::{BadRule, Clients, Destination, Rule, TaskPolicy};
 
 /// The label, or option of a network, with the clients that may connect.
 pub const FROM: &str = "netd.allow.from";
@@ -31,7 +29,7 @@ pub struct Policy {
     /// The clients on its networks.
     pub from: Option<Vec<Rule<Clients>>>,
     /// The destinations outside.
-    pub to: Option<Vec<Rule<IpNetwork>>>,
+    pub to: Option<Vec<Rule<Destination>>>,
 }
 
 /// A policy that cannot be applied.
@@ -99,12 +97,13 @@ impl Policy {
     /// # Errors
     /// When a value is invalid.
     pub fn of_network(spec: &NetworkSpec) -> Result<Option<Vec<Rule<Clients>>>, BadPolicy> {
+        let stated = spec.driver_options.get(FROM).or(spec.labels.get(FROM));
         let icc = match spec.driver_options.get(ICC).map(String::as_str) {
             None | Some("1" | "t" | "T" | "true" | "True" | "TRUE") => None,
             Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Some(NONE),
+            Some(_) if stated.is_some() => None,
             Some(other) => return Err(BadPolicy::Icc(other.to_owned())),
         };
-        let stated = spec.driver_options.get(FROM).or(spec.labels.get(FROM));
         let stated = stated.map(String::as_str).or(icc.filter(|_| !spec.ingress));
         stated.map(|it| clients(it, &spec.labels)).transpose()
     }
@@ -132,7 +131,11 @@ impl TaskPolicy {
         let own = service.map(|it| Policy::of_service(it).unwrap_or_else(closed));
         let own = own.unwrap_or_default();
         let guarded = networks.iter().filter_map(|network| {
-            let default = Policy::of_network(network).unwrap_or(Some(Vec::new()));
+            let default = match Policy::of_network(network) {
+                // Earlier releases have stored any value, and left the network open.
+                Err(BadPolicy::Icc(_)) => None,
+                default => default.unwrap_or(Some(Vec::new())),
+            };
             let lists = own.from.clone().into_iter().chain(default);
             let rules = lists.reduce(|own, default| [own, default].concat())?;
             Some((network.name.clone(), rules))

@@ -2,12 +2,14 @@
 
 mod check;
 mod discovery;
+mod steering;
 
 use serde::{Deserialize, Serialize};
 
 pub use check::{BadService, MAX_REPLICAS};
 
 use super::{Labels, Process, TaskSpec, UpdateSpec};
+use crate::steering::Rate;
 use crate::{
     Affinity, Algorithm, Balancing, EndpointMode, Port, Protocol, PublishMode, Returns,
     ServiceName, Sources,
@@ -162,4 +164,7 @@ pub struct PublishSpec {
     /// The clients that may connect.
     #[serde(default)]
     pub from: Sources,
+    /// The limit of each client's new connections.
+    #[serde(default)]
+    pub rate: Option<Rate>,
 }

@@ -9,6 +9,7 @@ use super::networks::{self, Networks};
 use super::nodes::Nodes;
 use super::numbers::Numbers;
 use super::services;
+use crate::steering::Steering;
 use crate::{
     Backend, BackendId, BackendKind, Endpoint, EndpointName, Family, Frontend, FrontendKind,
     Ingress, LocalBlocks, Network, Node, PerFamily, Port, Scope, Service, ServiceId, Task, TaskId,
@@ -60,6 +61,7 @@ impl Parts {
         }
         let backends = numbering.backends;
         Topology {
+            steering: Steering::default(),
             data_path_port: self.data_path_port,
             ingress: self.networks.ingress.map(|it| {
                 let subnets = it.subnets.map(|subnet| subnet.value);

@@ -11,6 +11,9 @@ use members::Acknowledgement;
 use model::{BackendState, NodeName};
 use tokio::sync::{mpsc, oneshot};
 
+/// Sums of connections by client, server and the server's port.
+pub type TrafficSums = BTreeMap<(String, String, u16), dataplane::traffic::TrafficCount>;
+
 /// Asks the agent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Live {
@@ -60,6 +63,8 @@ pub enum Question {
     Drops(Answer<Vec<Drop>>),
     /// The traffic that policies have refused or audited.
     Denials(Answer<Vec<dataplane::Denial>>),
+    /// The connections that tasks have closed.
+    Traffic(Answer<TrafficSums>),
     /// Connections of each backend, by its number.
     Loads(Answer<BTreeMap<u32, Load>>),
     /// Objects that the data plane has created for tasks and attached to interfaces.
@@ -115,6 +120,11 @@ impl Live {
     /// The traffic that the policies of this node's tasks have refused or audited.
     pub async fn denials(&self) -> Result<Vec<dataplane::Denial>, Unanswered> {
         self.ask(Question::Denials).await
+    }
+
+    /// The connections that this node's tasks have closed.
+    pub async fn traffic(&self) -> Result<TrafficSums, Unanswered> {
+        self.ask(Question::Traffic).await
     }
 
     /// Connections of each backend that this node has picked, by the backend's number.

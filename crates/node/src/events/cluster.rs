@@ -56,6 +56,7 @@ fn event(before: Option<&Object>, after: Option<&Object>) -> Option<Event> {
         | Object::Volume(_)
         | Object::ApiToken(_)
         | Object::StackHistory(_)
+        | Object::Edge(_)
         | Object::NodeContainers(_) => return None,
         Object::Service(now) => {
             service(before.and_then(Service::unwrap), now, &mut attributes);

@@ -66,6 +66,9 @@ pub enum BadSpec {
     /// The clients that may connect to a port are described by something else than prefixes.
     #[error("a port's clients: {0}")]
     Sources(#[from] BadSources),
+    /// The rate of a published port is invalid.
+    #[error(transparent)]
+    Rate(#[from] model::steering::BadRate),
     /// A capability is none.
     #[error(transparent)]
     Capability(#[from] BadCapability),
@@ -304,6 +307,7 @@ fn publish(spec: &wire::Publish) -> Result<PublishSpec, BadSpec> {
             Returns::Via
         },
         from: Sources::read(&spec.from)?,
+        rate: spec.rate.as_deref().map(str::parse).transpose()?,
     })
 }
 

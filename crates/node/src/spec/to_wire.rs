@@ -132,6 +132,7 @@ fn publish(port: &PublishSpec) -> wire::Publish {
         affinity: port.balancing.affinity.seconds(),
         direct_return: port.returns == Returns::Direct,
         from: port.from.iter().map(|it| it.to_string()).collect(),
+        rate: port.rate.map(|it| it.to_string()),
     }
 }
 

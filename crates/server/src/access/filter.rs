@@ -20,6 +20,7 @@ macro_rules! unfiltered {
 
 // The rule of the operation decides about all of the answer.
 unfiltered! {
+    Block, FloatingAddress, TrafficMap, TrafficRow,
     Accepted, Acknowledged, Archive, Authority, Backup, Convergence, Denial, Denials, Departure, DiskSize, DnsAnswer, DnsCounts, DropCount,
     Endpoint, Feed<BuildEvent>, Feed<Catalog>, Feed<LogEvent>, Feed<PullEvent>, FileChange, FileStat, Finding, Flow, Host,
     ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, PolicyRule, PolicySuggestion, Port, ProbeSent, Process,

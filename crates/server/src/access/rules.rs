@@ -26,6 +26,7 @@ pub(super) const RULES: Rules = rules! {
         list_containers container images image volumes volume;
     Read:
         doctor flows drops node_denials denials policy_rules suggest_policy dns dns_counts trace members convergence
+        node_traffic traffic addresses blocks
         service_logs task_logs list_data data volume_size cluster_volumes volume_owner
         container_logs container_size wait_for_container processes usage;
     // `updates` limits the last two.
@@ -38,6 +39,7 @@ pub(super) const RULES: Rules = rules! {
         unlock_key rotate_unlock_key replace_authority join_tokens rotate_token
         remove force_remove_node create_service create_data update_data attach create_network update_network
         plan_stack apply_stack remove_stack tokens create_token remove_token check_token
+        create_address move_address remove_address add_blocks remove_block
         pull_image push_image image_digest check_login save_images load_images import_image
         build_image prune_builds tag_image remove_image prune_images
         create_volume remove_volume export_volume import_volume

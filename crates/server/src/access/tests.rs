@@ -19,6 +19,8 @@ fn example<T: DeserializeOwned>() -> T {
         r#"{"Name":"x","Data":""}"#,
         r#"{"Name":"x","Role":"read"}"#,
         r#"{"Name":"x"}"#,
+        r#"{"Address":"192.0.2.50"}"#,
+        r#"{"Prefixes":[]}"#,
         r#"{"Key":"x","Secret":"x","Replicas":1}"#,
         r#"{"Registry":"x","Login":{"User":"x","Password":"x"}}"#,
     ];
@@ -98,7 +100,7 @@ async fn each_role_has_its_operations_and_no_others() {
     let secrets = "back_up unlock_key join_tokens tokens save_images export_volume export_volume_on \
         export_container container_changes stat_file read_files process_table";
     let details = "doctor flows drops dns dns_counts trace members convergence service_logs task_logs list_data data \
-        node_denials denials policy_rules suggest_policy \
+        node_denials denials policy_rules suggest_policy node_traffic traffic addresses blocks \
         volume_size cluster_volumes volume_owner container_logs container_size wait_for_container processes usage";
     let changes =
         "scale roll_back roll_back_stack restart_container drain ready update_service update_node";

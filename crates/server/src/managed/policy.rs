@@ -1,25 +1,19 @@
 //! The network policy of the cluster: its rules, its denials, and the rules that audited traffic needs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use api::{Denial, Denials, NodeApi as _, PolicyRule, PolicySuggestion, SuggestedLabels};
-use control::{Network, Node, Service, State, stack_of};
+use control::{Network, Service, State, stack_of};
 use dataplane::Identity;
+use model::NetworkName;
 use model::policy::{CONTAINER, Rule, TaskPolicy};
 use model::spec::ServiceSpec;
 use model::spec::policy::Policy;
-use model::{NetworkName, chain};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
 
-use super::volume::client;
+use super::gather::gather;
 use crate::ThisNode;
 use crate::drops::unnamed;
 use crate::refusal::Refusal;
-
-/// Time for a node to list its denials.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn rules(agent: &ThisNode) -> Result<Vec<PolicyRule>, Refusal> {
     let state = agent.manager()?.latest().await?;
@@ -98,38 +92,24 @@ fn summary<'a, P>(rules: Option<&Vec<Rule<P>>>, mode: &'a str) -> Option<(&'a st
 
 pub(crate) async fn denials(agent: &ThisNode) -> Result<Denials, Refusal> {
     let state = agent.manager()?.latest().await?;
-    let mut asked = JoinSet::new();
-    for node in state.all::<Node>() {
-        let (name, client) = (state.node_name(node.id), client(agent, node.id));
-        asked.spawn(async move {
-            let reason = match timeout(ANSWER_TIMEOUT, client.node_denials()).await {
-                Ok(Ok(denials)) => return Ok(denials),
-                Ok(Err(error)) => chain(&error),
-                Err(_) => "it does not answer".to_owned(),
-            };
-            Err(format!("the traffic of node {name} is missing: {reason}"))
-        });
-    }
+    let (denials, warnings) = gather(agent, &state, |it| it.node_denials()).await;
     // A node knows no name for a service without tasks, such as a job between its runs.
     let names = services(&state).into_iter().map(identity);
     let names: BTreeMap<_, _> = names.map(|it| (unnamed(Identity::of(&it)), it)).collect();
-    let (mut sums, mut warnings) = (BTreeMap::new(), Vec::new());
-    for answer in asked.join_all().await {
-        for mut denial in answer.map_err(|it| warnings.push(it)).unwrap_or_default() {
-            for name in [&mut denial.client, &mut denial.server] {
-                *name = names.get(name).unwrap_or(name).clone();
-            }
-            let ends = (denial.client.clone(), denial.server.clone());
-            let key = (ends, denial.protocol.clone(), denial.port, denial.audited);
-            let add = |sum: &mut Denial| {
-                sum.count += denial.count;
-                sum.first.0 = sum.first.0.min(denial.first.0);
-                sum.last.0 = sum.last.0.max(denial.last.0);
-            };
-            sums.entry(key).and_modify(add).or_insert(denial);
+    let mut sums = BTreeMap::new();
+    for mut denial in denials {
+        for name in [&mut denial.client, &mut denial.server] {
+            *name = names.get(name).unwrap_or(name).clone();
         }
+        let ends = (denial.client.clone(), denial.server.clone());
+        let key = (ends, denial.protocol.clone(), denial.port, denial.audited);
+        let add = |sum: &mut Denial| {
+            sum.count += denial.count;
+            sum.first.0 = sum.first.0.min(denial.first.0);
+            sum.last.0 = sum.last.0.max(denial.last.0);
+        };
+        sums.entry(key).and_modify(add).or_insert(denial);
     }
-    warnings.sort();
     let denials = sums.into_values().collect();
     Ok(Denials { denials, warnings })
 }

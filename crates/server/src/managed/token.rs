@@ -15,7 +15,7 @@ use crate::refusal::Refusal;
 const PREFIX: &str = "netd_";
 const DIGITS: usize = 64;
 /// A hundred years: later dates have no form in RFC 3339.
-const MAX_LIFETIME_MS: u64 = 36_525 * 86_400_000;
+pub(super) const MAX_LIFETIME_MS: u64 = 36_525 * 86_400_000;
 
 /// The refusal of a token. It does not say whether the token has ever existed.
 pub(crate) const INVALID: &str = "the token is unknown, revoked or expired";

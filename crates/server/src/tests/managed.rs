@@ -162,6 +162,7 @@ async fn a_spec_that_was_read_changes_nothing() {
         affinity: 60,
         direct_return: true,
         from: vec!["192.0.2.0/24".to_owned()],
+        rate: Some("10/m".to_owned()),
     });
     let key = || DataUse {
         source: "key".to_owned(),

@@ -151,7 +151,7 @@ impl Node {
             live,
             cluster: watch::channel(None).1,
             end: Arc::default(),
-            names: Names::start("n1".parse().unwrap(), "test", Vec::new()).lookup(),
+            names: Names::start("n1".parse().unwrap(), "test", Vec::new(), None).lookup(),
             manager,
             membership: None,
             containers: Containers::open(
@@ -258,6 +258,7 @@ async fn answer(
             }
             Question::Drops(to) => drop(to.send(works.then(drops).ok_or_else(silent))),
             Question::Denials(to) => drop(to.send(works.then(Vec::new).ok_or_else(silent))),
+            Question::Traffic(to) => drop(to.send(works.then(Default::default).ok_or_else(silent))),
             Question::Loads(to) => {
                 drop(to.send(works.then(|| loads(&topology)).ok_or_else(silent)))
             }

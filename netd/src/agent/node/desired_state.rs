@@ -66,6 +66,7 @@ impl NodeAgent {
             // The topology may stay as it is.
             self.audit_due = Instant::now();
         }
+        self.take_edge();
         let wanted = self.desired_state.gossip.clone();
         let is_part_coming = self.desired_state.part.is_none() && self.desired_state.is_part_coming;
         if wanted.is_some() && self.peers.is_none() && is_part_coming {
@@ -93,6 +94,7 @@ impl NodeAgent {
                 if *name != self.config.node {
                     self.names.rename(name);
                     self.config.node = name.clone();
+                    self.publish_addresses();
                 }
                 let assigned = self.desired_state.part.as_deref();
                 let assigned = assigned.map(|part| (part, &*self.desired_state.host));

@@ -12,22 +12,31 @@ use tracing::{info, warn};
 
 use super::{NodeAgent, RETRY};
 use crate::agent::answer;
+use crate::agent::saved::now_ms;
 use crate::topology;
 
 /// How soon the kernel is tried again when something was refused.
 const RETRY_FAILURE: Duration = Duration::from_secs(5);
+/// Least time between two readings of the traffic map because of changes of the topology.
+const TRAFFIC_INTERVAL: Duration = Duration::from_secs(1);
 
 impl NodeAgent {
-    /// Whether the kernel is to be looked at, or backends have waited long enough.
+    /// Whether the kernel is to be looked at, backends have waited long enough, or a block ends.
     pub(super) fn is_due(&self) -> bool {
         let now = Instant::now();
-        now >= self.audit_due || self.grace_ends.is_some_and(|end| now >= end)
+        let ends = [self.grace_ends, self.unblock_due].into_iter().flatten();
+        now >= ends.fold(self.audit_due, Instant::min)
     }
 
     /// Applies the pending topology if it `is_new` and fits, else the current one again. Reports
     /// the problems.
     pub(super) async fn bring(&mut self, is_new: bool) {
         self.grace_ends = None;
+        self.unblock_due = self.next_unblock(now_ms());
+        if is_new && self.traffic_read.elapsed() >= TRAFFIC_INTERVAL {
+            // Tasks that the next topology lacks still have their names.
+            self.read_traffic();
+        }
         if let Some(pending) = self.pending.as_ref().filter(|_| is_new) {
             // A data plane takes a while to open.
             self.names.open(&pending.topology).await;
@@ -171,13 +180,21 @@ impl NodeAgent {
 
     async fn apply(&mut self, topology: &Arc<Topology>) -> Result<(), ApplyError> {
         let desired = topology::desired(topology, &self.config.node);
+        let blocked = self.blocked();
         let (Some(dataplane), Some(desired)) = (&mut self.dataplane, desired) else {
             let absence = absence(&self.config.node, &self.refusals);
             return Err(ApplyError::unchanged(vec![absence]));
         };
         let mut desired = desired;
         topology::spare(&mut desired, &self.desired_state.host);
-        topology::add_policies(&mut desired, topology, self.policies.all());
+        topology::add_policies(
+            &mut desired,
+            topology,
+            self.policies.all(),
+            self.policies.resolved(),
+        );
+        desired.blocked = blocked;
+        desired.floating = self.edge.get().addresses.keys().copied().collect();
         desired.encryption = (*self.desired_state.encryption).clone();
         desired.ingress_from = self.config.ingress_from.iter().collect();
         if self.peers.is_none() {
@@ -187,6 +204,9 @@ impl NodeAgent {
         let outcome = dataplane.apply(&desired).await;
         self.names
             .settle(outcome.as_ref().err().is_none_or(|it| it.applied));
+        if outcome.as_ref().err().is_none_or(|it| it.maps_current) {
+            self.answered = desired.floating;
+        }
         self.note(outcome?);
         Ok(())
     }

@@ -35,6 +35,7 @@ fn published(port: i64) -> Published {
         affinity: Affinity::default(),
     };
     let spec = PublishSpec {
+        rate: None,
         published: Some(port),
         target: port,
         protocol: Protocol::Tcp,

@@ -19,7 +19,7 @@ use crate::{Dataplane, trace::TraceOrigin};
 const PORTS: [u16; 2] = [80, 81];
 const WAIT: Duration = Duration::from_secs(20);
 
-fn ip(text: &str) -> IpAddr {
+pub(super) fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
@@ -28,12 +28,12 @@ fn name(task: u8) -> Arc<str> {
 }
 
 /// A task's own addresses, and the VIP that has it as its only backend.
-fn addresses(task: u8) -> [IpAddr; 3] {
+pub(super) fn addresses(task: u8) -> [IpAddr; 3] {
     ["10.0.1.1", "fd00:1::1", "10.0.1.20"].map(|it| ip(&format!("{it}{task}")))
 }
 
 /// Tasks 1, 2 and so on, each a service of its own.
-fn services(tasks: &[&Namespace]) -> Desired {
+pub(super) fn services(tasks: &[&Namespace]) -> Desired {
     let mut desired = desired(tasks);
     for (task, _) in (1..).zip(tasks) {
         let [address, _, vip] = addresses(task);
@@ -54,6 +54,7 @@ fn services(tasks: &[&Namespace]) -> Desired {
             algorithm: Algorithm::RoundRobin,
             affinity_seconds: 0,
             returns_direct: false,
+            rate: None,
             from: Vec::new(),
             backends: vec![id],
         };
@@ -78,7 +79,7 @@ fn rule(peer: Peer, ports: Option<(u8, u16, u16)>) -> Rule {
 }
 
 /// Echoes on [`PORTS`], by TCP and UDP in both families.
-fn echo(place: &Namespace) {
+pub(super) fn echo(place: &Namespace) {
     place.enter(|| {
         for port in PORTS {
             let listener = TcpListener::bind(("::", port)).unwrap();
@@ -120,7 +121,7 @@ fn is_echoed(socket: &UdpSocket) -> bool {
     is_answer(socket.send(b"x").and_then(|_| socket.recv(&mut [0])))
 }
 
-fn reaches(client: &Namespace, protocol: u8, server: SocketAddr) -> bool {
+pub(super) fn reaches(client: &Namespace, protocol: u8, server: SocketAddr) -> bool {
     if protocol == TCP {
         return is_answer(client.enter(|| TcpStream::connect_timeout(&server, WAIT)));
     }
@@ -207,14 +208,14 @@ fn random_policies_allow_what_the_oracle_allows_on_every_path() {
     });
 }
 
-fn open(client: &Namespace, server: SocketAddr) -> TcpStream {
+pub(super) fn open(client: &Namespace, server: SocketAddr) -> TcpStream {
     let mut stream = client.enter(|| TcpStream::connect_timeout(&server, WAIT).unwrap());
     stream.set_read_timeout(Some(WAIT)).unwrap();
     assert!(is_open(&mut stream));
     stream
 }
 
-fn is_open(stream: &mut TcpStream) -> bool {
+pub(super) fn is_open(stream: &mut TcpStream) -> bool {
     let echoed = stream
         .write_all(b"x")
         .and_then(|()| stream.read_exact(&mut [0]));

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use abi::{DropCounter, DropReason};
 use aya::maps::{MapError, RingBuf};
-use aya::programs::{CgroupSock, CgroupSockAddr, ProgramError, SchedClassifier};
+use aya::programs::{CgroupSock, CgroupSockAddr, ProgramError, SchedClassifier, SockOps};
 use aya::{Ebpf, EbpfError, EbpfLoader, Pod};
 
 use super::attach::{AttachError, AttachMethod, PinnedLink};
@@ -24,7 +24,7 @@ use crate::kernel_state::{Program, SocketHook};
 static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("NETD_EBPF_OBJECT"));
 
 /// The pinned maps, by their names in the object.
-const PINNED: [&str; 36] = [
+const PINNED: [&str; 38] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -51,12 +51,14 @@ const PINNED: [&str; 36] = [
     "PREFIXES",
     "PROBE",
     "PUBLISHED",
+    "RATES",
     "REPLIES",
     "RULES",
     "SAMPLES",
     "SERVICES",
     "SETTINGS",
     "SIGHTINGS",
+    "TRAFFIC",
     "TUNNELS",
     "UNCONNECTED",
     "VTEPS",
@@ -64,13 +66,14 @@ const PINNED: [&str; 36] = [
 ];
 
 /// The LRU maps, with their minimum capacity as in the object.
-const LRU_MAPS: [(&str, u32); 6] = [
+const LRU_MAPS: [(&str, u32); 7] = [
     ("AFFINITIES", 65_536),
     ("EMBRYOS", 16_384),
     ("FRAGMENTS", 4096),
     ("LOCALITIES", 4096),
     ("DENIALS", 8192),
     ("REPLIES", 16_384),
+    ("RATES", 16_384),
 ];
 
 /// Entries of an LRU map for each CPU. A CPU reserves 128 free entries at a time
@@ -175,6 +178,7 @@ pub(crate) struct Maps {
     pub(crate) rules: Table<abi::RuleKey, u32>,
     pub(crate) prefixes: Table<abi::PrefixKey, abi::Identity>,
     pub(crate) denials: Table<abi::DenialKey, abi::DenialCount>,
+    pub(crate) traffic: Table<abi::TrafficKey, abi::TrafficCount>,
     /// Filter for packets to trace.
     pub(crate) probe: Table<u32, abi::Probe>,
     /// The program that adds to `loads` on behalf of user space.
@@ -333,7 +337,12 @@ fn refused(name: &'static str, error: &ProgramError) -> LoadError {
 
 /// The last line of the log that is not a statistic.
 fn verifier_reason(log: &str) -> Option<&str> {
-    const STATISTICS: [&str; 3] = ["processed ", "verification time ", "stack depth "];
+    const STATISTICS: [&str; 4] = [
+        "processed ",
+        "verification time ",
+        "stack depth ",
+        "subprog ",
+    ];
     let mut lines = log.lines().rev().map(str::trim);
     lines.find(|line| {
         !line.is_empty()
@@ -387,6 +396,10 @@ fn load_socket_program(
         let program = ebpf.program_mut(name).ok_or(LoadError::Missing(name))?;
         let fd = if hook == SocketHook::Release {
             let program: &mut CgroupSock = program.try_into().map_err(error)?;
+            retry_interrupted(|| program.load()).map_err(error)?;
+            program.fd().map_err(error)?.as_fd().try_clone_to_owned()
+        } else if hook == SocketHook::Traffic {
+            let program: &mut SockOps = program.try_into().map_err(error)?;
             retry_interrupted(|| program.load()).map_err(error)?;
             program.fd().map_err(error)?.as_fd().try_clone_to_owned()
         } else {
@@ -502,6 +515,7 @@ impl Maps {
             rules: table(pins, "RULES")?,
             prefixes: table(pins, "PREFIXES")?,
             denials: table(pins, "DENIALS")?,
+            traffic: table(pins, "TRAFFIC")?,
             probe: table(pins, "PROBE")?,
             correct,
         })
@@ -546,42 +560,4 @@ fn take<T: Pod + Default>(ring: &mut Ring) -> Vec<T> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::kernel::testing::in_node;
-    use crate::{Dataplane, Settings};
-
-    #[test]
-    fn verifier_errors_are_separated_from_statistics() {
-        let log = "1: (85) call bpf_csum_level#135\nunknown func bpf_csum_level#135\n\
-                   verification time 93 usec\nstack depth 0+8\n\
-                   processed 2 insns (limit 1000000) max_states_per_insn 0 total_states 0\n";
-        assert_eq!(
-            verifier_reason(log),
-            Some("unknown func bpf_csum_level#135")
-        );
-        assert_eq!(verifier_reason(""), None);
-    }
-
-    #[test]
-    fn lru_maps_have_room_for_every_cpu() {
-        assert_eq!(lru_capacity(16_384, 2), 16_384);
-        assert_eq!(lru_capacity(16_384, 128), 32_768);
-        in_node("192.0.2.1/24", |directory| async move {
-            let dataplane = Dataplane::open(Settings {
-                instance: format!("test-{}", std::process::id()),
-                bpffs: directory.join("bpf"),
-                state_dir: directory.join("state"),
-                flow_capacity: Some(1024),
-                replace_layout: false,
-                attach: None,
-                forwards_for_others: false,
-            });
-            let maps = dataplane.await.unwrap().maps;
-            let cpus = u32::try_from(aya::util::nr_cpus().unwrap()).unwrap();
-            let wanted = LRU_MAPS.map(|(_, least)| lru_capacity(least, cpus));
-            assert_eq!(maps.embryos.capacity(), wanted[1]);
-            assert_eq!(maps.localities.capacity(), wanted[3]);
-        });
-    }
-}
+mod tests;

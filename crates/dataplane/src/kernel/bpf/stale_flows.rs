@@ -76,6 +76,19 @@ impl Maps {
         self.remove_flows(&self.flows, &flows)
     }
 
+    /// Removes all flows with a key that `is_meant` selects.
+    pub(crate) fn remove_flows_where(
+        &self,
+        is_meant: impl Fn(&FlowKey) -> bool,
+    ) -> Result<(), TableError> {
+        for table in [&self.flows, &self.embryos] {
+            let mut flows = flow_entries(table)?;
+            flows.retain(|(key, _)| is_meant(key));
+            self.remove_flows(table, &flows)?;
+        }
+        Ok(())
+    }
+
     /// Removes stale flows that a process left behind by ending between an update of the maps and
     /// the purge. Returns their number.
     pub(crate) fn remove_stale_flows(&self, now: u64) -> Result<usize, TableError> {

@@ -6,7 +6,8 @@ use abi::Mac;
 use ipnetwork::IpNetwork;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{
-    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, AddressScope,
+    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, AddressProtocol,
+    AddressScope, CacheInfo,
 };
 use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState,
@@ -58,6 +59,46 @@ impl Netlink {
                 .attributes
                 .push(AddressAttribute::Flags(AddressFlags::Nodad));
         }
+        request
+            .execute()
+            .await
+            .map_err(|e| NetlinkError::new("add address", address, e))
+    }
+
+    /// All addresses, each with the protocol number of the program that has added it; 0 for none.
+    pub(crate) async fn marked_addresses(&self) -> Result<Vec<(LinkAddress, u8)>, NetlinkError> {
+        let messages = collect("list addresses", self.handle.address().get().execute()).await?;
+        let read = |message: &AddressMessage| {
+            let mark = message.attributes.iter().find_map(|attribute| {
+                let AddressAttribute::Protocol(AddressProtocol::Other(mark)) = attribute else {
+                    return None;
+                };
+                Some(*mark)
+            });
+            Some((read_address(message)?, mark.unwrap_or(0)))
+        };
+        Ok(messages.iter().filter_map(read).collect())
+    }
+
+    /// Adds a single address that the kernel removes after some time, or renews that time. It is deprecated, so that
+    /// the node's own connections do not start from it.
+    pub(crate) async fn lease_address(
+        &self,
+        (index, address): (u32, IpAddr),
+        mark: u8,
+        seconds: u32,
+    ) -> Result<(), NetlinkError> {
+        let prefix = IpNetwork::from(address).prefix();
+        let mut request = self.handle.address().add(index, address, prefix).replace();
+        let mut times = CacheInfo::default();
+        times.ifa_valid = seconds;
+        let attributes = &mut request.message_mut().attributes;
+        attributes.retain(|it| !matches!(it, AddressAttribute::Broadcast(_)));
+        attributes.extend([
+            AddressAttribute::CacheInfo(times),
+            AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute),
+            AddressAttribute::Protocol(AddressProtocol::Other(mark)),
+        ]);
         request
             .execute()
             .await

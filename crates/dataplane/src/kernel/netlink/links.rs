@@ -86,6 +86,19 @@ impl Netlink {
         }
     }
 
+    /// An interface, and whether it has a carrier; `None` if it does not exist.
+    pub(crate) async fn link(&self, index: u32) -> Result<Option<(Link, bool)>, NetlinkError> {
+        let request = self.handle.link().get().match_index(index);
+        match collect("find link", request.execute()).await {
+            Ok(messages) => Ok(messages.into_iter().find_map(|message| {
+                let has_carrier = message.header.flags.contains(LinkFlags::LowerUp);
+                Some((read(message)?, has_carrier))
+            })),
+            Err(error) if error.is_missing() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Creates a veth pair with one end in the task's namespace.
     pub(crate) async fn create_pair(&self, pair: &NewPair<'_>) -> Result<(), NetlinkError> {
         let far = LinkMessageBuilder::<LinkUnspec>::new()

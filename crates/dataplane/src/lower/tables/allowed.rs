@@ -1,9 +1,10 @@
-//! The `allowed` map: clients that may connect to published ports.
+//! The `allowed` map: clients that may connect to published ports, and blocked ones.
 
+use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use abi::{AllowedKey, PublishedKey, service_flag};
+use abi::{AllowedKey, PublishedKey, Rate, service_flag};
 use ipnetwork::IpNetwork;
 
 use super::published_key;
@@ -16,20 +17,24 @@ pub(super) fn lower(desired: &Desired) -> BTreeSet<AllowedKey> {
     keys.chain(of_node(desired)).collect()
 }
 
-/// The client list of the node.
+/// The client list of the node, and the blocked clients.
 pub(crate) fn of_node(desired: &Desired) -> impl Iterator<Item = AllowedKey> {
     let any: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
-    let ports = any.map(|any| PublishedKey::on_any(&any.into(), 0, 0));
-    ports
-        .into_iter()
-        .flat_map(|port| list(port, &desired.ingress_from))
+    any.into_iter().flat_map(|any| {
+        let port = |protocol| PublishedKey::on_any(&any.into(), 0, protocol);
+        let blocked = list(port(PublishedKey::BLOCKED), &desired.blocked);
+        list(port(0), &desired.ingress_from).chain(blocked)
+    })
 }
 
-fn list(port: PublishedKey, prefixes: &[IpNetwork]) -> impl Iterator<Item = AllowedKey> {
+fn list(
+    port: PublishedKey,
+    prefixes: impl IntoIterator<Item = impl Borrow<IpNetwork>>,
+) -> impl Iterator<Item = AllowedKey> {
     let own = prefixes
-        .iter()
-        .filter(move |it| it.is_ipv4() == port.address.is_v4());
-    own.map(move |prefix| key(port, prefix))
+        .into_iter()
+        .filter(move |it| it.borrow().is_ipv4() == port.address.is_v4());
+    own.map(move |prefix| key(port, prefix.borrow()))
 }
 
 pub(crate) fn key(port: PublishedKey, prefix: &IpNetwork) -> AllowedKey {
@@ -42,9 +47,12 @@ pub(crate) fn key(port: PublishedKey, prefix: &IpNetwork) -> AllowedKey {
     }
 }
 
-/// Flags for the client lists that the programs must check.
+/// Flags for the client lists and the rate that the programs must check.
 pub(super) fn flags(desired: &Desired, published: &Published, service: &Service) -> u32 {
-    let mut flags = 0;
+    let mut flags = service.rate.map_or(0, Rate::flags);
+    if !desired.blocked.is_empty() {
+        flags |= service_flag::BLOCKS;
+    }
     if !desired.ingress_from.is_empty() {
         flags |= service_flag::NODE_FILTERED;
     }

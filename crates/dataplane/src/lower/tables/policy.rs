@@ -54,6 +54,10 @@ pub(crate) fn rule_keys(task: &str, rule: &Rule, all: &[Rule]) -> Vec<RuleKey> {
     let pairs = match &rule.peer {
         Peer::Any(net) => vec![(*net, Identity::ANY, task)],
         Peer::Client(net, name) => vec![(*net, Identity::of(name), task)],
+        // Resolved names add many of these.
+        Peer::Outside(host) if *host == IpNetwork::from(host.ip()) => {
+            vec![(NetId::GATEWAY, task, prefix_identity(*host))]
+        }
         Peer::Outside(prefix) => outside(all)
             .filter(|it| prefix.contains(it.network()) && prefix.prefix() <= it.prefix())
             .map(|it| (NetId::GATEWAY, task, prefix_identity(it)))

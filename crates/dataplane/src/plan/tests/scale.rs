@@ -47,6 +47,7 @@ fn cluster(services: u32, replicas: u32, ports: u32, targets: u32) -> Desired {
             algorithm: Algorithm::Maglev,
             affinity_seconds: 0,
             returns_direct: false,
+            rate: None,
             from: Vec::new(),
             backends,
         };

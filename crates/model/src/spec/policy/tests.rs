@@ -54,7 +54,7 @@ fn destinations_are_prefixes_of_both_families() {
         .unwrap();
     let read = rules.iter().map(|it| {
         let ports = it.ports.map(|it| (it.protocol, it.first, it.last));
-        (it.peer.to_string(), ports)
+        (it.peer.clone(), ports)
     });
     let expected = [
         ("192.0.2.7/32", Some((Protocol::Tcp, 443, 443))),
@@ -62,7 +62,28 @@ fn destinations_are_prefixes_of_both_families() {
         ("2001:db8::/32", Some((Protocol::Tcp, 443, 443))),
         ("::/0", None),
     ];
-    assert!(read.eq(expected.map(|(prefix, ports)| (prefix.to_owned(), ports))));
+    assert!(
+        read.eq(
+            expected.map(|(prefix, ports)| (Destination::Prefix(prefix.parse().unwrap()), ports))
+        )
+    );
+}
+
+#[test]
+fn a_wildcard_stands_for_whole_labels_before_a_dns_name() {
+    let spec = service(&[(TO, "API.example.com.:443, *.example.org")]);
+    let rules = Policy::of_service(&spec).unwrap().to.unwrap();
+    let allows = |name| rules.iter().any(|it| it.peer.has_name(name));
+    assert!(
+        ["api.example.com", "a.example.org", "a.b.example.org"]
+            .into_iter()
+            .all(allows)
+    );
+    assert!(
+        !["a.api.example.com", "example.org", "badexample.org"]
+            .into_iter()
+            .any(allows)
+    );
 }
 
 #[test]
@@ -77,7 +98,9 @@ fn mistakes_are_refused_and_never_open_a_service() {
         (FROM, "10.0.0.0/8", "a client is"),
         (FROM, "a*b", "a client is"),
         (FROM, &long, "more than 256"),
-        (TO, "example.com:443", "DNS name"),
+        (TO, "db:443", "DNS name"),
+        (TO, "*", "DNS name"),
+        (TO, "a*.example.com", "DNS name"),
         (TO, "192.0.2.1/24", "host bits"),
         (MODE, "strict", "or `audit`"),
         ("netd.allow", "api", "unknown label"),
@@ -115,4 +138,6 @@ fn a_service_adds_to_the_default_of_each_network() {
     assert_eq!(counts(&[(MODE, "audit")]), (vec![0, 1, 0], Some(0)));
     assert_eq!(counts(&[(FROM, "api:x")]), (vec![0, 1, 0], Some(0)));
     assert_eq!(TaskPolicy::new(String::new(), None, &[&networks[2]]), None);
+    let stored = network("old", &[(ICC, "no")]);
+    assert_eq!(TaskPolicy::new(String::new(), None, &[&stored]), None);
 }

@@ -119,6 +119,7 @@ impl ServiceSpec {
         check_process(&self.task.process)?;
         check_mode(self.mode)?;
         self.check_discovery()?;
+        self.check_steering()?;
         policy::check_service(self)?;
         if self.mode.is_job() && self.update != UpdateSpec::default() {
             return Err(BadService::JobUpdate);

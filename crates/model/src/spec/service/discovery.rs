@@ -21,22 +21,30 @@ impl ServiceSpec {
     }
 
     pub(super) fn check_discovery(&self) -> Result<(), BadService> {
-        let check = |label, is_valid: fn(&str) -> bool, expected| match self.label(label) {
+        let is_port = |it: &str| it.parse().is_ok_and(|it: u16| it != 0);
+        self.check_label(Self::MAIN_PORT, is_port, "a port from 1 to 65535")?;
+        let expected = "a time of up to 45s, such as 2s or 500ms";
+        self.check_label(
+            Self::DEREGISTER_DELAY,
+            |it| parse_delay(it).is_some(),
+            expected,
+        )
+    }
+
+    pub(super) fn check_label(
+        &self,
+        label: &'static str,
+        is_valid: fn(&str) -> bool,
+        expected: &'static str,
+    ) -> Result<(), BadService> {
+        match self.label(label) {
             Some(value) if !is_valid(value) => Err(BadService::Label {
                 label,
                 value: value.to_owned(),
                 expected,
             }),
             _ => Ok(()),
-        };
-        let is_port = |it: &str| it.parse().is_ok_and(|it: u16| it != 0);
-        check(Self::MAIN_PORT, is_port, "a port from 1 to 65535")?;
-        let expected = "a time of up to 45s, such as 2s or 500ms";
-        check(
-            Self::DEREGISTER_DELAY,
-            |it| parse_delay(it).is_some(),
-            expected,
-        )
+        }
     }
 
     /// A label of the service, or else of its containers.

@@ -205,6 +205,7 @@ impl Sites {
             balancing: balancing(),
             returns: Returns::Via,
             from: Sources::default(),
+            rate: None,
         }];
         self.ask(|draft| command::create_service(draft, spec))
             .unwrap();
@@ -253,6 +254,7 @@ impl Sites {
         let has_one_target = self.chance.once_in(2);
         for offset in 0..self.size(&[0, 1, 1, 2, 100, 1500]) {
             spec.endpoint.ports.push(PublishSpec {
+                rate: None,
                 published: Some(port(first + offset * step)),
                 target: port(if has_one_target { 80 } else { 1 + offset }),
                 protocol,

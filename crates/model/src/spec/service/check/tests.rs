@@ -17,6 +17,7 @@ fn balancing() -> Balancing {
 
 fn port(number: i64, protocol: Protocol) -> PublishSpec {
     PublishSpec {
+        rate: None,
         published: Some(Port::try_from(number).unwrap()),
         target: Port::try_from(8080).unwrap(),
         protocol,

@@ -1,0 +1,76 @@
+//! The edge of the cluster: floating addresses, and clients that published ports ignore.
+
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Timestamp;
+
+/// A floating address that is to be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub struct AddressSpec {
+    /// The address.
+    pub address: IpAddr,
+    /// The number of its holders.
+    #[serde(default)]
+    pub mode: AddressMode,
+    /// The interface for it; `null` for the one with its subnet, or `lo` if it is on all nodes.
+    #[serde(default)]
+    pub interface: Option<String>,
+    /// Placement constraints for the nodes that may hold it.
+    #[serde(default)]
+    pub constraints: Vec<String>,
+}
+
+/// The number of nodes that hold a floating address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AddressMode {
+    /// One, which announces it to its neighbours.
+    #[default]
+    One,
+    /// All that are eligible, for a routing daemon to announce.
+    All,
+}
+
+/// A floating address, and the nodes' claims as the answering node has them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FloatingAddress {
+    /// As in [`AddressSpec`].
+    pub address: IpAddr,
+    /// As in [`AddressSpec`].
+    pub mode: AddressMode,
+    /// As in [`AddressSpec`].
+    pub interface: Option<String>,
+    /// As in [`AddressSpec`].
+    pub constraints: Vec<String>,
+    /// The live nodes that have it.
+    pub holders: Vec<String>,
+    /// The live nodes that can take it.
+    pub standbys: Vec<String>,
+    /// A sentence for each live node that cannot, and for each holder with a fault.
+    pub notes: Vec<String>,
+}
+
+/// Clients to block.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub struct BlockSpec {
+    /// Addresses or prefixes.
+    pub prefixes: Vec<String>,
+    /// The duration in milliseconds; `null` for ever.
+    #[serde(default)]
+    pub duration_ms: Option<u64>,
+}
+
+/// Clients that all published ports ignore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Block {
+    /// Their prefix.
+    pub prefix: String,
+    /// The end of the block; `null` for never.
+    pub expires: Option<Timestamp>,
+}

@@ -1,0 +1,245 @@
+//! Floating addresses, and blocks of clients.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use formats::Format;
+use ipnetwork::IpNetwork;
+use model::Id;
+
+use super::CommandError;
+use crate::draft::Draft;
+use crate::object::{Edge, FloatingAddress, Meta, Network, Node};
+use crate::state::Refusal;
+
+/// The first format with an [`Edge`].
+const EDGE_SINCE: Format = Format::new(8);
+/// Maximum number of floating addresses.
+const MAX_ADDRESSES: usize = 256;
+/// Maximum number of blocks: each change sends all of them to every node.
+const MAX_BLOCKS: usize = 10_000;
+
+/// A command about the edge is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadEdge {
+    /// No host can have the address.
+    #[error("{0} is not an address that clients can reach")]
+    Unreachable(IpAddr),
+    /// A node or a network has the address.
+    #[error("address {0} belongs to {1}: choose a free one of the nodes' network")]
+    Used(IpAddr, String),
+    /// The address exists.
+    #[error("address {0} exists already")]
+    Exists(IpAddr),
+    /// The address does not exist.
+    #[error("address {0} not found")]
+    NoAddress(IpAddr),
+    /// The address has no single holder.
+    #[error("address {0} is on all nodes, and cannot move")]
+    OnAll(IpAddr),
+    /// The kernel allows no such name.
+    #[error("`{0}` is not the name of an interface")]
+    Interface(String),
+    /// The prefix has no block of its own.
+    #[error("block {0} not found: see `netctl block ls`")]
+    NoBlock(IpNetwork),
+    /// The block would close all published ports.
+    #[error("{0} would block every client: restrict a port with `from` instead")]
+    Everybody(IpNetwork),
+}
+
+/// Creates a floating address.
+///
+/// # Errors
+/// When it cannot be an address of the cluster, exists, or there are too many.
+pub fn create_address(
+    draft: &mut Draft,
+    address: IpAddr,
+    spec: FloatingAddress,
+) -> Result<(), CommandError> {
+    check_address(draft, address)?;
+    let is_odd = |it: char| !it.is_ascii_graphic() || "/:".contains(it);
+    let is_bad = |it: &&String| !(1..16).contains(&it.len()) || it.contains(is_odd);
+    if let Some(name) = spec.interface.as_ref().filter(is_bad) {
+        return Err(BadEdge::Interface(name.clone()).into());
+    }
+    change(draft, |edge| match edge.addresses.insert(address, spec) {
+        Some(_) => Err(BadEdge::Exists(address)),
+        None => Ok(()),
+    })
+}
+
+fn check_address(draft: &Draft, address: IpAddr) -> Result<(), BadEdge> {
+    let is_special = match address {
+        IpAddr::V4(it) => it.is_broadcast(),
+        IpAddr::V6(it) => it.is_unicast_link_local() || it.to_ipv4_mapped().is_some(),
+    };
+    if is_special || address.is_unspecified() || address.is_loopback() || address.is_multicast() {
+        return Err(BadEdge::Unreachable(address));
+    }
+    let node = draft.all::<Node>().find(|it| it.status.address == address);
+    let mut networks = draft.all::<Network>();
+    let network = networks.find(|it| it.subnets.iter().any(|it| it.contains(address)));
+    let owner = node.map(|it| format!("node {}", it.description.hostname));
+    match owner.or(network.map(|it| format!("network {}", it.spec.name))) {
+        Some(owner) => Err(BadEdge::Used(address, owner)),
+        None => Ok(()),
+    }
+}
+
+/// Removes a floating address.
+///
+/// # Errors
+/// When it does not exist.
+pub fn remove_address(draft: &mut Draft, address: IpAddr) -> Result<(), CommandError> {
+    change(draft, |edge| {
+        let removed = edge.addresses.remove(&address);
+        removed.map(drop).ok_or(BadEdge::NoAddress(address))
+    })
+}
+
+/// Has a node take a floating address, with a term above that of its present holder; `None` ends the move. Returns
+/// the address.
+///
+/// # Errors
+/// When the address does not exist, or is on all nodes.
+pub fn move_address(
+    draft: &mut Draft,
+    address: IpAddr,
+    target: Option<(Id, u64)>,
+) -> Result<FloatingAddress, CommandError> {
+    change(draft, |edge| match edge.addresses.get_mut(&address) {
+        None => Err(BadEdge::NoAddress(address)),
+        Some(it) if it.is_on_all => Err(BadEdge::OnAll(address)),
+        Some(it) => {
+            it.moved = target;
+            Ok(it.clone())
+        }
+    })
+}
+
+/// Blocks clients for some time or for ever. That replaces the time of a prefix that is blocked already.
+///
+/// # Errors
+/// When a prefix has all addresses, or there are too many.
+pub fn block(
+    draft: &mut Draft,
+    prefixes: &[IpNetwork],
+    time: Option<Duration>,
+) -> Result<(), CommandError> {
+    if let Some(prefix) = prefixes.iter().find(|it| it.prefix() == 0) {
+        return Err(BadEdge::Everybody(*prefix).into());
+    }
+    let end = time.map(|it| draft.time().after(it));
+    change(draft, |edge| {
+        edge.blocks.extend(prefixes.iter().map(|it| (*it, end)));
+        Ok(())
+    })
+}
+
+/// Ends the block of a prefix.
+///
+/// # Errors
+/// When there is none.
+pub fn unblock(draft: &mut Draft, prefix: IpNetwork) -> Result<(), CommandError> {
+    change(draft, |edge| {
+        let removed = edge.blocks.remove(&prefix);
+        removed.map(drop).ok_or(BadEdge::NoBlock(prefix))
+    })
+}
+
+fn change<T>(
+    draft: &mut Draft,
+    change: impl FnOnce(&mut Edge) -> Result<T, BadEdge>,
+) -> Result<T, CommandError> {
+    if draft.format() < EDGE_SINCE {
+        let what = "a floating address or a block".to_owned();
+        return Err(Refusal::Format { what }.into());
+    }
+    let mut edge = match draft.get::<Edge>(Edge::ID) {
+        Some(edge) => Edge::clone(edge),
+        None => Edge {
+            id: Edge::ID,
+            meta: Meta::default(),
+            addresses: BTreeMap::new(),
+            blocks: BTreeMap::new(),
+        },
+    };
+    let now = draft.time();
+    edge.blocks.retain(|_, end| end.is_none_or(|it| it > now));
+    let outcome = change(&mut edge)?;
+    for (what, wanted, limit) in [
+        ("floating addresses", edge.addresses.len(), MAX_ADDRESSES),
+        ("blocks", edge.blocks.len(), MAX_BLOCKS),
+    ] {
+        if wanted > limit {
+            return Err(CommandError::Limit {
+                owner: "a cluster",
+                limit: limit as u64,
+                what,
+                wanted: wanted as u64,
+            });
+        }
+    }
+    draft.put(edge);
+    Ok(outcome)
+}
+
+#[cfg(test)]
+mod tests {
+    use model::spec::Availability;
+
+    use super::*;
+    use crate::Assignment;
+    use crate::testing::World;
+
+    fn world() -> World {
+        let mut world = World::with_nodes(3);
+        world.decide(|draft| draft.raise(EDGE_SINCE));
+        world
+    }
+
+    #[test]
+    fn each_node_learns_whether_it_may_hold_an_address() {
+        let (mut world, address) = (world(), IpAddr::from([198, 51, 100, 50]));
+        let spec = FloatingAddress {
+            constraints: vec![format!("node.id!={}", Id::new(2)).parse().unwrap()],
+            ..FloatingAddress::default()
+        };
+        world.decide(|draft| {
+            create_address(draft, address, spec.clone()).unwrap();
+            move_address(draft, address, Some((Id::new(1), 7))).unwrap();
+            draft.change(Id::new(3), |node: &mut Node| {
+                node.spec.availability = Availability::Drain;
+            });
+        });
+        let parts = [1, 2, 3].map(|node| {
+            let part = &Assignment::of(&world.state, Id::new(node)).edge().addresses[&address];
+            (part.exclusion.is_some(), part.move_term)
+        });
+        assert_eq!(parts, [(false, 7), (true, 0), (true, 0)]);
+
+        let mut draft = Draft::new(&world.state, world.time, 1);
+        for (text, refusal) in [
+            ("198.51.100.50", "exists already"),
+            ("127.0.0.2", "not an address that clients can reach"),
+            ("fe80::1", "not an address that clients can reach"),
+        ] {
+            let error = create_address(&mut draft, text.parse().unwrap(), spec.clone());
+            assert!(error.unwrap_err().to_string().contains(refusal), "{text}");
+        }
+    }
+
+    #[test]
+    fn expired_blocks_make_room() {
+        let (mut world, second) = (world(), Duration::from_secs(1));
+        let prefix = |it: u32| IpNetwork::from(IpAddr::from(it.to_be_bytes()));
+        let all: Vec<_> = (1..=10_000).map(prefix).collect();
+        world.decide(|draft| block(draft, &all, Some(second)).unwrap());
+        let more = |time| block(&mut Draft::new(&world.state, time, 1), &[prefix(0)], None);
+        let text = more(world.time).unwrap_err().to_string();
+        assert_eq!(text, "a cluster can have at most 10000 blocks, not 10001");
+        more(world.time.after(second)).unwrap();
+    }
+}

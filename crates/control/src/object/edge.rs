@@ -1,0 +1,39 @@
+//! The edge of the cluster: floating addresses, and clients that published ports ignore.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnetwork::IpNetwork;
+use model::Id;
+use model::spec::Constraint;
+use serde::{Deserialize, Serialize};
+
+use super::Meta;
+use crate::Time;
+
+/// The edge. There is at most one, with the identifier [`Self::ID`]; every node gets it whole.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Edge {
+    pub id: Id,
+    pub meta: Meta,
+    pub addresses: BTreeMap<IpAddr, FloatingAddress>,
+    /// Blocked prefixes, each with the end of its block. Expired ones stay until the next change.
+    pub blocks: BTreeMap<IpNetwork, Option<Time>>,
+}
+
+impl Edge {
+    pub const ID: Id = Id::new(1);
+}
+
+/// An address of the cluster. Nodes elect its holder by gossip.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FloatingAddress {
+    /// Whether all eligible nodes have it, instead of one.
+    pub is_on_all: bool,
+    /// The interface for it; `None` for the one with its subnet.
+    pub interface: Option<String>,
+    /// The nodes that are eligible.
+    pub constraints: Vec<Constraint>,
+    /// During a move its target, and the term with which that takes the address.
+    pub moved: Option<(Id, u64)>,
+}

@@ -1,0 +1,216 @@
+//! Floating addresses on this node's interfaces. Who holds one is decided elsewhere.
+//!
+//! An address is leased: the kernel removes it unless netd renews it, so that a node without netd lets go.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+
+use abi::Mac;
+
+use crate::kernel::neighbours;
+use crate::kernel::netlink::{Kind, Link, LinkAddress, Netlink, NetlinkError};
+use crate::names::{self, Names};
+use crate::watch::link_index;
+
+/// The addresses of the node as of the last [`Self::observe`].
+#[derive(Debug)]
+pub struct Host {
+    netlink: Netlink,
+    mark: u8,
+    leased: Vec<LinkAddress>,
+    others: Vec<LinkAddress>,
+}
+
+/// The choice of an interface for an address.
+#[derive(Clone, Copy, Debug)]
+pub enum Choice<'a> {
+    /// The one with this name.
+    Named(&'a str),
+    /// The one with the longest prefix that contains this address.
+    Subnet(IpAddr),
+}
+
+/// An interface that can take an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Interface(Link);
+
+/// An operation on a floating address has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum FloatingError {
+    /// No interface has the name.
+    #[error("it has no interface {0}")]
+    NoInterface(String),
+    /// No interface is in the address's subnet.
+    #[error("none of its subnets has the address: give --interface")]
+    NoSubnet,
+    /// The interface is down, or its cable is pulled.
+    #[error("{0} has no carrier")]
+    NoCarrier(String),
+    /// The kernel has rejected a request.
+    #[error(transparent)]
+    Refused(#[from] io::Error),
+}
+
+fn refused(error: NetlinkError) -> FloatingError {
+    io::Error::other(error).into()
+}
+
+impl Host {
+    /// Must be called inside a tokio runtime, in the node's network namespace.
+    ///
+    /// # Errors
+    /// When the kernel refuses a netlink socket.
+    pub fn open(instance: &str) -> Result<Self, FloatingError> {
+        Ok(Self {
+            netlink: Netlink::open().map_err(refused)?,
+            mark: Names::new(instance).address_mark(),
+            leased: Vec::new(),
+            others: Vec::new(),
+        })
+    }
+
+    /// Reads the node's addresses.
+    ///
+    /// # Errors
+    /// When the kernel does not list them.
+    pub async fn observe(&mut self) -> Result<(), FloatingError> {
+        let all = self.netlink.marked_addresses().await.map_err(refused)?;
+        let (leased, others) = (&mut self.leased, &mut self.others);
+        leased.clear();
+        others.clear();
+        for (address, mark) in all {
+            if mark == self.mark {
+                &mut *leased
+            } else {
+                &mut *others
+            }
+            .push(address);
+        }
+        Ok(())
+    }
+
+    /// The addresses that this instance has leased.
+    #[must_use]
+    pub fn leased(&self) -> BTreeSet<IpAddr> {
+        self.leased.iter().map(|it| it.address.ip()).collect()
+    }
+
+    /// Whether another program has given the node this address.
+    #[must_use]
+    pub fn has_foreign(&self, address: IpAddr) -> bool {
+        self.others.iter().any(|it| it.address.ip() == address)
+    }
+
+    /// Whether one of the node's subnets has this address.
+    #[must_use]
+    pub fn is_on_link(&self, address: IpAddr) -> bool {
+        self.others.iter().any(|it| it.address.contains(address))
+    }
+
+    /// Finds an interface.
+    ///
+    /// # Errors
+    /// When there is none, or it has no carrier.
+    pub async fn interface(&self, choice: Choice<'_>) -> Result<Interface, FloatingError> {
+        let (index, missing) = match choice {
+            Choice::Named(name) => (
+                link_index(name),
+                FloatingError::NoInterface(name.to_owned()),
+            ),
+            Choice::Subnet(address) => {
+                let subnets = self.others.iter().filter(|it| it.address.contains(address));
+                let longest = subnets.max_by_key(|it| it.address.prefix());
+                (longest.map(|it| it.index), FloatingError::NoSubnet)
+            }
+        };
+        let link = match index {
+            Some(index) => self.netlink.link(index).await.map_err(refused)?,
+            None => None,
+        };
+        match link.filter(|(link, _)| names::parse(&link.name).is_none()) {
+            Some((link, true)) => Ok(Interface(link)),
+            Some((link, false)) => Err(FloatingError::NoCarrier(link.name)),
+            None => Err(missing),
+        }
+    }
+
+    /// Adds an address for some time, or renews it.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub async fn lease(
+        &mut self,
+        interface: &Interface,
+        address: IpAddr,
+        seconds: u32,
+    ) -> Result<(), FloatingError> {
+        let index = interface.0.index;
+        let leased = self
+            .netlink
+            .lease_address((index, address), self.mark, seconds);
+        leased.await.map_err(refused)?;
+        self.remove(|it| it.address.ip() == address && it.index != index)
+            .await?;
+        self.leased.retain(|it| it.address.ip() != address);
+        self.leased.push(LinkAddress {
+            index,
+            address: address.into(),
+            global: true,
+        });
+        Ok(())
+    }
+
+    /// Removes a leased address, if the node has it.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub async fn release(&mut self, address: IpAddr) -> Result<(), FloatingError> {
+        self.remove(|it| it.address.ip() == address).await
+    }
+
+    async fn remove(
+        &mut self,
+        is_meant: impl Fn(&LinkAddress) -> bool,
+    ) -> Result<(), FloatingError> {
+        for it in self
+            .leased
+            .extract_if(.., |it| is_meant(it))
+            .collect::<Vec<_>>()
+        {
+            let removed = self.netlink.remove_address(it.index, it.address).await;
+            removed.map_err(refused)?;
+        }
+        Ok(())
+    }
+}
+
+impl Interface {
+    /// Tells the neighbours that the address is here.
+    ///
+    /// # Errors
+    /// When the frame cannot be sent.
+    pub fn announce(&self, address: IpAddr) -> io::Result<()> {
+        self.ethernet()
+            .map_or(Ok(()), |it| neighbours::announce(it, address))
+    }
+
+    /// The neighbour that answers for the address. Blocks for up to half a second.
+    ///
+    /// # Errors
+    /// When the question cannot be sent.
+    pub fn probe(&self, address: IpAddr) -> io::Result<Option<Mac>> {
+        self.ethernet()
+            .map_or(Ok(None), |it| neighbours::probe(it, address))
+    }
+
+    /// Index and address, if the interface has neighbours.
+    const fn ethernet(&self) -> Option<(u32, Mac)> {
+        match self.0.kind {
+            Kind::Veth | Kind::Ethernet | Kind::Layered | Kind::Vxlan { .. } => {
+                Some((self.0.index, self.0.mac))
+            }
+            Kind::Loopback | Kind::RawIp | Kind::Other => None,
+        }
+    }
+}

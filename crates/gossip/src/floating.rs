@@ -1,0 +1,193 @@
+//! Election of the holder of a floating address, without a quorum.
+//!
+//! Each node publishes a [`Claim`] per address. Without a live holder, the live standby with the best rank takes the
+//! address with the next term. Of two holders, as after a partition, the higher term stays. A node that returns
+//! does not take the address back.
+
+use std::net::IpAddr;
+
+use model::NodeName;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh64::xxh64;
+
+use crate::{Body, Table};
+
+/// Prefix of the records' keys, followed by the address.
+const PREFIX: &str = "address/";
+
+/// A node's record about an address. Nodes exchange this type: it cannot change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// Of a holder its own term, else the highest one that the node has seen; 0 until the address has had a holder.
+    pub term: u64,
+    pub stance: Stance,
+}
+
+/// A node's part in an address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stance {
+    /// It has the address. The text is a fault, such as that of its hook, or empty.
+    Holder(String),
+    /// It can take the address.
+    Standby,
+    /// It cannot, for this reason.
+    Unfit(String),
+    /// The address is in use outside of netd's control, by this machine.
+    Conflict(String),
+}
+
+/// The claim of another node.
+#[derive(Clone, Debug)]
+pub struct Peer<'a> {
+    pub name: &'a NodeName,
+    pub is_alive: bool,
+    pub claim: Claim,
+}
+
+/// The next step of a node that is fit for an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Go on holding it.
+    Keep,
+    /// Take it with this term.
+    Take(u64),
+    /// Take it with this term unless a machine answers for it: it has never had a holder.
+    Probe(u64),
+    /// Leave it to another node.
+    Wait,
+}
+
+impl Claim {
+    /// The key of the records about an address.
+    #[must_use]
+    pub fn key(address: IpAddr) -> String {
+        format!("{PREFIX}{address}")
+    }
+
+    /// The address of a record with this key, if it is a claim.
+    #[must_use]
+    pub fn address(key: &str) -> Option<IpAddr> {
+        key.strip_prefix(PREFIX)?.parse().ok()
+    }
+
+    /// The claim in a node's table.
+    #[must_use]
+    pub fn read(table: &Table, key: &str) -> Option<Self> {
+        postcard::from_bytes(table.get(key)?).ok()
+    }
+
+    /// The body of its record.
+    #[must_use]
+    pub fn encode(&self) -> Body {
+        let bytes = postcard::to_allocvec(self);
+        bytes.expect("numbers and strings have an encoding").into()
+    }
+
+    #[must_use]
+    pub const fn is_holder(&self) -> bool {
+        matches!(self.stance, Stance::Holder(_))
+    }
+
+    /// The highest term that this node or another one has seen.
+    #[must_use]
+    pub fn highest_term(&self, peers: &[Peer<'_>]) -> u64 {
+        let terms = peers.iter().map(|it| it.claim.term);
+        terms.fold(self.term, u64::max)
+    }
+
+    /// Decides for the node that has this claim. `move_term` is that of [`model::edge::Floating`].
+    #[must_use]
+    pub fn step(
+        &self,
+        (node, address): (&NodeName, IpAddr),
+        move_term: u64,
+        peers: &[Peer<'_>],
+    ) -> Step {
+        let highest = self.highest_term(peers);
+        if move_term > highest {
+            return Step::Take(move_term);
+        }
+        let rank = |name: &NodeName| {
+            (
+                xxh64(format!("{address} {name}").as_bytes(), 0),
+                name.clone(),
+            )
+        };
+        let alive = || peers.iter().filter(|it| it.is_alive);
+        let mut holders = alive().filter(|it| it.claim.is_holder());
+        if self.is_holder() {
+            let is_beaten =
+                holders.any(|it| (it.claim.term, rank(it.name)) > (self.term, rank(node)));
+            return if is_beaten { Step::Wait } else { Step::Keep };
+        }
+        let mut standbys = alive().filter(|it| it.claim.stance == Stance::Standby);
+        if holders.next().is_some() || standbys.any(|it| rank(it.name) > rank(node)) {
+            return Step::Wait;
+        }
+        match highest {
+            0 => Step::Probe(1),
+            term => Step::Take(term.saturating_add(1)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Rng;
+
+    /// Nodes that hear each other if they are on the same side of a partition.
+    struct World(Vec<(NodeName, usize, Claim)>);
+
+    impl World {
+        fn step(&mut self, index: usize, move_term: u64) {
+            let (node, side, own) = self.0[index].clone();
+            let others = self.0.iter().filter(|it| it.0 != node);
+            let peers = others.map(|(name, other, claim)| Peer {
+                name,
+                is_alive: *other == side,
+                claim: claim.clone(),
+            });
+            let peers: Vec<_> = peers.collect();
+            let (term, stance) = match own.step((&node, [192, 0, 2, 50].into()), move_term, &peers)
+            {
+                Step::Keep => return,
+                Step::Take(term) | Step::Probe(term) => (term, Stance::Holder(String::new())),
+                Step::Wait => (own.highest_term(&peers), Stance::Standby),
+            };
+            self.0[index].2 = Claim { term, stance };
+        }
+
+        fn settle(&mut self) -> Vec<usize> {
+            (0..3 * self.0.len()).for_each(|it| self.step(it % self.0.len(), 0));
+            let holders = self.0.iter().enumerate().filter(|it| it.1.2.is_holder());
+            holders.map(|it| it.0).collect()
+        }
+    }
+
+    #[test]
+    fn each_side_of_a_partition_gets_one_holder_and_a_move_wins() {
+        let standby = Claim {
+            term: 0,
+            stance: Stance::Standby,
+        };
+        let node = |it| (format!("n{it}").parse().unwrap(), 0, standby.clone());
+        let (mut world, mut rng) = (World((0..5).map(node).collect()), Rng::new(7));
+        for _ in 0..200 {
+            world.0.iter_mut().for_each(|it| it.1 = rng.below(2));
+            (0..rng.below(5)).for_each(|_| world.step(rng.below(5), 0));
+            let holders = world.settle();
+            for (_, side, _) in &world.0 {
+                let here = holders.iter().filter(|it| world.0[**it].1 == *side);
+                assert_eq!(here.count(), 1);
+            }
+            world.0.iter_mut().for_each(|it| it.1 = 0);
+            let healed = world.settle();
+            assert!(healed.len() == 1 && holders.contains(&healed[0]));
+
+            let (target, term) = (rng.below(5), world.0[healed[0]].2.term + 1000);
+            world.step(target, term);
+            assert_eq!(world.settle(), [target]);
+        }
+    }
+}

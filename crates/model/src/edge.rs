@@ -1,0 +1,29 @@
+//! The cluster's edge, as one node needs it: floating addresses and blocked clients.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnetwork::IpNetwork;
+use serde::{Deserialize, Serialize};
+
+/// A node's part of the edge. Nodes store it as JSON, so later releases only add fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Edge {
+    /// All floating addresses.
+    pub addresses: BTreeMap<IpAddr, Floating>,
+    /// The clients that published ports ignore, each until a time in milliseconds since 1970, or for ever.
+    pub blocks: BTreeMap<IpNetwork, Option<u64>>,
+}
+
+/// A node's part in a floating address.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Floating {
+    /// Whether all eligible nodes have the address, instead of one.
+    pub is_on_all: bool,
+    /// The interface for it; `None` for the one with its subnet.
+    pub interface: Option<String>,
+    /// The reason why managers do not want it on this node.
+    pub exclusion: Option<String>,
+    /// The term with which this node takes the address from its holder, unless a term has reached that; 0 for none.
+    pub move_term: u64,
+}

@@ -1,0 +1,236 @@
+//! Floating addresses: managers keep the list, and gossip tells who holds them.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use api::cluster::Reference;
+use api::{AddressMode, AddressSpec, FloatingAddress};
+use control::{Edge, Node, command};
+use gossip::floating::{Claim, Stance};
+use members::Presence;
+use tokio::time::{Instant, sleep};
+
+use crate::ThisNode;
+use crate::refusal::Refusal;
+
+/// Time for an address to get its holder.
+const HOLDER_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Lead of a move's term: failovers that this node has not heard of yet do not outrun it.
+const MOVE_LEAD: u64 = 16;
+
+pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    let all = state.all::<Edge>().flat_map(|it| &it.addresses);
+    Ok(all
+        .map(|(address, it)| wire(*address, it, &Claims::of(agent, *address)))
+        .collect())
+}
+
+pub(crate) async fn create(
+    agent: &ThisNode,
+    spec: &AddressSpec,
+) -> Result<FloatingAddress, Refusal> {
+    let (agent, spec) = (agent.clone(), spec.clone());
+    to_the_end(async move { create_or_undo(&agent, &spec).await }).await
+}
+
+pub(crate) async fn move_to(
+    agent: &ThisNode,
+    name: &str,
+    node: &str,
+) -> Result<FloatingAddress, Refusal> {
+    let (agent, address, node) = (agent.clone(), read(name)?, node.to_owned());
+    to_the_end(async move { hand_over(&agent, address, &node).await }).await
+}
+
+/// Runs the second command of an operation also when its client has gone.
+async fn to_the_end(
+    operation: impl Future<Output = Result<FloatingAddress, Refusal>> + Send + 'static,
+) -> Result<FloatingAddress, Refusal> {
+    let ended = tokio::spawn(operation).await;
+    ended.map_err(|error| Refusal::Failed(error.to_string()))?
+}
+
+async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<FloatingAddress, Refusal> {
+    let (manager, address) = (agent.manager()?, spec.address);
+    let constraints = spec.constraints.iter().map(|it| it.parse());
+    let constraints = constraints.collect::<Result<_, model::spec::BadConstraint>>();
+    let stored = control::FloatingAddress {
+        is_on_all: spec.mode == AddressMode::All,
+        interface: spec.interface.clone(),
+        constraints: constraints.map_err(|it| Refusal::Unusable(it.to_string()))?,
+        moved: None,
+    };
+    let creating = manager.command(|draft| command::create_address(draft, address, stored.clone()));
+    creating.await?;
+    let is_settled =
+        |it: &Claims| it.is_complete && (it.holders().next().is_some() || it.is_hopeless());
+    let claims = Claims::wait(agent, address, |it| {
+        it.conflict().is_some() || is_settled(it)
+    })
+    .await;
+    if let Some(owner) = claims.conflict() {
+        manager
+            .command(|draft| command::remove_address(draft, address))
+            .await?;
+        let text = format!("address {address} is in use by {owner}: choose a free one");
+        return Err(Refusal::InUse(text));
+    }
+    Ok(wire(address, &stored, &claims))
+}
+
+async fn hand_over(
+    agent: &ThisNode,
+    address: IpAddr,
+    node: &str,
+) -> Result<FloatingAddress, Refusal> {
+    let manager = agent.manager()?;
+    let term = Claims::of(agent, address)
+        .highest_term
+        .saturating_add(MOVE_LEAD);
+    let moving = manager.command(|draft| {
+        let node = draft.find::<Node>(node)?.id;
+        command::move_address(draft, address, Some((node, term)))
+    });
+    let stored = moving.await?;
+    let has_moved = |it: &Claims| it.holders().all(|it| it.term >= term) && it.highest_term >= term;
+    let claims = Claims::wait(agent, address, has_moved).await;
+    // Otherwise the node would take the address whenever it can, or after all nodes have restarted.
+    manager
+        .command(|draft| command::move_address(draft, address, None))
+        .await?;
+    let now = wire(address, &stored, &claims);
+    if has_moved(&claims) {
+        return Ok(now);
+    }
+    let reasons = if now.notes.is_empty() {
+        "it does not answer".to_owned()
+    } else {
+        now.notes.join("; ")
+    };
+    Err(Refusal::Busy(format!(
+        "node {node} has not taken address {address}: {reasons}"
+    )))
+}
+
+pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<Reference, Refusal> {
+    let (manager, address) = (agent.manager()?, read(name)?);
+    manager
+        .command(|draft| command::remove_address(draft, address))
+        .await?;
+    let id = address.to_string();
+    Ok(Reference { id })
+}
+
+fn read(text: &str) -> Result<IpAddr, Refusal> {
+    let refusal = |_| Refusal::Unusable(format!("`{text}` is not an address such as 192.0.2.50"));
+    text.parse().map_err(refusal)
+}
+
+/// The claims of the nodes for one address.
+#[derive(Default)]
+struct Claims {
+    /// Those of live nodes, by their names.
+    alive: Vec<(String, Claim)>,
+    /// Whether every live node has one.
+    is_complete: bool,
+    highest_term: u64,
+}
+
+impl Claims {
+    fn of(agent: &ThisNode, address: IpAddr) -> Self {
+        let Some(snapshots) = agent
+            .cluster
+            .borrow()
+            .as_ref()
+            .map(members::Cluster::snapshots)
+        else {
+            return Self::default();
+        };
+        let (snapshot, own) = (
+            snapshots.borrow().clone(),
+            agent.state.borrow().node.clone(),
+        );
+        let mut claims = Self {
+            is_complete: true,
+            ..Self::default()
+        };
+        for (name, table) in snapshot.tables.iter() {
+            let claim = Claim::read(table, &Claim::key(address));
+            claims.highest_term = claims
+                .highest_term
+                .max(claim.as_ref().map_or(0, |it| it.term));
+            let presence = snapshot.liveness.get(name).map(|it| it.presence);
+            if *name == own || presence == Some(Presence::Alive) {
+                claims.is_complete &= claim.is_some();
+                claims.alive.extend(claim.map(|it| (name.to_string(), it)));
+            }
+        }
+        claims
+    }
+
+    async fn wait(agent: &ThisNode, address: IpAddr, is_done: impl Fn(&Self) -> bool) -> Self {
+        let end = Instant::now() + HOLDER_TIMEOUT;
+        loop {
+            let claims = Self::of(agent, address);
+            if is_done(&claims) || Instant::now() >= end {
+                return claims;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn holders(&self) -> impl Iterator<Item = &Claim> {
+        self.alive
+            .iter()
+            .map(|it| &it.1)
+            .filter(|it| it.is_holder())
+    }
+
+    fn is_hopeless(&self) -> bool {
+        self.alive
+            .iter()
+            .all(|it| matches!(it.1.stance, Stance::Unfit(_)))
+    }
+
+    fn conflict(&self) -> Option<&str> {
+        self.alive
+            .iter()
+            .find_map(|(_, claim)| match &claim.stance {
+                Stance::Conflict(owner) => Some(owner.as_str()),
+                Stance::Holder(_) | Stance::Standby | Stance::Unfit(_) => None,
+            })
+    }
+}
+
+fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> FloatingAddress {
+    let mut wire = FloatingAddress {
+        address,
+        mode: if stored.is_on_all {
+            AddressMode::All
+        } else {
+            AddressMode::One
+        },
+        interface: stored.interface.clone(),
+        constraints: stored.constraints.iter().map(ToString::to_string).collect(),
+        holders: Vec::new(),
+        standbys: Vec::new(),
+        notes: Vec::new(),
+    };
+    for (node, claim) in &claims.alive {
+        match &claim.stance {
+            Stance::Holder(fault) => {
+                wire.holders.push(node.clone());
+                wire.notes
+                    .extend((!fault.is_empty()).then(|| format!("{node}: {fault}")));
+            }
+            Stance::Standby => wire.standbys.push(node.clone()),
+            Stance::Unfit(reason) => wire.notes.push(format!("{node}: {reason}")),
+            Stance::Conflict(owner) => wire
+                .notes
+                .push(format!("{node}: the address is in use by {owner}")),
+        }
+    }
+    wire
+}

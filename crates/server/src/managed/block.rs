@@ -1,0 +1,64 @@
+//! Clients that published ports ignore.
+
+use std::time::Duration;
+
+use api::cluster::Reference;
+use api::{Block, BlockSpec};
+use control::{Edge, Time, command};
+use ipnetwork::IpNetwork;
+use model::Sources;
+
+use super::timestamp;
+use super::token::MAX_LIFETIME_MS;
+use crate::ThisNode;
+use crate::refusal::Refusal;
+
+pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Block>, Refusal> {
+    let manager = agent.manager()?;
+    let (state, now) = (manager.latest().await?, manager.now());
+    let blocks = state.all::<Edge>().flat_map(|it| &it.blocks);
+    let blocks = blocks.filter(|(_, end)| end.is_none_or(|it| it > now));
+    Ok(blocks.map(|(prefix, end)| wire(prefix, *end)).collect())
+}
+
+pub(crate) async fn add(agent: &ThisNode, spec: &BlockSpec) -> Result<Vec<Block>, Refusal> {
+    let manager = agent.manager()?;
+    if !spec
+        .duration_ms
+        .is_none_or(|it| (1..=MAX_LIFETIME_MS).contains(&it))
+    {
+        let text = "the duration of a block has to be between 1 ms and 100 years";
+        return Err(Refusal::Unusable(text.to_owned()));
+    }
+    let prefixes = spec.prefixes.iter().map(|it| read(it));
+    let prefixes = prefixes.collect::<Result<Vec<_>, _>>()?;
+    let time = spec.duration_ms.map(Duration::from_millis);
+    let adding = manager.command(|draft| {
+        command::block(draft, &prefixes, time)?;
+        Ok(time.map(|it| draft.time().after(it)))
+    });
+    let end = adding.await?;
+    Ok(prefixes.iter().map(|it| wire(it, end)).collect())
+}
+
+pub(crate) async fn remove(agent: &ThisNode, prefix: &str) -> Result<Reference, Refusal> {
+    let (manager, prefix) = (agent.manager()?, read(prefix)?);
+    manager
+        .command(|draft| command::unblock(draft, prefix))
+        .await?;
+    let id = prefix.to_string();
+    Ok(Reference { id })
+}
+
+fn read(text: &str) -> Result<IpNetwork, Refusal> {
+    let read = Sources::read([text]).map_err(|it| Refusal::Unusable(it.to_string()))?;
+    let prefix = read.iter().next();
+    Ok(prefix.expect("one text is one prefix"))
+}
+
+fn wire(prefix: &IpNetwork, end: Option<Time>) -> Block {
+    Block {
+        prefix: prefix.to_string(),
+        expires: end.map(timestamp),
+    }
+}

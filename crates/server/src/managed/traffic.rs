@@ -1,0 +1,29 @@
+//! The traffic map of the cluster.
+
+use std::collections::BTreeSet;
+
+use api::{NodeApi as _, TrafficMap};
+use control::{Service, stack_of};
+use node::worker::service_identity;
+
+use super::gather::gather;
+use crate::ThisNode;
+use crate::refusal::Refusal;
+use crate::traffic::sum;
+
+pub(crate) async fn map(agent: &ThisNode, stack: Option<String>) -> Result<TrafficMap, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    let services = state.all::<Service>().map(|it| &it.spec);
+    let members = services.filter(|it| stack_of(&it.labels) == stack.as_deref());
+    let members: BTreeSet<_> = members.map(|it| service_identity(&it.name)).collect();
+    if let Some(name) = stack.clone().filter(|_| members.is_empty()) {
+        let noun = "stack";
+        return Err(Refusal::NotFound { noun, name });
+    }
+    let (mut rows, warnings) = gather(agent, &state, |it| it.node_traffic()).await;
+    rows.retain(|it| {
+        stack.is_none() || members.contains(&it.client) || members.contains(&it.server)
+    });
+    let rows = sum(rows);
+    Ok(TrafficMap { rows, warnings })
+}

@@ -1,0 +1,233 @@
+//! Floating addresses: moves, drains, partitions and losses under established connections.
+
+use std::fs;
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::PermissionsExt as _;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::lab::{Lab, Mode, Spec};
+use integration::load::{self, Plan, Running};
+use integration::process::Process;
+use integration::{can_make_labs, command, netns, wait};
+
+use super::{PORT, run_in};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Three nodes, of which only n1 is a manager and only n3 has tasks.
+fn started(spec: Spec) -> Result<Lab> {
+    let mode = Mode::Cluster { managers: 1 };
+    let lab = Lab::started(Spec { mode, ..spec })?;
+    lab.serve_web(2, &["--constraint", "node.hostname==n3"])?;
+    Ok(lab)
+}
+
+/// Opens connections that stay.
+fn connect(lab: &Lab, address: IpAddr) -> Result<Running> {
+    let plan = Plan {
+        connections: 8,
+        limit: TIMEOUT,
+        pause: Duration::from_millis(50),
+        ..Plan::new(load::Mode::Rr, SocketAddr::new(address, PORT))
+    };
+    let running = netns::inside(&lab.namespace("client"), || load::start(&plan))?;
+    running.wait_for_more(24)?;
+    Ok(running)
+}
+
+/// Waits until, of the running nodes, these have the addresses on an interface.
+fn wait_holders(lab: &Lab, addresses: &[IpAddr], holders: &[&str]) -> Result<()> {
+    let present = |address: &IpAddr| {
+        let args = ["address", "show", "to", &address.to_string()];
+        let has = |node: &String| {
+            command::run_inside(&lab.namespace(node), "ip", &args).is_ok_and(|it| !it.is_empty())
+        };
+        lab.running_nodes()
+            .into_iter()
+            .filter(has)
+            .collect::<Vec<_>>()
+    };
+    let what = format!("{holders:?} to hold {addresses:?}");
+    wait::until(TIMEOUT, &what, || {
+        addresses.iter().all(|it| present(it) == holders)
+    })
+    .with_context(|| format!("{:?}", lab.netctl("n1", &["address", "ls", "--no-trunc"])))
+}
+
+#[test]
+fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_of_the_only_manager()
+-> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    let (hook, calls) = (
+        directory.path().join("hook"),
+        directory.path().join("calls"),
+    );
+    fs::write(
+        &hook,
+        format!("#!/bin/sh\necho \"$@\" >>{}\n", calls.display()),
+    )?;
+    fs::set_permissions(&hook, fs::Permissions::from_mode(0o755))?;
+    let mut spec = Spec::new(&Spec::unique_name("float"), 3);
+    let options = vec!["--address-hook".to_owned(), hook.display().to_string()];
+    spec.node_args.insert("n2".to_owned(), options);
+    let mut lab = started(spec)?;
+    let (both, [client, client6]) = (lab.underlay().host(50), lab.underlay().client());
+    let prelude = format!(
+        r#"BOTH="{} {}"
+        fails() {{ text=$1; shift; not "$@" 2>failure; cat failure >&2; grep -q "$text" failure; }}
+        move() {{ for address in $BOTH; do netctl address move $address $1; done; }}
+        "#,
+        both[0], both[1]
+    );
+    let run = |lab: &Lab, script: &str| run_in(lab, &[&prelude, script].concat());
+    let script = format!(
+        r#"
+        for address in {client} {client6}; do
+            fails 'in use by the machine with the MAC' netctl address create $address --constraint node.hostname==n1
+        done
+        fails 'belongs to node n1' netctl address create $NODE
+        fails 'needs a routed one' netctl address create {client} --mode all; netctl address rm {client}
+        test -z "$(netctl address ls -q)"
+        for address in $BOTH; do netctl address create $address --constraint node.hostname!=n3; done
+        netctl address ls --no-trunc | grep 'n3: it does not meet the constraints'
+        move n1
+        "#
+    );
+    run(&lab, &script)?;
+    wait_holders(&lab, &both, &["n1"])?;
+    let clients = [connect(&lab, both[0])?, connect(&lab, both[1])?];
+    let go_on = |lab: &Lab, holders: &[&str]| {
+        wait_holders(lab, &both, holders)?;
+        clients.iter().try_for_each(|it| it.wait_for_more(40))
+    };
+    let last_call = |verb: &str| {
+        let is_last = |text: String| {
+            text.lines().rfind(|it| it.contains('.')) == Some(&format!("{verb} {}", both[0]))
+        };
+        wait::until(TIMEOUT, verb, || {
+            fs::read_to_string(&calls).is_ok_and(is_last)
+        })
+    };
+
+    run(&lab, "move n2")?;
+    go_on(&lab, &["n2"])?;
+    last_call("take")?;
+    run(&lab, "netctl node update --availability drain n2")?;
+    go_on(&lab, &["n1"])?;
+    last_call("release")?;
+    run(
+        &lab,
+        "netctl node update --availability active n2; soon sh -c '! $netctl address ls --no-trunc | grep drained'",
+    )?;
+    wait_holders(&lab, &both, &["n1"])?;
+
+    lab.unplug("n1")?;
+    go_on(&lab, &["n2"])?;
+    lab.plug("n1")?;
+    run(
+        &lab,
+        r#"soon sh -c '$netctl address ls | grep -c "n2  *n1" | grep 2'; soon move n1"#,
+    )?;
+    wait_holders(&lab, &both, &["n1"])?;
+
+    lab.partition(Some("n2"), None)?;
+    wait_holders(&lab, &both, &["n1", "n2"])?;
+    lab.clear_faults()?;
+    go_on(&lab, &["n2"])?;
+
+    run(&lab, "soon move n1")?;
+    go_on(&lab, &["n1"])?;
+    lab.kill("n1")?;
+    lab.unplug("n1")?;
+    go_on(&lab, &["n2"])?;
+    // It knows the addresses without managers.
+    lab.kill("n2")?;
+    command::ip_batch(
+        Some(&lab.namespace("n2")),
+        &format!("address del {}/32 dev eth0\n", both[0]),
+    )?;
+    lab.start("n2")?;
+    go_on(&lab, &["n2"])?;
+    clients
+        .into_iter()
+        .try_for_each(Running::stop_without_errors)?;
+
+    lab.plug("n1")?;
+    lab.start("n1")?;
+    run(&lab, "soon netctl address rm ${BOTH% *}")?;
+    wait_holders(&lab, &both[..1], &[])?;
+    lab.down()
+}
+
+#[test]
+fn connections_through_bird_survive_a_pulled_cable() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = started(Spec::new(&Spec::unique_name("bird"), 3))?;
+    let (address, router) = (IpAddr::from([203, 0, 113, 50]), lab.underlay().client()[0]);
+    let create = [
+        "address",
+        "create",
+        "203.0.113.50",
+        "--mode",
+        "all",
+        "--constraint",
+        "node.hostname!=n3",
+    ];
+    lab.netctl("n1", &create)?;
+    wait_holders(&lab, &[address], &["n1", "n2"])?;
+
+    let shipped =
+        include_str!("../../../contrib/bird.conf").replace("192.0.2.1", &router.to_string());
+    let nodes = [0, 1].map(|it| lab.underlay().node(it)[0]);
+    let session = |node| {
+        format!(
+            "protocol bgp {{ local as 65000; neighbor {node} as 65001; passive; bfd on; ipv4 {{ import all; export none; }}; }}\n"
+        )
+    };
+    let routing = "protocol device {}\nprotocol kernel { merge paths on; ipv4 { export all; }; }\n\
+        protocol bfd { interface \"*\" { interval 300 ms; multiplier 3; }; }\n";
+    let routing = routing.to_owned() + &nodes.map(session).concat();
+    let client = lab.namespace("client");
+    command::run_inside(&client, "sysctl", &["net.ipv4.fib_multipath_hash_policy=1"])?;
+    for (member, text) in [("client", &routing), ("n1", &shipped), ("n2", &shipped)] {
+        let file = |ending: &str| lab.file(&format!("bird-{member}.{ending}"));
+        fs::write(file("conf"), text)?;
+        let [conf, socket] = ["conf", "sock"].map(|it| file(it).display().to_string());
+        let args = ["-f", "-c", &conf, "-s", &socket].map(str::to_owned);
+        Process::spawn_inside(
+            &lab.namespace(member),
+            "bird".as_ref(),
+            &args,
+            &file("log"),
+            "bird",
+        )?;
+    }
+    let wait_route = |expected: [bool; 2]| {
+        wait::until(TIMEOUT, "the router's next hops", || {
+            let route = command::run_inside(&client, "ip", &["route", "show", "203.0.113.50"]);
+            route.is_ok_and(|route| {
+                nodes.map(|it| route.contains(&format!("via {it} "))) == expected
+            })
+        })
+    };
+    wait_route([true, true])?;
+    let clients = [connect(&lab, address)?, connect(&lab, address)?];
+    let flows = lab.ask("n2", "flows")?;
+    ensure!(
+        flows.as_array().is_some_and(|it| !it.is_empty()),
+        "no connection is through n2"
+    );
+    lab.unplug("n2")?;
+    wait_route([true, false])?;
+    for running in clients {
+        running.wait_for_more(80)?;
+        running.stop_without_errors()?;
+    }
+    lab.down()
+}

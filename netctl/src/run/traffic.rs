@@ -1,0 +1,54 @@
+//! `netctl traffic`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use api::{Client, NodeApi as _, TrafficMap, TrafficRow};
+
+use super::mutation::warn;
+use crate::failure::Failure;
+use crate::noun::traffic;
+use crate::output::{Listing, OutputError};
+use crate::request::TrafficRequest;
+use crate::watch::Pace;
+
+pub(super) async fn execute(
+    client: &Client,
+    request: TrafficRequest,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let (mut pace, mut shown) = (Pace::new(), None::<TrafficMap>);
+    let mut listing = request.style.as_ref().map(Listing::new);
+    while request.watch || shown.is_none() {
+        let Some(map) = pace.next(client.traffic(request.stack.clone())).await? else {
+            continue;
+        };
+        let before = shown.as_ref();
+        if before.is_none_or(|it| it.warnings != map.warnings) {
+            warn(&map.warnings);
+        }
+        let known: BTreeMap<_, _> = before
+            .iter()
+            .flat_map(|it| &it.rows)
+            .map(|it| (key(it), it))
+            .collect();
+        let changed = map.rows.iter().filter(|it| known.get(&key(it)) != Some(it));
+        let changed: Vec<_> = changed.cloned().collect();
+        match &mut listing {
+            Some(listing) => listing.show(&changed, out)?,
+            None if before.is_some() && changed.is_empty() => {}
+            None => {
+                let written = out.write_all(traffic::graph(&map.rows).as_bytes());
+                written
+                    .and_then(|()| out.flush())
+                    .map_err(OutputError::Write)?;
+            }
+        }
+        shown = Some(map);
+    }
+    Ok(())
+}
+
+fn key(row: &TrafficRow) -> (&str, &str, u16) {
+    (&row.client, &row.server, row.port)
+}

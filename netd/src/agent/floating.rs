@@ -1,0 +1,156 @@
+//! Holds floating addresses: drives the election of `gossip::floating`, and acts on its outcome.
+//!
+//! It runs beside the agent's loop. The data plane answers on every floating address all the time, so a takeover
+//! needs no pass: it adds the address to an interface and announces it.
+
+mod address;
+mod hook;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use dataplane::floating::{FloatingError, Host};
+use gossip::floating::Claim;
+use members::{Cluster, Snapshot};
+use model::edge::Floating;
+use model::{NodeName, chain};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::{error, warn};
+
+use self::address::{Address, Round};
+
+/// Interval at which interfaces are checked, and leases and announcements are repeated if due.
+const TICK: Duration = Duration::from_millis(500);
+/// Pause after each round, in which changes of gossip collect.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// The agent's part.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Wanted {
+    /// This node's name in gossip.
+    pub(super) node: NodeName,
+    pub(super) addresses: BTreeMap<IpAddr, Floating>,
+    /// The addresses on which the data plane answers.
+    pub(super) answered: BTreeSet<IpAddr>,
+    /// The address by which other nodes reach this one.
+    pub(super) underlay: Option<IpAddr>,
+}
+
+/// Runs until the agent ends. Addresses then stay until their leases end, so that a restart keeps them.
+pub(super) async fn run(
+    (instance, hook): (String, Option<PathBuf>),
+    mut wanted: watch::Receiver<Wanted>,
+    mut cluster: watch::Receiver<Option<Cluster>>,
+) {
+    let mut holder = match Host::open(&instance) {
+        Ok(host) => Holder {
+            host,
+            hook,
+            addresses: BTreeMap::new(),
+            tick: Instant::now(),
+        },
+        Err(error) => return error!(error = chain(&error), "cannot hold floating addresses"),
+    };
+    loop {
+        let (now, gossip) = (
+            wanted.borrow_and_update().clone(),
+            cluster.borrow_and_update().clone(),
+        );
+        let mut snapshots = gossip.as_ref().map(Cluster::snapshots);
+        let snapshot = snapshots.as_mut().map(|it| it.borrow_and_update().clone());
+        if let Err(error) = holder.round(&now, snapshot.as_deref()).await {
+            warn!(error = chain(&error), "cannot update floating addresses");
+        }
+        if let Some((gossip, snapshot)) = gossip.as_ref().zip(snapshot) {
+            holder.publish(gossip, &snapshot, &now.node).await;
+        }
+        drop(gossip);
+        sleep(PAUSE).await;
+        let is_busy = !now.addresses.is_empty();
+        let heard = async { snapshots.as_mut()?.changed().await.ok() };
+        let changed = tokio::select! {
+            changed = wanted.changed() => changed,
+            changed = cluster.changed() => changed,
+            Some(()) = heard, if is_busy => Ok(()),
+            () = sleep_until(holder.tick), if is_busy => Ok(()),
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+struct Holder {
+    host: Host,
+    hook: Option<PathBuf>,
+    addresses: BTreeMap<IpAddr, Address>,
+    /// The time of the next look at the host.
+    tick: Instant,
+}
+
+impl Holder {
+    /// Without gossip, as right after the start, leases only run out.
+    async fn round(
+        &mut self,
+        wanted: &Wanted,
+        snapshot: Option<&Snapshot>,
+    ) -> Result<(), FloatingError> {
+        let is_tick = Instant::now() >= self.tick;
+        if is_tick {
+            self.tick = Instant::now() + TICK;
+            self.host.observe().await?;
+        }
+        let leased = self.host.leased();
+        let removed = self
+            .addresses
+            .extract_if(.., |it, _| !wanted.addresses.contains_key(it));
+        removed.for_each(|(_, it)| it.release_hook());
+        for address in leased
+            .iter()
+            .filter(|it| !wanted.addresses.contains_key(it))
+        {
+            self.host.release(*address).await?;
+        }
+        let Some(snapshot) = snapshot else {
+            return Ok(());
+        };
+        let mut round = Round {
+            host: &mut self.host,
+            wanted,
+            snapshot,
+            is_tick,
+            has_probed: false,
+        };
+        for (address, spec) in &wanted.addresses {
+            let new = || Address::new(*address, leased.contains(address), self.hook.clone());
+            let state = self.addresses.entry(*address).or_insert_with(new);
+            state.step(spec, &mut round).await;
+        }
+        Ok(())
+    }
+
+    async fn publish(&self, gossip: &Cluster, snapshot: &Snapshot, node: &NodeName) {
+        let table = snapshot.tables.get(node);
+        let keys = table
+            .iter()
+            .flat_map(|it| it.entries())
+            .map(|(key, ..)| key);
+        let gone = keys
+            .filter(|key| Claim::address(key).is_some_and(|it| !self.addresses.contains_key(&it)));
+        let mut changes: Vec<_> = gone.map(|key| (key.to_owned(), None)).collect();
+        for (address, state) in &self.addresses {
+            let (key, body) = (Claim::key(*address), state.claim().encode());
+            if table.and_then(|it| it.get(&key)) != Some(&body) {
+                changes.push((key, Some(body)));
+            }
+        }
+        if !changes.is_empty()
+            && let Err(error) = gossip.write(changes).await
+        {
+            warn!(%error, "cannot publish this node's floating addresses");
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The operator's program that tells a cloud where a floating address is: `HOOK take|release ADDRESS`.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::Command;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY: Duration = Duration::from_secs(5);
+/// Characters of the program's last line of errors that are reported.
+const MAX_MESSAGE: usize = 200;
+
+/// Runs the program for one address, one call at a time. A call that is due still runs after the drop.
+pub(super) struct Hook {
+    is_held: watch::Sender<bool>,
+    fault: watch::Receiver<String>,
+}
+
+impl Hook {
+    pub(super) fn start(program: PathBuf, address: IpAddr) -> Self {
+        let ((is_held, wanted), (report, fault)) =
+            (watch::channel(false), watch::channel(String::new()));
+        tokio::spawn(follow(program, address, wanted, report));
+        Self { is_held, fault }
+    }
+
+    /// Has `take` run until it succeeds, unless it has.
+    pub(super) fn take(&self) {
+        self.is_held
+            .send_if_modified(|it| !std::mem::replace(it, true));
+    }
+
+    /// Has `take` run again: the call of another node may have ended later.
+    pub(super) fn repeat(&self) {
+        self.is_held.send_replace(true);
+    }
+
+    /// Has `release` run once, if the address was taken.
+    pub(super) fn release(&self) {
+        self.is_held.send_if_modified(std::mem::take);
+    }
+
+    /// The error of the last call; empty after a success.
+    pub(super) fn fault(&self) -> String {
+        self.fault.borrow().clone()
+    }
+}
+
+async fn follow(
+    program: PathBuf,
+    address: IpAddr,
+    mut wanted: watch::Receiver<bool>,
+    report: watch::Sender<String>,
+) {
+    let mut must_retry = false;
+    loop {
+        tokio::select! {
+            changed = wanted.changed() => if changed.is_err() { return },
+            () = sleep(RETRY), if must_retry => {}
+        }
+        let is_held = *wanted.borrow_and_update();
+        let verb = if is_held { "take" } else { "release" };
+        let fault = call(&program, verb, address).await.err();
+        let fault = fault.map(|it| format!("{} {verb} {address}: {it}", program.display()));
+        must_retry = is_held && fault.is_some();
+        if let Some(fault) = fault.as_ref().filter(|it| **it != *report.borrow()) {
+            warn!(fault, "the address hook has failed");
+        }
+        report.send_replace(fault.unwrap_or_default());
+    }
+}
+
+async fn call(program: &Path, verb: &str, address: IpAddr) -> Result<(), String> {
+    let mut command = Command::new(program);
+    command
+        .args([verb, &address.to_string()])
+        .stdin(Stdio::null())
+        .kill_on_drop(true);
+    let output = timeout(TIMEOUT, command.output()).await;
+    let output = output.map_err(|_| format!("no end after {} s", TIMEOUT.as_secs()))?;
+    let output = output.map_err(|it| it.to_string())?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let last = errors.trim().lines().next_back().unwrap_or("no message");
+    let last: String = last.chars().take(MAX_MESSAGE).collect();
+    Err(format!("{}: {last}", output.status))
+}

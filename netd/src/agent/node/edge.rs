@@ -1,0 +1,65 @@
+//! The node's part of the edge: blocked clients for the data plane, floating addresses for their holder.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ipnetwork::IpNetwork;
+use model::edge::Edge;
+use tokio::time::Instant;
+
+use super::NodeAgent;
+use crate::agent::floating::{self, Wanted};
+use crate::agent::saved::now_ms;
+
+impl NodeAgent {
+    /// Starts the task that holds floating addresses. It ends with the agent.
+    pub(in crate::agent) fn hold_addresses(&self) {
+        let settings = (
+            self.config.instance.clone(),
+            self.config.address_hook.clone(),
+        );
+        tokio::spawn(floating::run(
+            settings,
+            self.floating.subscribe(),
+            self.cluster(),
+        ));
+    }
+
+    /// Takes the edge from the managers' assignment, and forgets it outside a cluster.
+    pub(super) fn take_edge(&mut self) {
+        let none = self.desired_state.is_alone.then(Edge::default);
+        let part = self.desired_state.part.as_ref();
+        let next = part.and_then(|it| it.edge.as_ref()).or(none.as_ref());
+        if let Some(next) = next.filter(|it| *it != self.edge.get()) {
+            self.edge.change(|edge| edge.clone_from(next));
+            // The topology may stay as it is.
+            self.audit_due = Instant::now();
+        }
+    }
+
+    /// The blocks that are in force.
+    pub(super) fn blocked(&self) -> BTreeSet<IpNetwork> {
+        let (blocks, now) = (self.edge.get().blocks.iter(), now_ms());
+        let lasting = blocks.filter(|(_, end)| end.is_none_or(|it| it > now));
+        lasting.map(|(prefix, _)| *prefix).collect()
+    }
+
+    /// The end of the next block that lasted at this time.
+    pub(super) fn next_unblock(&self, since_ms: u64) -> Option<Instant> {
+        let ends = self.edge.get().blocks.values().flatten();
+        let end = ends.filter(|it| **it > since_ms).min()?;
+        Instant::now().checked_add(Duration::from_millis(end.saturating_sub(now_ms()) + 1))
+    }
+
+    /// Tells the holder of floating addresses about changes.
+    pub(super) fn publish_addresses(&self) {
+        let next = Wanted {
+            node: self.config.node.clone(),
+            addresses: self.edge.get().addresses.clone(),
+            answered: self.answered.clone(),
+            underlay: self.applied.as_ref().map(|it| it.address),
+        };
+        self.floating
+            .send_if_modified(|now| std::mem::replace(now, next) != *now);
+    }
+}
