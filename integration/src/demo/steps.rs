@@ -2,6 +2,7 @@
 
 mod encryption;
 mod failures;
+mod policy;
 mod stack;
 mod under_load;
 
@@ -55,7 +56,8 @@ pub(super) fn run_all(session: &mut Session) -> Result<()> {
     refusals(session)?;
     under_load::scale(session)?;
     under_load::update(session)?;
-    stack::deploy(session)?;
+    let file = stack::deploy(session)?;
+    policy::show(session, &file)?;
     stack::drain(session)?;
     under_load::drain(session)?;
     failures::fail_leader(session)?;

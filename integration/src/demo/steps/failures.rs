@@ -69,12 +69,14 @@ pub(super) fn fail_node(session: &mut Session) -> Result<()> {
         .filter_map(|it| it["Networks"][0]["Addresses"][0].as_str())
         .map(ToOwned::to_owned)
         .collect();
+    let floating = hold_address(session)?;
     session.console.say(&format!(
         "{FAILED_NODE} runs {} of the five tasks. Its netd is killed and its link is cut. The other nodes detect\n\
-         the failure and remove its backends from load balancing and DNS, and the leader reschedules its tasks:",
+         the failure, take over the address, remove its backends from load balancing and DNS, and the leader\n\
+         reschedules its tasks:",
         addresses.len()
     ))?;
-    let surprised = session.start_clients("n2")?;
+    let surprised = session.start_load(Mode::Crr, floating)?;
     session.lab.kill(FAILED_NODE)?;
     session.lab.unplug(FAILED_NODE)?;
     let begin = Instant::now();
@@ -107,12 +109,13 @@ pub(super) fn fail_node(session: &mut Session) -> Result<()> {
         })?;
     let report = surprised.stop()?;
     session.console.say(&format!(
-        "  Clients of n2 during the failure: {}.",
+        "  Clients of the address during the failure: {}.",
         summary(&report)
     ))?;
-    let running = session.start_clients("n2")?;
+    let running = session.start_load(Mode::Crr, floating)?;
     running.wait_for_more(500)?;
     session.check_no_errors("since then: ", &running.stop()?)?;
+    session.netctl("n2", &["address", "ls"])?;
     session.console.say("  The node returns:")?;
     session.lab.plug(FAILED_NODE)?;
     session.lab.start(FAILED_NODE)?;
@@ -121,4 +124,18 @@ pub(super) fn fail_node(session: &mut Session) -> Result<()> {
     session
         .console
         .check(&format!("{FAILED_NODE} is ready again"), || formed)
+}
+
+/// Gives the cluster an address, held by the node that is going to fail. Returns the published port there.
+fn hold_address(session: &Session) -> Result<SocketAddr> {
+    session
+        .console
+        .say("Clients use an address of the cluster instead of one of a node:")?;
+    let address = session.lab.underlay().host(50)[0];
+    session.netctl("n2", &["address", "create", &address.to_string()])?;
+    session.netctl(
+        "n2",
+        &["address", "move", &address.to_string(), FAILED_NODE],
+    )?;
+    Ok(SocketAddr::new(address, HTTP_PORT))
 }

@@ -1,5 +1,6 @@
 //! The application in `examples/shop`: its deploy, and the drain of its database's node.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -11,9 +12,10 @@ use crate::demo::session::Session;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The stock after one purchase.
-const STOCK: &str = "apples 9\npears 10\nplums 10\n";
+pub(super) const STOCK: &str = "apples 9\npears 10\nplums 10\n";
 
-pub(super) fn deploy(session: &mut Session) -> Result<()> {
+/// Returns the Compose file.
+pub(super) fn deploy(session: &mut Session) -> Result<PathBuf> {
     session.console.section("Deploy a Compose file")?;
     session.console.say(
         "examples/shop/compose.yaml has PostgreSQL, a migration, an application and nginx, each of which waits\n\
@@ -38,7 +40,8 @@ pub(super) fn deploy(session: &mut Session) -> Result<()> {
         .check("a second deploy changes nothing", || {
             ensure!(changes.is_empty(), "{changes}");
             Ok(())
-        })
+        })?;
+    Ok(file)
 }
 
 pub(super) fn drain(session: &mut Session) -> Result<()> {
@@ -73,7 +76,7 @@ pub(super) fn drain(session: &mut Session) -> Result<()> {
 }
 
 /// Sends a request as the external client, and prints the answer.
-fn request(session: &Session, method: &str, path: &str) -> Result<String> {
+pub(super) fn request(session: &Session, method: &str, path: &str) -> Result<String> {
     let url = shop::url(&session.lab, "n4")? + path;
     session
         .console
