@@ -12,6 +12,7 @@ mod cpu;
 mod dns;
 mod encrypted;
 mod fabric;
+mod failover;
 mod flat;
 mod foreign;
 mod gossip;
@@ -20,6 +21,7 @@ mod load;
 mod managers;
 mod overlay;
 mod packet;
+mod policy;
 mod reference;
 mod report;
 mod restart;
@@ -46,6 +48,8 @@ pub enum Measurement {
     OverlayCrr,
     /// The same with datagrams.
     OverlayUdp,
+    /// The same with a transfer, with and without segmentation offload on the wire.
+    OverlayStream,
     /// Through a VIP, against straight to the same task, and against nftables and haproxy: a
     /// connection each.
     VipCrr,
@@ -53,11 +57,19 @@ pub enum Measurement {
     VipRr,
     /// The same with datagrams.
     VipUdp,
+    /// The same with a transfer, with and without segmentation offload on the wire.
+    VipStream,
     /// Through a published port, against a process on the node itself, and against nftables and
     /// haproxy: a connection each.
     IngressCrr,
     /// The same on kept connections.
     IngressRr,
+    /// The same with a transfer, with and without segmentation offload on the wire.
+    IngressStream,
+    /// A server with a network policy, among 10,000 rules, against one without; and the same with nftables.
+    Policy,
+    /// The holder of a floating address is lost: until new connections work, against keepalived.
+    Failover,
     /// Cost with 1,000 and 10,000 services or published ports, against 10.
     #[value(name = "flat-10k")]
     Flat10k,
@@ -146,6 +158,11 @@ pub fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>> {
         Measurement::VipUdp => vip::run("vip-udp", Work::Udp, effort),
         Measurement::IngressCrr => ingress::run("ingress-crr", Work::Crr, effort),
         Measurement::IngressRr => ingress::run("ingress-rr", Work::Rr, effort),
+        Measurement::OverlayStream => overlay::run("overlay-stream", Work::Transfer, effort),
+        Measurement::VipStream => vip::run("vip-stream", Work::Transfer, effort),
+        Measurement::IngressStream => ingress::run("ingress-stream", Work::Transfer, effort),
+        Measurement::Policy => policy::run(effort),
+        Measurement::Failover => failover::run(effort),
         Measurement::Flat10k => flat::to_10k(effort),
         Measurement::Flat100k => flat::to_100k(effort),
         Measurement::PacketNs => packet::run(effort),

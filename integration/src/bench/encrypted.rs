@@ -68,11 +68,15 @@ fn measure(lab: &Lab, servers: &mut Vec<String>, effort: &Effort) -> Result<Vec<
     for (work, variants) in WORKS {
         let peers = variants.into_iter().zip(&paths[1..]);
         let comparisons = peers.map(|(variant, it)| Comparison::new(variant, "encrypted", it.name));
+        let comparisons: Vec<_> = comparisons.collect();
+        for target in paths.iter_mut().flat_map(|it| &mut it.targets) {
+            target.set_port(work.port());
+        }
         let contest = Contest {
             name: NAME,
             work,
             paths: &paths,
-            comparisons: &comparisons.collect::<Vec<_>>(),
+            comparisons: &comparisons,
         };
         rows.extend(rounds::compare(contest, &own, effort)?);
     }

@@ -17,7 +17,7 @@ use super::{Effort, progress};
 use crate::lab::topology::Topology;
 use crate::lab::{Family, Lab, Spec};
 use crate::process::{self, Process};
-use crate::{binaries, netns, wait};
+use crate::{binaries, command, netns, wait};
 
 /// How long a server may take to listen.
 pub(super) const LIMIT: Duration = Duration::from_secs(10);
@@ -176,9 +176,39 @@ impl Fabric {
         self.lab.down()
     }
 
-    /// Compares paths of this lab, and takes it down, whatever comes of it.
+    /// Has the nodes and the client cut packets to the MTU before the wire, as a NIC without offloads needs.
+    fn segment_in_software(&self) -> Result<()> {
+        let offloads = [
+            "tso",
+            "tx-udp_tnl-segmentation",
+            "tx-udp_tnl-csum-segmentation",
+        ];
+        let off = offloads.into_iter().flat_map(|it| [it, "off"]);
+        let args: Vec<_> = ["-K", "eth0"].into_iter().chain(off).collect();
+        for member in self
+            .lab
+            .nodes()
+            .iter()
+            .map(String::as_str)
+            .chain(["client"])
+        {
+            command::run_inside(&self.lab.namespace(member), "ethtool", &args)?;
+        }
+        Ok(())
+    }
+
+    /// Compares paths of this lab, and takes it down, whatever comes of it. Transfers are compared twice.
     pub(super) fn compare(self, contest: Contest<'_>, effort: &Effort) -> Result<Vec<Row>> {
-        compare_across(vec![self], contest, effort)
+        if contest.work != traffic::Work::Transfer {
+            return compare_across(vec![self], contest, effort);
+        }
+        let mut rows = rounds::compare(contest, &self.processes()?, effort)?;
+        self.segment_in_software()?;
+        for row in compare_across(vec![self], contest, effort)? {
+            let variant = format!("{}-no-offload", row.variant);
+            rows.push(Row { variant, ..row });
+        }
+        Ok(rows)
     }
 }
 

@@ -10,7 +10,7 @@ use super::fabric::Fabric;
 use super::report::Row;
 use super::rounds::{Comparison, Contest};
 use super::routed::{self, Pod, Rule};
-use super::traffic::{PORT, Path, Work};
+use super::traffic::{Path, Work};
 use super::{Effort, progress};
 use crate::lab::Family;
 use crate::lab::topology::{Port, Service, Topology};
@@ -66,14 +66,14 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
         ("knear", "n5"),
         ("kfar", "n6"),
     ])?;
-    let topology = topology(&fabric);
+    let topology = topology(&fabric, work);
     fabric.start(&topology)?;
-    let relayed = without_netd(&fabric)?;
+    let relayed = without_netd(&fabric, work)?;
     fabric.ask_from("client")?;
     for server in ["near", "far", "dfar", "knear", "kfar", "n1", "n6"] {
         fabric.serve(server)?;
     }
-    let mut paths = paths(&fabric)?;
+    let mut paths = paths(&fabric, work)?;
     let mut comparisons = COMPARISONS.to_vec();
     if fabric.returns_directly("n1") {
         paths.push(path(&fabric, "remote, direct return", "n1", DIRECT_PORT)?);
@@ -93,7 +93,7 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
     fabric.compare(contest, effort)
 }
 
-fn topology(fabric: &Fabric) -> Topology {
+fn topology(fabric: &Fabric, work: Work) -> Topology {
     let mut topology = fabric.topology();
     topology.add_network(NETWORK, 1);
     for (task, host, port) in [
@@ -102,11 +102,11 @@ fn topology(fabric: &Fabric) -> Topology {
         ("dfar", 13, DEVICE_PORT),
     ] {
         topology.attach(fabric.lab(), task, NETWORK, host);
-        let mut publish = vec![Port::tcp(port, PORT)];
+        let mut publish = vec![Port::tcp(port, work.port())];
         if task == "far" {
             publish.push(Port {
                 returns: Some("dsr".to_owned()),
-                ..Port::tcp(DIRECT_PORT, PORT)
+                ..Port::tcp(DIRECT_PORT, work.port())
             });
         }
         topology.service.push(Service {
@@ -119,13 +119,13 @@ fn topology(fabric: &Fabric) -> Topology {
 }
 
 /// Makes the cluster without netd; whether it has haproxy.
-fn without_netd(fabric: &Fabric) -> Result<bool> {
+fn without_netd(fabric: &Fabric, work: Work) -> Result<bool> {
     routed::connect(fabric, ["n5", "n6"], &PODS)?;
     let rules = |ports: [u16; 2]| {
         [0, 1].map(|pod| Rule {
             address: None,
             port: ports[pod],
-            backend: PODS[pod].at(PORT),
+            backend: PODS[pod].at(work.port()),
         })
     };
     routed::translate(fabric, "n5", &rules([NEAR_PORT, FAR_PORT]))?;
@@ -133,17 +133,17 @@ fn without_netd(fabric: &Fabric) -> Result<bool> {
     routed::relay(fabric, "n5", &rules([NEAR_PROXY_PORT, FAR_PROXY_PORT]))
 }
 
-fn paths(fabric: &Fabric) -> Result<Vec<Path>> {
+fn paths(fabric: &Fabric, work: Work) -> Result<Vec<Path>> {
     Ok(vec![
         path(fabric, "local", "n1", NEAR_PORT)?,
-        path(fabric, "host process", "n1", PORT)?,
+        path(fabric, "host process", "n1", work.port())?,
         path(fabric, "remote", "n1", FAR_PORT)?,
         path(fabric, "remote by device", "n3", DEVICE_PORT)?,
-        path(fabric, "process on a bare host", "n6", PORT)?,
+        path(fabric, "process on a bare host", "n6", work.port())?,
         path(fabric, "nftables local", "n5", NEAR_PORT)?,
         path(fabric, "nftables remote", "n5", FAR_PORT)?,
         path_v6(fabric, "local v6", "n1", NEAR_PORT)?,
-        path_v6(fabric, "host process v6", "n1", PORT)?,
+        path_v6(fabric, "host process v6", "n1", work.port())?,
         path_v6(fabric, "remote v6", "n1", FAR_PORT)?,
     ])
 }

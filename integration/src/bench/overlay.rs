@@ -7,7 +7,7 @@ use super::fabric::Fabric;
 use super::reference::{self, Member};
 use super::report::Row;
 use super::rounds::{Comparison, Contest};
-use super::traffic::{PORT, Work};
+use super::traffic::Work;
 use super::{Effort, progress};
 use crate::lab::Family;
 
@@ -60,7 +60,7 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
             Some(kernel[1].address(family)),
         ];
         for ((name, task), target) in names.into_iter().zip(["ask", "dask", "kask"]).zip(targets) {
-            paths.push(fabric.path(name, task, (target, PORT))?);
+            paths.push(fabric.path(name, task, (target, work.port()))?);
         }
     }
     let contest = Contest {

@@ -43,6 +43,24 @@ pub(super) enum Work {
     Transfer,
 }
 
+impl Work {
+    /// The server's port for it.
+    pub(super) const fn port(self) -> u16 {
+        match self {
+            Self::Crr | Self::Rr | Self::Udp => PORT,
+            Self::Transfer => transfer::PORT,
+        }
+    }
+
+    /// Another one, for connections that are not to meet the flows of a VIP. A transfer has only one connection.
+    pub(super) const fn second_port(self) -> u16 {
+        match self {
+            Self::Crr | Self::Rr | Self::Udp => SECOND_PORT,
+            Self::Transfer => transfer::PORT,
+        }
+    }
+}
+
 /// A way from a client to a server.
 #[derive(Clone, Debug)]
 pub(super) struct Path {

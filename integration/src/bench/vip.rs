@@ -12,7 +12,7 @@ use super::fabric::Fabric;
 use super::report::Row;
 use super::rounds::{Comparison, Contest};
 use super::routed::{self, Pod, Rule};
-use super::traffic::{PORT, Path, SECOND_PORT, Work};
+use super::traffic::{Path, Work};
 use super::{Effort, progress};
 use crate::lab::Family;
 use crate::lab::topology::{Port, Service, Topology};
@@ -67,13 +67,13 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
         ("kask", "n5"),
         ("kfar", "n6"),
     ])?;
-    let topology = topology(&fabric);
+    let topology = topology(&fabric, work);
     fabric.start(&topology)?;
     routed::connect(&fabric, ["n5", "n6"], &PODS)?;
     let rule = |address| Rule {
         address: Some(address),
         port: VIP_PORT,
-        backend: PODS[1].at(PORT),
+        backend: PODS[1].at(work.port()),
     };
     routed::translate(&fabric, "n5", &[rule(FIREWALL_VIP)])?;
     let relayed = work != Work::Udp && {
@@ -86,10 +86,14 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
     for server in ["near", "far", "idle", "dfar", "kfar"] {
         fabric.serve(server)?;
     }
-    let mut paths = paths(&fabric, &topology)?;
+    let mut paths = paths(&fabric, &topology, work.second_port())?;
     let mut comparisons = COMPARISONS.to_vec();
     if work == Work::Crr {
-        paths.extend(paths_of_connections(&fabric, &topology)?);
+        paths.extend(paths_of_connections(
+            &fabric,
+            &topology,
+            work.second_port(),
+        )?);
         comparisons.extend_from_slice(OF_CONNECTIONS);
     }
     if relayed {
@@ -106,7 +110,7 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
     fabric.compare(contest, effort)
 }
 
-fn topology(fabric: &Fabric) -> Topology {
+fn topology(fabric: &Fabric, work: Work) -> Topology {
     let mut topology = fabric.topology();
     topology.add_network(NETWORK, 1);
     topology.network[0].socket_lb = Some(false);
@@ -127,14 +131,17 @@ fn topology(fabric: &Fabric) -> Topology {
     ] {
         topology.service.push(Service {
             vips: topology.addresses(network, host),
-            ports: vec![Port::tcp(VIP_PORT, PORT), Port::udp(VIP_PORT, PORT)],
+            ports: vec![
+                Port::tcp(VIP_PORT, work.port()),
+                Port::udp(VIP_PORT, work.port()),
+            ],
             ..Service::new(&format!("to-{backend}"), network, &[backend])
         });
     }
     topology
 }
 
-fn paths(fabric: &Fabric, topology: &Topology) -> Result<Vec<Path>> {
+fn paths(fabric: &Fabric, topology: &Topology, direct: u16) -> Result<Vec<Path>> {
     let on = |network, from, name, family: Family, (host, port)| {
         fabric.path(
             name,
@@ -148,34 +155,29 @@ fn paths(fabric: &Fabric, topology: &Topology) -> Result<Vec<Path>> {
     let firewall = (Some(FIREWALL_VIP.into()), VIP_PORT);
     Ok(vec![
         path("vip", Family::V4, (2, VIP_PORT))?,
-        path("direct", Family::V4, (13, SECOND_PORT))?,
+        path("direct", Family::V4, (13, direct))?,
         path("vip v6", Family::V6, (2, VIP_PORT))?,
-        path("direct v6", Family::V6, (13, SECOND_PORT))?,
+        path("direct v6", Family::V6, (13, direct))?,
         path("vip local", Family::V4, (3, VIP_PORT))?,
-        path("direct local", Family::V4, (12, SECOND_PORT))?,
+        path("direct local", Family::V4, (12, direct))?,
         by_device("vip by device", (4, VIP_PORT))?,
-        by_device("direct by device", (16, SECOND_PORT))?,
+        by_device("direct by device", (16, direct))?,
         by_socket("vip by socket", Family::V4, (2, VIP_PORT))?,
-        by_socket("direct by socket", Family::V4, (13, SECOND_PORT))?,
+        by_socket("direct by socket", Family::V4, (13, direct))?,
         fabric.path("nftables", "kask", firewall)?,
-        fabric.path("routed, direct", "kask", PODS[1].target(SECOND_PORT))?,
+        fabric.path("routed, direct", "kask", PODS[1].target(direct))?,
     ])
 }
 
-fn paths_of_connections(fabric: &Fabric, topology: &Topology) -> Result<Vec<Path>> {
+fn paths_of_connections(fabric: &Fabric, topology: &Topology, direct: u16) -> Result<Vec<Path>> {
     let path = |name, network, family: Family, (host, port)| {
         let address = family.of(&topology.addresses(network, host));
         fabric.path(name, "ask", (address, port))
     };
     let idle = "direct to a task without service";
     Ok(vec![
-        path(idle, NETWORK, Family::V4, (14, SECOND_PORT))?,
+        path(idle, NETWORK, Family::V4, (14, direct))?,
         path("vip by socket v6", BY_SOCKET, Family::V6, (2, VIP_PORT))?,
-        path(
-            "direct by socket v6",
-            BY_SOCKET,
-            Family::V6,
-            (13, SECOND_PORT),
-        )?,
+        path("direct by socket v6", BY_SOCKET, Family::V6, (13, direct))?,
     ])
 }

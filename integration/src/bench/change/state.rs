@@ -94,6 +94,7 @@ pub(super) fn services(count: u32) -> Desired {
             algorithm: Algorithm::RoundRobin,
             affinity_seconds: 0,
             returns_direct: false,
+            rate: None,
             from: Vec::new(),
             backends: ids,
         };

@@ -23,8 +23,7 @@ impl Transfer {
     /// Begins towards the first of `targets`, from the namespace of the calling thread.
     pub(super) fn start(targets: &[SocketAddr]) -> Result<Self> {
         let target = targets.first().context("a target")?;
-        let target = SocketAddr::new(target.ip(), PORT);
-        let socket = TcpStream::connect_timeout(&target, SILENCE).context("connect")?;
+        let socket = TcpStream::connect_timeout(target, SILENCE).context("connect")?;
         socket.set_write_timeout(Some(SILENCE))?;
         Ok(Self {
             socket,
