@@ -88,6 +88,7 @@ fn with_netd(lab: &Lab) -> Result<Vec<Path>> {
             &["--detach", "--allow-from", &rules(service), "sleep", "1d"],
         )?;
     }
+    // It enlarges its receive buffers beyond the limit.
     let server = binaries::find("netd-lab")?.display().to_string();
     let allowed = format!(
         "{},container:client:{PORT},container:client:{PORT}/udp",
@@ -95,9 +96,15 @@ fn with_netd(lab: &Lab) -> Result<Vec<Path>> {
     );
     create(
         "guarded",
-        &["--allow-from", &allowed, &server, "bench-respond"],
+        &[
+            "--allow-from",
+            &allowed,
+            "--cap-add=NET_ADMIN",
+            &server,
+            "bench-respond",
+        ],
     )?;
-    create("open", &[&server, "bench-respond"])?;
+    create("open", &["--cap-add=NET_ADMIN", &server, "bench-respond"])?;
     (1..SERVICES).try_for_each(|it| lab.wait_tasks(&format!("other{it}"), 1))?;
     let path = |name| {
         let task = lab.running_tasks(name)?.pop().context("a task")?;
@@ -128,7 +135,7 @@ fn with_nftables(fabric: &mut Fabric) -> Result<Vec<Path>> {
     let ports = (0..SERVICES).flat_map(unused_ports).chain([PORT]);
     let elements: Vec<_> = ports.map(|it| format!("{client} . {it}")).collect();
     let rules = format!(
-        "table inet policy {{\n set allowed {{ type ipv4_addr . inet_service; elements = {{ {} }} }}\n \
+        "table inet bench {{\n set allowed {{ type ipv4_addr . inet_service; elements = {{ {} }} }}\n \
          chain input {{\n type filter hook input priority 0; policy drop\n ct state established,related accept\n \
          iif lo accept\n meta l4proto {{ tcp, udp }} ip saddr . th dport @allowed accept\n }}\n}}\n",
         elements.join(", ")
