@@ -100,9 +100,8 @@ pub mod action {
 #[derive(Debug)]
 pub struct Kernel {
     programs: Ebpf,
-    /// Whether the programs can encapsulate packets. On Linux 6.1 they cannot, and netd uses the
-    /// VXLAN device.
-    pub can_encapsulate: bool,
+    /// Whether the programs can decapsulate packets of another family than the underlay's, as since Linux 6.3.
+    pub changes_family: bool,
     /// The maps.
     pub tables: Tables,
 }
@@ -148,11 +147,11 @@ impl Kernel {
             let classifier: &mut SchedClassifier = found.try_into()?;
             classifier.load().with_context(|| format!("load {name}"))?;
         }
-        let can_encapsulate = encapsulation::is_supported(&mut ebpf)?;
+        let changes_family = encapsulation::changes_family(&mut ebpf)?;
         let tables = Tables::take(&mut ebpf)?;
         Ok(Self {
             programs: ebpf,
-            can_encapsulate,
+            changes_family,
             tables,
         })
     }

@@ -182,8 +182,19 @@ pub(crate) fn decapsulate(skb: Skb, origin: &mut Origin) -> Decapsulated {
     if skb.gso_size() != 0 && !may_decapsulate_gso(skb, settings, &inner, room) {
         return divert(skb, local, origin);
     }
+    let growth = if room == OVERHEAD_V4 {
+        -GROWTH_V4
+    } else {
+        -GROWTH_V6
+    };
+    if !shrink(skb, growth, inner.is_v6()) {
+        return divert(skb, local, origin);
+    }
     origin.net = inner.net;
-    remove_outer(skb, &inner, room)
+    if skb.store(0, &inner.ethernet).is_err() {
+        return Decapsulated::Broken;
+    }
+    Decapsulated::Yes
 }
 
 /// Leaves a packet to the VXLAN device, through the loopback interface. On the uplink the host's
@@ -198,22 +209,6 @@ fn divert(skb: Skb, local: &Vtep, origin: &Origin) -> Decapsulated {
     // SAFETY: takes numbers only, and checks them.
     unsafe { bpf_redirect(LOOPBACK, u64::from(BPF_F_INGRESS)) };
     Decapsulated::Diverted
-}
-
-#[inline(always)]
-fn remove_outer(skb: Skb, inner: &Inner, room: usize) -> Decapsulated {
-    let growth = if room == OVERHEAD_V4 {
-        -GROWTH_V4
-    } else {
-        -GROWTH_V6
-    };
-    if !shrink(skb, growth, inner.is_v6()) {
-        return Decapsulated::No;
-    }
-    if skb.store(0, &inner.ethernet).is_err() {
-        return Decapsulated::Broken;
-    }
-    Decapsulated::Yes
 }
 
 #[inline(always)]
@@ -295,13 +290,16 @@ fn pull(skb: Skb, length: u32) {
     }
 }
 
-/// Removes the outer headers and the inner Ethernet header.
+/// Removes the outer headers and the inner Ethernet header; false, with the packet unchanged, if the kernel refuses.
+///
+/// Linux before 6.3 lacks the flags that change the family, so they are given only where needed.
 #[inline(always)]
 pub(super) fn shrink(skb: Skb, difference: i32, is_v6: bool) -> bool {
-    let family = if is_v6 {
-        BPF_F_ADJ_ROOM_DECAP_L3_IPV6
-    } else {
-        BPF_F_ADJ_ROOM_DECAP_L3_IPV4
+    let is_over_v6 = skb.protocol() == u32::from(ethertype::IPV6.to_be());
+    let family = match (is_over_v6, is_v6) {
+        (false, true) => BPF_F_ADJ_ROOM_DECAP_L3_IPV6,
+        (true, false) => BPF_F_ADJ_ROOM_DECAP_L3_IPV4,
+        (false, false) | (true, true) => 0,
     };
     if !skb.adjust_room(difference, DECAP_FLAGS | u64::from(family)) {
         return false;

@@ -1,4 +1,4 @@
-//! Tests whether the kernel lets programs encapsulate packets, with the same program as netd.
+//! Tests whether the kernel lets programs decapsulate both families from both, with the same program as netd.
 
 use anyhow::{Context, Result};
 use aya::Ebpf;
@@ -11,7 +11,7 @@ use super::{LONGEST, Packet, context};
 const PROGRAM: &str = "carrier_probe";
 
 /// Tests all combinations of outer and inner address family.
-pub(super) fn is_supported(ebpf: &mut Ebpf) -> Result<bool> {
+pub(super) fn changes_family(ebpf: &mut Ebpf) -> Result<bool> {
     let program = ebpf.program_mut(PROGRAM).context(PROGRAM)?;
     let program: &mut SchedClassifier = program.try_into()?;
     program.load().with_context(|| format!("load {PROGRAM}"))?;

@@ -73,6 +73,8 @@ type Pieces = (NetId, u32, Address, Address, u8);
 pub(crate) struct Oracle {
     pub(crate) contents: Contents,
     pub(crate) flows: Flows,
+    /// Whether the kernel decapsulates packets of another family than the underlay's.
+    pub(crate) changes_family: bool,
     ports: BTreeMap<Pieces, (u16, u16)>,
     /// Session affinities.
     pub(crate) clients: BTreeMap<AffinityKey, u32>,
@@ -97,6 +99,7 @@ impl Oracle {
             ..Flows::default()
         };
         Self {
+            changes_family: true,
             contents,
             flows,
             ports: BTreeMap::new(),

@@ -84,13 +84,6 @@ impl RandomState {
         random_state
     }
 
-    /// Leaves encapsulation to the VXLAN device, as on kernels without support for it in programs.
-    pub(crate) fn leave_to_device(&mut self) {
-        for node in self.contents.vteps.values_mut() {
-            node.flags &= !vtep::NATIVE;
-        }
-    }
-
     fn node(&mut self, rng: &mut Rng) {
         let contents = &mut self.contents;
         contents.settings = Settings {

@@ -117,11 +117,9 @@ pub(crate) fn run(name: &str, entry_point: EntryPoint, fates: &[&str]) -> Result
 /// compared after every packet, which is slow but finds the packet that caused a difference.
 fn trial(kernel: &mut Kernel, seed: u64, entry_point: EntryPoint, each: bool) -> Result<Tally> {
     let mut rng = Rng::new(seed);
-    let mut random_state = RandomState::new(&mut rng);
-    if !kernel.can_encapsulate {
-        random_state.leave_to_device();
-    }
+    let random_state = RandomState::new(&mut rng);
     let mut oracle = Oracle::new(random_state.contents.clone());
+    oracle.changes_family = kernel.changes_family;
     kernel.tables.fill(&oracle.contents)?;
     let mut expected = counts(kernel)?;
     let mut sent = Tally::new();

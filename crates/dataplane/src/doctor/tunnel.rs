@@ -157,7 +157,8 @@ fn judge(node: IpAddr, answers: TunnelReplies, port: u16) -> Finding {
             &about,
             format!(
                 "{node} answers to packets that netd's programs encapsulate, not to those of the \
-                 VXLAN device, which takes some of the large ones: a firewall on a node drops them"
+                 VXLAN device, which takes some large ones, and before Linux 6.3 all of the other \
+                 address family: a firewall on a node drops them"
             ),
             allow,
         ),

@@ -89,7 +89,7 @@ impl Oracle {
             [0x86, 0xdd] => 54,
             _ => return None,
         };
-        if frame.len() < least {
+        if frame.len() < least || (frame[12..14] != kind && !self.changes_family) {
             return None;
         }
         let vteps = self.contents.vteps.iter();

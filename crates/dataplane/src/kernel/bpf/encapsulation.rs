@@ -13,7 +13,8 @@ const CONTEXT: usize = 68;
 /// Offset of the first `cb` word.
 const CONTROL: usize = 48;
 
-/// Tests all combinations of outer and inner address family.
+/// Tests all combinations of outer and inner address family. The kernel may refuse to decapsulate the other family,
+/// as before Linux 6.3: the programs leave these packets to the VXLAN device.
 ///
 /// # Errors
 /// The operation that the kernel does not support, for the operator.
@@ -27,6 +28,7 @@ pub(super) fn check(ebpf: &mut Ebpf) -> Result<(), String> {
             let step = run(program, is_over_v6, &frame).map_err(|error| error.to_string())?;
             let what = match step {
                 0 => continue,
+                3 if inner != outer => continue,
                 1 | 2 => "wrap",
                 3 | 4 => "unwrap",
                 _ => "keep",
