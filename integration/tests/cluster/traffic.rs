@@ -152,6 +152,9 @@ const RATES: &str = r#"
     soon sh -c '$netctl port ls | grep 2/m'
     soon not gets $NODE 0.5; soon drops rate-limited
     soon gets "[$NODE6]"
+    netctl block add 203.0.113.0/24
+    explains() { netctl trace $1 n1:8080 >trace || true; cat trace >&2; grep -q "$2" trace; }
+    soon explains 203.0.113.9 'is blocked'; explains 198.51.100.9 'may connect at 2/m'; grep -q '=> deliver' trace
     "#;
 
 #[test]

@@ -4,22 +4,13 @@ use std::net::{IpAddr, SocketAddr};
 
 use abi::{
     Address, Algorithm, Delivery, DropReason, Flow, NetId, Service, ServiceKey, client_hash,
-    connection_hash, cursor_key, delivery, pick_index, service_flag,
+    connection_hash, cursor_key, delivery, pick_index,
 };
 
 use super::{Outcome, Simulation, Stop, algorithm_name, network};
 
 /// Maximum attempts to find another backend than one that did not answer.
 const ATTEMPTS: u32 = 4;
-
-/// Supported service flags: those without influence on the path of a packet to its backend.
-const KNOWN: u32 = service_flag::DSR
-    | service_flag::DIRECT_SOCKETS_OFF
-    | service_flag::EVERY_PORT
-    | service_flag::PUBLISHED
-    | service_flag::FILTERED
-    | service_flag::ADDRESSED
-    | service_flag::NODE_FILTERED;
 
 impl Simulation<'_> {
     /// Handles a task's packet to a VIP.
@@ -108,8 +99,8 @@ impl Simulation<'_> {
 
     /// Selects a backend by the service's algorithm.
     fn select(&mut self, service: &Service, attempt: u32) -> Result<u32, Stop> {
-        if service.flags & !KNOWN != 0 || service.affinity_seconds != 0 {
-            return Err(Stop::Unknown("a service with affinity or unknown flags"));
+        if service.affinity_seconds != 0 {
+            return Err(Stop::Unknown("a service with affinity"));
         }
         let algorithm = Algorithm::from_u32(service.algorithm);
         let algorithm = algorithm.ok_or(Stop::Unknown("a service with an unknown algorithm"))?;

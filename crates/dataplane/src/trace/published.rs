@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use abi::{
     Address, DropReason, Endpoint, EndpointKey, EndpointKind, Flow, Iface, NetId, PublishedKey,
-    Service, delivery, protocol, service_flag,
+    Rate, Service, delivery, protocol, service_flag,
 };
 
 use super::balance::describe;
@@ -190,7 +190,7 @@ impl Simulation<'_> {
         Ok(flow)
     }
 
-    /// Checks the blocks, and the client lists of the node and of the port. The rate is not simulated.
+    /// Checks the blocks, and the client lists of the node and of the port. The rate is only named.
     fn check_client(&mut self, service: &Service) -> Result<(), Stop> {
         let packet = self.path.packet;
         let (client, own) = (self.source(), self.destination());
@@ -222,6 +222,15 @@ impl Simulation<'_> {
             if !is_allowed {
                 return Err(DropReason::NotAllowed.into());
             }
+        }
+        let rate = Rate::from_flags(service.flags);
+        if rate.count != 0 {
+            let period = if rate.is_per_minute { 'm' } else { 's' };
+            let found = format!(
+                "may connect at {}/{period}; assumed to be below that",
+                rate.count
+            );
+            self.record("rates", packet.source.ip().to_string(), found);
         }
         Ok(())
     }
