@@ -22,8 +22,9 @@ use crate::volumes::{VOLUMES_SINCE, add_user, claimants, create, last_writers, p
 /// Records volumes and their users.
 #[derive(Debug, Default)]
 pub(crate) struct Ownership {
-    /// Whether all services have been checked for volumes without a record.
-    has_adopted: bool,
+    /// The services that had claims when all were last checked for volumes without a record. Changes of others cost no
+    /// such check.
+    claiming: Option<BTreeSet<Id>>,
     /// Time of the next attempt to move a volume off a drained node.
     due: Option<Time>,
 }
@@ -34,9 +35,21 @@ impl Ownership {
         if draft.format() < VOLUMES_SINCE {
             return;
         }
-        if !self.has_adopted || !draft.changed(Kind::Service).is_empty() {
+        let has_claims = |id: &Id| {
+            draft
+                .get::<Service>(*id)
+                .is_some_and(|it| claim::has_any(it))
+        };
+        let is_outdated = self.claiming.as_ref().is_none_or(|claiming| {
+            let changed = draft.changed(Kind::Service);
+            changed
+                .iter()
+                .any(|it| claiming.contains(it) || has_claims(it))
+        });
+        if is_outdated {
             adopt(draft);
-            self.has_adopted = true;
+            let services = draft.all::<Service>().filter(|it| claim::has_any(it));
+            self.claiming = Some(services.map(|it| it.id).collect());
         }
         let mut changed = draft.changed(Kind::Volume).into_iter();
         let is_new = |id| {
@@ -44,7 +57,7 @@ impl Ownership {
                 .get::<Volume>(id)
                 .is_some_and(|it| it.services.is_empty())
         };
-        if !draft.changed(Kind::Service).is_empty() || changed.any(is_new) {
+        if is_outdated || changed.any(is_new) {
             note_services(draft);
         }
         for volume in all(draft) {
