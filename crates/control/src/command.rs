@@ -15,6 +15,7 @@ mod policy;
 mod service;
 mod stack;
 mod standalone;
+mod steering;
 mod token;
 mod volume;
 
@@ -37,7 +38,6 @@ pub use node::{
     Removal, add_node, register_manager, remove_node, remove_other_managers, reset_other_nodes,
     set_node_role, update_node,
 };
-pub use policy::policy_warnings;
 pub use service::{Rollback, create_service, remove_service, roll_back_service, update_service};
 pub use stack::{
     DeployStep, StackMember, StackRefusal, StackRemarks, VERSION_LABEL, deploy_stack,
@@ -49,9 +49,21 @@ pub use volume::{
     VolumeRefusal, adopt_volumes, move_volume, recover_volume, report_volume, unknown_volumes,
 };
 
+use model::spec::ServiceSpec;
+
 use crate::draft::Draft;
 use crate::object::{Node, Stored};
-use crate::state::Refusal;
+use crate::state::{Refusal, State};
+
+/// Warnings for the labels of a service that have no effect yet. The services that are `coming` count as present.
+#[must_use]
+pub fn label_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
+    [
+        policy::warnings(state, spec, coming),
+        steering::warnings(state, spec),
+    ]
+    .concat()
+}
 
 fn check_version<T: Stored>(object: &T, version: u64) -> Result<(), Refusal> {
     let (kind, id) = (T::KIND, object.id());

@@ -44,8 +44,7 @@ fn check_format(state: &State, has_policy: bool) -> Result<(), CommandError> {
 }
 
 /// A warning for each rule of a service that names no service of the cluster, and none of those that are `coming`.
-#[must_use]
-pub fn policy_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
+pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
     let mut rules = Policy::of_service(spec)
         .ok()
         .and_then(|it| it.from)

@@ -257,7 +257,7 @@ impl<'a> Transition<'a> {
             self.warn_of_surplus();
         }
         self.warn_of_shared_volumes();
-        self.warn_of_policies();
+        self.warn_of_labels();
         let all = self.wanted.services.iter();
         let listed = all.filter(|it| step.services.contains(it.name.as_str()));
         for spec in self.hand_over_ports(listed.collect()) {

@@ -53,6 +53,16 @@ impl Node {
         }
     }
 
+    /// The value of its label `zone`, set by a manager or in its own configuration.
+    #[must_use]
+    pub fn zone(&self) -> Option<&String> {
+        let labels = [&self.spec.labels, &self.description.labels];
+        let zone = labels
+            .into_iter()
+            .find_map(|it| it.get(model::steering::ZONE_LABEL));
+        zone.filter(|it| !it.is_empty())
+    }
+
     /// Whether it sends heartbeats, ready or not.
     pub(crate) fn is_present(&self) -> bool {
         let NodeStatus { state, message, .. } = &self.status;

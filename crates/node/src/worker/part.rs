@@ -10,7 +10,7 @@ use control::{
 use dataplane::{NetId, mac_of, mac_text};
 use model::raw::{self, Field, Located};
 use model::spec::NetworkUse;
-use model::steering::{Prefer, ServiceSteering, ZONE_LABEL};
+use model::steering::{Prefer, ServiceSteering};
 use model::{Alias, BackendState, EndpointMode, Id, PublishMode};
 
 use super::files::{default_hostname, facts};
@@ -56,7 +56,9 @@ pub fn part(
     raw::Topology {
         policies: policies.collect(),
         edge: Some(assignment.edge()),
-        zone: assignment.all().find_map(|it: &Arc<Node>| zone(it)),
+        zone: assignment
+            .all()
+            .find_map(|it: &Arc<Node>| it.zone().cloned()),
         steering: assignment
             .all()
             .flat_map(|it: &Arc<Service>| steering(assignment, it))
@@ -71,12 +73,6 @@ pub fn part(
         services: services.map(Into::into).collect(),
         ..raw::Topology::default()
     }
-}
-
-fn zone(node: &Node) -> Option<String> {
-    let labels = [&node.spec.labels, &node.description.labels];
-    let zone = labels.into_iter().find_map(|it| it.get(ZONE_LABEL));
-    zone.filter(|it| !it.is_empty()).cloned()
 }
 
 /// The settings of a service under each of its names, if it has any.

@@ -155,10 +155,10 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
         Ok(id)
     });
     let id = creating.await?;
-    let of_policy = command::policy_warnings(&manager.state(), &wanted, &[]);
+    let of_labels = command::label_warnings(&manager.state(), &wanted, &[]);
     Ok(Accepted {
         id: id.to_string(),
-        warnings: warning.into_iter().chain(of_policy).collect(),
+        warnings: warning.into_iter().chain(of_labels).collect(),
     })
 }
 
@@ -194,10 +194,10 @@ pub(crate) async fn update(
         Ok(())
     });
     updating.await?;
-    let of_policy = command::policy_warnings(&state, &wanted, &[]);
+    let of_labels = command::label_warnings(&state, &wanted, &[]);
     Ok(Accepted {
         id: id.to_string(),
-        warnings: warning.into_iter().chain(of_policy).collect(),
+        warnings: warning.into_iter().chain(of_labels).collect(),
     })
 }
 

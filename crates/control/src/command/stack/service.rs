@@ -8,7 +8,7 @@ use model::spec::{Mode, RegistryLogin, RestartCondition, ServiceSpec};
 use model::{Id, Port, Protocol};
 
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
-use crate::command::{CommandError, Rollback, create_service, policy_warnings, update_service};
+use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState};
 use crate::state::State;
 use crate::volumes::{VOLUMES_SINCE, claim};
@@ -38,9 +38,9 @@ impl<'a> Transition<'a> {
         }
     }
 
-    pub(super) fn warn_of_policies(&mut self) {
+    pub(super) fn warn_of_labels(&mut self) {
         for spec in &self.wanted.services {
-            for warning in policy_warnings(&self.draft, spec, &self.wanted.services) {
+            for warning in label_warnings(&self.draft, spec, &self.wanted.services) {
                 self.warn(warning);
             }
         }

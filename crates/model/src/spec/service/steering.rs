@@ -22,6 +22,12 @@ impl ServiceSpec {
         port.rate.or_else(|| self.label(Self::RATE)?.parse().ok())
     }
 
+    /// Whether it has the label [`Self::RATE`].
+    #[must_use]
+    pub fn has_default_rate(&self) -> bool {
+        self.label(Self::RATE).is_some()
+    }
+
     pub(super) fn check_steering(&self) -> Result<(), BadService> {
         let is_prefer = |it: &str| it.parse::<Prefer>().is_ok();
         self.check_label(Self::PREFER, is_prefer, "`node`, `zone` or `node,zone`")?;

@@ -1,0 +1,78 @@
+//! Warnings for a preference or a rate that has no effect.
+
+use formats::Format;
+use model::EndpointMode;
+use model::spec::ServiceSpec;
+use model::steering::{Prefer, ZONE_LABEL};
+
+use crate::object::Node;
+use crate::state::State;
+
+/// The first format whose nodes all apply both.
+const STEERING_SINCE: Format = Format::new(8);
+
+pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
+    let (prefer, has_ports) = (spec.prefer(), !spec.endpoint.ports.is_empty());
+    let (prefers, has_rate) = (prefer != Prefer::default(), spec.has_default_rate());
+    let is_mixed = state.format() < STEERING_SINCE;
+    let is_balanced = spec.endpoint.mode == EndpointMode::Vip;
+    let lacks_zones = prefer.zone && state.all::<Node>().all(|it| it.zone().is_none());
+    let old_nodes = "on nodes before 0.9.0: upgrade all nodes";
+    let no_zones = format!(
+        "for zones until nodes have the label `{ZONE_LABEL}`: see `netctl node update --label-add`"
+    );
+    let cases = [
+        (
+            has_rate && !has_ports,
+            ServiceSpec::RATE,
+            "without a published port",
+        ),
+        (has_rate && is_mixed, ServiceSpec::RATE, old_nodes),
+        (prefers && is_mixed, ServiceSpec::PREFER, old_nodes),
+        (
+            prefers && !is_balanced,
+            ServiceSpec::PREFER,
+            "with the endpoint mode dnsrr: use vip",
+        ),
+        (lacks_zones, ServiceSpec::PREFER, &no_zones),
+    ];
+    let cases = cases.into_iter().filter(|it| it.0);
+    cases
+        .map(|(_, label, when)| format!("{label} of {} has no effect {when}", spec.name))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Id;
+
+    use super::*;
+    use crate::testing::{World, port, service};
+
+    #[test]
+    fn each_warning_ends_with_its_cause() {
+        let (mut world, mut spec) = (World::with_nodes(1), service(1, "web", 1).spec);
+        assert!(warnings(&world.state, &spec).is_empty());
+        for (label, value) in [(ServiceSpec::RATE, "10/s"), (ServiceSpec::PREFER, "zone")] {
+            spec.labels.insert(label.to_owned(), value.to_owned());
+        }
+        spec.endpoint.mode = EndpointMode::RoundRobin;
+        let count = |world: &World, spec: &ServiceSpec, text: &str| {
+            let all = warnings(&world.state, spec);
+            all.iter().filter(|it| it.contains(text)).count()
+        };
+        let causes = ["before 0.9.0", "published port", "dnsrr", "label `zone`"];
+        assert_eq!(causes.map(|it| count(&world, &spec, it)), [2, 1, 1, 1]);
+        world.decide(|draft| {
+            draft.raise(STEERING_SINCE);
+            draft.change(Id::new(1), |node: &mut Node| {
+                node.spec
+                    .labels
+                    .insert(ZONE_LABEL.to_owned(), "west".to_owned());
+            });
+        });
+        spec.endpoint.mode = EndpointMode::Vip;
+        spec.endpoint.ports.push(port(80));
+        assert!(warnings(&world.state, &spec).is_empty());
+    }
+}
