@@ -32,7 +32,7 @@ const HABITS: &[Habit] = &[
     },
     Habit {
         phrases: &["way out", "led to"],
-        limit: 21,
+        limit: 18,
         advice: "say outbound access, redirected",
     },
 ];

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::binaries::{self, DIRECTORY_VARIABLE, Profile};
+use crate::binaries::{DIRECTORY_VARIABLE, Profile};
 use crate::object;
 use crate::process::say;
 use crate::setup::Toolchain;
@@ -47,19 +47,25 @@ const PROGRAMS: &[Program] = &[
         "dataplane",
         "netd-dataplane",
         "dataplane",
-        &["classic", "traffic_flows"],
+        &[
+            "classic",
+            "traffic_flows",
+            "handle::tests::policy",
+            "handle::tests::accounting",
+        ],
     ),
-    // This kernel does not support encapsulation by programs: the VXLAN device is used instead.
     (
         "reachability",
         INTEGRATION,
         NODES,
         &[
             "reachability_over_an_ipv4_underlay",
-            "reachability_over_an_ipv6_underlay",
-            "reachability_without_socket_hooks",
+            "reachability_natively_over_an_ipv6_underlay",
+            "reachability_from_native_to_device_with_direct_return",
         ],
     ),
+    // Programs on this kernel decapsulate only packets of the underlay's family.
+    ("offloads", INTEGRATION, NODES, &["offloads_work_natively"]),
     // Without the variants for classic tc, which is used here anyway.
     (
         "restart",
@@ -110,7 +116,7 @@ fn is_selected((name, package, ..): &Program, filter: &str) -> bool {
 /// When the kernel is missing and cannot be installed, or the compilation fails.
 pub(super) fn run(workspace: &Workspace, toolchain: &Toolchain, filter: &str) -> Result<Tally> {
     let kernel = Kernel::ensure(workspace)?;
-    binaries::build(workspace, toolchain, Profile::Dev)?;
+    object::ensure(workspace, toolchain)?;
     let calls = build(workspace, filter)?;
     let machine = Machine::new(workspace)?;
     let image = machine.directory().join("image");
@@ -133,18 +139,13 @@ pub(super) fn run(workspace: &Workspace, toolchain: &Toolchain, filter: &str) ->
 /// A test program with test names.
 type Call = (Suite, &'static [&'static str]);
 
-/// Builds only the test programs selected by `filter`.
+/// Builds as for the whole suite, since another selection would compile dependencies with other features; returns the
+/// programs that `filter` selects.
 fn build(workspace: &Workspace, filter: &str) -> Result<Vec<Call>> {
+    let suites = suite::build(workspace, &["--workspace", "--bins", "--tests"])?;
     let mut calls = Vec::new();
     for (_, package, target, arguments) in PROGRAMS.iter().filter(|it| is_selected(it, filter)) {
-        // Built like all tests, since most of that is compiled already.
-        let selection = if *package == INTEGRATION {
-            ["--workspace", "--test", target]
-        } else {
-            ["-p", package, "--tests"]
-        };
-        let suites = suite::build(workspace, &selection)?;
-        let suite = suites.into_iter().find(|it| it.is(package, target));
+        let suite = suites.iter().find(|it| it.is(package, target)).cloned();
         let suite = suite.with_context(|| format!("{package} has no tests {target}"))?;
         calls.push((suite, *arguments));
     }

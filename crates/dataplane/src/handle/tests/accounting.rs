@@ -10,7 +10,7 @@ use abi::{DropReason, Rate};
 use super::policy::{addresses, echo, ip, is_open, open, reaches, services};
 use super::settings;
 use crate::Dataplane;
-use crate::kernel::testing::{Namespace, in_node, run};
+use crate::kernel::testing::{Namespace, in_node};
 use crate::traffic::{TrafficCount, open_connections};
 
 #[test]
@@ -65,12 +65,7 @@ fn connections_are_counted_once_by_their_client() {
 fn a_block_cuts_connections_and_a_rate_limits_each_client() {
     in_node("192.0.2.1/24", |directory| async move {
         let (task, outside) = (Namespace::new(), Namespace::new());
-        run(&format!(
-            "ip link set wire netns {}",
-            outside.path().display()
-        ));
-        outside.run("ip address add 192.0.2.100/24 dev wire");
-        outside.run("ip link set wire up");
+        super::policy::plug(&outside, "192.0.2.100");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut desired = super::desired(&[&task]);
         desired.backends.values_mut().for_each(|it| it.port = 80);

@@ -1,23 +1,29 @@
-//! Network policy with real traffic on one node.
+//! Network policy with real traffic.
 
+use std::fmt::Debug;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use abi::hash::murmur3_words;
 use abi::protocol::{TCP, UDP};
 use abi::{Algorithm, DropReason, Identity, NetId};
+use tokio::runtime::Builder;
 
 use super::{NET, desired, settings};
-use crate::desired::{Backend, Desired, Frontend, Service};
+use crate::desired::{Backend, Desired, Encapsulation, Frontend, Location, Service};
 use crate::kernel::testing::{Namespace, in_node, run};
 use crate::policy::{Enforcement, Peer, Policy, Rule};
 use crate::trace::{Outcome, Packet};
-use crate::{Dataplane, trace::TraceOrigin};
+use crate::{Dataplane, Settings, trace::TraceOrigin};
 
 const PORTS: [u16; 2] = [80, 81];
 const WAIT: Duration = Duration::from_secs(20);
+
+static NEXT_PORT: AtomicU16 = AtomicU16::new(40_000);
 
 pub(super) fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -100,8 +106,10 @@ pub(super) fn echo(place: &Namespace) {
 
 fn datagrams(client: &Namespace, server: SocketAddr) -> UdpSocket {
     let any = if server.is_ipv4() { "0.0.0.0" } else { "::" };
+    // A random port may be that of an earlier flow through a VIP, whose translation the reply would get.
+    let port = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
     let socket = client.enter(|| {
-        let socket = UdpSocket::bind((any, 0)).unwrap();
+        let socket = UdpSocket::bind((any, port)).unwrap();
         socket.connect(server).map(|()| socket).unwrap()
     });
     socket.set_read_timeout(Some(WAIT)).unwrap();
@@ -109,21 +117,27 @@ fn datagrams(client: &Namespace, server: SocketAddr) -> UdpSocket {
 }
 
 /// True for an answer, false for a refusal. Anything else, such as a timeout, fails the test.
-fn is_answer<T>(result: std::io::Result<T>) -> bool {
+fn is_answer<T>(way: impl Debug, result: std::io::Result<T>) -> bool {
     match result.map_err(|error| error.kind()) {
         Ok(_) => true,
         Err(ErrorKind::ConnectionRefused) => false,
-        Err(kind) => panic!("neither answered nor refused: {kind}"),
+        Err(kind) => panic!("{way:?} is neither answered nor refused: {kind}"),
     }
 }
 
 fn is_echoed(socket: &UdpSocket) -> bool {
-    is_answer(socket.send(b"x").and_then(|_| socket.recv(&mut [0])))
+    is_answer(
+        socket,
+        socket.send(b"x").and_then(|_| socket.recv(&mut [0])),
+    )
 }
 
 pub(super) fn reaches(client: &Namespace, protocol: u8, server: SocketAddr) -> bool {
     if protocol == TCP {
-        return is_answer(client.enter(|| TcpStream::connect_timeout(&server, WAIT)));
+        return is_answer(
+            server,
+            client.enter(|| TcpStream::connect_timeout(&server, WAIT)),
+        );
     }
     // ICMP errors are limited to 1,000 a second, refilled at the kernel's ticks.
     std::thread::sleep(Duration::from_millis(2));
@@ -147,10 +161,74 @@ fn random_rules(round: u32) -> Vec<Allowed> {
     (0..5).map(rule).collect()
 }
 
+/// The nodes of the random policies: the first has the tasks 1 and 2, the second task 3.
+const NODES: [&str; 2] = ["192.0.2.1", "192.0.2.2"];
+
+/// A node's part of a state in which all tasks are local.
+fn part(all: &Desired, node: usize) -> Desired {
+    let (mut part, other) = (all.clone(), ip(NODES[1 - node]));
+    (part.address, part.vteps) = (ip(NODES[node]), [other].into());
+    for task in (1..=3).filter(|it| usize::from(*it == 3) != node) {
+        let name = format!("web-{task}");
+        let namespace = part.attachments.remove(&name).unwrap().namespace;
+        part.gateways.remove(&namespace);
+        part.policy.attachments.remove(&name);
+        let own = [Location::Attachment(name), Location::Gateway(namespace)];
+        let endpoints = part.endpoints.values_mut();
+        for endpoint in endpoints.filter(|it| own.contains(&it.location)) {
+            endpoint.location = Location::Node(other);
+        }
+    }
+    part
+}
+
+/// Restarts the second node's data plane with a state; returns its [`refusals`].
+fn apply_in(node: &Namespace, directory: &Path, desired: &Desired) -> u64 {
+    let settings = Settings {
+        instance: format!("other-{}", std::process::id()),
+        state_dir: directory.join("other"),
+        ..settings(directory)
+    };
+    node.enter(|| {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        runtime.unwrap().block_on(async {
+            let mut dataplane = Dataplane::open(settings).await.unwrap();
+            dataplane.apply(desired).await.unwrap();
+            let refusals = refusals(&mut dataplane);
+            dataplane.close();
+            refusals
+        })
+    })
+}
+
+/// The packets that policies have refused, on which both counters agree.
+fn refusals(dataplane: &mut Dataplane) -> u64 {
+    let counted: u64 = dataplane.denials().unwrap().iter().map(|it| it.count).sum();
+    let dropped = dataplane.drops().unwrap()[DropReason::Policy as usize].count;
+    assert_eq!(counted, dropped);
+    counted
+}
+
+/// Guards all tasks but `open`.
+fn policy(rules: &[Allowed], open: u8) -> Policy {
+    let mut policy = Policy::default();
+    for task in (1..=3).filter(|it| *it != open) {
+        let guarded = &mut policy.attachments;
+        guarded.insert(format!("web-{task}"), Enforcement::Enforce);
+    }
+    for &(server, client, ports) in rules {
+        let peer = client.map_or(Peer::Any(NET), |it| Peer::Client(NET, name(it)));
+        let own = policy.rules.entry(name(server)).or_default();
+        own.push(rule(peer, ports));
+    }
+    policy
+}
+
 #[test]
 fn random_policies_allow_what_the_oracle_allows_on_every_path() {
     in_node("192.0.2.1/24", |directory| async move {
-        let tasks = [(); 3].map(|()| Namespace::new());
+        let (tasks, other) = ([(); 3].map(|()| Namespace::new()), Namespace::new());
+        plug(&other, NODES[1]);
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut desired = services(&tasks.each_ref());
         tasks.iter().for_each(echo);
@@ -158,18 +236,13 @@ fn random_policies_allow_what_the_oracle_allows_on_every_path() {
         for round in 0..8 {
             let (rules, open) = (random_rules(round), u8::try_from(round % 4).unwrap());
             desired.networks.get_mut(&NET).unwrap().socket_lb = round % 2 == 0;
-            desired.policy = Policy::default();
-            for task in (1..=3).filter(|it| *it != open) {
-                let guarded = &mut desired.policy.attachments;
-                guarded.insert(format!("web-{task}"), Enforcement::Enforce);
-            }
-            for &(server, client, ports) in &rules {
-                let peer = client.map_or(Peer::Any(NET), |it| Peer::Client(NET, name(it)));
-                let own = desired.policy.rules.entry(name(server)).or_default();
-                own.push(rule(peer, ports));
-            }
-            dataplane.apply(&desired).await.unwrap();
-            assert_eq!(dataplane.apply(&desired).await.unwrap().changes, 0);
+            desired.encapsulation =
+                [Encapsulation::Auto, Encapsulation::Device][usize::from(round > 3)];
+            desired.policy = policy(&rules, open);
+            let own = part(&desired, 0);
+            dataplane.apply(&own).await.unwrap();
+            assert_eq!(dataplane.apply(&own).await.unwrap().changes, 0);
+            apply_in(&other, &directory, &part(&desired, 1));
             for (client, server) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
                 for (protocol, port) in [(TCP, 80), (TCP, 81), (UDP, 80), (UDP, 81)] {
                     let allows = |&(to, from, ports): &Allowed| {
@@ -186,6 +259,9 @@ fn random_policies_allow_what_the_oracle_allows_on_every_path() {
                         let task = &tasks[usize::from(client - 1)];
                         assert_eq!(reaches(task, protocol, destination), expected, "{case}");
                         refused += u64::from(!expected);
+                        if client == 3 || server == 3 {
+                            continue;
+                        }
                         let packet = Packet {
                             protocol,
                             source: (addresses(client)[usize::from(address.is_ipv6())], 1).into(),
@@ -199,13 +275,19 @@ fn random_policies_allow_what_the_oracle_allows_on_every_path() {
             }
         }
         assert!((100..500).contains(&refused), "{refused} of 576");
-        let counted: u64 = dataplane.denials().unwrap().iter().map(|it| it.count).sum();
-        let dropped = dataplane.drops().unwrap()[DropReason::Policy as usize].count;
-        assert!(
-            counted >= refused && counted == dropped,
-            "{counted} {dropped}"
-        );
+        let counted = refusals(&mut dataplane) + apply_in(&other, &directory, &part(&desired, 1));
+        assert!(counted >= refused, "{counted} of {refused}");
     });
+}
+
+/// Makes a namespace a machine at the other end of the node's cable.
+pub(super) fn plug(machine: &Namespace, address: &str) {
+    run(&format!(
+        "ip link set wire netns {}",
+        machine.path().display()
+    ));
+    machine.run(&format!("ip address add {address}/24 dev wire"));
+    machine.run("ip link set wire up");
 }
 
 pub(super) fn open(client: &Namespace, server: SocketAddr) -> TcpStream {
@@ -280,12 +362,7 @@ fn audit_only_counts_and_enforcement_ends_forbidden_connections() {
 fn task_reaches_only_the_outside_prefixes_and_ports_of_its_rules() {
     in_node("192.0.2.1/24", |directory| async move {
         let (task, outside) = (Namespace::new(), Namespace::new());
-        run(&format!(
-            "ip link set wire netns {}",
-            outside.path().display()
-        ));
-        outside.run("ip address add 192.0.2.100/24 dev wire");
-        outside.run("ip link set wire up");
+        plug(&outside, "192.0.2.100");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut desired = services(&[&task]);
         dataplane.apply(&desired).await.unwrap();

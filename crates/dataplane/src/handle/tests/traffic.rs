@@ -9,7 +9,7 @@ use abi::protocol;
 use super::{NET, desired, settings};
 use crate::Dataplane;
 use crate::kernel::bpf;
-use crate::kernel::testing::{Namespace, in_node, run};
+use crate::kernel::testing::{Namespace, in_node};
 
 /// A TCP server that answers each connection with the client's address.
 pub(super) fn serve(task: &Namespace) {
@@ -39,12 +39,7 @@ pub(super) fn ask(place: &Namespace, server: &str) -> String {
 fn traffic_flows_on_one_node() {
     in_node("192.0.2.1/24", |directory| async move {
         let (one, two, client) = (Namespace::new(), Namespace::new(), Namespace::new());
-        run(&format!(
-            "ip link set wire netns {}",
-            client.path().display()
-        ));
-        client.run("ip address add 192.0.2.100/24 dev wire");
-        client.run("ip link set wire up");
+        super::policy::plug(&client, "192.0.2.100");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut desired = desired(&[&one, &two]);
         for network in desired.networks.values_mut() {

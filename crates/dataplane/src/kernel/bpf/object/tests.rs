@@ -6,7 +6,7 @@ use crate::{Dataplane, Settings};
 fn verifier_errors_are_separated_from_statistics() {
     let log = "1: (85) call bpf_csum_level#135\nunknown func bpf_csum_level#135\n\
                verification time 93 usec\nstack depth 0+8\n\
-               processed 2 insns (limit 1000000) max_states_per_insn 0 total_states 0\n";
+               processed 2 insns (limit 1000000) max_states_per_insn 0 total_states 0\nsubprog 0 (from_task) main insns_self 2\n";
     assert_eq!(
         verifier_reason(log),
         Some("unknown func bpf_csum_level#135")
