@@ -22,6 +22,7 @@ mod managers;
 mod overlay;
 mod packet;
 mod policy;
+mod profile;
 mod reference;
 mod report;
 mod restart;
@@ -143,6 +144,8 @@ pub struct Effort {
     pub rounds: usize,
     /// How long each way is used in a round.
     pub window: Duration,
+    /// Whether each way is used once more, to print its profile.
+    pub profiles: bool,
 }
 
 /// Measures; tells its progress on standard error.

@@ -74,6 +74,12 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
             samples.push(sample);
         }
     }
+    for server in servers.iter().filter(|_| effort.profiles) {
+        // With the client, on both CPUs.
+        super::profile::show(&format!("dns {}", server.name), || {
+            Ok(2e9 / ask(&fabric, server, &questions, effort)?.per_second)
+        })?;
+    }
     fabric.down()?;
     let [ours, unbound, dnsmasq] = samples;
     Ok(vec![

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -32,9 +31,6 @@ const CLIENT_PORTS: &str = "20000 24095";
 /// The nodes' carriers, in their order.
 const CARRIERS: [&str; 4] = ["native", "native", "device", "device"];
 
-/// How many labs were made.
-static LABS: AtomicU32 = AtomicU32::new(0);
-
 /// The problem of a node whose published ports ask for direct return in vain.
 const DIRECT_RETURN: &str = "direct-return";
 
@@ -48,10 +44,7 @@ pub(super) struct Fabric {
 impl Fabric {
     /// Makes `nodes` nodes, of which the first `with_netd` will run netd.
     pub(super) fn new(nodes: u8, with_netd: usize) -> Result<Self> {
-        // There can be several at a time.
-        let number = LABS.fetch_add(1, Ordering::Relaxed);
-        let name = format!("{}x{number}", Spec::unique_name("bench"));
-        let lab = Lab::up(Spec::new(&name, nodes))?;
+        let lab = Lab::up(Spec::new(&Spec::unique_name("bench"), nodes))?;
         for member in lab.nodes().iter().map(String::as_str).chain(["wire"]) {
             netns::inside(&lab.namespace(member), plain_bridges)??;
         }
@@ -176,7 +169,8 @@ impl Fabric {
         self.lab.down()
     }
 
-    /// Has the nodes and the client cut packets to the MTU before the wire, as a NIC without offloads needs.
+    /// Has the nodes and the client cut packets to the MTU before the wire, as a NIC without offloads needs. Every
+    /// NIC's driver merges them again (GRO), which a veth does only on request.
     fn segment_in_software(&self) -> Result<()> {
         let offloads = [
             "tso",
@@ -184,7 +178,7 @@ impl Fabric {
             "tx-udp_tnl-csum-segmentation",
         ];
         let off = offloads.into_iter().flat_map(|it| [it, "off"]);
-        let args: Vec<_> = ["-K", "eth0"].into_iter().chain(off).collect();
+        let args: Vec<_> = ["-K", "eth0", "gro", "on"].into_iter().chain(off).collect();
         for member in self
             .lab
             .nodes()
@@ -193,6 +187,9 @@ impl Fabric {
             .chain(["client"])
         {
             command::run_inside(&self.lab.namespace(member), "ethtool", &args)?;
+            // A veth merges only what its peer could not have sent whole.
+            let port = ["-K", member, "tso", "off"];
+            command::run_inside(&self.lab.namespace("wire"), "ethtool", &port)?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use super::report::{Row, median};
 use super::traffic::{self, Path, Sample, Work};
-use super::{Effort, progress};
+use super::{Effort, profile, progress};
 
 /// A round in which others kept more than this part of a CPU busy is not counted, if there are
 /// enough others.
@@ -78,6 +78,11 @@ pub(super) fn compare(
         traffic::sample(path, contest.work, effort.window / 2, own)?;
     }
     let rounds = quiet_rounds(contest, own, effort)?;
+    for path in contest.paths.iter().filter(|_| effort.profiles) {
+        profile::show(&format!("{} {}", contest.name, path.name), || {
+            Ok(traffic::sample(path, contest.work, effort.window, own)?.cpu_ns())
+        })?;
+    }
     let rows = contest
         .comparisons
         .iter()

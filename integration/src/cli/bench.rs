@@ -21,6 +21,9 @@ pub(crate) struct Bench {
     /// Time per system and round in seconds, 0.1 to 600, divided into short turns.
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
+    /// Also print the CPU time per operation by function, for measurements of traffic and `dns`.
+    #[arg(long)]
+    profile: bool,
 }
 
 pub(crate) fn run(arguments: &Bench) -> Result<()> {
@@ -33,6 +36,7 @@ pub(crate) fn run(arguments: &Bench) -> Result<()> {
     let effort = Effort {
         rounds: usize::from(arguments.rounds),
         window: Duration::from_secs_f64(arguments.seconds),
+        profiles: arguments.profile,
     };
     let names = match arguments.names.as_slice() {
         [] => Measurement::value_variants(),

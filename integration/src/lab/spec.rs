@@ -1,6 +1,6 @@
 //! Specification of a lab, and the addresses derived from its name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 
@@ -180,13 +180,14 @@ impl Spec {
     /// Generates a unique lab name for tests.
     #[must_use]
     pub fn unique_name(prefix: &str) -> String {
-        static GIVEN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-        let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut name = format!("{prefix}{}", std::process::id());
-        while !given.insert(name.clone()) {
-            name.push('x');
+        static COUNTS: Mutex<BTreeMap<String, u32>> = Mutex::new(BTreeMap::new());
+        let mut counts = COUNTS.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = counts.entry(prefix.to_owned()).or_default();
+        *count += 1;
+        match *count {
+            1 => format!("{prefix}{}", std::process::id()),
+            count => format!("{prefix}{}x{count}", std::process::id()),
         }
-        name
     }
 
     /// Validates the specification.
@@ -317,8 +318,12 @@ mod tests {
     }
 
     #[test]
-    fn unique_names_differ() {
-        assert_ne!(Spec::unique_name("one"), Spec::unique_name("one"));
+    fn unique_names_differ_and_stay_valid() {
+        let names: BTreeMap<_, _> = (0..100)
+            .map(|it| (Spec::unique_name("bench"), it))
+            .collect();
+        assert_eq!(names.len(), 100);
+        assert!(names.keys().all(|it| check_name(it).is_ok()));
     }
 
     #[test]

@@ -94,7 +94,11 @@ pub(super) fn peers(arguments: &[String]) -> Vec<Tool> {
     let names: Vec<_> = arguments.iter().filter(is_name).collect();
     let is_named = |peer: &str| names.is_empty() || names.iter().any(|it| it.starts_with(peer));
     let named = PEERS.iter().filter(|(peer, _)| is_named(peer));
-    named.flat_map(|(_, tools)| tools.iter().copied()).collect()
+    let tools = named.flat_map(|(_, tools)| tools.iter().copied());
+    let profiles = arguments.iter().any(|it| it == "--profile");
+    tools
+        .chain(profiles.then_some(("perf", "linux-perf")))
+        .collect()
 }
 
 /// Whether `tools` have Docker's daemon, which is used by its client.
