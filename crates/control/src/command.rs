@@ -9,6 +9,7 @@ mod data;
 mod edge;
 mod error;
 mod keys;
+mod labels;
 mod network;
 mod node;
 mod policy;
@@ -61,6 +62,7 @@ pub fn label_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec])
     [
         policy::warnings(state, spec, coming),
         steering::warnings(state, spec),
+        labels::warnings(spec),
     ]
     .concat()
 }

@@ -72,7 +72,9 @@ pub fn create_address(
 
 fn check_address(draft: &Draft, address: IpAddr) -> Result<(), BadEdge> {
     let is_special = match address {
-        IpAddr::V4(it) => it.is_broadcast(),
+        IpAddr::V4(it) => {
+            it.is_broadcast() || draft.all::<Node>().any(|node| is_reserved(node, address))
+        }
         IpAddr::V6(it) => it.is_unicast_link_local() || it.to_ipv4_mapped().is_some(),
     };
     if is_special || address.is_unspecified() || address.is_loopback() || address.is_multicast() {
@@ -86,6 +88,13 @@ fn check_address(draft: &Draft, address: IpAddr) -> Result<(), BadEdge> {
         Some(owner) => Err(BadEdge::Used(address, owner)),
         None => Ok(()),
     }
+}
+
+/// Whether an IPv4 address is the first or the last one of a node's subnet. A /31 has neither (RFC 3021).
+fn is_reserved(node: &Node, address: IpAddr) -> bool {
+    let subnets = node.description.host_networks().unwrap_or_default();
+    let mut own = subnets.iter().filter(|it| it.contains(node.status.address));
+    own.any(|it| it.prefix() < 31 && [it.network(), it.broadcast()].contains(&address))
 }
 
 /// Removes a floating address.
@@ -229,6 +238,19 @@ mod tests {
             let error = create_address(&mut draft, text.parse().unwrap(), spec.clone());
             assert!(error.unwrap_err().to_string().contains(refusal), "{text}");
         }
+    }
+
+    #[test]
+    fn the_ends_of_a_nodes_subnet_are_refused() {
+        let world = world();
+        let mut draft = Draft::new(&world.state, world.time, 1);
+        let host = model::HostNetworks::new(["203.0.113.0/24".parse().unwrap()]);
+        draft.change(Id::new(1), |node: &mut Node| {
+            node.status.address = [203, 0, 113, 1].into();
+            node.description = node.description.clone().reporting(&host, "");
+        });
+        let is_free = |last| check_address(&draft, [203, 0, 113, last].into()).is_ok();
+        assert_eq!([0, 254, 255].map(is_free), [false, true, false]);
     }
 
     #[test]

@@ -1,0 +1,50 @@
+//! Warnings for labels that start with `netd.` and have no meaning.
+
+use model::spec::{ServiceSpec, policy};
+
+use crate::API_LABEL;
+
+/// The labels of services that netd reads. `netd.tags.PORT` is the only family.
+const KNOWN: [&str; 11] = [
+    "netd.affinity",
+    "netd.algorithm",
+    policy::FROM,
+    policy::TO,
+    API_LABEL,
+    ServiceSpec::DEREGISTER_DELAY,
+    policy::MODE,
+    ServiceSpec::MAIN_PORT,
+    ServiceSpec::PREFER,
+    ServiceSpec::RATE,
+    "netd.tags",
+];
+
+pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
+    let is_unknown = |it: &&String| {
+        it.starts_with("netd.") && !it.starts_with("netd.tags.") && !KNOWN.contains(&it.as_str())
+    };
+    let labels = spec.labels.keys().chain(spec.task.process.labels.keys());
+    let warning = |label| {
+        let (name, known) = (&spec.name, KNOWN.join(", "));
+        format!("the label {label} of {name} has no effect: netd knows {known}")
+    };
+    labels.filter(is_unknown).map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::service;
+
+    #[test]
+    fn only_unknown_labels_of_netd_are_reported() {
+        let mut spec = service(1, "web", 1).spec;
+        for label in ["netd.policy", "netd.tags.80", "netdata.role", "netd.polcy"] {
+            spec.labels.insert(label.to_owned(), "audit".to_owned());
+        }
+        let [warning] = &warnings(&spec)[..] else {
+            panic!("{:?}", warnings(&spec));
+        };
+        assert!(warning.starts_with("the label netd.polcy of web"));
+    }
+}
