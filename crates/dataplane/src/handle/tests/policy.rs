@@ -126,10 +126,9 @@ fn is_answer<T>(way: impl Debug, result: std::io::Result<T>) -> bool {
 }
 
 fn is_echoed(socket: &UdpSocket) -> bool {
-    is_answer(
-        socket,
-        socket.send(b"x").and_then(|_| socket.recv(&mut [0])),
-    )
+    // Over virtual wires, the error about a shorter datagram can be lost (ADR 17).
+    let sent = socket.send(&[0; 48]);
+    is_answer(socket, sent.and_then(|_| socket.recv(&mut [0])))
 }
 
 pub(super) fn reaches(client: &Namespace, protocol: u8, server: SocketAddr) -> bool {
