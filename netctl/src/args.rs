@@ -3,8 +3,10 @@
 pub(crate) mod cluster;
 pub(crate) mod container;
 pub(crate) mod edge;
+pub(crate) mod help;
 pub(crate) mod image;
 pub(crate) mod managed;
+pub(crate) mod monitoring;
 pub(crate) mod policy;
 pub(crate) mod service;
 pub(crate) mod stack;
@@ -19,7 +21,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Parser, Subcommand};
 
 use cluster::ClusterVerb;
-use container::{ContainerVerb, ExecArgs, Run};
+use container::{ContainerVerb, ExecArgs, Run, StatsArgs, TopArgs};
 use edge::{AddressVerb, BlockVerb};
 use image::ImageVerb;
 use managed::{DataVerb, NetworkVerb, NodeVerb, ServiceVerb, TaskVerb};
@@ -88,10 +90,23 @@ pub(crate) enum Noun {
     /// The container is not rescheduled if this node is lost. Exits with the container's exit code, or with 125 if the
     /// container cannot be created or started.
     Run(Box<Run>),
-    /// Run a command in a container or task on this node
+    /// Run a command in a container or task
     ///
-    /// Exits with the command's exit code, or with 126 if it cannot be run.
+    /// A manager reaches the tasks of all nodes. Exits with the command's exit code, or with 126 if it cannot be run.
     Exec(ExecArgs),
+    /// Show the resource usage of containers, tasks or services, sampled over one second
+    Stats(StatsArgs),
+    /// Show the processes of a container or task
+    Top(TopArgs),
+    /// Show what has happened: why tasks ended or moved, why nodes were not ready, who changed what
+    ///
+    /// A manager shows the history of the cluster, also without a quorum; other nodes show their own.
+    Events(monitoring::Events),
+    /// Open the web UI: serve it on loopback, and print a link with a one-time code
+    ///
+    /// Runs until it is interrupted, and needs a manager. From another machine, forward its port with
+    /// `ssh -L 9324:127.0.0.1:9324 MANAGER`, or set `ui_address`.
+    Ui(monitoring::Ui),
     /// Manage this node's containers
     #[command(subcommand)]
     Container(ContainerVerb),
@@ -179,8 +194,8 @@ pub(crate) enum Noun {
     },
     /// Trace a packet: lookups and verdicts on each node
     ///
-    /// Sends nothing without --send. Reads the eBPF maps of other nodes if their sockets are given; otherwise this node
-    /// predicts their steps.
+    /// Sends nothing without --send. A manager reads the eBPF maps of all nodes on the path. Any other node reads those
+    /// whose sockets are given, and predicts the other steps.
     ///
     /// With --send a real packet follows the explanation: a TCP connection that is closed once established, or a
     /// datagram containing "netd probe". Each program on its path records an event. Events are shown with microseconds

@@ -18,7 +18,7 @@ mod watch;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::FromArgMatches as _;
 
 use args::Args;
 use failure::Failure;
@@ -26,7 +26,9 @@ use output::Width;
 use request::Request;
 
 fn main() -> ExitCode {
-    let args = Args::parse();
+    let mut command = args::help::command();
+    let args = Args::from_arg_matches(&command.get_matches_mut());
+    let args = args.unwrap_or_else(|error| error.format(&mut command).exit());
     let Err(failure) = execute(args) else {
         return ExitCode::SUCCESS;
     };

@@ -10,6 +10,7 @@ pub(crate) mod drops;
 pub(crate) mod edge;
 pub(crate) mod encryption;
 pub(crate) mod endpoint;
+pub(crate) mod event;
 pub(crate) mod flow;
 pub(crate) mod image;
 pub(crate) mod key;

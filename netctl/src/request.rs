@@ -19,10 +19,12 @@ pub(crate) use traffic::TrafficRequest;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use api::HistoryQuery;
 use api::cluster::LogQuery;
 
-use crate::args::container::{self, ContainerVerb};
+use crate::args::container::{self, ContainerVerb, StatsArgs, TopArgs};
 use crate::args::image::ImageVerb;
+use crate::args::monitoring::{Events, Ui};
 use crate::args::volume::VolumeVerb;
 use crate::args::watch::Watch;
 use crate::args::{
@@ -62,6 +64,10 @@ pub(crate) enum Question {
     WatchDrops(drops::Filter, Style),
     /// A template over the catalog, until interrupted.
     Render(Watch),
+    /// Past events; with `true` also new ones, until interrupted.
+    Events(HistoryQuery, bool, Style),
+    /// The web UI, until interrupted.
+    Ui(Ui),
     /// Host checks.
     Doctor(doctor::Filter, Style),
     /// A DNS lookup.
@@ -216,6 +222,10 @@ impl Request {
             Noun::Volume(verb) => Question::Volume(verb),
             Noun::Run(run) => Question::Container(ContainerVerb::Run(run)),
             Noun::Exec(exec) => Question::Container(ContainerVerb::Exec(exec)),
+            Noun::Stats(it) => containers(ContainerVerb::Stats(it))?,
+            Noun::Top(it) => containers(ContainerVerb::Top(it))?,
+            Noun::Events(it) => events(it)?,
+            Noun::Ui(it) => Question::Ui(it),
             Noun::Container(verb) => containers(verb)?,
             Noun::Secret(verb) => managed::secrets(verb)?,
             Noun::Config(verb) => managed::configs(verb)?,
@@ -295,19 +305,29 @@ fn containers(verb: ContainerVerb) -> Result<Question, TemplateError> {
     if let ContainerVerb::Inspect { names, format } = verb {
         return Ok(Question::Inspect(Named::Container, names, format.read()?));
     }
-    if let ContainerVerb::Top { name, list } = verb {
+    if let ContainerVerb::Top(TopArgs { name, list }) = verb {
         return Ok(Question::List(List::Processes(name), list.read()?));
     }
     if let ContainerVerb::Diff { name, list } = verb {
         return Ok(Question::List(List::Changes(name), list.read()?));
     }
-    if let ContainerVerb::Stats { names, list } = verb {
+    if let ContainerVerb::Stats(StatsArgs { names, list }) = verb {
         return Ok(Question::List(List::Usage(names), list.read()?));
     }
     if let ContainerVerb::Logs(it) = verb {
         return managed::logs(it, LogsOf::Container);
     }
     Ok(Question::Container(verb))
+}
+
+fn events(args: Events) -> Result<Question, TemplateError> {
+    let query = args.query();
+    let style = Style {
+        format: args.format.read()?,
+        quiet: false,
+        width: Width::Full,
+    };
+    Ok(Question::Events(query, args.watch, style))
 }
 
 fn endpoints(verb: EndpointVerb) -> Result<Question, TemplateError> {

@@ -24,6 +24,7 @@ mod cluster;
 mod container;
 mod copy;
 mod edge;
+mod events;
 mod image;
 mod login;
 mod logs;
@@ -36,6 +37,8 @@ mod stack;
 mod stream;
 mod token;
 mod traffic;
+mod ui;
+mod usage;
 mod volume;
 
 /// Does what was asked; the answer goes to `out`.
@@ -67,6 +70,10 @@ pub(crate) async fn run(request: Request, out: &mut impl Write) -> Result<(), Fa
             refuse_unknown(&filter, &client.drops().await?)?;
             until_interrupted(watch::drops(&client, &filter, &style, out)).await
         }
+        Question::Events(query, is_watching, style) => {
+            until_interrupted(events::show(&client, query, is_watching, &style, out)).await
+        }
+        Question::Ui(options) => until_interrupted(ui::serve(client, options, out)).await,
         Question::Render(options) => render::execute(&client, &options, out).await,
         Question::Doctor(filter, style) => {
             let mut findings = client.doctor().await?;
@@ -154,6 +161,13 @@ async fn follow(
     let mut trace = first.trace(&question).await?;
     let mut clients = BTreeMap::new();
     if trace.next.is_some() {
+        if others.is_empty() {
+            match first.cluster_trace(&question).await {
+                // Not a manager, or one before 0.9.0.
+                Err(error) if matches!(error.status(), Some(404 | 503)) => {}
+                answer => return Ok(answer?),
+            }
+        }
         for client in others.into_iter().chain([first]) {
             clients.insert(client.status().await?.node, client);
         }
@@ -164,13 +178,7 @@ async fn follow(
             trace.next = Some(next);
             break;
         };
-        let answer = client.trace(&next.question).await?;
-        trace.hops.retain(|hop| hop.verified);
-        if trace.hops.is_empty() {
-            trace.id = answer.id;
-        }
-        trace.hops.extend(answer.hops);
-        trace.next = answer.next;
+        trace.extend(client.trace(&next.question).await?);
     }
     match &trace.next {
         Some(next) if trace.hops.is_empty() => Err(Failure::Elsewhere(next.node.clone())),
@@ -236,7 +244,7 @@ async fn list(
         }
         List::Processes(name) => show(client.processes(&name).await?, |_| true, style, out),
         List::Changes(name) => show(client.container_changes(&name).await?, |_| true, style, out),
-        List::Usage(names) => show(container::usage(client, names).await?, |_| true, style, out),
+        List::Usage(names) => show(usage::rates(client, names).await?, |_| true, style, out),
         // The names are for `volume rm`, which acts on this node.
         List::Volumes if style.quiet => show(client.volumes().await?, |_| true, style, out),
         List::Volumes => show(volume::list(client).await?, |_| true, style, out),
@@ -318,7 +326,7 @@ async fn inspect_all(
             found.show(format, service::describe, out)
         }
         Named::Task => {
-            let found = each(names, |name| client.task(name)).await?;
+            let found = each(names, |name| task_detail(client, name)).await?;
             found.show(format, task::describe, out)
         }
         Named::Secret => {
@@ -342,6 +350,22 @@ async fn inspect_all(
             found.show(format, data::describe, out)
         }
     }
+}
+
+/// A task with its mounts, and with its health if its node answers.
+async fn task_detail(client: &Client, name: &str) -> Result<task::Detail, ClientError> {
+    let task = client.task(name).await?;
+    let spec = match &task.spec {
+        Some(spec) => (**spec).clone(),
+        None => client.service(&task.service_id).await?.spec.task,
+    };
+    let container = match spec.container {
+        Some(_) if task.state == "running" || task.state == "starting" => {
+            Some(client.task_container(&task.id).await)
+        }
+        Some(_) | None => None,
+    };
+    Ok(task::Detail::new(task, spec, container))
 }
 
 /// The objects found, and the errors for the others.

@@ -52,6 +52,7 @@ pub use crate::{
 pub use crate::{
     Catalog, CatalogQuery, Stack, StackReport, StackStep, Token, TokenSecret, TokenSpec,
 };
+pub use crate::{History, HistoryQuery, NodeMetrics, NodeWork, Overview, ServiceUsage, TaskUsage};
 
 /// The result of an operation.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, crate::ClientError>> + Send + 'a>>;
@@ -71,6 +72,14 @@ macro_rules! operations {
         fn doctor() -> json Vec<Finding> = GET "/doctor" Usual;
         /// Events from now on, or since a moment, as far as the node remembers them.
         fn events(option since: Option<Timestamp>) -> lines Feed<Event> = GET "/events" Never;
+        /// Past events of this node.
+        fn node_history(query query: &'a HistoryQuery) -> json History = GET "/history/node" Usual;
+        /// The same; on a manager with those of the other managers, and of the node that the query names.
+        fn history(query query: &'a HistoryQuery) -> json History = GET "/history" Confirmed;
+        /// Measurements of this node.
+        fn node_metrics() -> json NodeMetrics = GET "/metrics" Usual;
+        /// The resources that this node's tasks use, or those of the service with this ID.
+        fn task_usage(option service: Option<String>) -> json Vec<TaskUsage> = GET "/usage" Usual;
 
         /// Every endpoint of the cluster.
         fn endpoints() -> json Vec<Endpoint> = GET "/endpoints" Usual;
@@ -149,6 +158,16 @@ macro_rules! operations {
         fn rotate_token[role: Role = [Role::Worker, Role::Manager]]() -> json JoinTokens = POST "/cluster/tokens/{case}/rotate" Usual;
         /// Removes an object of the cluster, or a network of this node.
         fn remove[resource: Resource = Resource::ALL](path name: &'a str) -> json Reference = POST "/{case}/{name}/remove" Usual;
+        /// All nodes and services in short, also without a quorum.
+        fn overview() -> json Overview = GET "/overview" Usual;
+        /// The tasks and volumes of a node.
+        fn node_work(path name: &'a str) -> json NodeWork = GET "/nodes/{name}/work" Usual;
+        /// The resources that the tasks of a service use, from their nodes.
+        fn service_usage(path name: &'a str) -> json ServiceUsage = GET "/services/{name}/usage" Usual;
+        /// The container of a task, from its node.
+        fn task_container(path name: &'a str) -> json Container = GET "/tasks/{name}/container" Usual;
+        /// Predicts the path of a packet by the maps of each node on it.
+        fn cluster_trace(query question: &'a TraceQuestion) -> json Trace = GET "/cluster/trace" Confirmed;
         /// All nodes.
         fn nodes() -> json Vec<Node> = GET "/nodes" Usual;
         /// One node.
@@ -360,9 +379,9 @@ macro_rules! operations {
         fn container_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/containers/{name}/logs" Usual;
         /// Connects to its input and output. A later start waits for this connection, so that no output is missed.
         fn attach_container(path name: &'a str) -> upgrade Streams = POST "/containers/{name}/attach" Usual;
-        /// Starts a further process in it, or beside a task of the node.
+        /// Starts a further process in it, or beside a task: of this node, and on a manager of any node.
         fn exec(path name: &'a str, json exec: &'a Exec) -> upgrade Streams = POST "/containers/{name}/exec" Usual;
-        /// Its processes, or those of a task of the node.
+        /// Its processes; likewise.
         fn processes(path name: &'a str) -> json Vec<Process> = GET "/containers/{name}/processes" Usual;
         /// Runs ps(1) of the host with these options, and keeps the rows of a container's processes.
         fn process_table(path name: &'a str, text options: &'a str) -> json ProcessTable = GET "/containers/{name}/process-table" Usual;

@@ -27,6 +27,18 @@ pub struct Trace {
     pub probe: Option<Probe>,
 }
 
+impl Trace {
+    /// Replaces the guess about the next node by that node's answer.
+    pub fn extend(&mut self, answer: Self) {
+        self.hops.retain(|hop| hop.verified);
+        if self.hops.is_empty() {
+            self.id = answer.id;
+        }
+        self.hops.extend(answer.hops);
+        self.next = answer.next;
+    }
+}
+
 /// A packet's way on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -115,7 +127,7 @@ pub struct Next {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TraceQuestion {
-    /// An endpoint's name, a node's, an address in a network, an address outside; of a packet that arrives
+    /// The name of an endpoint, a node, a slot or a service, an address in a network, an address outside; of a packet that arrives
     /// from another node, its source with its port.
     pub source: String,
     /// A name or an address, and a port: `web:80`, `10.0.1.2:80`, `[fd00:1::2]:80`.

@@ -329,7 +329,7 @@ impl Dataplane {
             .degraded
             .extend(usage.iter().filter_map(MapUsage::warning));
         self.update_status(desired, &facts, &outcome);
-        self.status.rejected = rejected;
+        (self.status.rejected, self.status.map_usage) = (rejected, usage);
         let mut drift = drift.unwrap_or_default();
         drift.retain(|change| !outcome.skipped.contains(change));
         repaired.extend(repair::repairs(&drift, &changes));

@@ -16,11 +16,14 @@ use crate::lower::{self, Facts, Underlay, direct_return, encapsulation};
 use crate::plan::rejection::Object;
 use crate::ports;
 use crate::problem::{Problem, ProblemCode};
+use crate::tables::MapUsage;
 use crate::watch::link_name;
 
 /// Status of the data plane.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
+    /// Usage of the maps that netd writes, as of the last audit.
+    pub map_usage: Vec<MapUsage>,
     /// `None` until the first state has been applied.
     pub underlay: Option<Underlay>,
     /// Largest inner packet in bytes; `None` until the first state has been applied.

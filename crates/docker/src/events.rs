@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 use crate::error::Result;
 use crate::query::{Filters, Parameters, time};
@@ -18,6 +18,9 @@ use crate::server::Engine;
 
 /// Events that may wait for the client.
 pub const QUEUE: usize = 64;
+
+/// Time without an event after which all past ones have arrived.
+const PAUSE: Duration = Duration::from_millis(200);
 
 const FILTERS: [&str; 15] = [
     "config",
@@ -42,8 +45,8 @@ const fn scope(event: &Event) -> &'static str {
 }
 
 fn is_wanted(event: &Event, filters: &Filters) -> bool {
-    // Docker has no events of tasks: only clients that ask for them know what to do with them.
-    if event.kind == "task" && filters.values("type").is_empty() {
+    // Only clients that ask for these types know what to do with them.
+    if Event::OWN_KINDS.contains(&event.kind.as_str()) && filters.values("type").is_empty() {
         return false;
     }
     let name = event.attributes.get("name").map_or("", String::as_str);
@@ -84,6 +87,9 @@ fn describe(event: &Event) -> Value {
         "time": time.as_secs(),
         "timeNano": u64::try_from(time.as_nanos()).unwrap_or(u64::MAX),
     });
+    if Event::OWN_KINDS.contains(&event.kind.as_str()) && !event.message.is_empty() {
+        all["Actor"]["Attributes"]["message"] = json!(event.message);
+    }
     if event.kind == "container" {
         // Clients of earlier versions read these.
         all["status"] = json!(event.action);
@@ -144,38 +150,28 @@ impl Wanted {
         let Self { filters, until, .. } = self;
         let (mut parts, body) = Channel::<Bytes>::new(QUEUE);
         tokio::spawn(async move {
-            let rest =
-                until.map(|until| until.duration_since(SystemTime::now()).unwrap_or_default());
-            // What is remembered arrives at once.
-            let rest = rest.map(|rest| rest.max(Duration::from_millis(200)));
-            let forward = async {
-                loop {
-                    let next = tokio::select! {
-                        next = events.recv() => next,
-                        () = parts.closed() => return,
-                    };
-                    let Some(event) = next else {
-                        return;
-                    };
-                    let is_late = until.is_some_and(|until| event.time.0 > until);
-                    if is_late || !is_wanted(&event, &filters) {
-                        continue;
-                    }
+            let rest = until.map(|it| it.duration_since(SystemTime::now()).unwrap_or_default());
+            let mut end = rest.and_then(|it| Instant::now().checked_add(it.max(PAUSE)));
+            loop {
+                let next = tokio::select! {
+                    biased;
+                    () = parts.closed() => return,
+                    next = events.recv() => next,
+                    () = sleep_until(end.unwrap_or_else(Instant::now)), if end.is_some() => return,
+                };
+                let Some(event) = next else {
+                    return;
+                };
+                if until.is_some_and(|until| event.time.0 > until) {
+                    continue;
+                }
+                if is_wanted(&event, &filters) {
                     let line = format!("{}\n", describe(&event));
                     if parts.send_data(line.into()).await.is_err() {
                         return;
                     }
                 }
-            };
-            let end = async {
-                match rest {
-                    Some(rest) => sleep(rest).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                () = forward => {}
-                () = end => {}
+                end = end.map(|it| it.max(Instant::now() + PAUSE));
             }
         });
         let kind = [("content-type", "application/json")];
@@ -192,12 +188,8 @@ mod tests {
     #[test]
     fn filters_select_events() {
         let event = |kind: &str| Event {
-            time: UNIX_EPOCH.into(),
-            kind: kind.to_owned(),
-            action: "start".to_owned(),
-            id: "abc".to_owned(),
-            is_shared: false,
             attributes: BTreeMap::from([("name".to_owned(), "web".to_owned())]),
+            ..Event::now(kind, "start", "abc")
         };
         let wanted = |kind: &str, filters: &str| {
             let parameters = Parameters::of(&[("filters", filters)]);

@@ -8,14 +8,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::AccessRole;
+use api::{AccessRole, Caller};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::serve::Listener;
+use rustls::client::verify_server_name;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{RootCertStore, ServerConfig};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -23,6 +24,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use tower::{ServiceExt as _, service_fn};
 use tracing::debug;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
@@ -47,7 +49,7 @@ pub enum TlsError {
         reason: String,
     },
     /// Certificate and key do not fit together.
-    #[error("the certificate for Docker's clients")]
+    #[error("cert.pem and key.pem do not fit together")]
     Certificate(#[from] rustls::Error),
     /// The address is not free.
     #[error("listen on {address}")]
@@ -63,6 +65,7 @@ pub enum TlsError {
 #[derive(Debug)]
 pub struct TlsServer {
     address: SocketAddr,
+    certificate: CertificateDer<'static>,
     accepted: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>,
 }
 
@@ -83,20 +86,37 @@ impl TlsServer {
         Self::listen(address, config(directory, Clients::Any)?).await
     }
 
-    async fn listen(address: SocketAddr, config: ServerConfig) -> Result<Self, TlsError> {
+    async fn listen(
+        address: SocketAddr,
+        (config, certificate): (ServerConfig, CertificateDer<'static>),
+    ) -> Result<Self, TlsError> {
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let failed = |source| TlsError::Listen { address, source };
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (sender, accepted) = mpsc::channel(1);
         tokio::spawn(accept(listener, acceptor, sender));
-        Ok(Self { address, accepted })
+        Ok(Self {
+            address,
+            certificate,
+            accepted,
+        })
     }
 
     /// Where it listens.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// A test of whether the server's certificate is valid for a host name.
+    pub fn names(&self) -> impl Fn(&str) -> bool + use<> {
+        let certificate = self.certificate.clone();
+        move |name| {
+            let parsed = ParsedCertificate::try_from(&certificate).ok();
+            let both = parsed.zip(ServerName::try_from(name).ok());
+            both.is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
+        }
     }
 
     /// Answers until the process ends, each client by the role in its certificate. `all` has the routes of [`AccessRole::ALL`].
@@ -108,8 +128,11 @@ impl TlsServer {
         });
         let routes = |stream: &mut TlsStream<TcpStream>, _| {
             let chain = stream.get_ref().1.peer_certificates();
-            let role = chain.and_then(<[_]>::first).and_then(|it| role(it));
-            role.map_or(&unknown, |role| &all[role as usize]).clone()
+            let certificate = chain.and_then(<[_]>::first);
+            let role = certificate.and_then(|it| role(it));
+            let routes = role.map_or(&unknown, |role| &all[role as usize]).clone();
+            let caller = certificate.and_then(|it| caller(it)).unwrap_or_default();
+            service_fn(move |request| caller.clone().scope(routes.clone().oneshot(request)))
         };
         crate::serve_each(self, routes, std::future::pending()).await;
     }
@@ -127,6 +150,13 @@ fn role(certificate: &[u8]) -> Option<AccessRole> {
         }
     }
     Some(role)
+}
+
+fn caller(certificate: &[u8]) -> Option<Caller> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    Some(Caller::Certificate(
+        certificate.subject().to_string().into(),
+    ))
 }
 
 /// The clients that complete a handshake.
@@ -180,7 +210,11 @@ async fn accept(
     }
 }
 
-fn config(directory: &Path, clients: Clients) -> Result<ServerConfig, TlsError> {
+/// The configuration, and the server's own certificate.
+fn config(
+    directory: &Path,
+    clients: Clients,
+) -> Result<(ServerConfig, CertificateDer<'static>), TlsError> {
     let file = |name: &str| {
         let path = directory.join(name);
         let text = fs::read(&path);
@@ -211,12 +245,14 @@ fn config(directory: &Path, clients: Clients) -> Result<ServerConfig, TlsError> 
     };
     let (path, text) = file("key.pem")?;
     let key = PrivateKeyDer::from_pem_slice(&text).map_err(|error| failed(&path, &error))?;
+    let chain = certificates("cert.pem")?;
+    let own = chain[0].clone();
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(certificates("cert.pem")?, key)?;
+        .with_single_cert(chain, key)?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(config)
+    Ok((config, own))
 }
 
 fn failed(path: &Path, reason: &dyn std::fmt::Display) -> TlsError {

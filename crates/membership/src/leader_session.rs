@@ -14,7 +14,7 @@ use runtime::Executor;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
 use super::NodeContext;
 use super::leader_search::LeaderSearch;
@@ -340,7 +340,7 @@ impl LeaderSession {
                 let leader = (progress.search.present().to_owned(), self.tls.clone());
                 self.context.images.set_leader(leader);
                 let tasks = assignment.tasks().count();
-                info!(tasks, "the leader has sent the node's assignment");
+                debug!(tasks, "the leader has sent the node's assignment");
                 progress.removed_since = None;
                 self.updates.is_removed.send_if_modified(std::mem::take);
                 self.updates.problem.send_replace(String::new());

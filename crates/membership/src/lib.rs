@@ -102,6 +102,8 @@ pub struct MembershipStatus {
     pub is_removed: bool,
     /// Reason why the node cannot work; empty if it can.
     pub problem: String,
+    /// End of the validity of its certificate; `None` while its files cannot be used.
+    pub certificate_expiry: Option<control::Time>,
 }
 
 /// Handles that [`start`] returns.

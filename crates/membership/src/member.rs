@@ -232,6 +232,7 @@ impl MemberTask {
             is_locked: false,
             is_removed: *self.received.is_removed.borrow(),
             problem: self.problem(),
+            certificate_expiry: Some(self.node.credentials.certificate().until),
         };
         self.context.status.send_if_modified(|known| {
             let is_new = known.as_ref() != Some(&status);

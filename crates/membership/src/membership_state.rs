@@ -176,5 +176,6 @@ fn stand_by(context: &NodeContext, dir: &StateDir, problem: &MembershipError) {
         is_locked: matches!(problem, MembershipError::Locked),
         is_removed: false,
         problem: problem.to_string(),
+        certificate_expiry: None,
     }));
 }

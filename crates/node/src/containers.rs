@@ -138,7 +138,7 @@ impl Containers {
             assigned: Assigned::new(state),
             network,
             attachments: Attachments::default(),
-            events: Events::default(),
+            events: Events::open(state),
             changes: watch::Sender::default(),
             all: Mutex::new(all),
             agent: OnceLock::new(),

@@ -1,65 +1,126 @@
-//! Events of this node's containers, and on managers of the cluster's objects, for clients of the API.
+//! Events of this node's containers and of the daemon, and on managers of the cluster's objects.
+//!
+//! ```text
+//! containers, requests ─┐              ┌─► clients that follow them
+//! cluster (the log) ────┼─► Events ────┼─► store ─► journals on disk
+//! daemon (the agent) ───┘              └─► netd's log, if they have a message
+//! ```
 
 mod cluster;
+mod daemon;
+mod journal;
+mod store;
+mod task;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
 
-use api::{Event, Timestamp};
+use api::Event;
+use model::spec::STACK_LABEL;
+use raft::Manager;
 use runtime::{Condition, Signal};
 use tokio::sync::broadcast::{self, Receiver};
+use tokio::sync::watch;
+use tracing::{info, warn};
 
-pub use cluster::follow;
+use crate::agent::State;
+use crate::host::lock;
+use store::Store;
 
-/// Events that are remembered, as in Docker.
-const RECENT: usize = 256;
+pub use journal::Past;
+pub use store::Selection;
+pub use task::HEALTH_CHECK;
+
 /// Events after which a slow client loses some.
 const QUEUE: usize = 1024;
+/// Most bytes of a message.
+const MAX_MESSAGE: usize = 1024;
+const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 
-/// All events. Clones share them.
+/// All events. Clones share them. The default has no history.
 #[derive(Clone, Debug)]
 pub struct Events(Arc<Hub>);
 
 #[derive(Debug)]
 struct Hub {
-    /// The oldest one is the first.
-    recent: Mutex<VecDeque<Event>>,
-    live: broadcast::Sender<Event>,
+    /// Locked so that no event is both in a new client's past and in its future.
+    live: Mutex<broadcast::Sender<Event>>,
+    store: Option<Store>,
 }
 
 impl Default for Events {
     fn default() -> Self {
-        Self(Arc::new(Hub {
-            recent: Mutex::default(),
-            live: broadcast::Sender::new(QUEUE),
-        }))
+        Self::new(None)
     }
 }
 
 impl Events {
-    fn publish(&self, event: Event) {
-        // No event is both in what a new client gets of the past and in its future.
-        let mut recent = self.0.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.0.live.receiver_count() > 0 {
-            // The last client may have left just now.
-            let _ = self.0.live.send(event.clone());
+    /// Events whose history is in a state directory.
+    pub(crate) fn open(state: &Path) -> Self {
+        let store = Store::start(&state.join(dataplane::DAEMON_STATE_DIR).join("history"));
+        Self::new(
+            store
+                .inspect_err(|error| warn!(%error, "cannot keep a history"))
+                .ok(),
+        )
+    }
+
+    fn new(store: Option<Store>) -> Self {
+        let live = Mutex::new(broadcast::Sender::new(QUEUE));
+        Self(Arc::new(Hub { live, store }))
+    }
+
+    /// Records an event, and logs its message.
+    pub fn publish(&self, mut event: Event) {
+        event.message = one_line(&event.message);
+        match (event.message.as_str(), event.is_warning) {
+            ("", _) => {}
+            (message, false) => info!("{message}"),
+            (message, true) => warn!("{message}"),
         }
-        // Those of tasks are too many, and are for clients that follow them.
-        if event.kind != "task" {
-            if recent.len() == RECENT {
-                recent.pop_front();
-            }
-            recent.push_back(event);
+        self.record(event);
+    }
+
+    /// Records an event that is in the log already.
+    fn record(&self, event: Event) {
+        let live = lock(&self.0.live);
+        if live.receiver_count() > 0 {
+            // The last client may have left just now.
+            let _ = live.send(event.clone());
+        }
+        // A task passes ten states, which are for clients that follow it.
+        let is_kept = event.kind != "task" || !event.message.is_empty();
+        if let Some(store) = self.0.store.as_ref().filter(|_| is_kept) {
+            store.append(event);
         }
     }
 
-    /// The remembered events since a moment, and those to come.
-    pub fn subscribe(&self, since: Option<Timestamp>) -> (Vec<Event>, Receiver<Event>) {
-        let recent = self.0.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_wanted = |it: &&Event| since.is_some_and(|since| it.time >= since);
-        let past = recent.iter().filter(is_wanted).cloned().collect();
-        (past, self.0.live.subscribe())
+    /// The events from now on.
+    pub fn subscribe(&self) -> Receiver<Event> {
+        lock(&self.0.live).subscribe()
+    }
+
+    /// The events so far, and all later ones.
+    ///
+    /// # Errors
+    /// When the files cannot be opened, or too many writes wait for the disk.
+    pub async fn past(&self, selection: Selection) -> io::Result<(Past, Receiver<Event>)> {
+        let (past, future) = {
+            let live = lock(&self.0.live);
+            (
+                self.0.store.as_ref().map(|it| it.read(selection)),
+                live.subscribe(),
+            )
+        };
+        let past = match past {
+            Some(past) => past
+                .await
+                .map_err(|_| io::Error::other("the disk is too slow"))??,
+            None => Past::default(),
+        };
+        Ok((past, future))
     }
 
     /// Notes what has happened to a container of this node, with Docker's attributes.
@@ -67,13 +128,12 @@ impl Events {
         let mut attributes = container.spec.task.labels;
         attributes.insert("name".to_owned(), container.name);
         attributes.insert("image".to_owned(), container.image);
+        let label = |name| attributes.get(name).cloned().unwrap_or_default();
         self.publish(Event {
-            time: SystemTime::now().into(),
-            kind: "container".to_owned(),
-            action: action.to_owned(),
-            id: container.id,
-            is_shared: false,
+            service: label(SERVICE_LABEL),
+            stack: label(STACK_LABEL),
             attributes,
+            ..Event::now("container", action, &container.id)
         });
     }
 
@@ -125,34 +185,66 @@ impl Events {
     /// Notes what has happened to an image, a volume or a network of this node.
     pub fn object(&self, kind: &str, action: &str, (id, name): (&str, &str)) {
         self.publish(Event {
-            time: SystemTime::now().into(),
-            kind: kind.to_owned(),
-            action: action.to_owned(),
-            id: id.to_owned(),
-            is_shared: false,
             attributes: BTreeMap::from([("name".to_owned(), name.to_owned())]),
+            ..Event::now(kind, action, id)
         });
     }
+}
+
+/// Starts the tasks that publish the events of this node's manager and agent.
+pub fn follow_all(
+    managers: &watch::Receiver<Option<Manager>>,
+    states: &watch::Receiver<Arc<State>>,
+    events: &Events,
+) {
+    tokio::spawn(daemon::follow_agent(states.clone(), events.clone()));
+    tokio::spawn(daemon::follow_leadership(
+        managers.clone(),
+        states.clone(),
+        events.clone(),
+    ));
+    tokio::spawn(cluster::follow(managers.clone(), events.clone()));
+}
+
+/// Messages quote the output of programs, which must not forge lines of the log or control a terminal.
+fn one_line(text: &str) -> String {
+    let text = text[..text.floor_char_boundary(MAX_MESSAGE)].trim_end();
+    text.replace(char::is_control, " ")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn clients_get_the_past_once_and_then_the_future() {
-        let events = Events::default();
-        let publish = |action: &str| events.object("volume", action, ("data", "data"));
-        (0..RECENT).for_each(|_| publish("create"));
-        publish("start");
-        let (past, mut live) = events.subscribe(Some(SystemTime::UNIX_EPOCH.into()));
-        assert_eq!(
-            (past.len(), past.last().unwrap().action.as_str()),
-            (RECENT, "start")
-        );
-        publish("die");
-        assert_eq!(live.try_recv().unwrap().action, "die");
+    #[tokio::test]
+    async fn clients_get_the_past_once_and_then_the_future() {
+        let state = tempfile::tempdir().unwrap();
+        let before = Events::open(state.path());
+        before.object("volume", "create", ("data", "data"));
+        before.publish(Event::now("task", "update", "1"));
+        before.publish(Event {
+            message: "one\ntwo\x1b\n".to_owned(),
+            ..Event::now("task", "update", "2")
+        });
+        before.past(Selection::All).await.unwrap();
+
+        let events = Events::open(state.path());
+        let (all, mut live) = events.past(Selection::All).await.unwrap();
+        let (notable, _) = events.past(Selection::Notable).await.unwrap();
+        events.object("volume", "destroy", ("data", "data"));
+        assert_eq!(messages(&all), ["one two ", ""]);
+        assert_eq!(messages(&notable), ["one two "]);
+        assert_eq!(live.try_recv().unwrap().action, "destroy");
         assert!(live.try_recv().is_err());
-        assert!(events.subscribe(None).0.is_empty());
+    }
+
+    fn messages(past: &Past) -> Vec<String> {
+        let mut all = Vec::new();
+        let visit = |line: &str| {
+            all.push(serde_json::from_str::<Event>(line).unwrap().message);
+            true
+        };
+        past.visit(None, visit).unwrap();
+        all
     }
 }

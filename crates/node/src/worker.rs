@@ -320,6 +320,7 @@ impl Worker {
             files: Mutex::default(),
             addresses: watch::channel(Vec::new()).1,
             endpoints: Vec::new(),
+            last_check: Mutex::default(),
             statuses: self.statuses.clone(),
         }
     }

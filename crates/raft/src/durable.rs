@@ -16,6 +16,8 @@ pub(crate) struct Durable {
     progress: watch::Sender<Progress>,
     /// How long the last writes have taken.
     write_times: Arc<Mutex<[Duration; MEASURED]>>,
+    /// Number and total time of all writes.
+    writes: watch::Sender<(u64, Duration)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -32,6 +34,7 @@ impl Durable {
         Self {
             progress: watch::Sender::new(Progress { next, fault }),
             write_times: Arc::default(),
+            writes: watch::Sender::default(),
         }
     }
 
@@ -40,6 +43,11 @@ impl Durable {
         let mut times = self.write_times();
         times.rotate_right(1);
         times[0] = time;
+        self.writes.send_modify(|it| *it = (it.0 + 1, it.1 + time));
+    }
+
+    pub(crate) fn writes(&self) -> (u64, Duration) {
+        *self.writes.borrow()
     }
 
     /// How long a write takes at least. A large one says nothing of the others.

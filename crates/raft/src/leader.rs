@@ -6,7 +6,7 @@ use control::{Leader, Node, NodeState, State, Time};
 use model::Id;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
+use tracing::{debug, warn};
 
 use crate::events::StateEvent;
 use crate::leadership::Leadership;
@@ -28,9 +28,9 @@ pub(crate) async fn run(log: Log, mut reports: mpsc::Receiver<NodeReport>) {
             former = Some(leader.id);
         }
         if now.is_leader() {
-            info!("this manager is the leader");
+            debug!("this manager is the leader");
             lead(&log, (&now, former.take()), &mut reports).await;
-            info!("this manager is no longer the leader");
+            debug!("this manager is no longer the leader");
         }
         tokio::select! {
             // A node may report before this task knows of the new leadership: `lead` receives such reports.

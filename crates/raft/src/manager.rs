@@ -162,6 +162,12 @@ impl Manager {
         self.log.state().borrow().index
     }
 
+    /// Number and total time of the writes to this manager's log, each with its fsync.
+    #[must_use]
+    pub fn writes(&self) -> (u64, Duration) {
+        self.log.durable.writes()
+    }
+
     /// Index of the last entry that a member has stored, as far as this manager knows as the leader.
     #[must_use]
     pub fn stored_by(&self, member: u64) -> Option<u64> {

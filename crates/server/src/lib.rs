@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+mod audit;
 mod build;
 mod digest;
 pub mod discovery;
@@ -23,7 +24,9 @@ mod image;
 mod local;
 mod lookup;
 mod managed;
+mod measurements;
 mod member;
+mod metrics;
 mod names;
 mod network;
 mod operations;
@@ -32,6 +35,7 @@ mod probe;
 mod readings;
 mod refusal;
 mod relay;
+mod remote;
 mod routes;
 mod server;
 mod share;

@@ -248,7 +248,7 @@ pub(crate) async fn exec(agent: &Handle, name: &str, exec: &api::Exec) -> Result
     Ok(connect(async move { streams }))
 }
 
-pub(crate) async fn processes(agent: &Handle, name: &str) -> Result<Vec<api::Process>, Refusal> {
+pub(crate) fn processes(agent: &Handle, name: &str) -> Result<Vec<api::Process>, Refusal> {
     let running = agent.containers.lookup(name)?.process()?;
     let all = running.processes().map_err(ContainerError::from)?;
     let process = |it: runtime::Process| api::Process {
@@ -259,11 +259,15 @@ pub(crate) async fn processes(agent: &Handle, name: &str) -> Result<Vec<api::Pro
     Ok(all.into_iter().map(process).collect())
 }
 
-pub(crate) async fn usage(agent: &Handle, name: &str) -> Result<api::Usage, Refusal> {
+pub(crate) fn usage(agent: &Handle, name: &str) -> Result<api::Usage, Refusal> {
     let container = agent.containers.lookup(name)?;
     let usage = container.process()?.usage().map_err(ContainerError::from)?;
-    Ok(api::Usage {
-        name: container.name().to_owned(),
+    Ok(wire_usage(container.name().to_owned(), usage))
+}
+
+pub(crate) fn wire_usage(name: String, usage: runtime::Usage) -> api::Usage {
+    api::Usage {
+        name,
         cpu_ns: usage.cpu_ns,
         memory: usage.memory,
         memory_limit: usage.memory_limit,
@@ -271,7 +275,7 @@ pub(crate) async fn usage(agent: &Handle, name: &str) -> Result<api::Usage, Refu
         disk_read: usage.disk.0,
         disk_written: usage.disk.1,
         interfaces: usage.interfaces.into_iter().map(traffic).collect(),
-    })
+    }
 }
 
 fn traffic((name, it): (String, runtime::Traffic)) -> (String, api::Traffic) {

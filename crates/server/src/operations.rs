@@ -3,13 +3,14 @@
 use api::operations::*;
 
 use crate::ThisNode;
+use crate::audit::Request;
 use crate::build::{build as build_image, prune as prune_builds};
 use crate::discovery::feed::catalog;
 use crate::dns::{counts as dns_counts, show as dns};
 use crate::doctor::list as doctor;
 use crate::drops::{denials as node_denials, list as drops};
 use crate::endpoint::{endpoints, named as endpoint};
-use crate::events::stream as events;
+use crate::events::{history as node_history, stream as events};
 use crate::flow::list as flows;
 use crate::host::show as host;
 use crate::image::{
@@ -28,10 +29,10 @@ use crate::local::files::{
 };
 use crate::local::top::process_table;
 use crate::local::{
-    attach as attach_container, create as create_container, exec, list as list_containers,
-    logs as container_logs, pause as pause_container, processes, remove as remove_container,
+    attach as attach_container, create as create_container, list as list_containers,
+    logs as container_logs, pause as pause_container, remove as remove_container,
     restart as restart_container, resume as resume_container, show as container,
-    signal as signal_container, start as start_container, stop as stop_container, usage,
+    signal as signal_container, start as start_container, stop as stop_container,
     wait as wait_for_container,
 };
 use crate::managed::address::{
@@ -46,11 +47,13 @@ use crate::managed::cluster::{
 use crate::managed::data::{
     create as create_data, list as list_data, show as data, update as update_data,
 };
+use crate::managed::history::show as history;
 use crate::managed::logs::{of_service as service_logs, of_task as task_logs};
 use crate::managed::network::{attach, create as create_network, update as update_network};
 use crate::managed::node::{
     force_remove as force_remove_node, list as nodes, show as node, update as update_node,
 };
+use crate::managed::overview::{node_work, show as overview};
 use crate::managed::policy::{denials, rules as policy_rules, suggest as suggest_policy};
 use crate::managed::service::{
     create as create_service, list as services, roll_back, scale, show as service,
@@ -71,10 +74,14 @@ use crate::managed::volume::{
     remove as remove_volume_on,
 };
 use crate::managed::{references, remove};
+use crate::measurements::{node as node_metrics, tasks as task_usage};
 use crate::member::{convergence, drain, leave, list as members, ready, rotate as rotate_key};
 use crate::network::{list as networks, show as network};
 use crate::port::list as ports;
 use crate::probe::{collect, send, watch};
+use crate::remote::{
+    container as task_container, exec, processes, service_usage, trace as cluster_trace, usage,
+};
 use crate::status::show as status;
 use crate::trace::show as trace;
 use crate::traffic::list as node_traffic;
@@ -84,6 +91,47 @@ use crate::volume::{
     remove as remove_volume, show as volume, size as volume_size,
 };
 
+/// The name of the object of an operation, from its arguments.
+macro_rules! object {
+    (create_service json $spec:ident) => {
+        Some(&*$spec.name)
+    };
+    (create_data json $spec:ident) => {
+        Some(&*$spec.name)
+    };
+    (create_network json $spec:ident) => {
+        Some(&*$spec.name)
+    };
+    (create_token json $spec:ident) => {
+        Some(&*$spec.name)
+    };
+    (create_volume json $spec:ident) => {
+        $spec.name.as_deref()
+    };
+    (create_container json $spec:ident) => {
+        $spec.name.as_deref()
+    };
+    (remove_block text $prefix:ident) => {
+        Some($prefix)
+    };
+    ($operation:ident path $name:ident $($rest:tt)*) => {
+        Some($name)
+    };
+    ($($any:tt)*) => {
+        None
+    };
+}
+
+/// The services of a stack that an operation changes; none for all.
+macro_rules! services {
+    (apply_stack path $name:ident large_json $step:ident) => {
+        &$step.services
+    };
+    ($($any:tt)*) => {
+        &[]
+    };
+}
+
 macro_rules! answer {
     ($($(#[$doc:meta])* fn $name:ident $([$case:ident: $of:ty = $all:expr])? ($($place:ident $argument:ident: $type:ty),*)
         -> $form:ident $output:ty = $method:ident $route:literal $limit:ident;)*) => {
@@ -91,10 +139,36 @@ macro_rules! answer {
             fn $name<'a>(&'a self, $($case: $of,)? $($argument: $type),*) -> Pending<'a, $output> {
                 // By its full path: an argument may have its name.
                 let handler = self::$name;
-                Box::pin(async move { Ok(handler(self, $($case,)? $($argument),*).await?) })
+                let request = Request {
+                    operation: stringify!($name),
+                    method: stringify!($method),
+                    route: $route,
+                    case: None $(.or(Some($case.as_str())))?,
+                    object: object!($name $($place $argument)*),
+                    services: services!($name $($place $argument)*),
+                };
+                let answer = async move { Ok(handler(self, $($case,)? $($argument),*).await?) };
+                recorded(self, &request, Box::pin(answer))
             }
         )*}
     };
 }
 
 api::operations!(answer);
+
+/// Has the success of a change recorded in the history.
+fn recorded<'a, T: Send + 'a>(
+    node: &'a ThisNode,
+    request: &Request<'_>,
+    answer: Pending<'a, T>,
+) -> Pending<'a, T> {
+    let Some(event) = request.event(node) else {
+        return answer;
+    };
+    Box::pin(async move {
+        let answer = answer.await?;
+        let time = std::time::SystemTime::now().into();
+        node.containers.events().publish(Event { time, ..event });
+        Ok(answer)
+    })
+}

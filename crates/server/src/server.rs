@@ -149,7 +149,10 @@ impl Server {
         let docker = docker::Routes::new(Arc::new(node.clone()));
         // With a state, axum prepares all routes now instead of for each request.
         let stale = Arc::new(node.allow_stale());
-        let routes = router(Arc::new(node), stale).fallback_service(docker.clone());
+        let metrics = crate::metrics::router(&node, Arc::new(node.allow_stale()));
+        let routes = router(Arc::new(node), stale)
+            .merge(metrics)
+            .fallback_service(docker.clone());
         self.run(routes.with_state(()), Some(docker), shutdown)
             .await;
     }
@@ -160,12 +163,14 @@ impl Server {
         short: Option<docker::Routes>,
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) {
-        let dispatch = Dispatch {
-            short,
-            routes,
-            runtime: runtime::Handle::current(),
+        let runtime = runtime::Handle::current();
+        let dispatch = move |stream: &mut tokio::net::UnixStream, _| Dispatch {
+            short: short.clone(),
+            routes: routes.clone(),
+            runtime: runtime.clone(),
+            caller: clients::caller(stream),
         };
-        let serving = docker::serve(self.clients, dispatch, shutdown);
+        let serving = docker::serve_each(self.clients, dispatch, shutdown);
         run_on(&self.thread, serving).await;
     }
 }

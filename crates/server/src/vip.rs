@@ -16,7 +16,14 @@ use node::agent::BackendLoad;
 type Loads = Option<BTreeMap<u32, BackendLoad>>;
 
 pub(crate) async fn show(agent: &Handle, name: &str) -> Result<Vip, Refusal> {
-    find(vips(agent).await?, name)
+    let snapshot = Snapshot::of(agent)?;
+    let loads = agent.live.loads().await.ok();
+    // Shares are expensive: only those of candidates are computed.
+    let services = snapshot.topology.services.iter();
+    let services =
+        services.filter(|(own, it)| own.as_str() == name || service_id(it.id).starts_with(name));
+    let candidates = services.map(|(name, service)| vip(&snapshot, &loads, name, service));
+    find(candidates.collect(), name)
 }
 
 impl Named for Vip {

@@ -107,19 +107,27 @@ pub(crate) enum ContainerVerb {
     /// Run a command in a container (same as `netctl exec`)
     Exec(ExecArgs),
     /// Show the processes of a container
-    Top {
-        /// Container or task on this node: name, ID or ID prefix
-        name: String,
-        #[command(flatten)]
-        list: ListArgs,
-    },
+    Top(TopArgs),
     /// Show resource usage of containers, sampled over one second
-    Stats {
-        /// Containers or tasks on this node [default: all running containers]
-        names: Vec<String>,
-        #[command(flatten)]
-        list: ListArgs,
-    },
+    Stats(StatsArgs),
+}
+
+/// The container whose processes are listed.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TopArgs {
+    /// Container of this node, or task (web.1): name, ID or ID prefix. A manager reaches the tasks of all nodes
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) list: ListArgs,
+}
+
+/// The containers whose usage is listed.
+#[derive(Debug, clap::Args)]
+pub(crate) struct StatsArgs {
+    /// Containers, tasks (web.1) or, on a manager, services [default: all running containers of this node]
+    pub(crate) names: Vec<String>,
+    #[command(flatten)]
+    pub(crate) list: ListArgs,
 }
 
 /// Which containers are listed.
@@ -184,7 +192,7 @@ pub(crate) struct ExecArgs {
     /// Working directory of the command
     #[arg(short, long, value_name = "DIRECTORY")]
     workdir: Option<String>,
-    /// Container or task on this node: name, ID or ID prefix
+    /// Container of this node, or task (web.1): name, ID or ID prefix. A manager reaches the tasks of all nodes
     pub(crate) name: String,
     /// Command and arguments
     #[arg(

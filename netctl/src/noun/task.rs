@@ -2,8 +2,9 @@
 
 use std::time::SystemTime;
 
-use api::Timestamp;
-use api::cluster::{Task, TaskNetwork};
+use api::cluster::{Mount, Task, TaskNetwork, TaskSpec};
+use api::{ClientError, Container, HealthTest, Timestamp};
+use serde::Serialize;
 
 use crate::cell;
 use crate::output::{Row, Shown, Width, align};
@@ -89,8 +90,59 @@ impl Row for Task {
     }
 }
 
+/// A task as `inspect` shows it.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Detail {
+    #[serde(flatten)]
+    task: Task,
+    mounts: Vec<Mount>,
+    /// `starting`, `healthy`, `unhealthy`, or `unknown` with the reason; empty without a running health check.
+    health: String,
+    last_health_check: Option<HealthTest>,
+}
+
+impl Detail {
+    /// `container` is the answer of the task's node, if it was asked.
+    pub(crate) fn new(
+        task: Task,
+        spec: TaskSpec,
+        container: Option<Result<Container, ClientError>>,
+    ) -> Self {
+        let (health, last_health_check) = match container {
+            Some(Ok(mut it)) => (it.health, it.health_tests.last.pop()),
+            Some(Err(error)) => (format!("unknown: {error}"), None),
+            None => (String::new(), None),
+        };
+        let mounts = spec.container.map(|it| it.mounts).unwrap_or_default();
+        Self {
+            task,
+            mounts,
+            health,
+            last_health_check,
+        }
+    }
+}
+
+impl Shown for Detail {
+    fn example() -> Self {
+        Self::new(Task::example(), TaskSpec::default(), None)
+    }
+}
+
 /// Describes one task.
-pub(crate) fn describe(task: &Task) -> Vec<String> {
+pub(crate) fn describe(detail: &Detail) -> Vec<String> {
+    let task = &detail.task;
+    let mounts: Vec<_> = detail.mounts.iter().map(super::container::mount).collect();
+    let check = detail.last_health_check.as_ref();
+    let check = check.map(|it| {
+        format!(
+            "exit status {} at {}: {:?}",
+            it.exit,
+            it.end,
+            it.output.trim()
+        )
+    });
     let mut lines = vec![
         format!("ID:\t{}", task.id),
         format!("Name:\t{}", task.name),
@@ -98,11 +150,18 @@ pub(crate) fn describe(task: &Task) -> Vec<String> {
         format!("Node:\t{}", cell::text(&task.node)),
         format!("Desired state:\t{}", task.desired_state),
         format!("State:\t{} since {}", task.state, task.since),
-        format!("Message:\t{}", cell::text(&task.message)),
+        format!("Health:\t{}", cell::text(&detail.health)),
+        format!("Last health check:\t{}", cell::optional(check)),
+        format!(
+            "Message:\t{}",
+            cell::text(&task.message.replace(char::is_control, " "))
+        ),
         format!("Error:\t{}", cell::text(&task.error)),
         format!("Exit status:\t{}", cell::optional(task.exit)),
         format!("Process:\t{}", cell::optional(task.pid)),
+        format!("Image:\t{}", cell::text(&task.image)),
         format!("Command:\t{}", task.command.join(" ")),
+        format!("Mounts:\t{}", cell::list(&mounts)),
     ];
     let place =
         |it: &TaskNetwork| format!("Network {}:\t{}", it.network, cell::list(&it.addresses));

@@ -13,7 +13,7 @@ use crate::output::{Shown, align};
 /// Arguments of `trace`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Ends {
-    /// Source: an endpoint, a node, an address in a network, or an external client's address
+    /// Source: a service, a task (web.1), an endpoint, a node, an address in a network, or an external client's address
     #[arg(value_name = "SRC")]
     source: String,
     /// Destination: a service, an endpoint, a node or an address, and a port, as in web:80

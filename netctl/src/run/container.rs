@@ -1,23 +1,17 @@
 //! `netctl run`, `netctl exec` and `netctl container`.
 
 use std::io::{self, IsTerminal as _, Write};
-use std::time::Duration;
 
 use api::{
     Client, ClientError, Container, ContainerSpec, ImagePull, NodeApi as _, RestartPolicy, Stop,
 };
-
-use tokio::time::{Instant, sleep};
 
 use super::mutation::say;
 use super::stream::{End, INTERRUPT, StreamOptions, TERMINATE, converse, passed_signals};
 use super::{copy, each, image, login};
 use crate::args::container::{AlterVerb, ContainerVerb, ExecArgs, Pull, Run};
 use crate::failure::Failure;
-use crate::noun::container::Rate;
 
-/// Time over which the use of processors is measured.
-const SAMPLE: Duration = Duration::from_secs(1);
 /// The status of "no such image".
 const NOT_FOUND: u16 = 404;
 const BAD_REQUEST: u16 = 400;
@@ -40,9 +34,9 @@ pub(super) async fn execute(
         // They are lists, an inspection and a log.
         ContainerVerb::Ls { .. }
         | ContainerVerb::Inspect { .. }
-        | ContainerVerb::Top { .. }
+        | ContainerVerb::Top(_)
         | ContainerVerb::Diff { .. }
-        | ContainerVerb::Stats { .. }
+        | ContainerVerb::Stats(_)
         | ContainerVerb::Logs(_) => Ok(()),
         ContainerVerb::Run(run) => start_new(client, *run, out).await,
         ContainerVerb::Create(create) => {
@@ -307,31 +301,6 @@ fn code(reason: &str) -> u8 {
     } else {
         NO_CONTAINER
     }
-}
-
-/// Samples the resource usage of containers twice, to compute CPU rates.
-pub(super) async fn usage(client: &Client, names: Vec<String>) -> Result<Vec<Rate>, Failure> {
-    let names = if names.is_empty() {
-        let all = client.all_containers().await?;
-        let running = all.into_iter().filter(|it| it.state.is_active());
-        running.map(|it| it.id).collect()
-    } else {
-        names
-    };
-    let mut before = Vec::new();
-    for name in names {
-        let usage = client.usage(&name).await?;
-        before.push((name, Instant::now(), usage.cpu_ns));
-    }
-    sleep(SAMPLE).await;
-    let mut rates = Vec::new();
-    for (name, begin, cpu_ns) in before {
-        let usage = client.usage(&name).await?;
-        let used = usage.cpu_ns.saturating_sub(cpu_ns) as f64;
-        let cpu_percent = used / begin.elapsed().as_nanos() as f64 * 100.0;
-        rates.push(Rate { cpu_percent, usage });
-    }
-    Ok(rates)
 }
 
 /// Asks for confirmation; a script has no terminal and is not asked.

@@ -183,6 +183,7 @@ fn attached(status: Status, topology: Option<&Topology>) -> Attached {
             .map(interface)
             .collect::<BTreeMap<_, _>>(),
         flow_capacity: u64::from(status.flow_capacity),
+        maps: status.map_usage,
     }
 }
 

@@ -1,11 +1,13 @@
-//! The listeners for service discovery: Consul's API, DNS and health URLs.
+//! The listeners for programs outside: Consul's API, DNS, health URLs, metrics and the web UI.
 
 use std::io;
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result};
 use catalog::dns::Zones;
+use docker::TlsServer;
 use server::ThisNode;
+use server::access::{serve_metrics, serve_ui};
 use server::discovery::{consul, dns, health};
 use tokio::net::TcpListener;
 use tracing::info;
@@ -18,6 +20,8 @@ pub(super) struct Listeners {
     catalog: Option<TcpListener>,
     dns: Option<dns::Sockets>,
     health: Option<TcpListener>,
+    metrics: Option<TcpListener>,
+    ui: Option<TlsServer>,
     settings: Outside,
     node: String,
 }
@@ -29,7 +33,19 @@ impl Listeners {
     /// When an address is taken, or is none of this host.
     pub(super) async fn bind(config: &Config) -> Result<Self> {
         let it = &config.outside;
+        let ui = match &it.ui {
+            Some((address, directory)) => {
+                let bound = TlsServer::bind_open(*address, directory)
+                    .await
+                    .context("open ui_address")?;
+                info!(setting = "ui_address", %address, "listening");
+                Some(bound)
+            }
+            None => None,
+        };
         Ok(Self {
+            ui,
+            metrics: bind("metrics_address", it.metrics_address, TcpListener::bind).await?,
             catalog: bind("catalog_address", it.catalog_address, TcpListener::bind).await?,
             dns: bind("dns_address", it.dns_address, dns::Sockets::bind).await?,
             health: bind("health_address", it.health_address, TcpListener::bind).await?,
@@ -60,6 +76,12 @@ impl Listeners {
                 clients: settings.dns_clients,
             };
             tokio::spawn(dns::serve(sockets, here.clone(), settings));
+        }
+        if let Some((listener, address)) = self.metrics.zip(settings.metrics_address) {
+            tokio::spawn(serve_metrics(listener, address, here.clone()));
+        }
+        if let Some(listener) = self.ui {
+            tokio::spawn(serve_ui(listener, here.clone()));
         }
         if let Some(listener) = self.health {
             tokio::spawn(health::serve(listener, here.clone()));

@@ -90,7 +90,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         }
         None => (None, watch::channel(None).1),
     };
-    tokio::spawn(events::follow(manager.clone(), containers.events()));
+    events::follow_all(&manager, &agent.states(), &containers.events());
     tokio::spawn(shut_down(power_off, containers.clone(), inputs.end.clone()));
     images.keep_for(manager.clone());
     let others = images.others().clone();

@@ -273,6 +273,15 @@ struct OutsideOptions {
     /// TCP address of the health URLs of published ports, such as 0.0.0.0:8501; needs a token unless on loopback [default: none]
     #[arg(long, env = "NETD_HEALTH_ADDRESS", value_name = "ADDRESS:PORT")]
     health_address: Option<String>,
+    /// TCP address of /metrics for Prometheus, such as 0.0.0.0:9323; needs a token unless on loopback [default: none]
+    #[arg(long, env = "NETD_METRICS_ADDRESS", value_name = "ADDRESS:PORT")]
+    metrics_address: Option<String>,
+    /// TCP address of the web UI on a manager, for clients with a token; needs --ui-tls [default: none]
+    #[arg(long, env = "NETD_UI_ADDRESS", value_name = "ADDRESS:PORT")]
+    ui_address: Option<String>,
+    /// Directory with cert.pem and key.pem, for TLS at --ui-address
+    #[arg(long, env = "NETD_UI_TLS", value_name = "DIRECTORY")]
+    ui_tls: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -437,6 +446,9 @@ impl OutsideOptions {
             ("dns_clients", self.dns_clients),
             ("dns_ttl", self.dns_ttl),
             ("health_address", self.health_address),
+            ("metrics_address", self.metrics_address),
+            ("ui_address", self.ui_address),
+            ("ui_tls", self.ui_tls),
         ]
         .into_iter()
     }

@@ -54,6 +54,9 @@ const STRINGS: &[&str] = &[
     "dns_zone",
     "dns_clients",
     "health_address",
+    "metrics_address",
+    "ui_address",
+    "ui_tls",
     "log",
     "log_format",
 ];

@@ -18,16 +18,17 @@ const TTL: RangeInclusive<u32> = 0..=86_400;
 const DEFAULT_TTL: u32 = 5;
 
 /// Each setting that only modifies listeners, with these listeners.
-const MODIFIERS: [(&str, &[&str]); 6] = [
+const MODIFIERS: [(&str, &[&str]); 7] = [
     ("catalog_addresses", &["catalog_address", "dns_address"]),
     ("catalog_datacenter", &["catalog_address", "dns_address"]),
     ("dns_zone", &["dns_address"]),
     ("dns_clients", &["dns_address"]),
     ("dns_ttl", &["dns_address"]),
     ("api_tls", &["api_address"]),
+    ("ui_tls", &["ui_address"]),
 ];
 
-/// The listeners for service discovery.
+/// The listeners for service discovery and monitoring.
 #[derive(Clone, Debug)]
 pub(crate) struct Outside {
     /// `catalog_address`: where Consul's HTTP API is served.
@@ -46,6 +47,10 @@ pub(crate) struct Outside {
     pub(crate) dns_ttl: u32,
     /// `health_address`: where the health URLs of published ports are served.
     pub(crate) health_address: Option<SocketAddr>,
+    /// `metrics_address`: where Prometheus scrapes this node.
+    pub(crate) metrics_address: Option<SocketAddr>,
+    /// `ui_address`, and `ui_tls`: the directory with its `cert.pem` and `key.pem`.
+    pub(crate) ui: Option<(SocketAddr, PathBuf)>,
 }
 
 impl Given {
@@ -59,7 +64,17 @@ impl Given {
             dns_clients: self.parsed("dns_clients"),
             dns_ttl: self.number("dns_ttl", TTL).unwrap_or(DEFAULT_TTL),
             health_address: self.listener("health_address"),
+            metrics_address: self.listener("metrics_address"),
+            ui: self
+                .listener("ui_address")
+                .zip(self.text("ui_tls").map(PathBuf::from)),
         };
+        if self.text("ui_tls").is_none() {
+            self.wrong(
+                "ui_address",
+                "needs ui_tls, a directory with cert.pem and key.pem; `netctl ui` needs neither",
+            );
+        }
         let has_clients = self.text("dns_clients").is_some_and(|it| !it.is_empty());
         if outside.dns_address.is_some_and(is_exposed) && !has_clients {
             let why = "DNS has no tokens: set dns_clients to the prefixes that may ask";
@@ -71,12 +86,23 @@ impl Given {
             }
         }
         if source.is_some_and(|it| !it.is_managed()) {
-            for key in ["catalog_address", "dns_address", "api_address"] {
+            for key in [
+                "catalog_address",
+                "dns_address",
+                "api_address",
+                "ui_address",
+            ] {
                 self.wrong(key, "needs cluster mode, which has managers");
             }
-            if outside.health_address.is_some_and(is_exposed) {
-                let why = "tokens need cluster mode: only a loopback address is possible";
-                self.wrong("health_address", why);
+            let local = [
+                ("health_address", outside.health_address),
+                ("metrics_address", outside.metrics_address),
+            ];
+            for (key, _) in local.iter().filter(|it| it.1.is_some_and(is_exposed)) {
+                self.wrong(
+                    key,
+                    "tokens need cluster mode: only a loopback address is possible",
+                );
             }
         }
         outside
@@ -117,6 +143,8 @@ impl Config {
             (self.outside.dns_address, Tcp, "dns_address"),
             (self.outside.dns_address, Udp, "dns_address"),
             (self.outside.health_address, Tcp, "health_address"),
+            (self.outside.metrics_address, Tcp, "metrics_address"),
+            (self.outside.ui.as_ref().map(|it| it.0), Tcp, "ui_address"),
             (self.api_address, Tcp, "api_address"),
         ];
         all.into_iter()

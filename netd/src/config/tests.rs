@@ -354,6 +354,9 @@ fn listeners_that_cannot_work_are_refused() {
         ("--local t --catalog-address [::1]:85", "needs cluster mode"),
         ("--local t --api-address [::1]:85", "needs cluster mode"),
         ("--static t --health-address [::]:85", "only a loopback"),
+        ("--static t --metrics-address [::]:85", "only a loopback"),
+        ("--ui-address [::]:9443", "needs ui_tls"),
+        ("--ui-tls /etc/netd/ui", "no effect without ui_address"),
     ] {
         let told = typed(&format!("--node n1 {line}")).config().unwrap_err();
         assert!(told.0.len() == 1 && told.0[0].contains(why), "{told}");

@@ -138,6 +138,11 @@ const LAYERS: &[Layer] = &[
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {
+        package: "netd-ui",
+        ours: &["netd-api"],
+        foreign: Foreign::AllBut(KERNEL),
+    },
+    Layer {
         package: "netd-compose",
         ours: &["netd-api"],
         foreign: Foreign::AllBut(SYSTEM),
@@ -234,6 +239,7 @@ const LAYERS: &[Layer] = &[
             "netd-rpc",
             "netd-runtime",
             "netd-tunnel",
+            "netd-ui",
         ],
         foreign: Foreign::AllBut(KERNEL),
     },
@@ -258,7 +264,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netctl",
-        ours: &["netd-api", "netd-compose"],
+        ours: &["netd-api", "netd-compose", "netd-ui"],
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {

@@ -322,6 +322,8 @@ pub struct Attached {
     pub endpoints: BTreeMap<String, Interface>,
     /// Entries that the flow table has room for.
     pub flow_capacity: u64,
+    /// Usage of the other maps.
+    pub maps: Vec<dataplane::MapUsage>,
 }
 
 /// A task's attachment as it is in the kernel.

@@ -116,6 +116,11 @@ impl Containers {
         standalone.ok_or_else(|| ContainerError::OfService(name.to_owned()))
     }
 
+    /// The process of a task, also of a command of the host.
+    pub fn task_process(&self, id: Id) -> Option<Running> {
+        self.0.tasks.find(id)
+    }
+
     /// Removes descriptions and logs of all ended tasks but these.
     pub fn remove_ended_tasks(&self, kept: &BTreeSet<Id>) -> Result<(), runtime::Error> {
         let ended = self.0.tasks.summaries(|id| !kept.contains(&id));

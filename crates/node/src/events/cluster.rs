@@ -1,21 +1,22 @@
-//! Changes of the replicated state, as events of Docker.
+//! Changes of the replicated state, as events with Docker's attributes and a message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use api::Event;
-use control::{Node, NodeState, Object, Reachability, Service, Stored as _, UpdateState};
+use control::{
+    Node, NodeState, Object, Reachability, Service, State, Stored as _, Task, UpdateState,
+};
 use model::spec::Mode;
 use raft::{Manager, StateEvent};
 use tokio::sync::watch;
 
-use super::Events;
+use super::{Events, task};
 
 type Attributes = BTreeMap<String, String>;
 
 /// Publishes the events of the manager on this node, while there is one.
-pub async fn follow(mut managers: watch::Receiver<Option<Manager>>, events: Events) {
+pub(super) async fn follow(mut managers: watch::Receiver<Option<Manager>>, events: Events) {
     loop {
         let manager = managers.wait_for(Option::is_some).await;
         let Some(manager) = manager.ok().and_then(|it| it.clone()) else {
@@ -29,8 +30,10 @@ pub async fn follow(mut managers: watch::Receiver<Option<Manager>>, events: Even
             let StateEvent::Applied(all) = change else {
                 continue;
             };
+            let state = managers.borrow().as_ref().map(Manager::state);
+            let state = state.unwrap_or_default();
             for change in all.iter() {
-                if let Some(event) = event(change.before.as_ref(), change.after.as_ref()) {
+                if let Some(event) = event(&state, change.before.as_ref(), change.after.as_ref()) {
                     events.publish(event);
                 }
             }
@@ -43,14 +46,16 @@ pub async fn follow(mut managers: watch::Receiver<Option<Manager>>, events: Even
 }
 
 /// `None` for changes that concern managers only.
-fn event(before: Option<&Object>, after: Option<&Object>) -> Option<Event> {
+fn event(state: &State, before: Option<&Object>, after: Option<&Object>) -> Option<Event> {
     let object = after.or(before)?;
     let action = match (before, after) {
         (None, _) => "create",
         (_, None) => "remove",
         _ => "update",
     };
-    let mut attributes = Attributes::new();
+    let mut event = Event::now(object.kind().as_str(), action, &object.id().to_string());
+    let name = object.name().map(|it| ("name".to_owned(), it.to_owned()));
+    let mut detail = "";
     match object {
         Object::Cluster(_)
         | Object::Volume(_)
@@ -59,34 +64,102 @@ fn event(before: Option<&Object>, after: Option<&Object>) -> Option<Event> {
         | Object::Edge(_)
         | Object::NodeContainers(_) => return None,
         Object::Service(now) => {
-            service(before.and_then(Service::unwrap), now, &mut attributes);
+            let before = before.and_then(Service::unwrap);
+            service(before, now, &mut event.attributes);
+            event.service = now.spec.name.to_string();
+            event.stack = control::stack_of(&now.spec.labels)
+                .unwrap_or_default()
+                .to_owned();
+            let update = now
+                .update
+                .as_ref()
+                .filter(|_| has_changed(&event, "updatestate"));
+            let is_bad = |it| ![UpdateState::Updating, UpdateState::Completed].contains(&it);
+            if let Some(update) = update.filter(|it| is_bad(it.state)) {
+                (detail, event.is_warning) = (&update.message, true);
+            } else if event.attributes.is_empty() && before.is_some_and(|it| it.spec != now.spec) {
+                detail = "its specification has changed";
+            }
         }
         Object::Node(now) => {
-            node(before.and_then(Node::unwrap), now, &mut attributes);
-            if attributes.is_empty() && action == "update" {
+            node(before.and_then(Node::unwrap), now, &mut event.attributes);
+            if event.attributes.is_empty() && action == "update" {
                 return None;
             }
-            attributes.insert("name".to_owned(), now.description.hostname.clone());
+            event.node.clone_from(&now.description.hostname);
+            event
+                .attributes
+                .insert("name".to_owned(), event.node.clone());
+            if has_changed(&event, "state") && now.status.state != NodeState::Ready {
+                (detail, event.is_warning) = (&now.status.message, true);
+            }
+            let reachability = event.attributes.get("reachability.new");
+            event.is_warning |= reachability.is_some_and(|it| it == "unreachable");
         }
         Object::Task(now) => {
-            if let Some(Object::Task(before)) = before {
+            let before = before.and_then(Task::unwrap);
+            if let Some(before) = before {
                 let states = (before.status.state.as_str(), now.status.state.as_str());
-                changed(&mut attributes, "state", states);
+                changed(&mut event.attributes, "state", states);
             }
-            attributes.insert("service.id".to_owned(), now.service.to_string());
+            event
+                .attributes
+                .insert("service.id".to_owned(), now.service.to_string());
+            task::describe(state, before.map(Arc::as_ref), now, &mut event);
         }
         Object::Network(_) | Object::Secret(_) | Object::Config(_) => {}
     }
-    let name = object.name().map(|it| ("name".to_owned(), it.to_owned()));
-    attributes.extend(name);
+    event.attributes.extend(name);
+    if event.kind != "task" {
+        event.message = message(&event, detail);
+    }
     Some(Event {
-        time: SystemTime::now().into(),
-        kind: object.kind().as_str().to_owned(),
-        action: action.to_owned(),
-        id: object.id().to_string(),
         is_shared: true,
-        attributes,
+        version: object.meta().version,
+        ..event
     })
+}
+
+fn has_changed(event: &Event, name: &str) -> bool {
+    event.attributes.contains_key(&format!("{name}.new"))
+}
+
+/// Says what the attributes say: `node n2 is down: DETAIL`. Empty if they say nothing.
+fn message(event: &Event, detail: &str) -> String {
+    // A node that joins has no name yet.
+    let Some(name) = event.attributes.get("name").filter(|it| !it.is_empty()) else {
+        return String::new();
+    };
+    let changes = event.attributes.iter().filter_map(|(key, new)| {
+        let key = key.strip_suffix(".new")?;
+        let old = event.attributes.get(&format!("{key}.old"))?;
+        Some(match (key, new.as_str()) {
+            (_, "") | ("reachability", "unknown") => return None,
+            ("state", "unknown") => "is not ready".to_owned(),
+            ("state", _) => format!("is {new}"),
+            ("reachability", _) => format!("is {new} as a manager"),
+            ("replicas", _) => format!("is scaled from {old} to {new}"),
+            ("updatestate", "updating") => "is being updated".to_owned(),
+            ("updatestate", "completed") => "is updated".to_owned(),
+            ("updatestate", "paused") => "has paused its update".to_owned(),
+            ("updatestate", "rollback_started") => "is being rolled back".to_owned(),
+            ("updatestate", "rollback_paused") => "has paused its rollback".to_owned(),
+            ("updatestate", _) => "is rolled back".to_owned(),
+            _ => format!("has the {key} {new}"),
+        })
+    });
+    let changes = match event.action.as_str() {
+        "create" => "is created".to_owned(),
+        "remove" => "is removed".to_owned(),
+        _ => changes.collect::<Vec<_>>().join(", and "),
+    };
+    let kind = &event.kind;
+    match (changes.as_str(), detail) {
+        ("", "") => String::new(),
+        (_, "") => format!("{kind} {name} {changes}"),
+        ("", _) => format!("{kind} {name}: {detail}"),
+        _ => format!("{kind} {name} {changes}: {detail}"),
+    }
 }
 
 /// Notes a value that has changed.

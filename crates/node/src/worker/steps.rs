@@ -17,6 +17,7 @@ use super::Host;
 use super::files::etc::node_address;
 use super::files::{Unfit, add_hosts, open_volumes};
 use crate::description;
+use crate::events::HEALTH_CHECK;
 use crate::host::lock;
 use crate::lifecycle::driver::{Image, Steps, await_network};
 use crate::lifecycle::{Cause, End, Status};
@@ -31,6 +32,9 @@ const MAX_REST: Duration = Duration::from_millis(500);
 /// The error of a task that has exceeded its memory limit.
 const OUT_OF_MEMORY: &str = "task: out of memory";
 
+/// Most bytes of the check's output in that message, which goes into the Raft log.
+const MAX_CHECK_OUTPUT: usize = 512;
+
 /// A task, and all that its steps depend on.
 #[derive(Debug)]
 pub(super) struct TaskSteps {
@@ -44,6 +48,8 @@ pub(super) struct TaskSteps {
     pub(super) addresses: watch::Receiver<Vec<IpAddr>>,
     /// Names of its endpoints.
     pub(super) endpoints: Vec<String>,
+    /// The result of the health check that has ended it, from before the clean-up.
+    pub(super) last_check: Mutex<Option<String>>,
     pub(super) statuses: mpsc::Sender<(Id, TaskStatus)>,
 }
 
@@ -173,9 +179,16 @@ impl Steps for TaskSteps {
                 error: problem.unwrap_or_default(),
                 ..self.serve()
             },
-            Status::Cleaning(end) => return self.before_cleanup(ended(end).error).await,
+            Status::Cleaning(end) => {
+                *lock(&self.last_check) = self.failed_check(&end);
+                return self.before_cleanup(ended(end).error).await;
+            }
             // Only after the clean-up: its addresses are free then.
-            Status::Ended(end) => ended(end),
+            Status::Ended(end) => {
+                let status = ended(end);
+                let message = lock(&self.last_check).take().unwrap_or(status.message);
+                TaskStatus { message, ..status }
+            }
             Status::Health(Condition::Unhealthy) => stopping(),
             Status::Health(_) | Status::Signalled(_) | Status::Restarting(_) => return,
         };
@@ -226,6 +239,31 @@ impl TaskSteps {
             | Status::Restarting(_)
             | Status::Ended(_) => {}
         }
+    }
+
+    /// Describes the last health check of a task that has ended because of it.
+    fn failed_check(&self, end: &End) -> Option<String> {
+        let End::Exited {
+            cause: Cause::Unhealthy,
+            ..
+        } = end
+        else {
+            return None;
+        };
+        let last = self
+            .host
+            .executor
+            .running(self.id)
+            .health()?
+            .tests
+            .into_iter()
+            .next_back()?;
+        let output = last.output[..last.output.floor_char_boundary(MAX_CHECK_OUTPUT)].trim();
+        let colon = if output.is_empty() { "" } else { ": " };
+        Some(format!(
+            "{HEALTH_CHECK} exited with {}{colon}{output}",
+            last.exit
+        ))
     }
 
     /// Whether the task is the attachment of a standalone container.

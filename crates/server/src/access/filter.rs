@@ -20,7 +20,7 @@ macro_rules! unfiltered {
 
 // The rule of the operation decides about all of the answer.
 unfiltered! {
-    Block, FloatingAddress, TrafficMap, TrafficRow,
+    Block, FloatingAddress, History, NodeMetrics, NodeWork, Overview, ServiceUsage, TaskUsage, TrafficMap, TrafficRow,
     Accepted, Acknowledged, Archive, Authority, Backup, Convergence, Denial, Denials, Departure, DiskSize, DnsAnswer, DnsCounts, DropCount,
     Endpoint, Feed<BuildEvent>, Feed<Catalog>, Feed<LogEvent>, Feed<PullEvent>, FileChange, FileStat, Finding, Flow, Host,
     ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, PolicyRule, PolicySuggestion, Port, ProbeSent, Process,
@@ -107,6 +107,9 @@ fn service(service: &mut Service) {
 fn task(task: &mut Task) {
     task.command.clear();
     task.error.clear();
+    if task.message.starts_with(node::events::HEALTH_CHECK) {
+        task.message.clear();
+    }
     task.spec = task.spec.take().map(|it| Box::new(task_spec(*it)));
 }
 
@@ -171,8 +174,12 @@ fn volume(volume: &mut Volume) {
 
 fn events(events: &mut Feed<Event>) {
     events.edit_each(|event| {
-        if ["secret", "config"].contains(&event.kind.as_str()) {
+        event.message.clear();
+        if ["secret", "config", "request"].contains(&event.kind.as_str()) {
             event.attributes.clear();
+        }
+        if event.kind == "request" {
+            event.id.clear();
         }
         // `exec_start: COMMAND`
         if event.action.starts_with("exec_")

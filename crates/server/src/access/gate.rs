@@ -7,7 +7,7 @@ mod tests;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use api::{AccessRole, ClientError, TokenSecret};
+use api::{AccessRole, Caller, ClientError, TokenSecret};
 use axum::http::header::{AUTHORIZATION, HOST};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, Uri};
@@ -53,17 +53,34 @@ impl Gate {
     /// # Errors
     /// 401 for a missing or invalid token; 429 or 503 if a token that is new here cannot be checked now.
     pub async fn admit(&self, headers: &HeaderMap, uri: &Uri) -> Result<AccessRole, ClientError> {
+        Ok(self.identify(headers, uri).await?.0)
+    }
+
+    /// The same with the client's identity.
+    pub(super) async fn identify(
+        &self,
+        headers: &HeaderMap,
+        uri: &Uri,
+    ) -> Result<(AccessRole, Caller), ClientError> {
         if let Some(secret) = secret(headers, uri) {
-            return self.tokens.role(&secret).await;
+            return self.token(&secret).await;
         }
         let message = match (self.is_on_loopback, is_host_fixed(headers)) {
-            (true, true) => return Ok(AccessRole::Discover),
+            (true, true) => return Ok((AccessRole::Discover, Caller::Unknown)),
             (true, false) => "a request without a token has to be for localhost or an IP address",
             (false, _) => {
                 "a token with the role discover or a higher one is needed: see `netctl token create`"
             }
         };
         Err(refusal(StatusCode::UNAUTHORIZED, message))
+    }
+
+    pub(super) async fn token(
+        &self,
+        secret: &TokenSecret,
+    ) -> Result<(AccessRole, Caller), ClientError> {
+        let token = self.tokens.token(secret).await?;
+        Ok((token.role, Caller::Token(token.name.into())))
     }
 
     /// Returns when the token of a request has expired or is revoked; never for a request without one.

@@ -21,7 +21,7 @@ use super::routes::router;
 use super::{Bounded, Gate};
 use crate::ThisNode;
 
-const MAX_CONNECTIONS: usize = 1024;
+pub(super) const MAX_CONNECTIONS: usize = 1024;
 /// Time after which a connection without an admitted request is closed, so that it frees its place.
 const ADMISSION: Duration = Duration::from_secs(10);
 
@@ -49,11 +49,13 @@ async fn answer(
     admitted: Admitted,
 ) -> Result<Response, Infallible> {
     let (head, body) = request.into_parts();
-    match gate.admit(&head.headers, &head.uri).await {
-        Ok(role) => {
+    match gate.identify(&head.headers, &head.uri).await {
+        Ok((role, caller)) => {
             admitted.send_replace(secret(&head.headers, &head.uri));
             let routes = routers[role as usize].clone();
-            routes.oneshot(Request::from_parts(head, body)).await
+            caller
+                .scope(routes.oneshot(Request::from_parts(head, body)))
+                .await
         }
         Err(refusal) => {
             let mut response = docker::Error::from(refusal).into_response();
@@ -67,7 +69,7 @@ async fn answer(
 }
 
 /// Returns when a connection has to end.
-async fn lapse(gate: Gate, mut tokens: watch::Receiver<Option<TokenSecret>>) {
+pub(super) async fn lapse(gate: Gate, mut tokens: watch::Receiver<Option<TokenSecret>>) {
     if timeout(ADMISSION, tokens.changed()).await.is_err() {
         return;
     }

@@ -27,7 +27,10 @@ pub(super) fn router_for(node: &ThisNode, grant: Grant) -> Router {
     let api = grant.restrict(Arc::new(node.clone()));
     let stale = grant.restrict(Arc::new(node.allow_stale()));
     let docker = docker::Routes::new(api.clone());
-    let routes = crate::routes::router(api, stale).fallback_service(docker);
+    let metrics = crate::metrics::router(node, stale.clone());
+    let routes = crate::routes::router(api, stale)
+        .merge(metrics)
+        .fallback_service(docker);
     guard_for(routes, grant).with_state(())
 }
 

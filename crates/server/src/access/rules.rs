@@ -26,7 +26,8 @@ pub(super) const RULES: Rules = rules! {
         list_containers container images image volumes volume;
     Read:
         doctor flows drops node_denials denials policy_rules suggest_policy dns dns_counts trace members convergence
-        node_traffic traffic addresses blocks
+        node_traffic traffic addresses blocks cluster_trace
+        history node_history node_metrics task_usage service_usage overview node_work task_container
         service_logs task_logs list_data data volume_size cluster_volumes volume_owner
         container_logs container_size wait_for_container processes usage;
     // `updates` limits the last two.

@@ -1,7 +1,6 @@
 //! Consul's HTTP API for readers, on a TCP port.
 
 mod answers;
-pub(super) mod connections;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +21,7 @@ use tracing::error;
 
 use super::feed;
 use crate::ThisNode;
-use crate::access::Gate;
+use crate::access::{Gate, connections};
 use answers::{Answers, Unanswered};
 
 /// Maximum number of requests that wait for a change.

@@ -10,9 +10,8 @@ use model::{BackendState, FrontendKind, NodeName, Protocol, TaskId, Topology};
 use tokio::net::TcpListener;
 use tracing::error;
 
-use super::consul::connections;
 use crate::ThisNode;
-use crate::access::Gate;
+use crate::access::{Gate, connections};
 
 /// Answers requests until the future is dropped.
 pub async fn serve(listener: TcpListener, node: ThisNode) {

@@ -96,8 +96,10 @@ async fn forward(
     mut last: Option<Timestamp>,
     events: mpsc::Sender<Event>,
 ) -> Follower {
+    // Events of one millisecond have the same time: only the start of the stream is compared.
+    let known = last;
     while let Ok(Some(mut event)) = stream.next().await {
-        if last.is_some_and(|last| event.time <= last) {
+        if known.is_some_and(|known| event.time <= known) {
             continue;
         }
         last = Some(event.time);

@@ -1,10 +1,12 @@
-//! Asks all nodes about their traffic.
+//! Asks several nodes at once.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Client, Pending};
-use control::{Node, State};
-use model::chain;
+use api::{ClientError, SharedApi};
+use control::{Node, NodeState, State};
+use membership::Membership;
+use model::{Id, chain};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -14,28 +16,66 @@ use crate::ThisNode;
 /// Time for a node to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The rows of all nodes, and a warning for each node that has not answered.
-pub(super) async fn gather<T: Send + 'static>(
+/// The answers of nodes, and a warning that `what` is missing for each node that has not answered.
+pub(crate) async fn gather<T, F>(
     agent: &ThisNode,
-    state: &State,
-    ask: fn(&Client) -> Pending<'_, Vec<T>>,
-) -> (Vec<T>, Vec<String>) {
+    nodes: Vec<&Arc<Node>>,
+    what: &'static str,
+    ask: impl Fn(SharedApi) -> F,
+) -> (Vec<T>, Vec<String>)
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, ClientError>> + Send + 'static,
+{
     let mut asked = JoinSet::new();
-    for node in state.all::<Node>() {
-        let (name, client) = (state.node_name(node.id), client(agent, node.id));
+    for node in nodes {
+        let name = node.description.hostname.clone();
+        let is_up = node.status.state != NodeState::Down || is_own(agent, node.id);
+        let answer = is_up.then(|| timeout(ANSWER_TIMEOUT, ask(api_of(agent, node.id))));
         asked.spawn(async move {
-            let reason = match timeout(ANSWER_TIMEOUT, ask(&client)).await {
-                Ok(Ok(rows)) => return Ok(rows),
-                Ok(Err(error)) => chain(&error),
-                Err(_) => "it does not answer".to_owned(),
+            let reason = match answer {
+                None => "it is down".to_owned(),
+                Some(answer) => match answer.await {
+                    Ok(Ok(answer)) => return Ok(answer),
+                    Ok(Err(error)) => chain(&error),
+                    Err(_) => "it does not answer".to_owned(),
+                },
             };
-            Err(format!("the traffic of node {name} is missing: {reason}"))
+            Err(format!("the {what} of node {name} is missing: {reason}"))
         });
     }
-    let (mut rows, mut warnings) = (Vec::new(), Vec::new());
+    let (mut answers, mut warnings) = (Vec::new(), Vec::new());
     for answer in asked.join_all().await {
-        rows.extend(answer.map_err(|it| warnings.push(it)).unwrap_or_default());
+        answers.extend(answer.map_err(|it| warnings.push(it)));
     }
     warnings.sort();
-    (rows, warnings)
+    (answers, warnings)
+}
+
+/// The rows that all nodes have of their traffic.
+pub(super) async fn traffic<T, F>(
+    agent: &ThisNode,
+    state: &State,
+    ask: impl Fn(SharedApi) -> F,
+) -> (Vec<T>, Vec<String>)
+where
+    T: Send + 'static,
+    F: Future<Output = Result<Vec<T>, ClientError>> + Send + 'static,
+{
+    let nodes: Vec<_> = state.all::<Node>().collect();
+    let (rows, warnings) = gather(agent, nodes, "traffic", ask).await;
+    (rows.into_iter().flatten().collect(), warnings)
+}
+
+/// The API of a node. That of this node needs no leader.
+pub(crate) fn api_of(agent: &ThisNode, node: Id) -> SharedApi {
+    if is_own(agent, node) {
+        return Arc::new(agent.clone());
+    }
+    Arc::new(client(agent, node))
+}
+
+pub(crate) fn is_own(agent: &ThisNode, node: Id) -> bool {
+    let status = agent.membership.as_ref().and_then(Membership::status);
+    status.is_some_and(|it| it.node == node)
 }

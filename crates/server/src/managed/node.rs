@@ -20,11 +20,16 @@ const ROLE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Node>, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let members = LogMembers::of(&manager);
+    Ok(all(&manager, &state).into_iter().map(|it| it.1).collect())
+}
+
+/// All nodes, by name.
+pub(super) fn all(manager: &Manager, state: &control::State) -> Vec<(Id, Node)> {
+    let members = LogMembers::of(manager);
     let nodes = state.all::<control::Node>();
-    let mut nodes: Vec<_> = nodes.map(|it| node(&state, it, &members)).collect();
-    nodes.sort_by(|first, second| first.name.cmp(&second.name));
-    Ok(nodes)
+    let mut nodes: Vec<_> = nodes.map(|it| (it.id, node(state, it, &members))).collect();
+    nodes.sort_by(|first, second| first.1.name.cmp(&second.1.name));
+    nodes
 }
 
 pub(crate) async fn show(agent: &ThisNode, name: &str) -> Result<Node, Refusal> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Denial, Denials, NodeApi as _, PolicyRule, PolicySuggestion, SuggestedLabels};
+use api::{Denial, Denials, PolicyRule, PolicySuggestion, SuggestedLabels};
 use control::{Network, Service, State, stack_of};
 use dataplane::Identity;
 use model::NetworkName;
@@ -10,7 +10,7 @@ use model::policy::{CONTAINER, Rule, TaskPolicy};
 use model::spec::ServiceSpec;
 use model::spec::policy::Policy;
 
-use super::gather::gather;
+use super::gather;
 use crate::ThisNode;
 use crate::drops::unnamed;
 use crate::refusal::Refusal;
@@ -92,7 +92,8 @@ fn summary<'a, P>(rules: Option<&Vec<Rule<P>>>, mode: &'a str) -> Option<(&'a st
 
 pub(crate) async fn denials(agent: &ThisNode) -> Result<Denials, Refusal> {
     let state = agent.manager()?.latest().await?;
-    let (denials, warnings) = gather(agent, &state, |it| it.node_denials()).await;
+    let (denials, warnings) =
+        gather::traffic(agent, &state, |it| async move { it.node_denials().await }).await;
     // A node knows no name for a service without tasks, such as a job between its runs.
     let names = services(&state).into_iter().map(identity);
     let names: BTreeMap<_, _> = names.map(|it| (unnamed(Identity::of(&it)), it)).collect();

@@ -295,7 +295,7 @@ pub(super) fn port(it: &control::Published) -> ServicePort {
     }
 }
 
-fn update_status(update: &control::Update) -> UpdateStatus {
+pub(super) fn update_status(update: &control::Update) -> UpdateStatus {
     let state = match update.state {
         UpdateState::Updating => "updating",
         UpdateState::Paused => "paused",

@@ -11,24 +11,32 @@ use crate::refusal::Refusal;
 pub(crate) async fn list(agent: &ThisNode, service: Option<String>) -> Result<Vec<Task>, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let mut tasks: Vec<_> = match service.map(|id| id.parse()) {
+    let tasks: Vec<_> = match service.map(|id| id.parse()) {
         None => state.all::<control::Task>().collect(),
         Some(Ok(id)) => state.tasks_of(id).collect(),
         Some(Err(_)) => return Err(Refusal::Unusable("`service` is not a valid ID".to_owned())),
     };
-    // Within a slot the newest is the first.
+    Ok(describe_all(&state, tasks))
+}
+
+/// By service and slot; within a slot the newest is the first.
+pub(super) fn describe_all(state: &State, mut tasks: Vec<&Arc<control::Task>>) -> Vec<Task> {
     tasks.sort_by_key(|it| (it.service, it.slot, std::cmp::Reverse(it.meta.created)));
-    Ok(tasks.iter().map(|it| task(&state, it)).collect())
+    tasks.iter().map(|it| task(state, it)).collect()
 }
 
 pub(crate) async fn show(agent: &ThisNode, name: &str) -> Result<Task, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let found = match named(&state, name).or_else(|| newest(&state, name)) {
-        Some(found) => found.clone(),
-        None => state.find::<control::Task>(name)?,
-    };
-    Ok(task(&state, &found))
+    Ok(task(&state, &*find(&state, name)?))
+}
+
+/// A task by its full name, its slot, or its ID.
+pub(crate) fn find(state: &State, name: &str) -> Result<Arc<control::Task>, Refusal> {
+    match named(state, name).or_else(|| newest(state, name)) {
+        Some(found) => Ok(found.clone()),
+        None => Ok(state.find::<control::Task>(name)?),
+    }
 }
 
 /// The task with this full name: `web.1.ID`.
@@ -50,7 +58,7 @@ fn newest<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
 }
 
 /// Its service and slot: `web.1`.
-pub(super) fn name(state: &State, task: &control::Task) -> String {
+pub(crate) fn name(state: &State, task: &control::Task) -> String {
     if let Some(name) = task.own_name() {
         return name.to_owned();
     }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use api::{NodeApi as _, TrafficMap};
+use api::TrafficMap;
 use control::{Service, stack_of};
 use node::worker::service_identity;
 
-use super::gather::gather;
+use super::gather;
 use crate::ThisNode;
 use crate::refusal::Refusal;
 use crate::traffic::sum;
@@ -20,7 +20,8 @@ pub(crate) async fn map(agent: &ThisNode, stack: Option<String>) -> Result<Traff
         let noun = "stack";
         return Err(Refusal::NotFound { noun, name });
     }
-    let (mut rows, warnings) = gather(agent, &state, |it| it.node_traffic()).await;
+    let (mut rows, warnings) =
+        gather::traffic(agent, &state, |it| async move { it.node_traffic().await }).await;
     rows.retain(|it| {
         stack.is_none() || members.contains(&it.client) || members.contains(&it.server)
     });

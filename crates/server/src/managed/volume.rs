@@ -28,7 +28,7 @@ pub(super) fn client(agent: &ThisNode, node: Id) -> Client {
     })
 }
 
-fn refused(state: &State, node: Id) -> impl Fn(ClientError) -> Refusal {
+pub(crate) fn refused(state: &State, node: Id) -> impl Fn(ClientError) -> Refusal {
     let node = state.node_name(node);
     move |error| Refusal::OtherNode {
         node: node.clone(),
@@ -129,7 +129,7 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<api::Volume>, Refusal> 
     Ok(all)
 }
 
-fn ownership(state: &State, name: &str) -> Result<VolumeOwner, Refusal> {
+pub(super) fn ownership(state: &State, name: &str) -> Result<VolumeOwner, Refusal> {
     let volume = state.named::<Volume>(name);
     let Some((volume, owner)) = volume.and_then(|it| Some((it, it.owner?))) else {
         let (noun, name) = ("owner of volume", name.to_owned());

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use api::Caller;
 use axum::serve::Listener;
 use tokio::net::unix::SocketAddr;
 use tokio::net::{UnixListener, UnixStream};
@@ -64,6 +65,16 @@ impl Listener for Clients {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
+}
+
+/// The process at the other end.
+pub(super) fn caller(stream: &UnixStream) -> Caller {
+    stream
+        .peer_cred()
+        .map_or(Caller::Unknown, |it| Caller::Process {
+            uid: it.uid(),
+            pid: it.pid().and_then(|it| it.try_into().ok()),
+        })
 }
 
 /// Whether the peer is a task with the host's root directory, but without `hidden`. A container has the socket only if the

@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use api::Caller;
 use axum::Router;
 use axum::body::Body;
 use axum::http::Request;
@@ -24,6 +25,7 @@ pub(super) struct Dispatch {
     /// Answers everything else, on `runtime`.
     pub(super) routes: Router,
     pub(super) runtime: Handle,
+    pub(super) caller: Caller,
 }
 
 impl Service<Request<Incoming>> for Dispatch {
@@ -36,13 +38,13 @@ impl Service<Request<Incoming>> for Dispatch {
     }
 
     fn call(&mut self, request: Request<Incoming>) -> Self::Future {
-        let request = request.map(Body::new);
+        let (request, caller) = (request.map(Body::new), self.caller.clone());
         if let Some(short) = &mut self.short
             && docker::is_short(&request)
         {
-            return short.call(request);
+            return Box::pin(caller.scope(short.call(request)));
         }
         let (runtime, answer) = (self.runtime.clone(), self.routes.clone().oneshot(request));
-        Box::pin(async move { run_on(&runtime, answer).await })
+        Box::pin(async move { run_on(&runtime, caller.scope(answer)).await })
     }
 }

@@ -419,6 +419,7 @@ fn attached() -> Attached {
         programs: BTreeMap::from([("from_uplink".to_owned(), vec!["eth0".to_owned()])]),
         endpoints: BTreeMap::from([("web-1".to_owned(), interface)]),
         flow_capacity: 65_536,
+        maps: Vec::new(),
     }
 }
 

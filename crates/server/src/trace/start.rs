@@ -185,7 +185,16 @@ fn source<'a>(topology: &'a Topology, question: &TraceQuestion) -> Result<Source
         noun: "source",
         name: typed.to_owned(),
     };
-    let address: IpAddr = typed.parse().map_err(|_| unknown())?;
+    let Ok(address) = typed.parse::<IpAddr>() else {
+        // Any task of a slot or a service. All nodes choose the same one.
+        let prefix = format!("{typed}.").to_ascii_lowercase();
+        let mut endpoints = topology.endpoints.iter();
+        let task =
+            endpoints.find(|(name, _)| name.as_str().to_ascii_lowercase().starts_with(&prefix));
+        return task
+            .map(|(name, it)| Source::Task(name, it))
+            .ok_or_else(unknown);
+    };
     let mut having = topology.endpoints.iter().filter(|(_, it)| {
         let meant = question.network.is_empty() || home(it) == question.network;
         meant && it.addresses.iter().any(|own| *own == address)

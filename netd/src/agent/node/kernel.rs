@@ -8,7 +8,7 @@ use dataplane::{ApplyError, Dataplane, Problem, ProblemCode, Settings};
 use gossip::cluster::Refusal;
 use model::{NodeName, Topology};
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::{NodeAgent, RETRY};
 use crate::agent::answer;
@@ -126,7 +126,7 @@ impl NodeAgent {
         self.listener = Some(tokio::spawn(async move {
             let followed = async {
                 while events.changed().await.is_some() {
-                    info!("the node's interfaces have changed");
+                    debug!("the node's interfaces have changed");
                     audit_trigger.notify_one();
                 }
             };
@@ -164,7 +164,12 @@ impl NodeAgent {
                 self.load.generation += 1;
                 self.load.loaded_at = Some(SystemTime::now());
                 let generation = self.load.generation;
-                info!(file = %self.load.file.display(), generation, "topology applied");
+                // In a cluster, every task of every node changes the topology.
+                if self.peers.is_some() || self.config.source.is_managed() {
+                    debug!(generation, "topology applied");
+                } else {
+                    info!(file = %self.load.file.display(), generation, "topology applied");
+                }
                 outcome
             }
         }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use dataplane::{Problem, Report};
 use tokio::time::Instant;
-use tracing::{error, info, warn};
+use tracing::{debug, error, info, warn};
 
 use super::{NodeAgent, rejections};
 use crate::agent::peers::Peers;
@@ -16,7 +16,7 @@ impl NodeAgent {
     /// Logs the changes, and records the audit.
     pub(super) fn note(&mut self, report: Report) {
         if report.changes > 0 {
-            info!(changes = report.changes, "kernel changed");
+            debug!(changes = report.changes, "kernel changed");
         }
         if !report.repaired.is_empty() {
             let what = report.repaired.join("; ");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use members::Acknowledgement;
 use tokio::sync::oneshot;
-use tracing::{info, warn};
+use tracing::{debug, warn};
 
 use crate::topology::Own;
 
@@ -30,7 +30,7 @@ impl PendingDrain {
         let endpoints = names.join(", ");
         match known {
             Some(known) if known.missing.is_empty() => {
-                info!(endpoints, after = ?known.after, "all nodes have confirmed the drain");
+                debug!(endpoints, after = ?known.after, "all nodes have confirmed the drain");
             }
             Some(known) => {
                 let missing: Vec<_> = known.missing.iter().map(ToString::to_string).collect();

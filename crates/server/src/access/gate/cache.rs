@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
-use api::{AccessRole, ClientError, Pending, Token, TokenSecret};
+use api::{ClientError, Pending, Token, TokenSecret};
 use axum::http::StatusCode;
 use model::chain;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -60,7 +60,7 @@ impl Cache {
         cache
     }
 
-    pub(super) async fn role(&self, secret: &TokenSecret) -> Result<AccessRole, ClientError> {
+    pub(super) async fn token(&self, secret: &TokenSecret) -> Result<Token, ClientError> {
         Ok(self.check(secret).await?.0)
     }
 
@@ -71,8 +71,8 @@ impl Cache {
         }
     }
 
-    /// The role of a token, and the time at which that may change.
-    async fn check(&self, secret: &TokenSecret) -> Result<(AccessRole, Instant), ClientError> {
+    /// A valid token, and the time at which that may change.
+    async fn check(&self, secret: &TokenSecret) -> Result<(Token, Instant), ClientError> {
         let invalid = || refusal(StatusCode::UNAUTHORIZED, INVALID);
         if !is_well_formed(secret) {
             return Err(invalid());
@@ -87,7 +87,7 @@ impl Cache {
             None => Ok(RETRY),
         };
         let left = left.map_err(|_| invalid())?.min(RETRY);
-        Ok((token.role, entry.until.min(Instant::now() + left)))
+        Ok((token.clone(), entry.until.min(Instant::now() + left)))
     }
 
     fn entry(&self, secret: &TokenSecret) -> SharedEntry {

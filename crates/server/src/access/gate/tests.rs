@@ -52,7 +52,7 @@ fn numbered(number: usize) -> TokenSecret {
 }
 
 async fn role(gate: &Gate, number: usize) -> Result<AccessRole, Option<u16>> {
-    let role = gate.tokens.role(&numbered(number)).await;
+    let role = gate.tokens.token(&numbered(number)).await.map(|it| it.role);
     role.map_err(|it| it.status())
 }
 

@@ -30,7 +30,7 @@ const TOO_MANY: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 20\r\n\r\ntoo many connections";
 
 /// Serves connections until the future is dropped. A request is cancelled when its client closes the connection.
-pub(in crate::discovery) async fn serve<F>(
+pub(crate) async fn serve<F>(
     mut listener: TcpListener,
     respond: impl Fn(Parts) -> F + Clone + Send + 'static,
 ) where

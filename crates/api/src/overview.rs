@@ -1,0 +1,69 @@
+//! Summaries of a cluster, for clients that ask after every change or every few seconds.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Volume;
+use crate::cluster::{Node, ServicePort, Task};
+
+/// The cluster as one manager knows it, also without a quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Overview {
+    /// Name of the manager that answers.
+    pub manager: String,
+    /// Whether it is the leader.
+    pub is_leader: bool,
+    /// Whether a quorum has confirmed that this state is the newest.
+    pub has_quorum: bool,
+    /// All nodes, by name.
+    pub nodes: Vec<NodeSummary>,
+    /// All services, by name.
+    pub services: Vec<ServiceSummary>,
+}
+
+/// A node with the number of its tasks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NodeSummary {
+    /// The node.
+    #[serde(flatten)]
+    pub node: Node,
+    /// Tasks of services that run on it.
+    pub running: u64,
+}
+
+/// A service without its specification.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ServiceSummary {
+    /// Its name.
+    pub name: String,
+    /// Its stack; empty for none.
+    pub stack: String,
+    /// `replicated`, `global`, `replicated-job` or `global-job`.
+    pub mode: String,
+    /// Its image; empty for a command of the host.
+    pub image: String,
+    /// Tasks that run.
+    pub running: u64,
+    /// Tasks that are to run.
+    pub desired: u64,
+    /// Tasks that have failed in the last ten minutes, as far as the task history has them.
+    pub recent_failures: u64,
+    /// The latest error of these tasks, or of one that waits; empty for none.
+    pub reason: String,
+    /// State of its last update; empty without one.
+    pub update: String,
+    /// Its published ports.
+    pub ports: Vec<ServicePort>,
+}
+
+/// The work of a node, as managers know it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NodeWork {
+    /// Its tasks, ended ones included.
+    pub tasks: Vec<Task>,
+    /// The volumes that it owns, with names and ownership only.
+    pub volumes: Vec<Volume>,
+}

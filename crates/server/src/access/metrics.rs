@@ -1,0 +1,45 @@
+//! `metrics_address`: the metrics and nothing else, for clients on loopback or with a token.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use api::AccessRole;
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{Request, StatusCode};
+use tokio::net::TcpListener;
+use tower::ServiceExt as _;
+
+use super::restricted::Grant;
+use super::{Gate, connections};
+use crate::{ThisNode, metrics};
+
+/// Answers on a listener at `local` until the process ends.
+pub async fn serve_metrics(listener: TcpListener, local: SocketAddr, node: ThisNode) {
+    let (gate, is_local) = (
+        Gate::new(&node, local),
+        local.ip().to_canonical().is_loopback(),
+    );
+    let usage = async || {
+        (
+            StatusCode::NOT_FOUND,
+            "expected /metrics or /metrics/targets\n",
+        )
+    };
+    let routes = metrics::router(&node, Arc::new(node.allow_stale())).fallback(usage);
+    let respond = move |head: Parts| {
+        let (gate, routes) = (gate.clone(), routes.clone());
+        let answer = async move {
+            let role = gate.admit(&head.headers, &head.uri).await?;
+            if !is_local {
+                Grant::Role(role).require(AccessRole::Read, head.uri.path())?;
+            }
+            let Ok(response) = routes
+                .oneshot(Request::from_parts(head, Body::empty()))
+                .await;
+            Ok(response)
+        };
+        async move { metrics::respond(answer.await) }
+    };
+    connections::serve(listener, respond).await;
+}

@@ -1,0 +1,93 @@
+//! Summaries of the cluster, without the specifications that make lists of services and tasks expensive.
+
+use std::time::Duration;
+
+use api::{NodeSummary, NodeWork, Overview, ServiceSummary};
+use control::{Node, Service, State, Task, TaskState, Time, Volume, stack_of};
+use model::spec::Mode;
+use tokio::time::timeout;
+
+use super::{node, service, task, volume};
+use crate::ThisNode;
+use crate::refusal::Refusal;
+
+/// Time for a quorum to confirm the state. An election is shorter.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which a failure of a task is recent.
+const RECENT: Duration = Duration::from_secs(600);
+
+pub(crate) async fn show(agent: &ThisNode) -> Result<Overview, Refusal> {
+    let manager = crate::this_node::manager(agent)?;
+    let has_quorum = matches!(timeout(QUORUM_TIMEOUT, manager.latest()).await, Ok(Ok(_)));
+    let (state, now) = (manager.state(), manager.now());
+    let node = |(id, node)| NodeSummary {
+        running: state.tasks_on(id).filter(|it| runs(&state, it)).count() as u64,
+        node,
+    };
+    let services = state.all::<Service>().map(|it| summary(&state, it, now));
+    let mut services: Vec<_> = services.collect();
+    services.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    Ok(Overview {
+        manager: agent.state.borrow().node.to_string(),
+        is_leader: has_quorum && manager.leads(),
+        has_quorum,
+        nodes: node::all(&manager, &state).into_iter().map(node).collect(),
+        services,
+    })
+}
+
+pub(crate) async fn node_work(agent: &ThisNode, name: &str) -> Result<NodeWork, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    let node = state.find::<Node>(name)?.id;
+    let owned = state.all::<Volume>().filter(|it| it.owner == Some(node));
+    let owned = owned.map(|it| api::Volume {
+        name: it.name.clone(),
+        ownership: volume::ownership(&state, &it.name).ok(),
+        ..api::Volume::default()
+    });
+    Ok(NodeWork {
+        tasks: task::describe_all(&state, state.tasks_on(node).collect()),
+        volumes: owned.collect(),
+    })
+}
+
+fn runs(state: &State, task: &Task) -> bool {
+    let is_running = task.status.state == TaskState::Running;
+    is_running && task.slot.has_service() && task.is_wanted() && !state.is_stranded(task)
+}
+
+fn summary(state: &State, it: &Service, now: Time) -> ServiceSummary {
+    let (running, desired) = service::task_counts(state, it);
+    let has_failed = |task: &Task| {
+        matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
+            && task.status.since.after(RECENT) > now
+    };
+    let waits = |task: &Task| task.desired <= TaskState::Complete && !task.status.state.has_ended();
+    let tasks = || state.tasks_of(it.id);
+    let troubled =
+        tasks().filter(|it| !it.status.error.is_empty() && (has_failed(it) || waits(it)));
+    let reason = troubled.max_by_key(|it| (waits(it), it.status.since));
+    let container = it.spec.task.process.container.as_ref();
+    let mode = match it.spec.mode {
+        Mode::Replicated { .. } => "replicated",
+        Mode::Global => "global",
+        Mode::ReplicatedJob { .. } => "replicated-job",
+        Mode::GlobalJob => "global-job",
+    };
+    ServiceSummary {
+        name: it.spec.name.to_string(),
+        stack: stack_of(&it.spec.labels).unwrap_or_default().to_owned(),
+        mode: mode.to_owned(),
+        image: container.map(|it| it.image.clone()).unwrap_or_default(),
+        running,
+        desired,
+        recent_failures: tasks().filter(|it| has_failed(it)).count() as u64,
+        reason: reason.map(|it| it.status.error.clone()).unwrap_or_default(),
+        update: it
+            .update
+            .as_ref()
+            .map(|it| service::update_status(it).state)
+            .unwrap_or_default(),
+        ports: it.endpoint.ports.iter().map(service::port).collect(),
+    }
+}

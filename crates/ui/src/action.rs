@@ -1,0 +1,69 @@
+//! The changes that the page can make: those of the role `operate`.
+
+use api::cluster::{Availability, Change, Scale};
+use api::{ClientError, NodeApi};
+use serde::Deserialize;
+
+/// Attempts of a change that another one may overtake.
+const ATTEMPTS: usize = 5;
+
+#[derive(Debug, Deserialize)]
+#[serde(tag = "kind", rename_all = "lowercase", deny_unknown_fields)]
+pub(crate) enum Action {
+    Scale {
+        name: String,
+        replicas: u64,
+    },
+    Restart {
+        name: String,
+    },
+    Rollback {
+        name: String,
+    },
+    Availability {
+        name: String,
+        availability: Availability,
+    },
+}
+
+/// Returns the warnings of the manager.
+pub(crate) async fn run(api: &dyn NodeApi, action: Action) -> Result<Vec<String>, ClientError> {
+    for _ in 1..ATTEMPTS {
+        match attempt(api, &action).await {
+            Err(error) if error.is_out_of_sequence() => {}
+            done => return done,
+        }
+    }
+    attempt(api, &action).await
+}
+
+async fn attempt(api: &dyn NodeApi, action: &Action) -> Result<Vec<String>, ClientError> {
+    match action {
+        Action::Scale { name, replicas } => {
+            api.scale(
+                name,
+                &Scale {
+                    replicas: *replicas,
+                },
+            )
+            .await?
+        }
+        Action::Rollback { name } => api.roll_back(name).await?,
+        Action::Restart { name } => {
+            let service = api.service(name).await?;
+            let (version, mut spec) = (service.version, service.spec);
+            spec.task.force = spec.task.force.wrapping_add(1);
+            return Ok(api
+                .update_service(&service.id, &Change { version, spec })
+                .await?
+                .warnings);
+        }
+        Action::Availability { name, availability } => {
+            let node = api.node(name).await?;
+            let (version, mut spec) = (node.version, node.spec);
+            spec.availability = *availability;
+            api.update_node(&node.id, &Change { version, spec }).await?
+        }
+    };
+    Ok(Vec::new())
+}

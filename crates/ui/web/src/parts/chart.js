@@ -1,0 +1,68 @@
+// A line over time.
+
+import { clock } from "../format.js";
+import { html, useEffect, useRef, useState } from "../html.js";
+
+const HEIGHT = 130;
+/** Seconds that the axis spans at least. */
+const SPAN = 60;
+
+/** `times` are in seconds. @param {{title: string, times: number[], values: number[], format: (value: number) => string}} props */
+export function Chart({ title, times, values, format }) {
+  const holder = useRef(/** @type {HTMLDivElement | null} */ (null));
+  const [plot, setPlot] = useState(/** @type {import("uplot") | null} */ (null));
+  const [pointed, setPointed] = useState(/** @type {number | null} */ (null));
+  useEffect(() => {
+    const element = /** @type {HTMLDivElement} */ (holder.current);
+    const ready = import("../../vendor/uplot.js").then(({ default: Plot }) => {
+      const plot = new Plot(options(element.clientWidth, format, setPointed), [[], []], element);
+      const sizes = new ResizeObserver(() => plot.setSize({ width: element.clientWidth, height: HEIGHT }));
+      const redraw = () => plot.redraw(false, true);
+      sizes.observe(element);
+      addEventListener("themechange", redraw);
+      setPlot(plot);
+      return () => {
+        sizes.disconnect();
+        removeEventListener("themechange", redraw);
+        plot.destroy();
+      };
+    });
+    return () => void ready.then((end) => end());
+  }, []);
+  useEffect(() => plot?.setData([times, values]), [plot, times.at(-1)]);
+  const value = values[pointed ?? values.length - 1];
+  return html`<figure class="card chart" aria-label=${title}>
+    <figcaption><span class="muted">${title}</span><b>${value === undefined ? "–" : format(value)}</b></figcaption>
+    <div ref=${holder} />
+  </figure>`;
+}
+
+/**
+ * @param {number} width
+ * @param {(value: number) => string} format
+ * @param {(index: number | null) => void} onPoint
+ * @returns {import("uplot").Options}
+ */
+function options(width, format, onPoint) {
+  /** @param {string} name */
+  const colour = (name) => () => getComputedStyle(document.documentElement).getPropertyValue(name);
+  const axis = { stroke: colour("--muted"), ticks: { show: false }, font: "11px system-ui, sans-serif" };
+  /** @param {number} seconds */
+  const time = (seconds) => clock(new Date(seconds * 1000).toISOString());
+  return {
+    width,
+    height: HEIGHT,
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false } },
+    hooks: { setCursor: [(plot) => onPoint(plot.cursor.idx ?? null)] },
+    scales: {
+      x: { range: (_, min, max) => (max === null ? [null, null] : [Math.min(min, max - SPAN), max]) },
+      y: { range: (_, __, max) => [0, Math.max(max * 1.2, 1)] },
+    },
+    axes: [
+      { ...axis, size: 24, space: 90, grid: { show: false }, values: (_, all) => all.map(time) },
+      { ...axis, size: 74, grid: { stroke: colour("--line"), width: 1 }, values: (_, all) => all.map(format) },
+    ],
+    series: [{}, { stroke: colour("--accent"), fill: colour("--accent-soft"), width: 2, points: { show: false } }],
+  };
+}

@@ -1,0 +1,138 @@
+// One service: its rollout, usage, tasks, logs and events.
+
+import { bytes, command, percent, ports, withoutDigest } from "../format.js";
+import { html } from "../html.js";
+import { Action, NEEDS_OPERATE } from "../parts/action.js";
+import { Badge, Bar, Card, Empty, Facts, NodeLink, Table, Time, Warnings } from "../parts/basics.js";
+import { RecentEvents } from "../parts/events.js";
+import { Logs } from "../parts/logs.js";
+import { Tasks } from "../parts/tasks.js";
+import { Charts, useUsage } from "../parts/usage.js";
+import { Replicas } from "./services.js";
+
+/** @param {ScreenProps} props */
+export function ServiceScreen({ view, parts, overview, canOperate }) {
+  const usage = useUsage(parts.usage?.value?.Tasks);
+  const summary = overview.Services.find((it) => it.Name === view.service);
+  if (!summary) {
+    return html`<h1>${view.service}</h1>
+      <div class="card"><${Empty}>There is no such service. Its events remain after a removal.<//></div>
+      <${RecentEvents} parts=${parts} view=${view} />`;
+  }
+  const service = parts.service?.value;
+  const share = shares(parts.vip?.value);
+  /** @param {(rates: import("../parts/usage.js").Rates) => string} format @returns {(task: Task) => string} */
+  const rate = (format) => (task) => {
+    const rates = usage.byTask.get(task.ID);
+    return rates ? format(rates) : "";
+  };
+  /** @type {import("../parts/basics.js").Column<Task>[]} */
+  const columns = [
+    ["Node", (it) => html`<${NodeLink} name=${it.Node} />`],
+    ["CPU", rate((it) => percent(it.cpu)), "number wide"],
+    ["Memory", rate((it) => bytes(it.memory)), "number wide"],
+    ["Share of connections", (it) => it.State === "running" && share(it), "wide"],
+  ];
+  const labels = Object.entries(service?.Spec.Labels ?? {}).filter(([name]) => !name.startsWith("com.docker.stack."));
+  const facts = [
+    ["Tasks", html`<${Replicas} service=${summary} />`],
+    ["Mode", summary.Mode],
+    ["Stack", summary.Stack],
+    ["Image", withoutDigest(summary.Image)],
+    ["Published ports", ports(summary.Ports)],
+    ["Virtual IPs", service?.Vips.map((it) => it.Address).join(", ") ?? ""],
+    ["Labels", labels.length > 0 ? labels.map(([name, value]) => html`<code>${name}=${value}</code> `) : ""],
+  ];
+  return html`<div class="head">
+      <h1>${summary.Name}</h1>
+      <${Actions} summary=${summary} service=${service} canOperate=${canOperate} />
+    </div>
+    <div class="card"><${Facts} rows=${facts} /></div>
+    ${service?.Update && html`<${Rollout} service=${service} summary=${summary} tasks=${parts.tasks?.value ?? []} />`}
+    <${Warnings} all=${parts.usage?.error ? [parts.usage.error] : parts.usage?.value?.Warnings} />
+    <${Charts} usage=${usage} />
+    <${Tasks} part=${parts.tasks} overview=${overview} columns=${columns} />
+    <${Logs} part=${parts.logs} />
+    <${RecentEvents} parts=${parts} view=${view} />`;
+}
+
+/** @param {{summary: ServiceSummary, service?: Service, canOperate: boolean}} props */
+function Actions({ summary: { Name: name, Mode, Desired }, service, canOperate }) {
+  /** @param {boolean} isPossible @param {string} reason */
+  const unless = (isPossible, reason) => (canOperate ? (isPossible ? undefined : reason) : NEEDS_OPERATE);
+  /** @param {number} replicas */
+  const scale = (replicas) => ({
+    command: command("service", "scale", `${name}=${replicas}`),
+    request: { kind: "scale", name, replicas },
+  });
+  const restart = () => ({
+    command: command("service", "update", "--force", name),
+    request: { kind: "restart", name },
+  });
+  const rollBack = () => ({ command: command("service", "rollback", name), request: { kind: "rollback", name } });
+  return html`<div class="buttons">
+    <${Action} label="Scale" target=${name} plan=${scale} replicas=${Desired}
+      effect="Tasks are started or stopped until this number runs."
+      disabled=${unless(Mode === "replicated", "Only a replicated service is scaled")} />
+    <${Action} label="Restart" target=${name} plan=${restart}
+      effect="All tasks are replaced, at the pace of the service's update policy." disabled=${unless(true, "")} />
+    <${Action} label="Roll back" target=${name} plan=${rollBack}
+      effect="The service gets the specification that it had before its last change."
+      disabled=${unless(Boolean(service?.PreviousSpec), "It has no previous specification")} />
+  </div>`;
+}
+
+/** @param {{service: Service, summary: ServiceSummary, tasks: Task[]}} props */
+function Rollout({ service, summary, tasks }) {
+  const { State, Started, Message } = /** @type {NonNullable<Service["Update"]>} */ (service.Update);
+  const done = tasks.filter((it) => it.UpToDate && it.State === "running" && it.DesiredState === "running").length;
+  const tone = State.endsWith("paused") ? "bad" : done >= summary.Desired ? "good" : "warn";
+  const facts = [
+    [
+      "Up to date",
+      html`<span class="meter"><${Bar} value=${done} max=${summary.Desired} tone=${tone} />${done}/${summary.Desired}</span>`,
+    ],
+    ["Started", html`<${Time} time=${Started} />`],
+    ["Message", Message],
+  ];
+  const changes = service.PreviousSpec ? differences(service.PreviousSpec, service.Spec, "") : [];
+  /** @type {import("../parts/basics.js").Column<string[]>[]} */
+  const columns = ["Last change", "Before", "Now"].map((title, index) => [
+    title,
+    (it) => html`<code>${it[index]}</code>`,
+    "name",
+  ]);
+  return html`<${Card} title="Rollout" aside=${html`<${Badge} text=${State} />`}>
+    <${Facts} rows=${facts} />
+    ${changes.length > 0 && html`<${Table} rows=${changes} columns=${columns} id=${String} />`}
+  <//>`;
+}
+
+/** Path, old and new text of each value that differs. @param {unknown} before @param {unknown} now @param {string} path @returns {string[][]} */
+function differences(before, now, path) {
+  /** @param {unknown} it @returns {it is object} */
+  const isRecord = (it) => typeof it === "object" && it !== null && !Array.isArray(it);
+  if (isRecord(before) && isRecord(now)) {
+    const [old, fresh] = [new Map(Object.entries(before)), new Map(Object.entries(now))];
+    // `Docker` repeats the specification for Docker's clients.
+    const keys = [...new Set([...old.keys(), ...fresh.keys()])].filter((it) => path || it !== "Docker");
+    return keys.flatMap((key) => differences(old.get(key), fresh.get(key), path ? `${path}.${key}` : key));
+  }
+  const [old = "", fresh = ""] = [before, now].map((it) => JSON.stringify(it) ?? "–");
+  return old === fresh ? [] : [[path, old, fresh]];
+}
+
+/** The cell with a task's part of the new connections, as this manager balances them. @param {Values["vip"] | undefined} vip */
+function shares(vip) {
+  const backends = (vip?.Backends.length ? vip.Backends : vip?.Published) ?? [];
+  /** @param {Backend[]} all */
+  const sum = (all) => all.reduce((sum, it) => sum + it.Share, 0);
+  const total = sum(backends);
+  return (/** @type {Task} */ task) => {
+    const share = sum(backends.filter((it) => it.Endpoint.includes(task.ID))) / total;
+    return (
+      total > 0 &&
+      html`<span class="meter"><${Bar} value=${share} max=${1} tone="plain" />${percent(100 * share)}</span>`
+    );
+  };
+}

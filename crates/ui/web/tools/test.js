@@ -1,0 +1,238 @@
+// The web UI against a cluster of the managers n1 and n2 and the worker n3: `cargo xtask test web_ui`. The argument is the
+// address of n1. Each step builds on those before it.
+
+import assert from "node:assert/strict";
+import { request } from "node:https";
+import { setTimeout as sleep } from "node:timers/promises";
+import { daemon, faults, go, json, killTask, launch, lose, netctl, open, serve, TIMEOUT } from "./lab.js";
+
+const HOSTILE = `<img src=x onerror="alert(1)"></code><script>alert(2)</script>`;
+const REMOTE = `https://${process.argv[2]}:9443/`;
+
+const [server, browser] = [serve(), await launch()];
+const link = await server.link();
+const page = await open(browser, link);
+
+/** @param {string} name @param {() => Promise<unknown>} work */
+async function step(name, work) {
+  try {
+    await work();
+    assert.deepEqual(faults, []);
+    console.log(`ok: ${name}`);
+  } catch (error) {
+    console.error(`failed: ${name}`, error, faults, await page.locator("body").innerText());
+    await browser.close();
+    process.exit(1);
+  }
+}
+
+/** Repeats assertions until they hold. @param {() => Promise<unknown>} check */
+async function eventually(check) {
+  for (const end = Date.now() + TIMEOUT; ; await sleep(200)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > end) throw error;
+    }
+  }
+}
+
+/** @param {string | RegExp} text @param {string} [region] */
+const shows = (text, region, on = page) =>
+  (region ? on.getByRole("region", { name: region, exact: true }) : on).getByText(text).first().waitFor();
+
+/** The first cells of the table's rows. @param {number} count @param {string} [region] */
+async function rows(count, region) {
+  const all = (region ? page.getByRole("region", { name: region, exact: true }) : page).locator("tbody tr:not(.group)");
+  const cells = await all.evaluateAll((all) => all.map((row) => [...row.children].map((it) => it.textContent?.trim())));
+  return cells.map((it) => it.slice(0, count).join(" ")).sort();
+}
+
+/** Confirms an action by keyboard, and returns the command that its dialog has shown. @param {string} label @param {string} [replicas] */
+async function act(label, replicas, on = page) {
+  await on.getByRole("button", { name: label, disabled: false }).press("Enter");
+  const dialog = on.getByRole("dialog");
+  if (replicas) await dialog.getByLabel("Replicas").fill(replicas);
+  const command = await dialog.locator(".command").innerText();
+  await dialog.getByRole("button", { name: label }).press("Enter");
+  await dialog.waitFor({ state: "detached" });
+  return command;
+}
+
+/** @param {string} name @param {string} script @param {string[]} options */
+function create(name, script, ...options) {
+  const quick = ["--stop-signal=KILL", "--restart-delay=100ms", "--update-monitor=100ms", "--update-parallelism=0"];
+  return netctl("service", "create", `--name=${name}`, ...quick, ...options, "--image=web:1", "sh", "-c", script);
+}
+
+/** @param {string} service @returns {Promise<Task[]>} */
+const running = async (service) =>
+  (await json("service", "ps", service)).filter((/** @type {Task} */ it) => it.State === "running");
+
+/** @param {string[]} options */
+const token = async (...options) => (await netctl("token", "create", ...options)).trim();
+
+/** @param {string} secret */
+async function signIn(secret) {
+  const remote = await open(browser, `${REMOTE}#/service?service=web`);
+  await remote.getByLabel("Token").fill(secret);
+  await remote.keyboard.press("Enter");
+  return remote;
+}
+
+/** A request without a browser; its answer is not read. @param {string} path @param {Record<string, string>} headers @param {object} [body] @returns {Promise<import("node:http").IncomingMessage>} */
+const send = (path, headers, body) =>
+  new Promise((resolve, reject) => {
+    const options = { headers, method: body ? "POST" : "GET", rejectUnauthorized: false, agent: false };
+    request(REMOTE + path, options, resolve)
+      .on("error", reject)
+      .end(body && JSON.stringify(body));
+  });
+
+await step("a link works once", async () => {
+  await shows("Nothing is wrong");
+  assert.doesNotMatch(page.url(), /code/);
+  const second = await open(browser, link);
+  await shows("this link has been used", undefined, second);
+  await second.close();
+});
+
+await step("services appear without a reload", async () => {
+  await go(page, "services");
+  await shows("There are no services yet");
+  await netctl("network", "create", "back");
+  const web = ["--network=back", "--replicas=2", `--label=note=${HOSTILE}`, `--env=TEXT=${HOSTILE}`];
+  await create("web", 'echo "$TEXT"; exec httpd -f -p 8080 -h /www', ...web);
+  const client = ["--network=back", "--constraint=node.hostname==n1", "--mount=type=volume,src=data,dst=/data"];
+  await create("client", "while sleep 1; do wget -qO- web:8080; done", ...client);
+  await eventually(async () => assert.deepEqual(await rows(3), ["client 1/1 web:1", "web 2/2 web:1"]));
+});
+
+await step("nodes, their tasks and volumes are those of netctl", async () => {
+  await go(page, "nodes");
+  const nodes = (await json("node", "ls")).map((/** @type {NodeSummary} */ it) => `${it.Name} ${it.State}`);
+  await eventually(async () => assert.deepEqual(await rows(2), nodes.sort()));
+  await page.getByRole("link", { name: "n1" }).click();
+  await shows("client.1", "Tasks");
+  await eventually(async () => assert.deepEqual(await rows(2, "Volumes"), ["data client"]));
+});
+
+await step("a service has its tasks, usage, shares and log, and foreign text stays text", async () => {
+  await go(page, "service?service=web");
+  const tasks = (await running("web")).map((it) => `${it.Name} running`).sort();
+  await eventually(async () => assert.deepEqual(await rows(2, "Tasks"), tasks));
+  await shows(`note=${HOSTILE}`);
+  await shows(HOSTILE, "Logs");
+  await shows("50 %", "Tasks");
+  await page.getByRole("figure", { name: "Memory" }).getByText(/iB$/).waitFor();
+  await go(page, `service?service=${encodeURIComponent(HOSTILE)}`);
+  await shows("There is no such service");
+  assert.equal(await page.locator("main img, main script").count(), 0);
+});
+
+await step("an edge has its figures, policy and trace", async () => {
+  await go(page, "traffic");
+  await page.getByRole("button", { name: "client to web, port 8080" }).press("Enter");
+  const edge = "client → web:8080";
+  await shows("No rule limits this edge", edge);
+  await shows("deliver", edge);
+  await netctl("service", "update", "--detach", "--allow-from-add=client:1", "web");
+  await shows("netd.allow.from: client:1", edge);
+  await shows("The policy has refused", edge);
+  await eventually(async () => {
+    const { Connections } = (await json("traffic")).find((/** @type {TrafficRow} */ it) => it.Client === "client");
+    assert.deepEqual(await rows(2, "Edges"), [`${edge} ${Connections}`]);
+  });
+});
+
+await step("actions do what their commands say", async () => {
+  await go(page, "service?service=web");
+  assert.equal(await act("Roll back"), "netctl service rollback web");
+  assert.deepEqual(Object.keys((await json("service", "inspect", "web"))[0].Spec.Labels), ["note"]);
+  assert.equal(await act("Scale", "3"), "netctl service scale web=3");
+  await eventually(async () => assert.equal((await running("web")).length, 3));
+  const old = new Set((await running("web")).map((it) => it.ID));
+  assert.equal(await act("Restart"), "netctl service update --force web");
+  await eventually(async () => assert.equal((await running("web")).filter((it) => !old.has(it.ID)).length, 3));
+  await shows("completed", "Rollout");
+  await go(page, "node?node=n2");
+  assert.equal(await act("Drain"), "netctl node update --availability drain n2");
+  assert.equal((await json("node", "inspect", "n2"))[0].Spec.Availability, "drain");
+  await eventually(async () => assert.equal((await running("web")).filter((it) => it.Node !== "n2").length, 3));
+  await act("Activate");
+});
+
+await step("each role has its rights and no more", async () => {
+  const reader = await token("reader", "--role=read");
+  const reading = await signIn(reader);
+  await reading.getByRole("button", { name: "Scale", disabled: true }).waitFor();
+  const scale = { kind: "scale", name: "web", replicas: 0 };
+  assert.equal((await send("api/action", { authorization: `Bearer ${reader}` }, scale)).statusCode, 403);
+  assert.equal((await send("api/action", {}, scale)).statusCode, 401);
+  assert.equal((await send("", { host: "other.test" })).statusCode, 421);
+  await netctl("token", "rm", "reader");
+  await shows("Sign in to netd", undefined, reading);
+  await (await signIn("wrong")).getByRole("alert").waitFor();
+  await shows("needs the role read", undefined, await signIn(await token("catalog", "--role=discover")));
+  const operating = await signIn(await token("ann", "--role=operate"));
+  await act("Scale", "4", operating);
+  await operating.close();
+  const viewer = serve("--read-only");
+  const viewing = await open(browser, await viewer.link());
+  await shows("role read", undefined, viewing);
+  await viewing.close();
+  viewer.stop();
+});
+
+await step("history is that of netctl, and says who changed what", async () => {
+  await eventually(async () => assert.equal((await running("web")).length, 4));
+  await go(page, "history?service=web");
+  await shows(/token ann: .* web/);
+  await eventually(async () => {
+    const events = (await json("events", "--service=web")).map((/** @type {PastEvent} */ it) => it.Message);
+    const shown = await page.locator(".events .message").allTextContents();
+    assert.deepEqual(shown.map((it) => it.replace(/^Warning: /, "")).reverse(), events);
+  });
+});
+
+await step("a hundred clients that read nothing hold up no other", async () => {
+  const headers = { authorization: `Bearer ${await token("crowd", "--role=read")}` };
+  const streams = [];
+  for (let count = 0; count < 100; count++) streams.push(await send("api/view?screen=services", headers));
+  assert.deepEqual([...new Set(streams.map((it) => it.statusCode))], [200]);
+  await go(page, "now");
+  const task = await killTask("web");
+  await shows(new RegExp(`task ${task.Name} on ${task.Node} has failed: .*signal 9`), "Recent events");
+  await shows("of web failed in the last ten minutes", "Problems");
+  for (const it of streams) it.destroy();
+});
+
+await step("a lost node, a lost quorum and a restart of netd each have their state", async () => {
+  await lose("n3");
+  await shows("Node n3 is down", "Problems");
+  await shows(/node n3 is down: \w/, "Recent events");
+  await daemon("kill", "n2");
+  await shows("No quorum.");
+  await daemon("kill", "n1");
+  await shows("Not live:");
+  await daemon("start", "n1");
+  await daemon("start", "n2");
+  await page.getByRole("alert").first().waitFor({ state: "detached" });
+  await shows("Live");
+  await go(page, "history?node=n3");
+  await shows("node n3 is down");
+});
+
+await step("a phone has no sideways scrolling", async () => {
+  await page.setViewportSize({ width: 360, height: 740 });
+  for (const route of ["now", "services", "service?service=web", "nodes", "node?node=n1", "traffic", "history"]) {
+    await go(page, route);
+    await page.locator("[aria-busy]").first().waitFor({ state: "detached" });
+    await eventually(async () =>
+      assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360, route),
+    );
+  }
+});
+
+await browser.close();
+server.stop();
