@@ -19,6 +19,7 @@ mod gossip;
 mod ingress;
 mod load;
 mod managers;
+mod observe;
 mod overlay;
 mod packet;
 mod policy;
@@ -135,6 +136,8 @@ pub enum Measurement {
     Catalog,
     /// A volume of 1 GB moves to another node, against rsync.
     VolumeMove,
+    /// A scrape of the metrics with 10,000 services, and the web UI in Chromium with 1,000 services and 5,000 tasks.
+    Observe,
 }
 
 /// How much work is put into a figure.
@@ -195,6 +198,7 @@ pub fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>> {
         Measurement::Stack => containers::stack(effort),
         Measurement::Catalog => catalog::run(effort),
         Measurement::VolumeMove => volume::run(effort),
+        Measurement::Observe => observe::run(effort),
     }
 }
 

@@ -58,6 +58,12 @@ struct Demo {
     /// Use Docker's own command line, which has to be installed.
     #[arg(long)]
     docker: bool,
+    /// Keep a cluster running with traffic, and print the link to its web UI.
+    #[arg(long, conflicts_with = "docker")]
+    ui: bool,
+    /// Save a picture of each screen in this directory, and end.
+    #[arg(long, requires = "ui", value_name = "DIRECTORY")]
+    screenshots: Option<String>,
 }
 
 /// Runs the subcommand.
@@ -70,6 +76,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<()> {
         Command::Start(node) => lab::start(&node),
         Command::Fault(faults) => lab::fault(&faults),
         Command::FaultKeeper(lab) => integration::lab::fault::keep(&lab.name),
+        Command::Demo(demo) if demo.ui => crate::demo::run_ui(demo.screenshots.as_deref()),
         Command::Demo(demo) => crate::demo::run(demo.docker),
         Command::Serve(serve) => load::serve(serve),
         Command::Load(load) => load::load(&load),

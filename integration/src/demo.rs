@@ -5,6 +5,7 @@ mod console;
 mod docker;
 mod session;
 mod steps;
+mod ui;
 
 use anyhow::{Result, bail};
 use integration::lab::{Lab, Mode, Spec};
@@ -22,6 +23,21 @@ pub(crate) fn run(uses_docker: bool) -> Result<()> {
         docker::run(&mut console)?;
         return conclude(&console);
     }
+    on_four_nodes(console, steps::run_all)
+}
+
+/// Keeps a cluster running for its web UI, until the user ends it or the screenshots are taken.
+///
+/// # Errors
+/// When the cluster cannot be set up.
+pub(crate) fn run_ui(screenshots: Option<&str>) -> Result<()> {
+    on_four_nodes(Console::new(), |session| ui::show(session, screenshots))
+}
+
+fn on_four_nodes(
+    mut console: Console,
+    work: impl FnOnce(&mut Session) -> Result<()>,
+) -> Result<()> {
     steps::introduction(&mut console)?;
     let spec = Spec {
         mode: Mode::Cluster { managers: 3 },
@@ -30,7 +46,7 @@ pub(crate) fn run(uses_docker: bool) -> Result<()> {
     let mut lab = Lab::up(spec)?;
     lab.start_all()?;
     let mut session = Session { lab, console };
-    steps::run_all(&mut session)?;
+    work(&mut session)?;
     let Session { lab, mut console } = session;
     console.section("Clean up")?;
     let result = lab.down();

@@ -9,6 +9,7 @@
 pub mod api;
 pub mod bench;
 pub mod binaries;
+pub mod browser;
 pub mod capture;
 pub mod catalog;
 pub mod command;

@@ -34,8 +34,8 @@ struct Arguments {
 enum Task {
     /// Installs what the tests need and the machine lacks (as root); silent when nothing is missing.
     ///
-    /// Debian packages, the nightly toolchain that compiles the kernel programs, bpf-linker and
-    /// cargo-nextest. No package is removed, and no service is started. Other commands install
+    /// Debian packages, the nightly toolchain that compiles the kernel programs, bpf-linker,
+    /// cargo-nextest and the tools of the web UI. No package is removed, and no service is started. Other commands install
     /// their own part of this automatically.
     Setup,
     /// Builds the kernel programs, if their sources have changed, and the binaries.
@@ -77,7 +77,9 @@ enum Task {
     /// Starts a cluster of four nodes in network namespaces, serves real clients, shows the results
     /// and cleans up (as root).
     ///
-    /// `--docker` runs a cluster of three nodes by Docker's client instead.
+    /// `--docker` runs a cluster of three nodes by Docker's client instead. `--ui` keeps a cluster
+    /// running with traffic, and prints the link to its web UI; with `--screenshots DIRECTORY` it
+    /// saves a picture of each screen there, and ends.
     Demo(Passed),
     /// Test labs: up, down, ls, kill, start, fault (as root).
     ///
@@ -150,6 +152,13 @@ fn execute(task: Task) -> Result<ExitCode> {
                 setup::docker_client(&workspace)?;
             } else {
                 setup::shop()?;
+            }
+            if passed
+                .arguments
+                .iter()
+                .any(|it| it.starts_with("--screenshots"))
+            {
+                setup::browser(&workspace)?;
             }
             lab(&workspace, Profile::Dev, &["demo"], passed)?;
         }

@@ -7,7 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 /// Directories without sources, by name or by path from the root.
-const NOT_SOURCES: &[&str] = &[".git", "target", "ebpf/target"];
+const NOT_SOURCES: &[&str] = &[
+    ".git",
+    "target",
+    "ebpf/target",
+    "crates/ui/web/node_modules",
+];
 
 /// A checkout of this repository, or a copy of one.
 #[derive(Clone, Debug)]
@@ -48,6 +53,11 @@ impl Workspace {
     /// The separate workspace of the eBPF programs.
     pub(crate) fn ebpf(&self) -> PathBuf {
         self.root.join("ebpf")
+    }
+
+    /// The front end of the web UI, an npm package.
+    pub(crate) fn web(&self) -> PathBuf {
+        self.root.join("crates/ui/web")
     }
 
     /// Every source file, without build output and version control, as sorted paths from the root.

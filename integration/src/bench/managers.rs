@@ -21,7 +21,7 @@ use self::crowd::Crowd;
 use super::report::{Row, median};
 use super::{Effort, progress};
 
-pub(super) use daemon::{memory, resident, restart};
+pub(super) use daemon::{lab as crowded, memory, resident, restart};
 pub(super) use orders::commits;
 
 /// Simulated nodes.

@@ -64,7 +64,7 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
 }
 
 /// The specification of a service on simulated nodes, whose ports each have a target of their own.
-fn service(replicas: usize, ports: Range<u16>) -> Value {
+pub(super) fn service(replicas: usize, ports: Range<u16>) -> Value {
     let port = |it| json!({"Port": it, "Target": it, "Protocol": "tcp", "Mode": "ingress"});
     json!({
         "Name": format!("s-{}", ports.start),
@@ -96,16 +96,16 @@ fn connection(large: &Cluster, small: &Cluster, effort: &Effort) -> Result<Vec<R
     rounds::compare(contest, &own, effort)
 }
 
-struct Cluster {
+pub(super) struct Cluster {
     /// Dropped before the lab.
     hosts: Vec<Host>,
-    lab: Lab,
+    pub(super) lab: Lab,
     /// Replicas of all services.
     tasks: u64,
 }
 
 impl Cluster {
-    fn start(prefix: &str) -> Result<Self> {
+    pub(super) fn start(prefix: &str) -> Result<Self> {
         let mut lab = Lab::up(Spec {
             mode: Mode::Plain,
             ..Spec::new(&Spec::unique_name(prefix), 2 + HOSTS)
@@ -139,7 +139,7 @@ impl Cluster {
     }
 
     /// Creates services; returns the seconds from the first request until the kernels have all tasks.
-    fn program(&mut self, services: Vec<Value>) -> Result<f64> {
+    pub(super) fn program(&mut self, services: Vec<Value>) -> Result<f64> {
         let replicas = |it: &Value| it["Mode"]["Replicated"]["Replicas"].as_u64();
         self.tasks += services.iter().filter_map(replicas).sum::<u64>();
         let (socket, begin) = (self.lab.socket("n1"), Instant::now());
@@ -247,7 +247,7 @@ impl Cluster {
         })
     }
 
-    fn down(self) -> Result<()> {
+    pub(super) fn down(self) -> Result<()> {
         drop(self.hosts);
         self.lab.down()
     }

@@ -16,9 +16,9 @@ use super::console::Console;
 use super::session::Session;
 
 /// Published for HTTP, on every node.
-const HTTP_PORT: u16 = 8080;
+pub(super) const HTTP_PORT: u16 = 8080;
 /// What the services run.
-const IMAGE: &str = "shop:1";
+pub(super) const IMAGE: &str = "shop:1";
 /// Published for datagrams, on every node.
 const UDP_PORT: u16 = 8081;
 
@@ -63,6 +63,14 @@ pub(super) fn run_all(session: &mut Session) -> Result<()> {
     failures::fail_leader(session)?;
     failures::fail_node(session)?;
     inspect(session)
+}
+
+/// The steps that leave a cluster with services and the stack `shop`.
+pub(super) fn populate(session: &mut Session) -> Result<()> {
+    form(session)?;
+    load_image(session)?;
+    serve(session)?;
+    stack::deploy(session).map(drop)
 }
 
 fn form(session: &mut Session) -> Result<()> {

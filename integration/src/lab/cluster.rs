@@ -43,7 +43,10 @@ impl Lab {
 
     /// Initialises a cluster on the first node and joins the others, the first `managers` nodes as
     /// managers.
-    fn form(&self, managers: u8) -> Result<()> {
+    ///
+    /// # Errors
+    /// When a node cannot join.
+    pub fn form(&self, managers: u8) -> Result<()> {
         let nodes = self.nodes();
         let (first, others) = nodes.split_first().context("a node")?;
         let created = self.netctl(first, &["cluster", "init"]);

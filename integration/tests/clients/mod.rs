@@ -4,6 +4,7 @@
 use std::io::Write as _;
 
 use anyhow::Result;
+use integration::lab::Lab;
 use integration::{binaries, can_make_labs, command};
 
 use crate::docker::nodes;
@@ -12,12 +13,18 @@ fn run(name: &str) -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = nodes(name, 3)?;
-    let tools = binaries::find("netd")?.with_file_name("clients").join(name);
+    run_in_lab(nodes(name, 3)?, name)
+}
+
+/// Runs a script of this directory, and removes the lab.
+pub(crate) fn run_in_lab(lab: Lab, name: &str) -> Result<()> {
+    let programs = binaries::find("netd")?.with_file_name("");
+    let tools = programs.join("clients").join(name);
     std::fs::create_dir_all(&tools)?;
     let words = [
         format!("--chdir={}", lab.file("").display()),
         format!("TOOLS={}", tools.display()),
+        format!("PROGRAMS={}", programs.display()),
         format!("LAB={}", lab.name()),
         format!("NODE={}", lab.underlay().node(0)[0]),
         "bash".to_owned(),

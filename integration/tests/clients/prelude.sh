@@ -1,5 +1,5 @@
 # What the scripts here share. They run in the directory of a lab of three nodes, with LAB (its name), NODE (the address
-# of n1) and TOOLS (a directory that is kept between runs) in the environment.
+# of n1), PROGRAMS (the directory of netd) and TOOLS (one that is kept between runs) in the environment.
 set -Eeuo pipefail
 trap 'echo "${BASH_SOURCE[0]##*/}:$LINENO: status $?: $BASH_COMMAND" >&2' ERR
 
@@ -41,9 +41,9 @@ install_once() {
     skip "$* failed: $(tail -n 3 install.log | tr '\n' ' ')"
 }
 
-# from_debian PACKAGE=VERSION FILE. VERSION is a pattern, since Debian keeps only the latest revision.
+# from_debian PACKAGE=VERSION FILE... VERSION is a pattern, since Debian keeps only the latest revision.
 from_debian() {
-    apt-get download "$1" && dpkg-deb --fsys-tarfile ./*.deb | tar --extract "./$2" && rm ./*.deb
+    apt-get download "$1" && dpkg-deb --fsys-tarfile ./*.deb | tar --extract $(printf './%s ' "${@:2}") && rm ./*.deb
 }
 
 from_pypi() {
@@ -57,6 +57,10 @@ on() {
 
 docker() {
     on n1 "$@"
+}
+
+netctl() {
+    timeout --foreground "$PATIENCE" "$PROGRAMS/netctl" --socket n1.sock "$@"
 }
 
 # api NODE PATH [OPTION OF CURL]...

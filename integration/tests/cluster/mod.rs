@@ -15,6 +15,7 @@ mod isolation;
 mod keys;
 mod logs;
 mod losses;
+mod monitoring;
 mod mounts;
 mod objects;
 mod outsiders;

@@ -50,7 +50,7 @@ fn pair(prefix: &str, options: [&str; 2]) -> Result<Lab> {
 }
 
 /// Writes a CA, a certificate of `localhost`, and one for each unit, all with the key `key.pem`.
-fn write_certificates(directory: &Path, units: &[&str]) -> Result<()> {
+pub(super) fn write_certificates(directory: &Path, units: &[&str]) -> Result<()> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "CA");

@@ -74,6 +74,7 @@ const PEERS: &[(&str, &[Tool])] = &[
     ),
     ("failover", &[("keepalived", "keepalived")]),
     ("ingress", &[HAPROXY]),
+    ("observe", &[CHROMIUM]),
     ("pull", &[REGISTRY, SKOPEO, ("umoci", "umoci")]),
     ("raft", &[ETCD]),
     ("run", &[DOCKERD]),
@@ -81,6 +82,7 @@ const PEERS: &[(&str, &[Tool])] = &[
     ("vip", &[HAPROXY]),
 ];
 
+pub(super) const CHROMIUM: Tool = ("chromium", "chromium");
 const DIG: Tool = ("dig", "bind9-dnsutils");
 const DOCKERD: Tool = ("dockerd", "docker.io");
 const ETCD: Tool = ("etcd", "etcd-server");

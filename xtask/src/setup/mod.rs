@@ -1,18 +1,21 @@
 //! Sets up a machine: installs what a command needs and lacks, and keeps what exists. All
 //! functions print nothing if nothing is missing, and fail if something cannot be installed.
 //!
-//! In two parts, since building needs less than running: `toolchain` for building the eBPF
-//! programs, `host` for running nodes in network namespaces.
+//! In parts, since building needs less than running: `toolchain` for building the eBPF programs,
+//! `host` for running nodes in network namespaces, and `web` for checking the web UI.
 
 mod apt;
 mod host;
 mod toolchain;
+mod web;
 
 use anyhow::Result;
 
+use crate::process::say;
 use crate::workspace::Workspace;
 
 pub(crate) use toolchain::{Toolchain, ensure_nextest as nextest};
+pub(crate) use web::{browser, npm};
 
 /// Sets up labs and the demo.
 pub(crate) fn lab() -> Result<Toolchain> {
@@ -29,6 +32,9 @@ pub(crate) fn shop() -> Result<()> {
 pub(crate) fn tests(workspace: &Workspace) -> Result<Toolchain> {
     host::ensure(&[host::LAB, host::SHOP, host::TESTS].concat())?;
     docker_client(workspace)?;
+    if let Err(error) = browser(workspace) {
+        say(&format!("setup: {error:#}; tests in a browser are skipped"));
+    }
     Toolchain::ensure()
 }
 
@@ -38,6 +44,9 @@ pub(crate) fn peers(workspace: &Workspace, arguments: &[String]) -> Result<()> {
     host::ensure(&[host::LAB, &tools].concat())?;
     if host::has_dockerd(&tools) {
         docker_client(workspace)?;
+    }
+    if tools.contains(&host::CHROMIUM) {
+        npm(workspace)?;
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 
 use crate::process::{cargo, print, run, run_cargo};
-use crate::setup::Toolchain;
+use crate::setup::{self, Toolchain};
 use crate::workspace::Workspace;
 use crate::{mutants, object};
 
@@ -65,7 +65,7 @@ pub(crate) fn execute(workspace: &Workspace) -> Result<ExitCode> {
         }
     }
     let toolchain = Toolchain::ensure()?;
-    let checks: [(&str, Result<()>); 4] = [
+    let checks: [(&str, Result<()>); 5] = [
         (
             "format",
             run(cargo(workspace.root()).args(["fmt", "--all", "--check"])),
@@ -79,6 +79,7 @@ pub(crate) fn execute(workspace: &Workspace) -> Result<ExitCode> {
             "lints of the kernel programs",
             kernel_lints(workspace, &toolchain),
         ),
+        ("types and lints of the web UI", script(workspace, "check")),
     ];
     for (name, result) in checks {
         if let Err(error) = result {
@@ -123,6 +124,7 @@ pub(crate) fn fix(workspace: &Workspace) -> Result<()> {
             .args(["--workspace", "--all-targets"]),
     )?;
     run_cargo(toolchain.cargo(&ebpf).args(repair).arg("--release"))?;
+    script(workspace, "fix")?;
     // Clippy's changes are not always formatted.
     format(workspace, &toolchain)
 }
@@ -130,6 +132,11 @@ pub(crate) fn fix(workspace: &Workspace) -> Result<()> {
 fn format(workspace: &Workspace, toolchain: &Toolchain) -> Result<()> {
     run(cargo(workspace.root()).args(["fmt", "--all"]))?;
     run(toolchain.cargo(&workspace.ebpf()).arg("fmt"))
+}
+
+/// Runs a script of the web UI's `package.json`.
+fn script(workspace: &Workspace, name: &str) -> Result<()> {
+    run(setup::npm(workspace)?.args(["run", "--silent", name]))
 }
 
 /// User space embeds the eBPF object, so it must exist before the compilation.

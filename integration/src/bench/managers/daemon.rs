@@ -69,7 +69,7 @@ fn start(lab: &mut Lab) -> Result<Duration> {
 }
 
 /// A node that manages all these services. Their tasks wait for a node that there is not.
-fn lab(prefix: &str, replicas: u64) -> Result<Lab> {
+pub(in super::super) fn lab(prefix: &str, replicas: u64) -> Result<Lab> {
     let lab = Lab::started(Spec {
         mode: LabMode::Cluster { managers: 1 },
         ..Spec::new(&Spec::unique_name(prefix), 1)

@@ -1,0 +1,57 @@
+# Debian's Prometheus with the files in contrib/: it discovers and scrapes all nodes, and takes every rule and panel.
+source "$(dirname "$0")/prelude.sh"
+need docker python3
+install_once from_debian 'prometheus=2.*' usr/bin/prometheus usr/bin/promtool
+CONTRIB=$HERE/../../../contrib
+exec >/dev/null
+
+outside() {
+    ip netns exec "$LAB-client" curl --silent --show-error --noproxy '*' --max-time "$PATIENCE" "$@"
+}
+
+# query EXPRESSION: the sorted values.
+query() {
+    outside --fail-with-body 127.0.0.1:9090/api/v1/query --data-urlencode "query=$1" |
+        sorted python3 -c 'import json, sys; [print(it["value"][1]) for it in json.load(sys.stdin)["data"]["result"]]'
+}
+
+docker network create --driver overlay back
+create web --network back --replicas 2 --limit-memory 64m --label 'com.docker.stack.namespace=a"b\c' web:1
+create client --network back web:1 sh -c 'while sleep 0.5; do wget -qO- web:8080; done'
+create stuck --constraint node.hostname==nowhere web:1
+
+netctl token create prometheus --role read >token
+prints 401 outside --output /dev/null --write-out '%{http_code}' "$NODE:9323/metrics"
+cp "$CONTRIB"/prometheus/alerts.yml .
+sed "s|manager1|$NODE|; /manager[23]/d; s|/etc/prometheus/netd.token|$PWD/token|; s|interval: .*|interval: 1s|" \
+    "$CONTRIB/prometheus/prometheus.yml" >prometheus.yml
+ip netns exec "$LAB-client" "$TOOLS/usr/bin/prometheus" --config.file prometheus.yml --storage.tsdb.path prometheus \
+    --web.listen-address 127.0.0.1:9090 --log.level warn >&2 &
+trap "kill $!; wait" EXIT
+"$TOOLS/usr/bin/promtool" test rules "$CONTRIB/prometheus/alerts.test.yml" >&2
+
+eventually prints '1 1 1' query 'up{job="netd", node=~"n[123]"}'
+eventually prints 2 query 'netd_service_tasks_running{service="web", stack="a\"b\\c"}'
+eventually prints '67108864 67108864' query 'netd_task_memory_limit_bytes{service="web", slot=~"1|2"}'
+eventually prints 1 query 'sum(netd_edge_connections_total{client="client", server="web", port="8080"}) > bool 2'
+eventually prints 1 query 'ALERTS{alertname="NetdServiceIncomplete", service="stuck"}'
+prints 3 query 'netd_nodes{state="ready"}'
+for node in n1 n2 n3; do
+    api $node /metrics --fail | tee -a all.txt | "$TOOLS/usr/bin/promtool" check metrics >&2
+done
+
+# The manual has every metric, and the rules and panels use no other.
+names() { grep -oh '\bnetd_[a-z_]*' "$@" | sort -u; }
+prints '' comm -23 <(names <(grep '^# TYPE' all.txt)) <(names "$CONTRIB/../docs/monitoring.md")
+prints '' comm -23 <(names alerts.yml "$CONTRIB/grafana.json") <(names "$CONTRIB/../docs/monitoring.md")
+python3 -c '
+import json, sys
+for panel in json.load(sys.stdin)["panels"]:
+    for target in panel.get("targets", []):
+        print(target["expr"].replace("$__rate_interval", "1m").replace("$service", ".*"))' <"$CONTRIB/grafana.json" >panels.txt
+while read -r expression; do
+    eventually prints '?*' query "$expression"
+done <panels.txt
+
+docker service rm web client
+eventually prints '' query '{service="web"} or {server="web"}'
