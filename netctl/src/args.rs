@@ -194,8 +194,8 @@ pub(crate) enum Noun {
     },
     /// Trace a packet: lookups and verdicts on each node
     ///
-    /// Sends nothing without --send. A manager reads the eBPF maps of all nodes on the path. Any other node reads those
-    /// whose sockets are given, and predicts the other steps.
+    /// Sends nothing without --send. A manager that is asked alone reads the eBPF maps of all nodes on the path. Otherwise,
+    /// and for --send, only nodes whose sockets are given take part, and the other steps are predicted.
     ///
     /// With --send a real packet follows the explanation: a TCP connection that is closed once established, or a
     /// datagram containing "netd probe". Each program on its path records an event. Events are shown with microseconds

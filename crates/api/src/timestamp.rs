@@ -54,9 +54,16 @@ impl FromStr for Timestamp {
     }
 }
 
+/// Writes milliseconds; `{:#}` writes nanoseconds. RFC 3339 ends with the year 9999.
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        humantime::format_rfc3339_millis(self.0).fmt(f)
+        let last = SystemTime::UNIX_EPOCH + Duration::from_secs(253_402_300_799);
+        let time = self.0.clamp(SystemTime::UNIX_EPOCH, last);
+        if f.alternate() {
+            humantime::format_rfc3339_nanos(time).fmt(f)
+        } else {
+            humantime::format_rfc3339_millis(time).fmt(f)
+        }
     }
 }
 

@@ -76,6 +76,8 @@ pub struct Event {
     pub before: Option<Object>,
     /// `None` if the object was removed.
     pub after: Option<Object>,
+    /// Time of its transaction.
+    pub time: Time,
 }
 
 /// The reason why a transaction was not applied. The state is unchanged.
@@ -239,7 +241,11 @@ impl State {
             }
         };
         self.replace(before.as_ref(), after.as_ref());
-        Ok(Event { before, after })
+        Ok(Event {
+            before,
+            after,
+            time,
+        })
     }
 
     /// Makes sure that no other object of the kind has the name. The comparison ignores case.

@@ -73,9 +73,8 @@ impl Events {
     }
 
     /// Records an event, and logs its message.
-    pub fn publish(&self, mut event: Event) {
-        event.message = one_line(&event.message);
-        match (event.message.as_str(), event.is_warning) {
+    pub fn publish(&self, event: Event) {
+        match (one_line(&event.message).as_str(), event.is_warning) {
             ("", _) => {}
             (message, false) => info!("{message}"),
             (message, true) => warn!("{message}"),
@@ -83,12 +82,19 @@ impl Events {
         self.record(event);
     }
 
-    /// Records an event that is in the log already.
-    fn record(&self, event: Event) {
+    /// Records an event without a line in the log.
+    fn record(&self, mut event: Event) {
+        event.message = one_line(&event.message);
         let live = lock(&self.0.live);
         if live.receiver_count() > 0 {
             // The last client may have left just now.
             let _ = live.send(event.clone());
+        }
+        // `exec_start: COMMAND`, which may contain a password.
+        if event.action.starts_with("exec_") {
+            event
+                .action
+                .truncate(event.action.find(':').unwrap_or(usize::MAX));
         }
         // A task passes ten states, which are for clients that follow it.
         let is_kept = event.kind != "task" || !event.message.is_empty();

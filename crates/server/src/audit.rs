@@ -53,6 +53,10 @@ impl Request<'_> {
         let words: Vec<_> = words.into_iter().filter(|it| !it.is_empty()).collect();
         event.message = format!("{caller}: {}", words.join(" "));
         event.attributes = [("caller".to_owned(), caller), ("name".to_owned(), name)].into();
+        // Probes and builds run containers and commands all day, which would displace what matters.
+        if collection == Some("containers") {
+            event.message.clear();
+        }
         if !self.services.is_empty() {
             let services = self.services.join(" ");
             event.message = format!("{}: {services}", event.message);

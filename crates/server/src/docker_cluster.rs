@@ -326,8 +326,9 @@ async fn ask_all(places: Vec<Place>, request: Request) -> Result<Vec<(Node, Valu
     let mut asked = JoinSet::new();
     for place in places {
         let request = merge::copy(&request);
+        let caller = api::Caller::current();
         asked.spawn(async move {
-            let response = pass(&place.engine, request).await?;
+            let response = caller.scope(pass(&place.engine, request)).await?;
             let status = response.status();
             let body = to_bytes(response.into_body(), usize::MAX).await;
             let body = body.map_err(broken)?;

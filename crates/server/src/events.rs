@@ -25,23 +25,40 @@ pub(crate) async fn stream(
     since: Option<Timestamp>,
 ) -> Result<Feed<Event>, Refusal> {
     let events = agent.containers.events();
-    let (lines, live) = if since.is_some() {
-        let (past, live) = events.past(Selection::All).await.map_err(unreadable)?;
-        let reading = move || {
-            let mut lines = Vec::new();
-            let read = past.visit(since, |line| {
-                lines.push(line.to_owned());
-                true
-            });
-            read.map(|()| lines)
-        };
-        (read(reading).await?, live)
+    let (past, live) = if since.is_some() {
+        events.past(Selection::All).await.map_err(unreadable)?
     } else {
-        (Vec::new(), events.subscribe())
+        (Past::default(), events.subscribe())
     };
+    // The search for the first event takes longest, and clients take a pause for the end of the past.
+    let first = next_batch(past.lines(since)).await?;
     let (feeder, feed) = Feed::new(QUEUE);
-    tokio::spawn(forward(lines, live, feeder));
+    tokio::spawn(async move {
+        let (mut batch, mut rest) = first;
+        while !batch.is_empty() {
+            let (Ok(()), Ok(next)) = (feeder.send(batch).await, next_batch(rest).await) else {
+                return;
+            };
+            (batch, rest) = next;
+        }
+        drop(rest);
+        forward(live, feeder).await;
+    });
     Ok(feed)
+}
+
+/// Returns no events at the end.
+async fn next_batch<L>(mut lines: L) -> Result<(Vec<Event>, L), Refusal>
+where
+    L: Iterator<Item = io::Result<String>> + Send + 'static,
+{
+    read(move || {
+        let parse =
+            |line: io::Result<String>| line.map(|it| serde_json::from_str(&it).ok()).transpose();
+        let batch: io::Result<_> = lines.by_ref().filter_map(parse).take(BATCH).collect();
+        Ok((batch?, lines))
+    })
+    .await
 }
 
 pub(crate) async fn history(agent: &Handle, query: &HistoryQuery) -> Result<History, Refusal> {
@@ -106,6 +123,7 @@ fn select(past: &Past, query: &HistoryQuery, limit: usize, node: &str) -> io::Re
     let has_more = events.len() > limit;
     events.truncate(limit);
     events.reverse();
+    events.sort_by_key(|it| it.time);
     Ok(History {
         events,
         has_more,
@@ -125,17 +143,7 @@ fn unreadable(error: io::Error) -> Refusal {
     Refusal::Failed(format!("read the history: {error}"))
 }
 
-/// `past` has lines of the history, the newest first.
-async fn forward(mut past: Vec<String>, mut live: Receiver<Event>, feeder: Feeder<Event>) {
-    while !past.is_empty() {
-        let lines = past.drain(past.len().saturating_sub(BATCH)..).rev();
-        let batch = lines
-            .filter_map(|it| serde_json::from_str(&it).ok())
-            .collect();
-        if feeder.send(batch).await.is_err() {
-            return;
-        }
-    }
+async fn forward(mut live: Receiver<Event>, feeder: Feeder<Event>) {
     let mut keepalive = interval(KEEPALIVE);
     loop {
         let batch = tokio::select! {

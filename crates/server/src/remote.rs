@@ -51,7 +51,7 @@ pub(crate) async fn service_usage(agent: &ThisNode, name: &str) -> Result<Servic
     let service = state.find::<Service>(name)?.id;
     let running = state
         .tasks_of(service)
-        .filter(|it| it.status.state == TaskState::Running && it.is_wanted());
+        .filter(|it| it.status.state == TaskState::Running && it.desired <= TaskState::Complete);
     let nodes: BTreeSet<_> = running.filter_map(|it| it.node).collect();
     let nodes = nodes
         .into_iter()
@@ -105,6 +105,13 @@ impl Remote {
             return Ok(None);
         };
         let state = manager.latest().await.unwrap_or_else(|_| manager.state());
+        // The name of a service, such as `db`, may begin the ID of any task.
+        if state
+            .find::<Service>(name)
+            .is_ok_and(|it| it.spec.name.as_str() == name)
+        {
+            return Ok(None);
+        }
         match task::find(&state, name) {
             Ok(task) if task.node.is_none_or(|it| !is_own(agent, it)) => {
                 Self::new(agent, state, name).map(Some)

@@ -17,6 +17,10 @@ prints '*web:1*' netctl task inspect "$task"
 prints '*healthy*' netctl task inspect "$task"
 prints '*/scratch*' netctl task inspect "$task"
 
+docker run --detach --name local --stop-signal KILL --network none web:1
+docker exec local echo sesame
+prints '*user *: exec local*' netctl events --all --type request
+
 eventually prints '*task sick.1 on n3 has failed*disk 42 is full*' netctl events --service sick --warnings
 netctl service scale web=0
 netctl service rm sick
@@ -39,3 +43,14 @@ prints '*disk 42 is full*' netctl events --service sick
 prints 2 count grep 'has started' <(netctl events --node n1)
 prints '*service create*name=sick*' docker events --since 10m --until 0s --filter type=service
 prints '*task*failed*' docker events --since 10m --until 0s --filter type=task
+prints '*exec_start*' docker events --since 10m --until 0s --filter type=container
+refuses '' grep -r sesame n1/notes/history
+prints 1 count grep 'state.new=down' <(docker events --since 10m --until 0s --filter type=node)
+
+# A new manager gets the earlier changes from the log, and records them with their own time.
+sleep 1
+now=$(date --utc +%FT%T.%NZ)
+netctl node promote n2
+eventually prints '*node n3 is down*' "$PROGRAMS/netctl" --socket n2.sock events --node n3
+refuses '' grep 'n3 is down' <(netctl events --since "$now")
+prints 1 count grep 'node n3 is down' <(netctl events)

@@ -55,3 +55,4 @@ done <panels.txt
 
 docker service rm web client
 eventually prints '' query '{service="web"} or {server="web"}'
+prints '1 1 1' query 'up{job="netd"}'

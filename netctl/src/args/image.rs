@@ -71,7 +71,7 @@ pub(crate) enum ImageVerb {
         #[arg(short, long)]
         force: bool,
     },
-    /// Remove layers and blobs that no image references
+    /// Remove unused images without a tag, and layers and blobs that no image references
     Prune {
         /// Also remove images that no task uses
         #[arg(short, long)]

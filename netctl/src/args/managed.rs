@@ -47,7 +47,7 @@ pub(crate) enum NetworkVerb {
         /// Name, ID or ID prefix
         #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// New subnet, at least as large as the current one of its address family
+        /// New subnet, at least as large as the current one of its address family; only that of ingress may shrink
         #[arg(long, value_name = "CIDR", value_parser = subnet)]
         subnet: Vec<api::cluster::SubnetSpec>,
         /// Encrypt packets between nodes; open connections are kept

@@ -56,7 +56,7 @@ pub(super) struct PolicyChanges {
     /// Remove a rule for clients. After the last none is allowed; `--label-rm netd.allow.from` allows all
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_from_rm: Vec<String>,
-    /// Allow a destination outside: 192.0.2.7:443. The first rule refuses all other destinations
+    /// Allow a destination outside: 192.0.2.7:443 or api.example.com:443. The first rule refuses all other destinations
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_to_add: Vec<String>,
     /// Remove a rule for the outside. After the last none is allowed; `--label-rm netd.allow.to` allows all

@@ -19,7 +19,11 @@ impl Row for Event {
 
     fn cells(&self, _: Width) -> Vec<String> {
         let name = self.attributes.get("name").unwrap_or(&self.id);
+        let actor = self.attributes.get("caller").unwrap_or(&self.kind);
         let text = match self.message.as_str() {
+            "" if self.kind == "request" => {
+                format!("{actor}: {} {name}", self.action.replace('_', " "))
+            }
             "" => format!("{} {name}: {}", self.kind, self.action),
             message => message.to_owned(),
         };

@@ -126,7 +126,7 @@ struct Daemon {
     /// Docker Hub mirrors to try first, comma-separated
     #[arg(long, env = "NETD_REGISTRY_MIRROR", value_name = "HOST[:PORT],…")]
     registry_mirror: Option<String>,
-    /// Registries to reach without TLS, comma-separated; loopback registries need no entry
+    /// Registries to reach by TLS without a check of the certificate, else by HTTP; comma-separated; loopback registries need no entry
     #[arg(long, env = "NETD_INSECURE_REGISTRY", value_name = "HOST[:PORT],…")]
     insecure_registry: Option<String>,
     /// Private address of this node, if the advertised address is behind NAT [default: none]

@@ -1,7 +1,7 @@
 //! The instance of a netd whose settings name none.
 //!
 //! Kernel objects and the default state directory are named after the instance, so it must not change with the host's name.
-//! It is recorded in the state directory. Releases up to 0.9 took the host's name, and recorded nothing.
+//! It is recorded in the state directory. Releases before 0.9 took the host's name, and recorded nothing.
 
 use std::fs;
 use std::io;

@@ -104,9 +104,10 @@ pub(super) async fn push_all(
         return push(&engine, repository.to_owned(), &headers).await;
     }
     let (mut lines, body) = Channel::<Bytes>::new(QUEUE);
+    let caller = api::Caller::current();
     tokio::spawn(async move {
         for name in names {
-            let mut progress = match push(&engine, name, &headers).await {
+            let mut progress = match caller.clone().scope(push(&engine, name, &headers)).await {
                 Ok(response) => response.into_body(),
                 Err(error) => return fail(&mut lines, &error.to_string()).await,
             };

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use api::Event;
+use api::{Event, Timestamp};
 use control::{
     Node, NodeState, Object, Reachability, Service, State, Stored as _, Task, UpdateState,
 };
@@ -11,12 +12,17 @@ use model::spec::Mode;
 use raft::{Manager, StateEvent};
 use tokio::sync::watch;
 
-use super::{Events, task};
+use super::{Events, Selection, task};
+use crate::spec::timestamp;
 
 type Attributes = BTreeMap<String, String>;
 
-/// Publishes the events of the manager on this node, while there is one.
+/// Age from which a change is only recorded, and not logged: this manager is catching up.
+const OLD: Duration = Duration::from_secs(60);
+
+/// Publishes the events of the manager on this node, while there is one. Each has the time of its transaction.
 pub(super) async fn follow(mut managers: watch::Receiver<Option<Manager>>, events: Events) {
+    let start = Timestamp(SystemTime::now());
     loop {
         let manager = managers.wait_for(Option::is_some).await;
         let Some(manager) = manager.ok().and_then(|it| it.clone()) else {
@@ -25,16 +31,25 @@ pub(super) async fn follow(mut managers: watch::Receiver<Option<Manager>>, event
         };
         let mut changes = manager.events();
         drop(manager);
+        // After a crash, the last entries of the log are applied again.
+        let recorded = last_recorded(&events).await.min(Some(start));
         while let Some(change) = changes.next().await {
-            // After a snapshot it is not known what has happened.
             let StateEvent::Applied(all) = change else {
+                events.publish(Event {
+                    message: "this manager has caught up: its history lacks some changes"
+                        .to_owned(),
+                    ..Event::now("netd", "gap", "")
+                });
                 continue;
             };
             let state = managers.borrow().as_ref().map(Manager::state);
             let state = state.unwrap_or_default();
-            for change in all.iter() {
-                if let Some(event) = event(&state, change.before.as_ref(), change.after.as_ref()) {
+            let new = all.iter().filter(|it| Some(timestamp(it.time)) > recorded);
+            for event in new.filter_map(|it| event(&state, it)) {
+                if event.time.age(SystemTime::now()) < OLD {
                     events.publish(event);
+                } else {
+                    events.record(event);
                 }
             }
         }
@@ -45,8 +60,24 @@ pub(super) async fn follow(mut managers: watch::Receiver<Option<Manager>>, event
     }
 }
 
+/// The time of the last change of the state in the history.
+async fn last_recorded(events: &Events) -> Option<Timestamp> {
+    let (past, _) = events.past(Selection::All).await.ok()?;
+    let search = move || {
+        let mut last = None;
+        let read = past.visit(None, |line| {
+            let event = serde_json::from_str::<Event>(line).ok();
+            last = event.filter(|it| it.is_shared).map(|it| it.time);
+            last.is_none()
+        });
+        read.ok().and(last)
+    };
+    tokio::task::spawn_blocking(search).await.ok()?
+}
+
 /// `None` for changes that concern managers only.
-fn event(state: &State, before: Option<&Object>, after: Option<&Object>) -> Option<Event> {
+fn event(state: &State, change: &control::Event) -> Option<Event> {
+    let (before, after) = (change.before.as_ref(), change.after.as_ref());
     let object = after.or(before)?;
     let action = match (before, after) {
         (None, _) => "create",
@@ -114,6 +145,7 @@ fn event(state: &State, before: Option<&Object>, after: Option<&Object>) -> Opti
         event.message = message(&event, detail);
     }
     Some(Event {
+        time: timestamp(change.time),
         is_shared: true,
         version: object.meta().version,
         ..event

@@ -9,7 +9,7 @@ use raft::Manager;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::{Events, one_line};
+use super::Events;
 use crate::agent::State;
 
 /// Time between two tests of the quorum, and the limit of each. An election is shorter.
@@ -18,7 +18,7 @@ const QUORUM_TEST: Duration = Duration::from_secs(5);
 /// Records the start of netd, and the problems and repairs of its agent, which logs them itself.
 pub(super) async fn follow_agent(mut states: watch::Receiver<Arc<State>>, events: Events) {
     let record = |action: &str, text: &str, is_warning| {
-        let message = one_line(text);
+        let message = text.to_owned();
         events.record(Event {
             message,
             is_warning,

@@ -3,10 +3,10 @@
 //! Nothing is synced, so a power failure may lose the last lines. A line that cannot be read is skipped.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use api::{Event, Timestamp};
 
@@ -14,8 +14,6 @@ use api::{Event, Timestamp};
 const MAX_BYTES: u64 = 8 << 20;
 /// Bytes of one read.
 const BLOCK: u64 = 64 << 10;
-/// Most time by which a line may be older than the one before it: threads read the clock before they queue an event.
-const DISORDER: Duration = Duration::from_secs(1);
 /// The start of every line. The time that follows is sorted like its text.
 const TIME_PREFIX: &str = "{\"Time\":\"";
 
@@ -42,13 +40,16 @@ impl Journal {
     }
 
     pub(super) fn append(&mut self, event: &Event) -> io::Result<()> {
-        let mut line = serde_json::to_vec(event)?;
-        line.push(b'\n');
+        // With nanoseconds: clients resume after the time of their last event.
+        let time = event.time;
+        let line =
+            serde_json::to_string(event)?.replacen(&time.to_string(), &format!("{time:#}"), 1)
+                + "\n";
         let (mut file, length) = match self.open.take() {
             Some(open) => open,
             None => self.open()?,
         };
-        file.write_all(&line)?;
+        file.write_all(line.as_bytes())?;
         let length = length + line.len() as u64;
         if length >= self.max_bytes {
             return fs::rename(&self.path, self.older());
@@ -92,7 +93,14 @@ impl Journal {
 }
 
 impl Past {
-    /// Passes each line since a time to `visit`, the newest first, until that returns `false`. This blocks.
+    /// The lines since a time, in the order in which they were written. Reading them blocks.
+    pub fn lines(self, since: Option<Timestamp>) -> impl Iterator<Item = io::Result<String>> {
+        let (files, select) = (self.0.into_iter().rev(), selector(since));
+        let lines = files.flat_map(|(file, length)| BufReader::new(file.take(length)).split(b'\n'));
+        lines.filter_map(move |line| line.map(|it| select(&it).map(str::to_owned)).transpose())
+    }
+
+    /// Passes each line since a time to `visit`, the last one first, until that returns `false`. This blocks.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -101,20 +109,8 @@ impl Past {
         since: Option<Timestamp>,
         mut visit: impl FnMut(&str) -> bool,
     ) -> io::Result<()> {
-        let since = since.map_or(UNIX_EPOCH, |it| it.0);
-        let [first, stop] =
-            [since, since - DISORDER].map(|it| Timestamp(it.max(UNIX_EPOCH)).to_string());
-        let mut goes_on = |line: &[u8]| {
-            let line = str::from_utf8(line).unwrap_or_default();
-            match line
-                .strip_prefix(TIME_PREFIX)
-                .and_then(|it| it.get(..first.len()))
-            {
-                Some(time) if time >= first.as_str() => visit(line),
-                Some(time) => time >= stop.as_str(),
-                None => true,
-            }
-        };
+        let select = selector(since);
+        let mut goes_on = |line: &[u8]| select(line).is_none_or(&mut visit);
         for (file, length) in &self.0 {
             let (mut end, mut partial) = (*length, Vec::new());
             while end > 0 {
@@ -139,8 +135,21 @@ impl Past {
     }
 }
 
+/// Accepts the lines since a time. They are in no order of time: clocks are set, and managers catch up.
+fn selector(since: Option<Timestamp>) -> impl Fn(&[u8]) -> Option<&str> {
+    let first = format!("{:#}", since.unwrap_or(Timestamp(UNIX_EPOCH)));
+    move |line| {
+        let time = line
+            .strip_prefix(TIME_PREFIX.as_bytes())?
+            .get(..first.len())?;
+        str::from_utf8((time >= first.as_bytes()).then_some(line)?).ok()
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -174,6 +183,30 @@ mod tests {
         let mut journal = Journal::new(path);
         journal.append(&event(2)).unwrap();
         assert_eq!(numbers(&journal.past().unwrap(), 0), [2, 1]);
+    }
+
+    #[test]
+    fn since_is_exact_whatever_the_clock_has_done() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut journal = Journal::new(directory.path().join("all.jsonl"));
+        let at = |nanos| Timestamp(time(50).0 + Duration::from_nanos(nanos));
+        for (number, time) in (0..).zip([at(1), at(2), time(3), at(3)]) {
+            journal
+                .append(&Event {
+                    time,
+                    ..event(number)
+                })
+                .unwrap();
+        }
+        assert_eq!(numbers(&journal.past().unwrap(), 50), [3, 1, 0]);
+        let times = |since| {
+            let lines = journal.past().unwrap().lines(Some(since));
+            Vec::from_iter(
+                lines.map(|it| serde_json::from_str::<Event>(&it.unwrap()).unwrap().time),
+            )
+        };
+        assert_eq!(times(at(2)), [at(2), at(3)]);
+        assert_eq!(times(time(1_800_000_000_000)), []);
     }
 
     fn event(number: u64) -> Event {

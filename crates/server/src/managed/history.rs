@@ -31,7 +31,7 @@ pub(crate) async fn show(agent: &ThisNode, query: &HistoryQuery) -> Result<Histo
     })
 }
 
-/// Keeps the earliest copy of a shared event: a manager that was away has recorded it when it returned.
+/// Keeps one copy of each shared event.
 fn merge(all: Vec<History>, limit: usize) -> History {
     let has_more = all.iter().any(|it| it.has_more);
     let mut events: Vec<_> = all.into_iter().flat_map(|it| it.events).collect();

@@ -53,7 +53,8 @@ pub(crate) async fn node_work(agent: &ThisNode, name: &str) -> Result<NodeWork, 
 
 fn runs(state: &State, task: &Task) -> bool {
     let is_running = task.status.state == TaskState::Running;
-    is_running && task.slot.has_service() && task.is_wanted() && !state.is_stranded(task)
+    let is_wanted = task.desired <= TaskState::Complete;
+    is_running && task.slot.has_service() && is_wanted && !state.is_stranded(task)
 }
 
 fn summary(state: &State, it: &Service, now: Time) -> ServiceSummary {

@@ -15,7 +15,7 @@ async fn a_feed_has_remembered_values_and_then_new_ones() {
     let since = Some(Timestamp(std::time::UNIX_EPOCH));
     let mut events = node.client.events(since).await.unwrap();
     node.client.remove_volume("data").await.unwrap();
-    for action in ["create", "destroy"] {
+    for action in ["create", "create_volume", "destroy", "remove_volume"] {
         assert_eq!(events.next().await.unwrap().unwrap().action, action);
     }
 }

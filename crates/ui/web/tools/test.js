@@ -218,7 +218,7 @@ await step("a lost node, a lost quorum and a restart of netd each have their sta
   await daemon("start", "n1");
   await daemon("start", "n2");
   await page.getByRole("alert").first().waitFor({ state: "detached" });
-  await shows("Live");
+  await shows(/^Live$/);
   await go(page, "history?node=n3");
   await shows("node n3 is down");
 });
