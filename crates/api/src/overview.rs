@@ -44,9 +44,9 @@ pub struct ServiceSummary {
     pub mode: String,
     /// Its image; empty for a command of the host.
     pub image: String,
-    /// Tasks that run.
+    /// Tasks that run; of a job also those that have completed.
     pub running: u64,
-    /// Tasks that are to run.
+    /// Tasks that are to run; of a job those that it has started.
     pub desired: u64,
     /// Tasks that have failed in the last ten minutes, as far as the task history has them.
     pub recent_failures: u64,

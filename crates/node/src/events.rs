@@ -31,7 +31,7 @@ use store::Store;
 
 pub use journal::Past;
 pub use store::Selection;
-pub use task::HEALTH_CHECK;
+pub use task::{HEALTH_CHECK, failure};
 
 /// Events after which a slow client loses some.
 const QUEUE: usize = 1024;

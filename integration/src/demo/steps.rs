@@ -47,7 +47,7 @@ external client.
 /// All steps after the introduction.
 pub(super) fn run_all(session: &mut Session) -> Result<()> {
     form(session)?;
-    load_image(session)?;
+    load_image(session, "n4")?;
     serve(session)?;
     containers(session)?;
     names(session)?;
@@ -68,7 +68,8 @@ pub(super) fn run_all(session: &mut Session) -> Result<()> {
 /// The steps that leave a cluster with services and the stack `shop`.
 pub(super) fn populate(session: &mut Session) -> Result<()> {
     form(session)?;
-    load_image(session)?;
+    // On a manager, so that the image keeps its name when the worker is lost.
+    load_image(session, "n1")?;
     serve(session)?;
     stack::deploy(session).map(drop)
 }
@@ -136,7 +137,7 @@ fn serve(session: &mut Session) -> Result<()> {
 }
 
 /// Builds an image, and gives it to one node.
-fn load_image(session: &mut Session) -> Result<()> {
+fn load_image(session: &mut Session, node: &str) -> Result<()> {
     session
         .console
         .section("Load an image without a registry")?;
@@ -147,8 +148,8 @@ fn load_image(session: &mut Session) -> Result<()> {
     let archive = session.lab.file("shop.tar");
     image::write_server(IMAGE, &archive)?;
     let load = ["image", "load", &archive.to_string_lossy()];
-    session.netctl_as("n4", &load, "image load shop.tar")?;
-    session.netctl("n4", &["image", "ls"])?;
+    session.netctl_as(node, &load, "image load shop.tar")?;
+    session.netctl(node, &["image", "ls"])?;
     Ok(())
 }
 

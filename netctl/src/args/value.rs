@@ -64,7 +64,10 @@ pub(crate) fn since(text: &str) -> Result<Timestamp, String> {
     let time = match (seconds, humantime::parse_duration(text)) {
         (Some(since), _) => UNIX_EPOCH.checked_add(since),
         (None, Ok(ago)) => SystemTime::now().checked_sub(ago),
-        (None, Err(_)) => text.parse::<Timestamp>().ok().map(|it| it.0),
+        (None, Err(_)) => {
+            let day = |_| format!("{text}T00:00:00Z").parse::<Timestamp>();
+            text.parse().or_else(day).ok().map(|it| it.0)
+        }
     };
     let time = time.ok_or("expected 10m, 2026-12-22T08:00:00Z or seconds since 1970")?;
     Ok(time.into())

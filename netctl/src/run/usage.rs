@@ -18,7 +18,7 @@ pub(super) async fn rates(client: &Client, mut names: Vec<String>) -> Result<Vec
     if names.is_empty() {
         let all = client.all_containers().await?;
         let running = all.into_iter().filter(|it| it.state.is_active());
-        names.extend(running.map(|it| it.id));
+        names.extend(running.map(|it| it.name));
     }
     let before = read(client, &names).await?.0;
     let before: BTreeMap<_, _> = before

@@ -1,7 +1,7 @@
 //! Messages for the changes of a task that an operator cares about: it runs, waits, is stopped or ends, and why.
 
 use api::Event;
-use control::{Node, NodeState, Service, State, Task, TaskState, stack_of};
+use control::{Node, NodeState, Service, State, Task, TaskState, TaskStatus, stack_of};
 use model::spec::Availability;
 
 /// The start of the message of a task that has ended as unhealthy.
@@ -53,18 +53,23 @@ fn change(
     }
 }
 
+/// The error of a task, with the output of its last health check or the signal that has ended it.
+#[must_use]
+pub fn failure(status: &TaskStatus) -> String {
+    let (error, message) = (&status.error, &status.message);
+    match status.exit {
+        _ if message.starts_with(HEALTH_CHECK) => format!("{error}: {message}"),
+        Some(signal @ ..0) => format!("{error}, by signal {}", -signal),
+        _ => error.clone(),
+    }
+}
+
 fn ending(task: &Task) -> Option<(String, bool)> {
     let status = &task.status;
     let (error, message) = (&status.error, &status.message);
     let text = match status.state {
         TaskState::Complete => return Some(("has finished".to_owned(), false)),
-        TaskState::Failed if message.starts_with(HEALTH_CHECK) => {
-            format!("has failed: {error}: {message}")
-        }
-        TaskState::Failed => match status.exit {
-            Some(signal @ ..0) => format!("has failed: {error}, by signal {}", -signal),
-            _ => format!("has failed: {error}"),
-        },
+        TaskState::Failed => format!("has failed: {}", failure(status)),
         TaskState::Rejected => format!("cannot start: {error}"),
         TaskState::Orphaned => format!("is given up: {message}"),
         // Its dismissal has an event.

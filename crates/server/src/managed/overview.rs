@@ -1,5 +1,6 @@
 //! Summaries of the cluster, without the specifications that make lists of services and tasks expensive.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{NodeSummary, NodeWork, Overview, ServiceSummary};
@@ -57,16 +58,38 @@ fn runs(state: &State, task: &Task) -> bool {
     is_running && task.slot.has_service() && is_wanted && !state.is_stranded(task)
 }
 
+/// Of the slots that a job's last run has started: those whose task runs or has completed, and all.
+fn job_counts(state: &State, job: &Service) -> (u64, u64) {
+    let mut slots = BTreeMap::<_, bool>::new();
+    for task in state
+        .tasks_of(job.id)
+        .filter(|it| it.iteration == job.iteration)
+    {
+        let is_good = matches!(task.status.state, TaskState::Running | TaskState::Complete);
+        *slots.entry(task.slot).or_default() |= is_good;
+    }
+    (
+        slots.values().filter(|it| **it).count() as u64,
+        slots.len() as u64,
+    )
+}
+
 fn summary(state: &State, it: &Service, now: Time) -> ServiceSummary {
-    let (running, desired) = service::task_counts(state, it);
+    let is_job = it.spec.mode.is_job();
+    let (running, desired) = if is_job {
+        job_counts(state, it)
+    } else {
+        service::task_counts(state, it)
+    };
     let has_failed = |task: &Task| {
         matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
             && task.status.since.after(RECENT) > now
     };
     let waits = |task: &Task| task.desired <= TaskState::Complete && !task.status.state.has_ended();
     let tasks = || state.tasks_of(it.id);
-    let troubled =
-        tasks().filter(|it| !it.status.error.is_empty() && (has_failed(it) || waits(it)));
+    // The error of a job that has given up does not age.
+    let counts = |task: &Task| has_failed(task) || waits(task) || (is_job && running < desired);
+    let troubled = tasks().filter(|it| !it.status.error.is_empty() && counts(it));
     let reason = troubled.max_by_key(|it| (waits(it), it.status.since));
     let container = it.spec.task.process.container.as_ref();
     let mode = match it.spec.mode {
@@ -83,7 +106,9 @@ fn summary(state: &State, it: &Service, now: Time) -> ServiceSummary {
         running,
         desired,
         recent_failures: tasks().filter(|it| has_failed(it)).count() as u64,
-        reason: reason.map(|it| it.status.error.clone()).unwrap_or_default(),
+        reason: reason
+            .map(|it| ::node::events::failure(&it.status))
+            .unwrap_or_default(),
         update: it
             .update
             .as_ref()

@@ -61,7 +61,7 @@ async function act(label, replicas, on = page) {
 
 /** @param {string} name @param {string} script @param {string[]} options */
 function create(name, script, ...options) {
-  const quick = ["--stop-signal=KILL", "--restart-delay=100ms", "--update-monitor=100ms", "--update-parallelism=0"];
+  const quick = ["--stop-signal=KILL", "--restart-delay=100ms"];
   return netctl("service", "create", `--name=${name}`, ...quick, ...options, "--image=web:1", "sh", "-c", script);
 }
 
@@ -102,6 +102,7 @@ await step("services appear without a reload", async () => {
   await shows("There are no services yet");
   await netctl("network", "create", "back");
   const web = ["--network=back", "--replicas=2", `--label=note=${HOSTILE}`, `--env=TEXT=${HOSTILE}`];
+  web.push("--update-monitor=100ms", "--update-parallelism=0");
   await create("web", 'echo "$TEXT"; exec httpd -f -p 8080 -h /www', ...web);
   const client = ["--network=back", "--constraint=node.hostname==n1", "--mount=type=volume,src=data,dst=/data"];
   await create("client", "while sleep 1; do wget -qO- web:8080; done", ...client);
@@ -205,6 +206,13 @@ await step("a hundred clients that read nothing hold up no other", async () => {
   await shows(new RegExp(`task ${task.Name} on ${task.Node} has failed: .*signal 9`), "Recent events");
   await shows("of web failed in the last ten minutes", "Problems");
   for (const it of streams) it.destroy();
+});
+
+await step("a job that has given up is a problem", async () => {
+  await create("once", "exit 3", "--detach", "--mode=replicated-job", "--restart-condition=none");
+  await shows("The job once is incomplete", "Problems");
+  await shows("non-zero exit (3)", "Problems");
+  await netctl("service", "rm", "once");
 });
 
 await step("a lost node, a lost quorum and a restart of netd each have their state", async () => {

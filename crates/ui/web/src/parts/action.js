@@ -50,7 +50,7 @@ function Dialog({ label, target, effect, replicas, plan, onClose }) {
     <p>${effect}</p>
     ${
       replicas !== undefined &&
-      html`<label>Replicas <input type="number" min="0" step="1" required value=${number} onInput=${type} /></label>`
+      html`<label>Replicas <input type="number" min="0" max="100000" step="1" required value=${number} onInput=${type} /></label>`
     }
     <pre class="command">${command}</pre>
     ${state.message && html`<p class="notice ${state.isDone ? "warn" : "bad"}" role="alert">${state.isDone && "Done, but "}${state.message}</p>`}

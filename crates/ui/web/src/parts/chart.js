@@ -49,6 +49,7 @@ function options(width, format, onPoint) {
   const axis = { stroke: colour("--muted"), ticks: { show: false }, font: "11px system-ui, sans-serif" };
   /** @param {number} seconds */
   const time = (seconds) => clock(new Date(seconds * 1000).toISOString());
+  const start = Date.now() / 1000;
   return {
     width,
     height: HEIGHT,
@@ -56,8 +57,8 @@ function options(width, format, onPoint) {
     cursor: { y: false, drag: { x: false } },
     hooks: { setCursor: [(plot) => onPoint(plot.cursor.idx ?? null)] },
     scales: {
-      x: { range: (_, min, max) => (max === null ? [null, null] : [Math.min(min, max - SPAN), max]) },
-      y: { range: (_, __, max) => [0, Math.max(max * 1.2, 1)] },
+      x: { range: (_, min, max) => (max ? [Math.min(min, max - SPAN), max] : [start - SPAN, start]) },
+      y: { range: (_, __, max) => [0, Math.max(max * 1.2, 4)] },
     },
     axes: [
       { ...axis, size: 24, space: 90, grid: { show: false }, values: (_, all) => all.map(time) },

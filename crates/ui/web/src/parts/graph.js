@@ -30,7 +30,7 @@ export function Graph({ edges, tones, selected, onSelect }) {
       onSelect(edge.id);
     };
     const [path, width] = [
-      curve(dock(points, graph.node(key(edge.from)), graph.node(key(edge.to)))),
+      curve(dock(points, { x, y }, graph.node(key(edge.from)), graph.node(key(edge.to)))),
       CHARACTER * edge.label.length + 12,
     ];
     return html`<g key=${edge.id} class="edge ${edge.tone}" role="button" tabindex="0" aria-pressed=${edge.id === selected}
@@ -79,9 +79,9 @@ function layOut(dagre, edges) {
 
 /**
  * Moves the ends of an edge to the facing sides of its boxes. dagre lets them end at corners.
- * @param {Point[]} points @param {Point & {width: number}} from @param {Point & {width: number}} to
+ * @param {Point[]} points @param {Point} label @param {Point & {width: number}} from @param {Point & {width: number}} to
  */
-function dock(points, from, to) {
+function dock(points, label, from, to) {
   const side = Math.sign(to.x - from.x);
   /** @param {Point & {width: number}} box @param {number} side @param {Point} near */
   const end = (box, side, near = box) => ({
@@ -89,7 +89,10 @@ function dock(points, from, to) {
     y: box.y + Math.max(-12, Math.min(12, (near.y - box.y) / 3)),
   });
   const middle = points.slice(1, -1);
-  return side === 0 ? points : [end(from, side, middle[0]), ...middle, end(to, -side, middle.at(-1))];
+  const loop = [-12, 12].map((it) => ({ x: from.x + from.width / 2, y: from.y + it }));
+  return side === 0
+    ? [...loop.slice(0, 1), label, ...loop.slice(1)]
+    : [end(from, side, middle[0]), ...middle, end(to, -side, middle.at(-1))];
 }
 
 /** A smooth path through the points, level at each of them. @param {Point[]} points */

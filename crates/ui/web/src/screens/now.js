@@ -5,6 +5,7 @@ import { html } from "../html.js";
 import { Card, usePaged } from "../parts/basics.js";
 import { RecentEvents } from "../parts/events.js";
 import { link } from "../route.js";
+import { isJob } from "./services.js";
 
 /** @typedef {{tone: Tone, title: string, reason: string, href?: string, time?: string}} Problem */
 
@@ -26,13 +27,16 @@ export function problems({ HasQuorum, Nodes, Services }) {
       all.push({ tone: "warn", title: `Node ${Name} has a problem`, reason, href });
     }
   }
-  for (const { Name, Running, Desired, Update, RecentFailures, Reason } of Services) {
+  for (const service of Services) {
+    const { Name, Running, Desired, Update, RecentFailures, Reason } = service;
     /** @param {Tone} tone @param {string} title @param {string} reason */
     const add = (tone, title, reason) => all.push({ tone, title, reason, href: link("service", { service: Name }) });
     if (Update.endsWith("paused")) {
       add("bad", `The ${Update === "paused" ? "update" : "rollback"} of ${Name} is paused`, Reason);
     } else if (Running < Desired) {
-      const title = `${Name} runs ${Running} of ${counted(Desired, "task")}`;
+      const title = isJob(service)
+        ? `The job ${Name} is incomplete`
+        : `${Name} runs ${Running} of ${counted(Desired, "task")}`;
       add(Running === 0 ? "bad" : "warn", title, Reason || "No task reports an error yet.");
     } else if (RecentFailures > 0) {
       add("warn", `${counted(RecentFailures, "task")} of ${Name} failed in the last ten minutes`, Reason);
@@ -81,8 +85,8 @@ export function Now({ view, parts, overview }) {
       ${tile(
         "Tasks running",
         "services",
-        sum((it) => Math.min(it.Running, it.Desired)),
-        sum((it) => it.Desired),
+        sum((it) => (isJob(it) ? 0 : Math.min(it.Running, it.Desired))),
+        sum((it) => (isJob(it) ? 0 : it.Desired)),
       )}
     </div>
     <${Card} title="Problems">

@@ -70,14 +70,15 @@ function Actions({ summary: { Name: name, Mode, Desired }, service, canOperate }
     request: { kind: "restart", name },
   });
   const rollBack = () => ({ command: command("service", "rollback", name), request: { kind: "rollback", name } });
+  const changed = service?.PreviousSpec ? differences(service.PreviousSpec, service.Spec, "").map((it) => it[0]) : [];
   return html`<div class="buttons">
     <${Action} label="Scale" target=${name} plan=${scale} replicas=${Desired}
       effect="Tasks are started or stopped until this number runs."
       disabled=${unless(Mode === "replicated", "Only a replicated service is scaled")} />
     <${Action} label="Restart" target=${name} plan=${restart}
-      effect="All tasks are replaced, at the pace of the service's update policy." disabled=${unless(true, "")} />
+      effect=${Mode.endsWith("job") ? "The job runs again." : "All tasks are replaced, at the pace of the service's update policy."} disabled=${unless(true, "")} />
     <${Action} label="Roll back" target=${name} plan=${rollBack}
-      effect="The service gets the specification that it had before its last change."
+      effect="It undoes the last change, of: ${changed.join(", ") || "nothing that netctl shows"}."
       disabled=${unless(Boolean(service?.PreviousSpec), "It has no previous specification")} />
   </div>`;
 }

@@ -10,10 +10,13 @@ export function health({ Running, Desired }) {
   return Running >= Desired ? "good" : Running > 0 ? "warn" : "bad";
 }
 
+/** @param {ServiceSummary} service */
+export const isJob = (service) => service.Mode.endsWith("job");
+
 /** @param {{service: ServiceSummary}} props */
 export const Replicas = ({ service: it }) =>
-  it.Mode.endsWith("job")
-    ? html`<${Badge} text="job" />`
+  isJob(it)
+    ? html`<${Badge} text="job ${it.Running}/${it.Desired}" tone=${it.Running < it.Desired ? "bad" : "plain"} />`
     : html`<span class="meter"><${Bar} value=${it.Running} max=${it.Desired} tone=${health(it)} />${it.Running}/${it.Desired}</span>`;
 
 /** @type {import("../parts/basics.js").Column<ServiceSummary>[]} */

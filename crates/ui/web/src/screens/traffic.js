@@ -39,13 +39,17 @@ export function Traffic({ parts, overview }) {
       return html`${warnings}<div class="card"><${Empty}>No task has had a TCP connection in the last hour.<//></div>`;
     }
     const busiest = [...rows].sort((one, other) => other.Connections + other.refused - one.Connections - one.refused);
-    const edges = busiest.slice(0, MAX_DRAWN).map(edge);
+    // The row `(other)` sums up services that are gone.
+    const edges = busiest
+      .filter((it) => it.Client !== "(other)")
+      .slice(0, MAX_DRAWN)
+      .map(edge);
     const tones = new Map([...services].map(([name, it]) => [name, health(it)]));
     const row = rows.find((it) => it.id === selected);
-    const hint = `${rows.length > MAX_DRAWN ? `The busiest ${MAX_DRAWN} edges. ` : ""}Choose an edge for its figures, policy and trace.`;
+    const hint = `${rows.length > MAX_DRAWN ? `The busiest ${MAX_DRAWN} edges. ` : ""}Red edges are refused, amber ones fail. Choose one for its figures, policy and trace.`;
     return html`${warnings}
       <${Card} title="Map" aside=${html`<span class="muted">${hint}</span>`}>
-        <${Graph} ...${{ edges, tones, selected }} onSelect=${setSelected} />
+        ${edges.length > 0 && html`<${Graph} ...${{ edges, tones, selected }} onSelect=${setSelected} />`}
       <//>
       ${row && html`<${Details} key=${row.id} ...${{ row, services, overview }} rules=${parts.rules} />`}
       <${Card} title="Edges"><${Table} rows=${rows} columns=${columns(setSelected)} id=${(/** @type {Row} */ it) => it.id} /><//>`;
