@@ -19,9 +19,18 @@ struct Node {
     address: Ipv6Addr,
 }
 
+/// A node binds its port later, so the kernel may offer it again; with SO_REUSEPORT two nodes would then share it.
 fn free_port() -> u16 {
-    let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).unwrap();
-    socket.local_addr().unwrap().port()
+    static GIVEN: std::sync::Mutex<Vec<u16>> = std::sync::Mutex::new(Vec::new());
+    let mut given = GIVEN.lock().unwrap();
+    loop {
+        let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).unwrap();
+        let port = socket.local_addr().unwrap().port();
+        if !given.contains(&port) {
+            given.push(port);
+            return port;
+        }
+    }
 }
 
 fn local(port: u16) -> SocketAddr {
