@@ -43,12 +43,14 @@ impl Request<'_> {
         let mut event = Event::now("request", self.operation, object);
         let state = agent.manager().map(|it| it.state()).unwrap_or_default();
         let collection = self.case.or(self.route.split('/').nth(1));
-        let name = locate(&state, collection.unwrap_or_default(), &mut event);
+        let name = locate(agent, &state, collection.unwrap_or_default(), &mut event);
         let caller = describe(&Caller::current());
-        let (verb, noun) = (
-            self.operation.replace('_', " "),
-            self.case.unwrap_or_default(),
-        );
+        let verb = match self.operation {
+            "found" => "init cluster".to_owned(),
+            "replace_authority" => "rotate CA".to_owned(),
+            other => other.replace('_', " "),
+        };
+        let noun = self.case.unwrap_or_default();
         let words = [&verb, noun.trim_end_matches('s'), &name];
         let words: Vec<_> = words.into_iter().filter(|it| !it.is_empty()).collect();
         event.message = format!("{caller}: {}", words.join(" "));
@@ -67,7 +69,7 @@ impl Request<'_> {
 }
 
 /// Notes the service, stack or node of an event, and returns the name of its object. Docker's clients send IDs.
-fn locate(state: &State, collection: &str, event: &mut Event) -> String {
+fn locate(agent: &ThisNode, state: &State, collection: &str, event: &mut Event) -> String {
     let name = event.id.clone();
     match collection {
         "services" => {
@@ -86,6 +88,10 @@ fn locate(state: &State, collection: &str, event: &mut Event) -> String {
                 .find::<Node>(&name)
                 .map_or(name, |it| state.node_name(it.id));
             event.node.clone()
+        }
+        "containers" if event.action != "create_container" => {
+            let found = agent.containers.lookup(&name);
+            found.map_or(name, |it| it.name().to_owned())
         }
         "stacks" => {
             event.stack.clone_from(&name);
