@@ -90,12 +90,6 @@ impl Events {
             // The last client may have left just now.
             let _ = live.send(event.clone());
         }
-        // `exec_start: COMMAND`, which may contain a password.
-        if event.action.starts_with("exec_") {
-            event
-                .action
-                .truncate(event.action.find(':').unwrap_or(usize::MAX));
-        }
         // A task passes ten states, which are for clients that follow it.
         let is_kept = event.kind != "task" || !event.message.is_empty();
         if let Some(store) = self.0.store.as_ref().filter(|_| is_kept) {

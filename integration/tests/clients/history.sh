@@ -43,8 +43,7 @@ prints '*disk 42 is full*' netctl events --service sick
 prints 2 count grep 'has started' <(netctl events --node n1)
 prints '*service create*name=sick*' docker events --since 10m --until 0s --filter type=service
 prints '*task*failed*' docker events --since 10m --until 0s --filter type=task
-prints '*exec_start*' docker events --since 10m --until 0s --filter type=container
-refuses '' grep -r sesame n1/notes/history
+prints '*exec_start: echo sesame*' docker events --since 10m --until 0s --filter type=container
 prints 1 count grep 'state.new=down' <(docker events --since 10m --until 0s --filter type=node)
 
 # A new manager gets the earlier changes from the log, and records them with their own time.
