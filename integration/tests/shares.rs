@@ -271,11 +271,13 @@ impl TestLab {
     }
 
     /// "Power of two choices": shares approximately follow the weights.
+    ///
+    /// In a simulation, fewer than one run in a million is off by 20. Equal shares are off by 30.
     fn the_better_of_two_follows_the_weights(&self) -> Result<()> {
         for way in ways("p2c") {
-            let counts = self.hold(way, 100, &mut Vec::new())?;
-            let far = |(count, due): (usize, usize)| count.abs_diff(due) > 6;
-            let is_far = counts.into_iter().zip([10, 20, 30, 40]).any(far);
+            let counts = self.hold(way, 200, &mut Vec::new())?;
+            let far = |(count, due): (usize, usize)| count.abs_diff(due) >= 20;
+            let is_far = counts.into_iter().zip([20, 40, 60, 80]).any(far);
             ensure!(!is_far, "{way:?}: {counts:?}");
         }
         Ok(())
