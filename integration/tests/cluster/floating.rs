@@ -136,6 +136,11 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
 
     lab.partition(Some("n2"), None)?;
     wait_holders(&lab, &both, &["n1", "n2"])?;
+    // If n1 declared n2 dead only after the partition, it would take the addresses again.
+    run(
+        &lab,
+        "soon sh -c '$netctl node ls | grep -w n2 | grep -w down'",
+    )?;
     lab.clear_faults()?;
     go_on(&lab, &["n2"])?;
 
