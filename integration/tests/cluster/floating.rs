@@ -55,6 +55,18 @@ fn wait_holders(lab: &Lab, addresses: &[IpAddr], holders: &[&str]) -> Result<()>
     .with_context(|| format!("{:?}", lab.netctl("n1", &["address", "ls", "--no-trunc"])))
 }
 
+/// Separates n2 from the holder n1 until each has declared the other dead.
+fn cut_off_for_a_while(lab: &Lab, addresses: &[IpAddr]) -> Result<()> {
+    lab.partition(Some("n2"), None)?;
+    wait_holders(lab, addresses, &["n1", "n2"])?;
+    // If n1 declared n2 dead only after the partition, it would take the addresses again.
+    run_in(
+        lab,
+        "soon sh -c '$netctl node ls | grep -w n2 | grep -w down'",
+    )?;
+    lab.clear_faults()
+}
+
 #[test]
 fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_of_the_only_manager()
 -> Result<()> {
@@ -134,14 +146,7 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
     )?;
     wait_holders(&lab, &both, &["n1"])?;
 
-    lab.partition(Some("n2"), None)?;
-    wait_holders(&lab, &both, &["n1", "n2"])?;
-    // If n1 declared n2 dead only after the partition, it would take the addresses again.
-    run(
-        &lab,
-        "soon sh -c '$netctl node ls | grep -w n2 | grep -w down'",
-    )?;
-    lab.clear_faults()?;
+    cut_off_for_a_while(&lab, &both)?;
     go_on(&lab, &["n2"])?;
 
     run(&lab, "soon move n1")?;
