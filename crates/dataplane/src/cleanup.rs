@@ -220,16 +220,29 @@ impl Cleaner<'_> {
                 leaving.push(directory);
             }
         }
+        self.unmount(&leaving);
+    }
+
+    /// Unmounts the BPF file system if netd mounted it and nothing uses it. A concurrent cleanup
+    /// keeps the mount busy only before it gets here, so the last one unmounts it.
+    fn unmount(&mut self, leaving: &[PathBuf]) {
+        let bpffs = &self.cleanup.bpffs;
         // The lock keeps a starting process from using the mount meanwhile.
         let _host = match lock::host(Path::new(lock::DIRECTORY)) {
             Ok(host) => host,
             Err(problem) => return self.report.problems.push(problem),
         };
-        if bpf::is_spare(bpffs, &leaving)
-            && self.record_removal(format!("mount {}", bpffs.display()))
-        {
-            self.record_result(bpf::unmount_bpffs(bpffs));
+        if !bpf::is_spare(bpffs, leaving) {
+            return;
         }
+        if !self.cleanup.dry_run {
+            match bpf::unmount_bpffs(bpffs) {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(error) => return self.record_error(&error),
+            }
+        }
+        self.record_removal(format!("mount {}", bpffs.display()));
     }
 
     fn firewall(&mut self) {

@@ -89,6 +89,37 @@ fn cleanup_keeps_foreign_and_used_mounts() {
 }
 
 #[test]
+fn cleanup_leaves_a_busy_mount_to_the_next_one() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let settings = settings(&directory);
+        let first = Cleanup {
+            instance: Some(settings.instance.clone()),
+            bpffs: settings.bpffs.clone(),
+            state: settings.state_dir.clone(),
+            dry_run: false,
+        };
+        let second = Cleanup {
+            instance: Some("other".to_owned()),
+            ..first.clone()
+        };
+        let mount = format!("mount {}", settings.bpffs.display());
+        Dataplane::open(settings.clone()).await.unwrap().close();
+
+        // The second cleanup has the directory open while it looks for its pins.
+        let listing = std::fs::read_dir(&settings.bpffs).unwrap();
+        let cleaned = cleanup(&first).await;
+        assert_eq!(cleaned.problems, []);
+        assert!(!cleaned.removed.is_empty() && !cleaned.removed.contains(&mount));
+        assert!(run("mount").contains(&*settings.bpffs.to_string_lossy()));
+
+        drop(listing);
+        let cleaned = cleanup(&second).await;
+        assert_eq!((cleaned.removed, cleaned.problems), (vec![mount], vec![]));
+        assert!(!run("mount").contains(&*settings.bpffs.to_string_lossy()));
+    });
+}
+
+#[test]
 fn cleanup_of_all_instances_needs_no_name() {
     in_node("192.0.2.1/24", |directory| async move {
         let mut settings = settings(&directory);

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, FsWord, StatxFlags, statfs, statx};
+use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::pins::PinError;
@@ -30,10 +31,15 @@ pub(crate) fn mount_bpffs(path: &Path) -> Result<(), PinError> {
         .map_err(|errno| PinError::new("mount a BPF file system at", path, errno))
 }
 
-/// Unmounts the BPF file system and deletes its pins.
-pub(crate) fn unmount_bpffs(path: &Path) -> Result<(), PinError> {
-    unmount(path, UnmountFlags::empty())
-        .map_err(|errno| PinError::new("unmount the BPF file system at", path, errno))
+/// Unmounts the BPF file system and deletes its pins. Returns `false` if the mount is busy, or if
+/// another process has unmounted it.
+pub(crate) fn unmount_bpffs(path: &Path) -> Result<bool, PinError> {
+    // A lazy unmount would discard the pins that a process with an open directory is about to create.
+    match unmount(path, UnmountFlags::empty()) {
+        Ok(()) => Ok(true),
+        Err(errno) if errno == Errno::BUSY || !is_mounted(path) => Ok(false),
+        Err(errno) => Err(PinError::new("unmount the BPF file system at", path, errno)),
+    }
 }
 
 /// Whether a BPF file system is mounted at `path`.
@@ -81,6 +87,19 @@ fn is_left(path: &Path, leaving: &[PathBuf]) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kernel::testing::in_node;
+
+    #[test]
+    fn mount_that_is_gone_needs_no_unmount() {
+        in_node("192.0.2.1/24", |directory| async move {
+            let path = directory.join("bpf");
+            mount_bpffs(&path).unwrap();
+            assert!(unmount_bpffs(&path).unwrap());
+            assert!(!unmount_bpffs(&path).unwrap());
+            fs::remove_dir(&path).unwrap();
+            assert!(!unmount_bpffs(&path).unwrap());
+        });
+    }
 
     #[test]
     fn mounts_of_netd_are_identified_by_their_source() {
