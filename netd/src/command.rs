@@ -7,12 +7,11 @@ use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use clap::CommandFactory as _;
 use dataplane::EncryptedDevice;
 use model::Place;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::config::{Args, Check, Command, Config, Given};
+use crate::config::{Check, Command, Config, Given, command_line};
 use crate::topology::{self, LoadError, Own};
 use crate::{agent, logging, shutdown, sockets};
 use dns::server::holder;
@@ -35,7 +34,7 @@ pub(crate) fn run(command: Command) -> Result<()> {
         Command::HoldApi => sockets::holder::run().context("hold the sockets of the API"),
         Command::Tunnel(instance) => encrypt(&instance),
         Command::Manual(directory) => {
-            clap_mangen::generate_to(Args::command(), directory).context("write the manual")
+            clap_mangen::generate_to(command_line(), directory).context("write the manual")
         }
     }
 }
@@ -217,8 +216,6 @@ pub(crate) fn complain(error: &anyhow::Error) {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
     use super::*;
     #[test]
     fn a_check_tells_mistakes_in_both_files_at_once() {
@@ -230,7 +227,7 @@ mod tests {
         let text = format!("static = {topology:?}\nbogus = 1\nflow_capacity = 3\n");
         fs::write(&settings, text).unwrap();
         let words = ["netd", "check", "--config", settings.to_str().unwrap()];
-        let asked = Args::try_parse_from(words).unwrap().asked().unwrap();
+        let asked = Command::read(&command_line().get_matches_from(words)).unwrap();
         let told = run(asked).unwrap_err().to_string();
         for wrong in ["`bogus`", "`3`: a number from 1024", "`nodes`"] {
             assert!(told.contains(wrong), "{wrong} in: {told}");
@@ -239,7 +236,7 @@ mod tests {
 
     fn told(words: &[&str]) -> Result<String> {
         let words = ["netd", "check", "--node=n1"].iter().chain(words);
-        match Args::try_parse_from(words)?.asked()? {
+        match Command::read(&command_line().try_get_matches_from(words)?)? {
             Command::Check(given) => checked(given),
             Command::Run(_)
             | Command::Cleanup(..)

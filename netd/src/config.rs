@@ -1,15 +1,19 @@
 //! Startup configuration: flags override the environment, which overrides the file. All of it is
 //! validated before anything starts, and all errors are reported at once.
+//!
+//! [`settings`] declares the settings. [`args`] and [`mod@file`] collect their values as text in a
+//! [`Given`], which this module parses into a [`Config`].
 
 mod args;
 mod docker;
 mod file;
+mod given;
 mod gossip;
 pub(crate) mod instance;
 mod log;
 mod outside;
+mod settings;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -21,79 +25,52 @@ use model::spec::LogSpec;
 use model::{NodeName, Sources};
 use tracing_subscriber::filter::Targets;
 
-pub(crate) use args::{Args, Command};
+pub(crate) use args::{Command, command_line};
+pub(crate) use given::Given;
 use membership::Managed;
 use node::agent::Gossip;
 pub(crate) use outside::Outside;
 
-/// How the daemon runs. The key in the file, the flag and the environment variable of each value
-/// are one name: `state_dir`, `--state-dir`, `NETD_STATE_DIR`.
+/// Validated settings of the daemon. [`settings`] describes the fields that are named after a key.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
-    /// `static`: the topology file, the same on every node. Where nodes find each other this is `local`: the
-    /// file of this node alone; it need not exist. Default: `/etc/netd/local.toml`. Managers need no file.
+    /// The file of `static`, or that of `local`, which need not exist. Managers need no file.
     pub(crate) topology: PathBuf,
-    /// Source of information about the other nodes.
     pub(crate) source: Source,
-    /// `node`: which node of the cluster this one is. Default: the host's name.
     pub(crate) node: NodeName,
-    /// `instance`: goes into the name of every kernel object, so that several netd can share a host.
-    /// 1 to 63 characters as in names. Default: `node` if that is set, else see [`instance`].
     pub(crate) instance: String,
-    /// Whether neither `instance` nor `node` is set.
+    /// Whether neither `instance` nor `node` is set: see [`instance`].
     pub(crate) is_instance_implied: bool,
-    /// `socket`: where the local API listens. Default: `/run/netd/netd.sock`.
     pub(crate) socket: PathBuf,
-    /// `state_dir`: state that outlives netd: the host's original settings, draining endpoints,
-    /// records of other nodes. The first may be lost at a reboot, the others should not. Default:
-    /// `/var/lib/netd/INSTANCE`.
     pub(crate) state_dir: PathBuf,
-    /// `bpffs`: the BPF file system, mounted if need be. Default: `/sys/fs/bpf`.
     pub(crate) bpffs: PathBuf,
-    /// `flow_capacity`: entries of the flow table, two for each translated flow, 1,024 to
-    /// 16,777,216. A table that exists keeps its size. Default: the data plane's.
+    /// `None` leaves the choice to the data plane.
     pub(crate) flow_capacity: Option<u32>,
-    /// `replace_layout`: `true` replaces a running data plane whose tables have another layout by an
-    /// empty one, and loses its connections; `false` refuses. Default: `false`.
     pub(crate) replace_layout: bool,
-    /// `attach`: how programs are attached to interfaces, `tcx` or `tc`; what is attached already stays
-    /// as it is. Default: `tcx` where the kernel has it, else `tc`.
+    /// `None` leaves the choice to the data plane.
     pub(crate) attach: Option<AttachMethod>,
-    /// `forwarding`: whether a node that did not forward packets before netd does so for `tasks` only, or for
-    /// `all`. Default: `tasks`.
+    /// Whether `forwarding` is `all`.
     pub(crate) forwards_for_others: bool,
-    /// `audit_interval`: after how many seconds at most the kernel is compared with what it should
-    /// hold, 1 to 86,400. Default: 30.
     pub(crate) audit_interval: Duration,
-    /// `dns`: whom to ask for names that are not of the cluster: addresses with commas between them, each
-    /// with a port if that is not 53. Default: those in the node's /etc/resolv.conf, followed.
+    /// Empty to follow /etc/resolv.conf.
     pub(crate) dns: Vec<SocketAddr>,
-    /// `ingress_from`: the clients that may connect to published ports by this node: prefixes of their addresses
-    /// with commas between them. Default: all.
+    /// Empty to allow all clients.
     pub(crate) ingress_from: Sources,
-    /// `registry_mirror`, `insecure_registry`: how registries of images are reached, each a list of hosts with commas between
-    /// them. Certificates of their authorities are in the usual directories ([`CERTIFICATES`]).
+    /// `registry_mirror` and `insecure_registry`.
     pub(crate) registries: images::Settings,
-    /// `private_addr`: the address to which a NAT translates the advertised one; gossip listens there. Default: none.
+    /// `private_addr`: the address to which a NAT translates the advertised one; gossip listens there.
     pub(crate) private_address: Option<IpAddr>,
-    /// `address_hook`: a program that is run with `take` or `release` and a floating address. Default: none.
     pub(crate) address_hook: Option<PathBuf>,
-    /// `oci_runtime`: name or path of the program that starts containers. Default: crun or runc.
     pub(crate) oci_runtime: Option<String>,
-    /// `log_driver`, `log_options`: the log of containers that name no driver. Default: `json-file`.
+    /// `log_driver` and `log_options`.
     pub(crate) container_log: LogSpec,
     pub(crate) docker_socket: docker::DockerSocket,
-    /// `docker_address`, `docker_certificates`: where Docker's clients on other machines are answered, and the directory with
-    /// the certificates for that. Default: nowhere, and `/etc/netd/docker`.
+    /// `docker_address` and `docker_certificates`.
     pub(crate) docker_remote: Option<(SocketAddr, PathBuf)>,
-    /// `docker_cluster_socket`, `docker_cluster_address`: where Docker's clients see the whole cluster as one host.
     pub(crate) docker_cluster: DockerCluster,
-    /// `api_address`: where clients with a token reach both APIs by TCP. Default: nowhere.
     pub(crate) api_address: Option<SocketAddr>,
-    /// `api_tls`: the directory with `cert.pem` and `key.pem` for that address. Default: none, and no TLS.
     pub(crate) api_tls: Option<PathBuf>,
     pub(crate) outside: Outside,
-    /// `log`, `log_format`: see [`Logging`].
     pub(crate) logging: Logging,
 }
 
@@ -158,13 +135,10 @@ impl Source {
     }
 }
 
-/// Log filter and format.
+/// `log` and `log_format`.
 #[derive(Clone, Debug)]
 pub(crate) struct Logging {
-    /// `log`: levels, each of everything or, as in `info,dataplane=debug`, of a target. Default:
-    /// `info`.
     pub(crate) targets: Targets,
-    /// `log_format`: `text` or `json`. Default: `text`.
     pub(crate) format: LogFormat,
 }
 
@@ -209,7 +183,6 @@ const STATE_DIR: &str = "/var/lib/netd";
 const FLOW_CAPACITY: RangeInclusive<u32> = 1024..=16_777_216;
 
 /// Where certificates of registries' authorities are: `HOST:PORT/ca.crt`.
-const DOCKER_CERTIFICATES: &str = "/etc/netd/docker";
 const CERTIFICATES: [&str; 3] = [
     "/etc/netd/certs.d",
     "/etc/docker/certs.d",
@@ -218,134 +191,26 @@ const CERTIFICATES: [&str; 3] = [
 
 /// Seconds between two audits.
 const AUDIT_INTERVAL: RangeInclusive<u32> = 1..=86_400;
-const DEFAULT_AUDIT_INTERVAL: u32 = 30;
-
-/// Raw values by key, each with its origin.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Given {
-    values: BTreeMap<&'static str, (String, String)>,
-    errors: Vec<String>,
-    is_instance_implied: bool,
-}
 
 impl Given {
-    /// Flags and environment ahead of the file.
-    fn over(mut self, below: Self) -> Self {
-        for (key, value) in below.values {
-            self.values.entry(key).or_insert(value);
-        }
-        self.errors.extend(below.errors);
-        self
-    }
-
-    fn add(&mut self, key: &'static str, value: String, by: String) {
-        self.values.insert(key, (value, by));
-    }
-
     /// How the daemon is to run.
     pub(crate) fn config(mut self) -> Result<Config, ConfigErrors> {
-        let (topology, source) = self.neighbours();
-        let node = self.node();
-        let instance = self
-            .instance()
-            .or_else(|| node.clone())
-            .map(|name| name.to_string());
-        let logging = self.logging();
-        let flow_capacity = self.number("flow_capacity", FLOW_CAPACITY);
-        let replace_layout = self.truth("replace_layout");
-        let attach = self.attach();
-        let forwards_for_others = self.forwarding();
-        let dns = self.dns();
-        let private_address = self.address("private_addr");
-        let ingress_from = self.ingress_from();
-        let registries = images::Settings {
-            mirrors: self.hosts("registry_mirror"),
-            insecure: self.hosts("insecure_registry"),
-            certificates: CERTIFICATES.map(PathBuf::from).into(),
-        };
-        let docker_socket = self.docker_socket();
-        let container_log = self.container_log();
-        let docker_remote = self.docker_remote("docker_address");
-        let docker_cluster = DockerCluster {
-            socket: self.text("docker_cluster_socket").map(PathBuf::from),
-            remote: self.docker_remote("docker_cluster_address"),
-            strategy: self.docker_strategy(),
-        };
-        let (api_address, api_tls) = self.api();
-        let outside = self.outside(source.as_ref());
-        let audit_interval = self.number("audit_interval", AUDIT_INTERVAL);
-        let audit_interval = audit_interval.unwrap_or(DEFAULT_AUDIT_INTERVAL);
-        let path = |key, default: String| PathBuf::from(self.text(key).unwrap_or(default));
-        let own_state = || format!("{STATE_DIR}/{}", instance.as_deref().unwrap_or_default());
-        let (socket, bpffs) = (
-            path("socket", api::path::SOCKET.to_owned()),
-            path("bpffs", BPFFS.to_owned()),
-        );
-        let state_dir = path("state_dir", own_state());
-        match (node, instance, source, self.errors.is_empty()) {
-            (Some(node), Some(instance), Some(source), true) => Ok(Config {
-                topology,
-                source,
-                node,
-                instance,
-                is_instance_implied: self.is_instance_implied,
-                socket,
-                state_dir,
-                bpffs,
-                flow_capacity,
-                replace_layout,
-                attach,
-                forwards_for_others,
-                audit_interval: Duration::from_secs(audit_interval.into()),
-                dns,
-                ingress_from,
-                registries,
-                private_address,
-                address_hook: self
-                    .text("address_hook")
-                    .filter(|it| !it.is_empty())
-                    .map(PathBuf::from),
-                oci_runtime: self.text("oci_runtime").filter(|it| !it.is_empty()),
-                container_log,
-                docker_socket,
-                docker_remote,
-                docker_cluster,
-                api_address,
-                api_tls,
-                outside,
-                logging,
-            }),
-            _ => Err(ConfigErrors(self.errors)),
-        }
+        let config = self.read_config().filter(|_| self.errors.is_empty());
+        config.ok_or(ConfigErrors(self.errors))
     }
 
     /// Returns the input of `netd check`, and the errors in the settings that would prevent a
     /// start. The topology, if given, is returned despite them.
     pub(crate) fn check(mut self) -> (Option<Check>, Result<(), ConfigErrors>) {
-        let topology = self.text("static");
-        let node = self.text("node");
-        let name = || node.as_ref().and_then(|text| text.parse().ok());
-        let check = match (topology, self.text("local")) {
-            (Some(topology), _) => Some(Check {
-                topology: topology.into(),
-                is_local: false,
-                node: name(),
-            }),
-            (None, Some(local)) => Some(Check {
-                topology: local.into(),
-                is_local: true,
-                node: name(),
-            }),
-            (None, None) => None,
-        };
-        let default = PathBuf::from(gossip::LOCAL);
-        let default = default.exists().then(|| Check {
-            topology: default,
-            is_local: true,
-            node: name(),
+        let is_named = self.is_set("static") || self.is_set("local");
+        let topology = self.path("static").or_else(|| self.path("local"));
+        let topology = topology.filter(|it| is_named || it.exists());
+        let check = topology.map(|topology| Check {
+            topology,
+            is_local: !self.is_set("static"),
+            node: self.text("node").and_then(|text| text.parse().ok()),
         });
-        let check = check.or(default);
-        if node.is_none() {
+        if !self.is_set("node") {
             self.add("node", ANY_NODE.to_owned(), String::new());
         }
         (check, self.config().map(drop))
@@ -353,40 +218,73 @@ impl Given {
 
     /// Returns the scope of `netd cleanup`.
     pub(crate) fn cleanup(mut self, dry_run: bool) -> Result<dataplane::Cleanup, ConfigErrors> {
-        let instance = self.instance().map(|name| name.to_string());
-        let own_state = match &instance {
-            Some(instance) => format!("{STATE_DIR}/{instance}"),
-            None => STATE_DIR.to_owned(),
-        };
-        let path = |key, default: String| PathBuf::from(self.text(key).unwrap_or(default));
-        let (state, bpffs) = (
-            path("state_dir", own_state),
-            path("bpffs", BPFFS.to_owned()),
-        );
+        let instance = self.parsed::<NodeName>("instance");
         if !self.errors.is_empty() {
             return Err(ConfigErrors(self.errors));
         }
         Ok(dataplane::Cleanup {
-            instance,
-            bpffs,
-            state,
+            bpffs: self.path("bpffs").unwrap_or_default(),
+            state: self.state_dir(instance.as_ref()),
+            instance: instance.map(|name| name.to_string()),
             dry_run,
         })
     }
 
-    fn text(&self, key: &str) -> Option<String> {
-        self.values.get(key).map(|(value, _)| value.clone())
-    }
-
-    fn wrong(&mut self, key: &str, why: impl fmt::Display) {
-        if let Some((value, by)) = self.values.get(key) {
-            self.errors.push(format!("{by}: `{value}`: {why}"));
-        }
+    /// Reads every setting, also after an error: no `?` may come before a reader. Errors are
+    /// reported in the order of this function.
+    fn read_config(&mut self) -> Option<Config> {
+        let (topology, source) = self.neighbours();
+        let node = self.node();
+        let instance = self.parsed("instance").or_else(|| node.clone());
+        Some(Config {
+            topology,
+            logging: self.logging(),
+            flow_capacity: self.number("flow_capacity", FLOW_CAPACITY),
+            replace_layout: self
+                .either("replace_layout", ("true", true), ("false", false))
+                .unwrap_or_default(),
+            attach: self.either(
+                "attach",
+                ("tcx", AttachMethod::Tcx),
+                ("tc", AttachMethod::Tc),
+            ),
+            forwards_for_others: self
+                .either("forwarding", ("tasks", false), ("all", true))
+                .unwrap_or_default(),
+            dns: self.dns(),
+            private_address: self.address("private_addr"),
+            ingress_from: self.read("ingress_from", clients).unwrap_or_default(),
+            registries: images::Settings {
+                mirrors: self.hosts("registry_mirror"),
+                insecure: self.hosts("insecure_registry"),
+                certificates: CERTIFICATES.map(PathBuf::from).into(),
+            },
+            docker_socket: self.docker_socket(),
+            container_log: self.container_log(),
+            docker_remote: self.docker_remote("docker_address"),
+            docker_cluster: self.docker_cluster(),
+            api_address: self.listener("api_address"),
+            api_tls: self.path("api_tls"),
+            outside: self.outside(source.as_ref()),
+            audit_interval: self
+                .number("audit_interval", AUDIT_INTERVAL)
+                .map(|seconds| Duration::from_secs(seconds.into()))
+                .unwrap_or_default(),
+            address_hook: self.path("address_hook").filter(|it| it != Path::new("")),
+            oci_runtime: self.text("oci_runtime").filter(|it| !it.is_empty()),
+            socket: self.path("socket").unwrap_or_default(),
+            bpffs: self.path("bpffs").unwrap_or_default(),
+            state_dir: self.state_dir(instance.as_ref()),
+            is_instance_implied: self.is_instance_implied,
+            instance: instance?.to_string(),
+            node: node?,
+            source: source?,
+        })
     }
 
     fn node(&mut self) -> Option<NodeName> {
-        if let Some(text) = self.text("node") {
-            return self.name("node", &text);
+        if self.is_set("node") {
+            return self.parsed("node");
         }
         let host = host_name();
         let refused = |error| {
@@ -397,182 +295,55 @@ impl Given {
         host.parse().map_err(refused).ok()
     }
 
-    fn name(&mut self, key: &'static str, text: &str) -> Option<NodeName> {
-        text.parse().map_err(|error| self.wrong(key, error)).ok()
+    /// Without an instance, the default is the parent of the directories of all instances.
+    fn state_dir(&self, instance: Option<&NodeName>) -> PathBuf {
+        let mut default = PathBuf::from(STATE_DIR);
+        default.extend(instance.map(NodeName::as_str));
+        self.path("state_dir").unwrap_or(default)
     }
 
-    fn instance(&mut self) -> Option<NodeName> {
-        let text = self.text("instance")?;
-        self.name("instance", &text)
-    }
-
-    fn number(&mut self, key: &'static str, range: RangeInclusive<u32>) -> Option<u32> {
-        let text = self.text(key)?;
-        let number = text.parse().ok().filter(|number| range.contains(number));
-        if number.is_none() {
-            let (least, most) = (range.start(), range.end());
-            self.wrong(key, format!("a number from {least} to {most} is needed"));
-        }
-        number
-    }
-
-    fn address(&mut self, key: &'static str) -> Option<IpAddr> {
-        let text = self.text(key)?;
-        let address = text.parse().ok();
-        if address.is_none() {
-            self.wrong(key, "an address such as 192.0.2.1 or fd00::1 is needed");
-        }
-        address
-    }
-
-    fn truth(&mut self, key: &'static str) -> bool {
-        match self.text(key).as_deref() {
-            None | Some("false") => false,
-            Some("true") => true,
-            Some(_) => {
-                self.wrong(key, "`true` or `false` is needed");
-                false
-            }
-        }
-    }
-
-    fn attach(&mut self) -> Option<AttachMethod> {
-        match self.text("attach").as_deref() {
-            None => None,
-            Some("tcx") => Some(AttachMethod::Tcx),
-            Some("tc") => Some(AttachMethod::Tc),
-            Some(_) => {
-                self.wrong("attach", "`tcx` or `tc` is needed");
-                None
-            }
-        }
-    }
-
-    fn forwarding(&mut self) -> bool {
-        match self.text("forwarding").as_deref() {
-            None | Some("tasks") => false,
-            Some("all") => true,
-            Some(_) => {
-                self.wrong("forwarding", "`tasks` or `all` is needed");
-                false
-            }
+    fn logging(&mut self) -> Logging {
+        let (text, json) = (("text", LogFormat::Text), ("json", LogFormat::Json));
+        Logging {
+            targets: self.read("log", log::targets).unwrap_or_default(),
+            format: self.either("log_format", text, json).unwrap_or_default(),
         }
     }
 
     fn dns(&mut self) -> Vec<SocketAddr> {
-        let text = self.text("dns").unwrap_or_default();
-        let address = |text: &str| -> Option<SocketAddr> {
-            let with_port = || text.parse().ok();
+        let address = |text: &str| {
             let address = text.parse().map(|address| SocketAddr::new(address, 53));
-            address.ok().or_else(with_port)
+            address.or_else(|_| text.parse()).ok()
         };
-        let parts = text.split(',').map(str::trim).filter(|it| !it.is_empty());
-        let addresses: Option<Vec<_>> = parts.map(address).collect();
-        addresses.unwrap_or_else(|| {
-            self.wrong(
-                "dns",
-                "addresses are needed, as in `192.0.2.53,[2001:db8::53]:5353`",
-            );
-            Vec::new()
-        })
-    }
-
-    fn docker_strategy(&mut self) -> server::Strategy {
-        let text = self.text("docker_cluster_strategy");
-        match text.map(|text| text.parse()) {
-            None => server::Strategy::default(),
-            Some(Ok(strategy)) => strategy,
-            Some(Err(())) => {
-                let expected = "`spread`, `binpack` or `random` is needed";
-                self.wrong("docker_cluster_strategy", expected);
-                server::Strategy::default()
-            }
-        }
-    }
-
-    fn docker_remote(&mut self, key: &'static str) -> Option<(SocketAddr, PathBuf)> {
-        let directory = self.text("docker_certificates");
-        let directory = directory.unwrap_or_else(|| DOCKER_CERTIFICATES.to_owned());
-        let text = self.text(key)?;
-        let address = text.parse().ok();
-        if address.is_none() {
-            let expected = "an address with a port is needed, as in `0.0.0.0:2376`";
-            self.wrong(key, expected);
-        }
-        Some((address?, directory.into()))
-    }
-
-    fn ingress_from(&mut self) -> Sources {
-        let read = self
-            .text("ingress_from")
-            .map(|text| text.parse::<Sources>());
-        match read {
-            Some(Ok(sources)) => {
-                if sources.is_empty() {
-                    self.wrong(
-                        "ingress_from",
-                        "a prefix is needed: without the setting all clients may connect",
-                    );
-                }
-                sources
-            }
-            Some(Err(error)) => {
-                self.wrong("ingress_from", error);
-                Sources::default()
-            }
-            None => Sources::default(),
-        }
+        let why = "addresses are needed, as in `192.0.2.53,[2001:db8::53]:5353`";
+        self.list("dns", address, why)
     }
 
     /// Hosts with ports; a leading `https://` is ignored.
-    fn hosts(&mut self, key: &'static str) -> Vec<String> {
-        let text = self.text(key).unwrap_or_default();
-        let parts = text.split(',').map(str::trim).filter(|it| !it.is_empty());
-        let bare = |text: &str| {
+    fn hosts(&mut self, key: &str) -> Vec<String> {
+        let host = |text: &str| {
             let text = text.strip_prefix("https://").unwrap_or(text);
-            text.trim_end_matches('/').to_owned()
+            let host = text.trim_end_matches('/');
+            (!host.contains('/')).then(|| host.to_owned())
         };
-        let hosts: Vec<_> = parts.map(bare).collect();
-        if hosts.iter().any(|host| host.contains('/')) {
-            let needed = "hosts are needed, as in `mirror.example,192.0.2.5:5000`";
-            self.wrong(key, needed);
-        }
-        hosts
+        let why = "hosts are needed, as in `mirror.example,192.0.2.5:5000`";
+        self.list(key, host, why)
     }
+}
 
-    fn logging(&mut self) -> Logging {
-        let targets = self.text("log").map(|text| log::targets(&text));
-        let targets = match targets {
-            Some(Err(error)) => {
-                self.wrong("log", error);
-                None
-            }
-            Some(Ok(targets)) => Some(targets),
-            None => None,
-        };
-        let format = match self.text("log_format").as_deref() {
-            None | Some("text") => LogFormat::Text,
-            Some("json") => LogFormat::Json,
-            Some(_) => {
-                self.wrong("log_format", "`text` or `json` is needed");
-                LogFormat::Text
-            }
-        };
-        let info = || log::quiet().with_default(tracing::Level::INFO);
-        Logging {
-            targets: targets.unwrap_or_else(info),
-            format,
-        }
+/// Parses `ingress_from`. An empty list would allow all clients.
+fn clients(text: &str) -> Result<Sources, String> {
+    let sources = text.parse::<Sources>().map_err(|it| it.to_string())?;
+    if sources.is_empty() {
+        return Err("a prefix is needed: without the setting all clients may connect".to_owned());
     }
+    Ok(sources)
 }
 
 fn host_name() -> String {
     let host = rustix::system::uname();
     host.nodename().to_string_lossy().into_owned()
 }
-
-/// Default mount point of the BPF file system.
-const BPFFS: &str = "/sys/fs/bpf";
 
 #[cfg(test)]
 mod tests;

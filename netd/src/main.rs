@@ -12,10 +12,8 @@ mod topology;
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
-
 fn main() -> ExitCode {
-    let asked = config::Args::parse().asked();
+    let asked = config::Command::read(&config::command_line().get_matches());
     match asked.map_err(Into::into).and_then(command::run) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

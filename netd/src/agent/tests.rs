@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::NodeApi as _;
-use clap::Parser as _;
 use tempfile::TempDir;
 
 use super::node::NodeAgent;
 use super::run;
-use crate::config::{Args, Command, Config};
+use crate::config::{Command, Config, command_line};
 use node::agent::{Obstacle, State};
 
 const CLUSTER: &str = include_str!("../topology/tests/cluster.toml");
@@ -30,7 +29,7 @@ fn config(dir: &Path) -> Config {
         "--bpffs=/dev/null/bpf".to_owned(),
     ];
     fs::write(dir.join("netd.toml"), "log = 'off'").unwrap();
-    match Args::parse_from(words).asked().unwrap() {
+    match Command::read(&command_line().get_matches_from(words)).unwrap() {
         Command::Run(given) => given.config().unwrap(),
         Command::Check(_)
         | Command::Cleanup(..)

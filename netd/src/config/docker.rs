@@ -1,11 +1,12 @@
 //! Settings that dockerd has, too: its socket, and defaults for the logs of containers.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use model::spec::LogSpec;
 
-use super::{Config, Given, Source};
+use super::{Config, DockerCluster, Given, Source};
 
 /// Docker's socket. `/var/run` is a link to `/run`.
 const SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -26,7 +27,7 @@ impl Given {
     pub(super) fn docker_socket(&self) -> DockerSocket {
         let stated = self.text("docker_socket");
         let is_default = stated.is_none()
-            && self.text("socket").is_none()
+            && !self.is_set("socket")
             && !self.is_instance_named()
             && !self.text("docker_cluster_socket").is_some_and(is_dockers);
         let path = stated.filter(|it| !it.is_empty());
@@ -35,6 +36,23 @@ impl Given {
             group: path.as_deref().is_some_and(is_dockers).then_some(GROUP),
             path: path.map(PathBuf::from),
             is_default,
+        }
+    }
+
+    pub(super) fn docker_remote(&mut self, key: &str) -> Option<(SocketAddr, PathBuf)> {
+        let why = "an address with a port is needed, as in `0.0.0.0:2376`";
+        self.parsed_or(key, why)
+            .zip(self.path("docker_certificates"))
+    }
+
+    pub(super) fn docker_cluster(&mut self) -> DockerCluster {
+        let why = "`spread`, `binpack` or `random` is needed";
+        DockerCluster {
+            socket: self.path("docker_cluster_socket"),
+            remote: self.docker_remote("docker_cluster_address"),
+            strategy: self
+                .parsed_or("docker_cluster_strategy", why)
+                .unwrap_or_default(),
         }
     }
 
@@ -53,15 +71,12 @@ impl Given {
             None => self.wrong("log_options", "options are needed, as in `max-file=3`"),
         }
         if let Err(error) = log.check_complete() {
-            let has_options = self.text("log_options").is_some();
-            self.wrong(
-                if has_options {
-                    "log_options"
-                } else {
-                    "log_driver"
-                },
-                error,
-            );
+            let key = if self.is_set("log_options") {
+                "log_options"
+            } else {
+                "log_driver"
+            };
+            self.wrong(key, error);
         }
         log
     }

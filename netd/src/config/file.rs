@@ -6,70 +6,12 @@ use std::path::Path;
 
 use model::raw::Field;
 
+use super::settings::{Kind, SETTINGS, Setting};
 use super::{ConfigErrors, Given};
 use crate::document;
 
 /// Read when it exists and no other is named.
 const DEFAULT: &str = "/etc/netd/netd.toml";
-
-/// Keys whose values are strings.
-const STRINGS: &[&str] = &[
-    "static",
-    "local",
-    "join",
-    "discovery",
-    "advertise_addr",
-    "gossip_key_file",
-    "cluster",
-    "label",
-    "node",
-    "instance",
-    "socket",
-    "state_dir",
-    "bpffs",
-    "attach",
-    "forwarding",
-    "dns",
-    "ingress_from",
-    "address_hook",
-    "registry_mirror",
-    "insecure_registry",
-    "private_addr",
-    "oci_runtime",
-    "log_driver",
-    "log_options",
-    "generic_resources",
-    "docker_socket",
-    "docker_address",
-    "docker_certificates",
-    "docker_cluster_socket",
-    "docker_cluster_address",
-    "docker_cluster_strategy",
-    "api_address",
-    "api_tls",
-    "catalog_address",
-    "catalog_addresses",
-    "catalog_datacenter",
-    "dns_address",
-    "dns_zone",
-    "dns_clients",
-    "health_address",
-    "metrics_address",
-    "ui_address",
-    "ui_tls",
-    "log",
-    "log_format",
-];
-
-/// Keys whose values are numbers.
-const NUMBERS: [&str; 6] = [
-    "flow_capacity",
-    "audit_interval",
-    "gossip_port",
-    "tunnel_port",
-    "data_path_port",
-    "dns_ttl",
-];
 
 /// Reads the named file, or the default one.
 ///
@@ -90,18 +32,15 @@ pub(super) fn parse(file: &Path, text: &str) -> Given {
     let by = |line: usize| format!("{}:{line}", file.display());
     let (mut given, mistakes) = document::read(text, |reader, root| {
         let mut given = Given::default();
-        for &key in STRINGS {
-            if let Field::Given(value) = reader.string(root, key) {
-                given.add(key, value.value, by(value.line));
+        for &Setting { key, kind, .. } in SETTINGS {
+            let found = match kind {
+                Kind::Text | Kind::List => as_text(reader.string(root, key)),
+                Kind::Number => as_text(reader.integer(root, key)),
+                Kind::Switch => as_text(reader.boolean(root, key)),
+            };
+            if let Some((value, line)) = found {
+                given.add(key, value, by(line));
             }
-        }
-        for key in NUMBERS {
-            if let Field::Given(number) = reader.integer(root, key) {
-                given.add(key, number.value.to_string(), by(number.line));
-            }
-        }
-        if let Field::Given(truth) = reader.boolean(root, "replace_layout") {
-            given.add("replace_layout", truth.value.to_string(), by(truth.line));
         }
         given
     });
@@ -110,4 +49,12 @@ pub(super) fn parse(file: &Path, text: &str) -> Given {
         .map(|it| format!("{}: {}", by(it.line), it.message))
         .collect();
     given
+}
+
+/// A value as the command line would have it, and its line.
+fn as_text(field: Field<impl ToString>) -> Option<(String, usize)> {
+    match field {
+        Field::Given(it) => Some((it.value.to_string(), it.line)),
+        Field::Absent | Field::Malformed => None,
+    }
 }

@@ -42,7 +42,7 @@ pub(super) fn targets(text: &str) -> Result<Targets, BadDirective> {
 
 /// Limits memberlist to errors, and silences openraft, which logs every late reply as an error.
 /// netd logs the events of both itself.
-pub(super) fn quiet() -> Targets {
+fn quiet() -> Targets {
     Targets::new().with_targets([
         ("memberlist_core", LevelFilter::ERROR),
         ("openraft", LevelFilter::OFF),

@@ -1,12 +1,11 @@
 use std::path::Path;
 
-use clap::{CommandFactory as _, Parser as _};
-
 use super::*;
 
 fn typed(line: &str) -> Given {
     let words = std::iter::once("netd").chain(line.split_whitespace());
-    match Args::try_parse_from(words).unwrap().asked().unwrap() {
+    let matches = command_line().try_get_matches_from(words).unwrap();
+    match Command::read(&matches).unwrap() {
         Command::Run(given)
         | Command::Check(given)
         | Command::Shutdown(given)
@@ -23,7 +22,31 @@ fn written(text: &str) -> Given {
 
 #[test]
 fn the_command_line_is_sound() {
-    Args::command().debug_assert();
+    command_line().debug_assert();
+}
+
+#[test]
+fn every_subcommand_is_read() {
+    for command in command_line().get_subcommands() {
+        let operand = command.get_positionals().map(|_| "x");
+        let words = ["netd", command.get_name()].into_iter().chain(operand);
+        let read = Command::read(&command_line().get_matches_from(words)).unwrap();
+        let name = command.get_name().replace('-', "");
+        assert!(format!("{read:?}").to_lowercase().starts_with(&name));
+    }
+}
+
+#[test]
+fn every_default_is_a_valid_value() {
+    for setting in settings::SETTINGS {
+        let Some(default) = setting.default else {
+            continue;
+        };
+        let line = format!("--node n1 --{}={default}", setting.flag());
+        let errors = typed(&line).config().err().map_or(Vec::new(), |it| it.0);
+        let lacks_listener = |error: &String| error.contains("no effect without");
+        assert!(errors.iter().all(lacks_listener), "{errors:?}");
+    }
 }
 
 #[test]
@@ -114,7 +137,7 @@ fn clients_of_published_ports_are_prefixes() {
 #[test]
 fn a_named_file_that_is_missing_is_an_error_and_the_default_one_is_not() {
     let args = ["netd", "--config", "/nonexistent/netd.toml"];
-    let error = Args::try_parse_from(args).unwrap().asked().unwrap_err();
+    let error = Command::read(&command_line().get_matches_from(args)).unwrap_err();
     assert!(
         error.to_string().starts_with("/nonexistent/netd.toml: "),
         "{error}"
@@ -268,7 +291,7 @@ fn the_settings_in_the_documentation_are_right() {
     let (example, _) = rest.split_once("```").unwrap();
     let config = typed("").over(written(example)).config().unwrap();
     assert_eq!(config.flow_capacity, Some(262_144));
-    for variable in Args::command()
+    for variable in command_line()
         .get_arguments()
         .filter_map(clap::Arg::get_env)
     {

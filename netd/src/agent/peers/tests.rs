@@ -2,11 +2,10 @@
 
 use std::fs;
 
-use clap::Parser as _;
 use tempfile::TempDir;
 
 use super::*;
-use crate::config::{Args, Command, Config};
+use crate::config::{Command, Config, command_line};
 
 /// A task that is there, behind a service with as many names as asked for.
 fn file(aliases: usize) -> String {
@@ -57,7 +56,7 @@ async fn start(directory: &TempDir, address: &str, text: &str) -> Peers {
         format!("--gossip-key-file={}", place("key")),
         format!("--advertise-addr=127.{high}.{low}.{address}"),
     ];
-    let config: Config = match Args::parse_from(words).asked().unwrap() {
+    let config: Config = match Command::read(&command_line().get_matches_from(words)).unwrap() {
         Command::Run(given) => given.config().unwrap(),
         Command::Check(_)
         | Command::Cleanup(..)
