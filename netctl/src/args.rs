@@ -1,4 +1,4 @@
-//! The command line as it is typed.
+//! The command line, and the values of the API that its options stand for.
 
 pub(crate) mod cluster;
 pub(crate) mod container;
@@ -15,10 +15,11 @@ pub(crate) mod value;
 pub(crate) mod volume;
 pub(crate) mod watch;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Parser, Subcommand};
+use clap::{ArgMatches, Parser, Subcommand};
 
 use cluster::ClusterVerb;
 use container::{ContainerVerb, ExecArgs, Run, StatsArgs, TopArgs};
@@ -31,6 +32,7 @@ use token::TokenVerb;
 use volume::VolumeVerb;
 
 use crate::noun::{dns, doctor, drops, endpoint, flow, port, trace, vip};
+use crate::output::{Format, Style, TemplateError, Width};
 
 const ABOUT_FORMAT: &str = "\
 Formats:
@@ -60,6 +62,27 @@ pub(crate) struct Args {
     pub(crate) stale: bool,
     #[command(subcommand)]
     pub(crate) noun: Noun,
+}
+
+impl Args {
+    /// The first `--socket`, else the one that a `variable` of the environment names, else the default.
+    pub(crate) fn first_socket(&self, variable: impl Fn(&str) -> Option<OsString>) -> PathBuf {
+        let inherited = ["NETD_HOST", "NETCTL_SOCKET", "NETD_SOCKET"]
+            .into_iter()
+            .filter_map(variable);
+        let inherited = inherited.filter(|it| !it.is_empty()).map(PathBuf::from);
+        let first = self.socket.iter().cloned().chain(inherited).next();
+        first.unwrap_or_else(|| api::path::SOCKET.into())
+    }
+}
+
+/// Checks `--format` of any command, so that an invalid template is refused before the command has an effect.
+pub(crate) fn check_format(matches: &ArgMatches) -> Result<(), TemplateError> {
+    if let Some((_, subcommand)) = matches.subcommand() {
+        return check_format(subcommand);
+    }
+    let text = matches.try_get_one::<String>("format").ok().flatten();
+    Format::parse(text.map(String::as_str)).map(drop)
 }
 
 /// Top-level subcommands.
@@ -374,6 +397,20 @@ pub(crate) struct ListArgs {
     pub(crate) no_trunc: bool,
 }
 
+impl ListArgs {
+    pub(crate) fn style(&self) -> Result<Style, TemplateError> {
+        Ok(Style {
+            format: self.format.read()?,
+            quiet: self.quiet,
+            width: if self.no_trunc {
+                Width::Full
+            } else {
+                Width::Short
+            },
+        })
+    }
+}
+
 /// How an answer is shown.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FormatArg {
@@ -382,6 +419,15 @@ pub(crate) struct FormatArg {
     pub(crate) format: Option<String>,
 }
 
+impl FormatArg {
+    pub(crate) fn read(&self) -> Result<Format, TemplateError> {
+        Format::parse(self.format.as_deref())
+    }
+}
+
 /// For lists that are short enough.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NoFilter {}
+
+#[cfg(test)]
+mod tests;

@@ -15,7 +15,7 @@ use crate::output::{OutputError, TemplateError};
 pub(crate) enum Failure {
     /// `--format` is no template.
     #[error(transparent)]
-    Usage(TemplateError),
+    Usage(#[from] TemplateError),
     /// Two options contradict each other.
     #[error(transparent)]
     Options(#[from] OptionError),

@@ -42,6 +42,17 @@ pub(crate) struct Style {
     pub(crate) width: Width,
 }
 
+impl From<Format> for Style {
+    /// The style of a list that has neither `--quiet` nor `--no-trunc`.
+    fn from(format: Format) -> Self {
+        Self {
+            format,
+            quiet: false,
+            width: Width::Full,
+        }
+    }
+}
+
 /// How long cells may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Width {

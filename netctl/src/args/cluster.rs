@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use api::cluster::{Availability, Role};
+use api::cluster::{Availability, ClusterSpec, Founding, Joining, NodePlace, Role};
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use ipnetwork::IpNetwork;
 
 use super::FormatArg;
 use super::managed::Detach;
-use super::value::{Pair, label, millis, seconds, signing_server};
+use super::value::{Pair, label, labels, millis, seconds, signing_server};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterVerb {
@@ -98,28 +98,44 @@ pub(crate) enum ClusterVerb {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Init {
     #[command(flatten)]
-    pub(crate) place: Place,
+    place: Place,
     /// Availability of this node: active, pause or drain
     #[arg(long, value_name = "WORD", default_value = "active")]
-    pub(crate) availability: Availability,
+    availability: Availability,
     /// Address pool for the subnets of networks, except ranges that a node uses; may be repeated
     /// [default: 10.0.0.0/8, then 172.16.0.0/12, 192.168.0.0/16 and 100.64.0.0/10]
     #[arg(long, value_name = "CIDR")]
-    pub(crate) default_addr_pool: Vec<IpNetwork>,
+    default_addr_pool: Vec<IpNetwork>,
     /// Prefix length of subnets from the address pools [default: 24]
     #[arg(long, value_name = "BITS")]
-    pub(crate) default_addr_pool_mask_length: Option<u8>,
+    default_addr_pool_mask_length: Option<u8>,
     /// UDP port for VXLAN traffic [default: 4789]
     #[arg(long, value_name = "PORT")]
-    pub(crate) data_path_port: Option<u16>,
+    data_path_port: Option<u16>,
     #[command(flatten)]
-    pub(crate) common: Common,
+    common: Common,
     /// Recover the cluster with this node as its only manager
     ///
     /// Use when the quorum is permanently lost. This manager's state is kept. A manager that returns becomes a worker;
     /// a quorum of the old managers would form a separate cluster.
     #[arg(long)]
-    pub(crate) force_new_cluster: bool,
+    force_new_cluster: bool,
+}
+
+impl Init {
+    pub(crate) fn founding(self) -> Founding {
+        Founding {
+            place: self.place.into(),
+            spec: ClusterSpec {
+                address_pools: Some(self.default_addr_pool).filter(|it| !it.is_empty()),
+                subnet_length: self.default_addr_pool_mask_length,
+                data_path_port: self.data_path_port,
+                ..self.common.spec()
+            },
+            availability: self.availability,
+            force_new_cluster: self.force_new_cluster,
+        }
+    }
 }
 
 /// Options of `cluster join`.
@@ -127,19 +143,30 @@ pub(crate) struct Init {
 pub(crate) struct Join {
     /// Join token, shown by `netctl cluster token` on a manager
     #[arg(long, value_name = "TOKEN", value_parser = NonEmptyStringValueParser::new())]
-    pub(crate) token: String,
+    token: String,
     /// Availability of this node: active, pause or drain
     #[arg(long, value_name = "WORD", default_value = "active")]
-    pub(crate) availability: Availability,
+    availability: Availability,
     #[command(flatten)]
-    pub(crate) place: Place,
+    place: Place,
     /// Manager address, as HOST[:PORT] (default port 2377); several are tried in order
     ///
     /// Or a list of managers, of which the first to answer is asked: addresses with commas; file:PATH, an absolute path
     /// with one address a line; dns:NAME; or the store of `netctl cluster init --discovery`, as consul://HOST/PREFIX,
     /// etcd://HOST/PREFIX or zk://HOST1,HOST2/PREFIX.
     #[arg(required = true, value_name = "ADDRESS", value_parser = NonEmptyStringValueParser::new())]
-    pub(crate) managers: Vec<String>,
+    managers: Vec<String>,
+}
+
+impl Join {
+    pub(crate) fn joining(self) -> Joining {
+        Joining {
+            managers: self.managers,
+            token: self.token,
+            availability: self.availability,
+            place: self.place.into(),
+        }
+    }
 }
 
 /// Addresses of this node.
@@ -148,10 +175,19 @@ pub(crate) struct Place {
     /// Address or interface advertised to other nodes, with a port if it differs from the listening port
     /// [default: detected from the routes]
     #[arg(long, value_name = "ADDRESS|INTERFACE[:PORT]")]
-    pub(crate) advertise_addr: Option<String>,
+    advertise_addr: Option<String>,
     /// Listening address or interface of a manager [default: port 2377 of all addresses]
     #[arg(long, value_name = "ADDRESS|INTERFACE[:PORT]")]
-    pub(crate) listen_addr: Option<String>,
+    listen_addr: Option<String>,
+}
+
+impl From<Place> for NodePlace {
+    fn from(place: Place) -> Self {
+        Self {
+            advertise_address: place.advertise_addr,
+            listen_address: place.listen_addr,
+        }
+    }
 }
 
 /// Mutable cluster-wide settings.
@@ -159,26 +195,42 @@ pub(crate) struct Place {
 pub(crate) struct Common {
     /// Ended tasks to keep per slot; negative keeps all [default: 5]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
-    pub(crate) task_history_limit: Option<i64>,
+    task_history_limit: Option<i64>,
     /// Validity period of node certificates, such as 720h; at least 1h [default: 2160h]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
-    pub(crate) cert_expiry: Option<u64>,
+    cert_expiry: Option<u64>,
     /// Heartbeat period of nodes; above 5s, a silent node is down only after three periods [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = millis)]
-    pub(crate) dispatcher_heartbeat: Option<u64>,
+    dispatcher_heartbeat: Option<u64>,
     /// Encrypt the managers' state on disk, and require the unlock key after a restart
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub(crate) autolock: Option<bool>,
+    autolock: Option<bool>,
     /// Encrypt traffic between nodes on all networks, including ingress
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub(crate) encrypted: Option<bool>,
+    encrypted: Option<bool>,
     /// Store in which managers register their addresses for `netctl cluster join URL`; '' for none
     ///
     /// SCHEME://HOST[:PORT],.../PREFIX, where SCHEME is consul, consul+https, etcd, etcd+https or zk. The store holds
     /// no secrets, and a running cluster does not depend on it.
     #[arg(long, value_name = "URL")]
-    pub(crate) discovery: Option<String>,
+    discovery: Option<String>,
     /// Set a cluster label
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
-    pub(crate) label: Vec<Pair>,
+    label: Vec<Pair>,
+}
+
+impl Common {
+    /// The settings that are given; the others are `None`.
+    pub(crate) fn spec(self) -> ClusterSpec {
+        ClusterSpec {
+            labels: Some(labels(self.label)).filter(|it| !it.is_empty()),
+            task_history: self.task_history_limit,
+            certificate_validity: self.cert_expiry,
+            heartbeat_ms: self.dispatcher_heartbeat,
+            autolock: self.autolock,
+            encrypted: self.encrypted,
+            discovery: self.discovery,
+            ..ClusterSpec::default()
+        }
+    }
 }

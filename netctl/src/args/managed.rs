@@ -1,14 +1,15 @@
 //! Subcommands for what managers keep.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use api::Timestamp;
-use api::cluster::{Availability, Role};
+use api::cluster::{Availability, NetworkSpec, NodeSpec, Role, SubnetSpec};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Subcommand};
 
 use super::container::Connect;
-use super::value::{Pair, Tail, label, millis, pair, since, subnet, tail};
+use super::value::{Pair, Tail, label, labels, millis, pair, since, subnet, tail};
 use super::{ListArgs, NoFilter, Verbs, service};
 use crate::noun::task;
 
@@ -49,7 +50,7 @@ pub(crate) enum NetworkVerb {
         name: String,
         /// New subnet, at least as large as the current one of its address family; only that of ingress may shrink
         #[arg(long, value_name = "CIDR", value_parser = subnet)]
-        subnet: Vec<api::cluster::SubnetSpec>,
+        subnet: Vec<SubnetSpec>,
         /// Encrypt packets between nodes; open connections are kept
         #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
         encrypted: Option<bool>,
@@ -99,10 +100,10 @@ pub(crate) struct NetworkArgs {
     pub(crate) name: String,
     /// Subnet, one per address family [default: allocated from the cluster's pools]
     #[arg(long, value_name = "CIDR", value_parser = subnet)]
-    pub(crate) subnet: Vec<api::cluster::SubnetSpec>,
+    pub(crate) subnet: Vec<SubnetSpec>,
     /// Allocate task addresses from this range of the subnet [default: the whole subnet]
     #[arg(long, value_name = "CIDR", value_parser = subnet, requires = "subnet")]
-    pub(crate) ip_range: Vec<api::cluster::SubnetSpec>,
+    pub(crate) ip_range: Vec<SubnetSpec>,
     /// Enable IPv6
     #[arg(long)]
     pub(crate) ipv6: bool,
@@ -139,6 +140,35 @@ pub(crate) struct NetworkArgs {
     /// Set a network label
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<Pair>,
+}
+
+impl NetworkArgs {
+    pub(crate) fn spec(self) -> NetworkSpec {
+        let mut subnets = self.subnet;
+        for SubnetSpec { subnet: range, .. } in self.ip_range {
+            // A range that is in none is refused as one that is not in the first.
+            let of = subnets.iter().position(|it| it.subnet.contains(range.ip()));
+            if let Some(of) = subnets.get_mut(of.unwrap_or_default()) {
+                of.range = Some(range);
+            }
+        }
+        let default = (api::ALLOW_FROM.to_owned(), self.allow_from.join(","));
+        let default = Some(default).filter(|_| !self.allow_from.is_empty());
+        NetworkSpec {
+            name: self.name,
+            labels: labels(self.label),
+            subnets,
+            ipv6: self.ipv6,
+            internal: self.internal,
+            attachable: self.attachable,
+            ingress: self.ingress,
+            mtu: self.mtu,
+            vni: self.vni,
+            driver_options: default.into_iter().collect(),
+            encrypted: self.encrypted,
+            local: self.local,
+        }
+    }
 }
 
 /// Subcommands for nodes.
@@ -184,6 +214,15 @@ pub(crate) struct NodeArgs {
     pub(crate) label_rm: Vec<String>,
 }
 
+impl NodeArgs {
+    pub(crate) fn apply(&self, spec: &mut NodeSpec) {
+        spec.role = self.role.unwrap_or(spec.role);
+        spec.availability = self.availability.unwrap_or(spec.availability);
+        spec.labels.retain(|name, _| !self.label_rm.contains(name));
+        spec.labels.extend(labels(self.label_add.clone()));
+    }
+}
+
 /// Whether to wait.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Detach {
@@ -201,7 +240,13 @@ pub(crate) struct Detach {
     pub(crate) detach: bool,
     /// Maximum time to wait; then the command fails, but the operation continues [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = millis)]
-    pub(crate) timeout: Option<u64>,
+    timeout: Option<u64>,
+}
+
+impl Detach {
+    pub(crate) fn limit(self) -> Option<Duration> {
+        self.timeout.map(Duration::from_millis)
+    }
 }
 
 /// Subcommands for services.

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api::cluster::{DataUse, NetworkUse, Publish, SubnetSpec};
+use api::cluster::{DataUse, Labels, NetworkUse, Publish, SubnetSpec};
 use api::{PortMode, Protocol, Timestamp, parse_size};
 
 /// A name with a value.
@@ -26,6 +26,11 @@ pub(crate) fn pair<T: FromStr<Err: Display>>(text: &str) -> Result<Pair<T>, Stri
         name: name.to_owned(),
         value: value.parse().map_err(|error: T::Err| error.to_string())?,
     })
+}
+
+/// Pairs as a map, in which the last value of a name counts.
+pub(crate) fn labels(pairs: Vec<Pair>) -> Labels {
+    pairs.into_iter().map(|it| (it.name, it.value)).collect()
 }
 
 /// A label without `=` has an empty value.

@@ -6,7 +6,7 @@ use api::VolumeSpec;
 use clap::Subcommand;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 
-use super::value::{Pair, label, pair};
+use super::value::{Pair, label, labels, pair};
 use super::{NoFilter, Verbs};
 
 /// Subcommands for volumes.
@@ -116,11 +116,10 @@ pub(crate) struct Create {
 impl Create {
     /// The volume as netd takes it.
     pub(crate) fn spec(self) -> VolumeSpec {
-        let map = |pairs: Vec<Pair>| pairs.into_iter().map(|it| (it.name, it.value)).collect();
         VolumeSpec {
             name: self.name,
-            options: map(self.opt),
-            labels: map(self.label),
+            options: labels(self.opt),
+            labels: labels(self.label),
         }
     }
 }

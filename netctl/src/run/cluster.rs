@@ -6,52 +6,36 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use api::cluster::{
-    Backup, Change, ClusterSpec, Contents, JoinTokens, Membership, Reference, Restoring, Role,
-    Succession, UnlockKey,
+    Backup, Change, ClusterSpec, Contents, Founding, JoinTokens, Membership, Reference, Restoring,
+    Role, Succession, UnlockKey,
 };
-use api::{Client, NodeApi as _};
+use api::{Client, ClientError, NodeApi as _};
 
-use super::mutation::{TRIES, read, say};
-use super::progress;
+use super::input::read;
+use super::print::{self, say};
+use super::{conflict, progress};
+use crate::args::cluster::ClusterVerb;
 use crate::failure::Failure;
 use crate::noun::cluster;
-use crate::output::single;
-use crate::request::{ClusterRequest, Wait};
 
 pub(super) async fn execute(
     client: &Client,
-    request: ClusterRequest,
+    verb: ClusterVerb,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let lines = match request {
-        ClusterRequest::Found(founding) => {
-            let node = client.found(&founding).await?;
-            let (tokens, place) = (client.join_tokens().await?, client.membership().await?);
-            let mut lines = vec![
-                format!("Cluster created: this node ({}) is its manager.", node.id),
-                String::new(),
-            ];
-            lines.extend(how_to_join(Role::Worker, &tokens, &place));
-            lines.push(String::new());
-            lines.push("To add a manager, run `netctl cluster token manager`.".to_owned());
-            let unlock = client.unlock_key().await?;
-            if !unlock.key.is_empty() {
-                lines.push(String::new());
-                lines.extend(how_to_unlock(&unlock));
-            }
-            lines
-        }
-        ClusterRequest::Join(joining) => {
-            client.join(&joining).await?;
+    let lines = match verb {
+        ClusterVerb::Init(it) => create(client, &it.founding()).await?,
+        ClusterVerb::Join(it) => {
+            client.join(&it.joining()).await?;
             let role = client.membership().await?.role.as_str();
             vec![format!("This node has joined the cluster as a {role}.")]
         }
-        ClusterRequest::Leave(force) => leave(client, force).await?,
-        ClusterRequest::Inspect(format) => {
+        ClusterVerb::Leave { force } => leave(client, force).await?,
+        ClusterVerb::Inspect { format } => {
             let membership = client.membership().await?;
-            return Ok(single(&membership, &format, cluster::describe, out)?);
+            return print::object(&membership, &format, cluster::describe, out);
         }
-        ClusterRequest::BackUp(file) => {
+        ClusterVerb::Backup { file } => {
             let Backup { data } = client.back_up().await?;
             write_secret(&file, &data.0)?;
             let what = format!(
@@ -60,22 +44,22 @@ pub(super) async fn execute(
             );
             vec![what]
         }
-        ClusterRequest::Restore(file, place) => {
-            let data = Contents(read(&file)?);
+        ClusterVerb::Restore { file, place } => {
+            let (place, data) = (place.into(), Contents(read(&file)?));
             let node = client.restore(&Restoring { place, data }).await?;
             vec![format!(
                 "Cluster restored: this node ({}) is its manager.",
                 node.id
             )]
         }
-        ClusterRequest::Unlock(key) => {
+        ClusterVerb::Unlock { key } => {
             let typed = || read(Path::new("-"));
             let key = key.map_or_else(typed, |key| Ok(key.into_bytes()))?;
             let key = String::from_utf8_lossy(&key).trim().to_owned();
             client.unlock(&UnlockKey { key }).await?;
             vec!["This manager is unlocked.".to_owned()]
         }
-        ClusterRequest::UnlockKey { rotate, quiet } => {
+        ClusterVerb::UnlockKey { rotate, quiet } => {
             let unlock = if rotate {
                 client.rotate_unlock_key().await?
             } else {
@@ -87,17 +71,23 @@ pub(super) async fn execute(
                 (false, false) => how_to_unlock(&unlock),
             }
         }
-        ClusterRequest::Update(spec) => vec![update(client, &spec).await?.id],
-        ClusterRequest::Authority => vec![client.authority().await?.certificate],
-        ClusterRequest::ReplaceAuthority { by, wait } => {
+        ClusterVerb::Update(it) => vec![update(client, &it.spec()).await?.id],
+        ClusterVerb::Ca { rotate: false, .. } => vec![client.authority().await?.certificate],
+        ClusterVerb::Ca {
+            rotate: true,
+            external_ca,
+            ca_cert,
+            detach,
+        } => {
+            let by = external_ca.zip(ca_cert);
             let by = by.map_or_else(|| Ok(Succession::default()), succession)?;
             let mut authority = client.replace_authority(&by).await?;
-            if let Wait::ForAll(limit) = wait {
-                authority = progress::succession(client, limit).await?;
+            if !detach.detach {
+                authority = progress::succession(client, detach.limit()).await?;
             }
             vec![authority.certificate]
         }
-        ClusterRequest::Token {
+        ClusterVerb::Token {
             role,
             rotate,
             quiet,
@@ -117,6 +107,24 @@ pub(super) async fn execute(
     say(&lines, out)
 }
 
+async fn create(client: &Client, founding: &Founding) -> Result<Vec<String>, Failure> {
+    let node = client.found(founding).await?;
+    let (tokens, place) = (client.join_tokens().await?, client.membership().await?);
+    let mut lines = vec![
+        format!("Cluster created: this node ({}) is its manager.", node.id),
+        String::new(),
+    ];
+    lines.extend(how_to_join(Role::Worker, &tokens, &place));
+    lines.push(String::new());
+    lines.push("To add a manager, run `netctl cluster token manager`.".to_owned());
+    let unlock = client.unlock_key().await?;
+    if !unlock.key.is_empty() {
+        lines.push(String::new());
+        lines.extend(how_to_unlock(&unlock));
+    }
+    Ok(lines)
+}
+
 async fn leave(client: &Client, force: bool) -> Result<Vec<String>, Failure> {
     if force {
         client.force_leave_cluster().await?;
@@ -126,18 +134,14 @@ async fn leave(client: &Client, force: bool) -> Result<Vec<String>, Failure> {
     Ok(vec!["This node has left the cluster.".to_owned()])
 }
 
-/// Managers change the cluster, too, and each change makes another version.
-async fn update(client: &Client, spec: &ClusterSpec) -> Result<Reference, Failure> {
-    let mut tries = 1..TRIES;
-    loop {
+async fn update(client: &Client, spec: &ClusterSpec) -> Result<Reference, ClientError> {
+    let update = async || {
         let cluster = client.membership().await?.cluster;
         let version = cluster.map_or(0, |it| it.version);
         let spec = spec.clone();
-        match client.update_cluster(&Change { version, spec }).await {
-            Err(error) if error.is_out_of_sequence() && tries.next().is_some() => {}
-            answer => return Ok(answer?),
-        }
-    }
+        client.update_cluster(&Change { version, spec }).await
+    };
+    conflict::retry(update).await
 }
 
 fn succession((server, file): (String, PathBuf)) -> Result<Succession, Failure> {

@@ -2,15 +2,16 @@
 
 use std::io::{self, IsTerminal as _, Write};
 
-use api::{
-    Client, ClientError, Container, ContainerSpec, ImagePull, NodeApi as _, RestartPolicy, Stop,
-};
+use api::{Client, ClientError, ContainerSpec, ImagePull, NodeApi as _, RestartPolicy, Stop};
 
-use super::mutation::say;
+use super::each::{change_each, each};
+use super::logs::{self, Origin};
+use super::print::{self, say, warn};
 use super::stream::{End, INTERRUPT, StreamOptions, TERMINATE, converse, passed_signals};
-use super::{copy, each, image, login};
+use super::{copy, image, login, usage};
 use crate::args::container::{AlterVerb, ContainerVerb, ExecArgs, Pull, Run};
 use crate::failure::Failure;
+use crate::noun::container::describe;
 
 /// The status of "no such image".
 const NOT_FOUND: u16 = 404;
@@ -24,6 +25,15 @@ const MAX_ENDINGS: usize = 3;
 /// As of a program that SIGINT has ended.
 const INTERRUPTED: u8 = 130;
 
+/// Whether Ctrl-C ends a command with status 0. It kills a query, and `run` and `exec` handle it themselves.
+pub(super) const fn succeeds_on_interrupt(verb: &ContainerVerb) -> bool {
+    use ContainerVerb::{Diff, Exec, Inspect, Ls, Run, Stats, Top};
+    !matches!(
+        verb,
+        Ls { .. } | Inspect { .. } | Top(_) | Diff { .. } | Stats(_) | Run(_) | Exec(_)
+    )
+}
+
 /// Does what was asked, and prints the names of containers.
 pub(super) async fn execute(
     client: &Client,
@@ -31,13 +41,27 @@ pub(super) async fn execute(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     match verb {
-        // They are lists, an inspection and a log.
-        ContainerVerb::Ls { .. }
-        | ContainerVerb::Inspect { .. }
-        | ContainerVerb::Top(_)
-        | ContainerVerb::Diff { .. }
-        | ContainerVerb::Stats(_)
-        | ContainerVerb::Logs(_) => Ok(()),
+        ContainerVerb::Ls { filter, list } => {
+            let mut all = if filter.tasks {
+                client.container_history().await?
+            } else {
+                client.containers().await?
+            };
+            all.retain(|it| filter.takes(it));
+            print::rows(&all, &list, out)
+        }
+        ContainerVerb::Inspect { names, format } => {
+            let found = each(&names, |name| client.container(name)).await?;
+            found.show(&format, describe, out)
+        }
+        ContainerVerb::Top(it) => print::rows(&client.processes(&it.name).await?, &it.list, out),
+        ContainerVerb::Diff { name, list } => {
+            print::rows(&client.container_changes(&name).await?, &list, out)
+        }
+        ContainerVerb::Stats(it) => {
+            print::rows(&usage::rates(client, it.names).await?, &it.list, out)
+        }
+        ContainerVerb::Logs(it) => logs::show(client, Origin::Container, &it, out).await,
         ContainerVerb::Run(run) => start_new(client, *run, out).await,
         ContainerVerb::Create(create) => {
             let pull = create.pull;
@@ -45,39 +69,30 @@ pub(super) async fn execute(
             say(&[id], out)
         }
         ContainerVerb::Start(it) => {
-            let start = async |name: &str| named(name, client.start_container(name).await);
-            each(&it.names, start).await?.report(out)
+            change_each(&it.names, |name| client.start_container(name), out).await
         }
         ContainerVerb::Stop(it) => {
             let (names, how) = stop(it);
-            let stop = async |name: &str| named(name, client.stop_container(name, &how).await);
-            each(&names, stop).await?.report(out)
+            change_each(&names, |name| client.stop_container(name, &how), out).await
         }
         ContainerVerb::Restart(it) => {
             let (names, how) = stop(it);
-            let restart =
-                async |name: &str| named(name, client.restart_container(name, &how).await);
-            each(&names, restart).await?.report(out)
+            change_each(&names, |name| client.restart_container(name, &how), out).await
         }
         ContainerVerb::Kill { signal, names } => {
-            let kill = async |name: &str| named(name, client.signal_container(name, &signal).await);
-            each(&names.names, kill).await?.report(out)
+            let kill = |name| client.signal_container(name, &signal);
+            change_each(&names.names, kill, out).await
         }
         ContainerVerb::Pause(it) => {
-            let pause = async |name: &str| named(name, client.pause_container(name).await);
-            each(&it.names, pause).await?.report(out)
+            change_each(&it.names, |name| client.pause_container(name), out).await
         }
         ContainerVerb::Unpause(it) => {
-            let resume = async |name: &str| named(name, client.resume_container(name).await);
-            each(&it.names, resume).await?.report(out)
+            change_each(&it.names, |name| client.resume_container(name), out).await
         }
         ContainerVerb::Cp { from, to } => copy::copy(client, &from, &to, out).await,
         ContainerVerb::Rm { force, names } => {
-            let remove = async |name: &str| {
-                client.remove_container(name, force).await?;
-                Ok(name.to_owned())
-            };
-            each(&names.names, remove).await?.report(out)
+            let remove = |name| client.remove_container(name, force);
+            change_each(&names.names, remove, out).await
         }
         ContainerVerb::Prune { force } => {
             let mut all = client.containers().await?;
@@ -87,11 +102,7 @@ pub(super) async fn execute(
             if names.is_empty() || !force && !is_confirmed(&question)? {
                 return Ok(());
             }
-            let remove = async |name: &str| {
-                client.remove_container(name, false).await?;
-                Ok(name.to_owned())
-            };
-            each(&names, remove).await?.report(out)
+            change_each(&names, |name| client.remove_container(name, false), out).await
         }
         ContainerVerb::Wait(it) => {
             let wait = async |name: &str| {
@@ -161,10 +172,6 @@ async fn alter(client: &Client, verb: AlterVerb, out: &mut impl Write) -> Result
             each(&it.names.names, update).await?.report(out)
         }
     }
-}
-
-fn named(name: &str, done: Result<Container, ClientError>) -> Result<String, ClientError> {
-    done.map(|_| name.to_owned())
 }
 
 fn stop(args: crate::args::container::Stop) -> (Vec<String>, Stop) {
@@ -337,12 +344,6 @@ async fn make(client: &Client, spec: &ContainerSpec, pull: Pull) -> Result<Strin
     };
     warn(&made.warnings);
     Ok(made.id)
-}
-
-fn warn(warnings: &[String]) {
-    for warning in warnings {
-        let _ = writeln!(io::stderr(), "netctl: {warning}");
-    }
 }
 
 async fn pull_image(client: &Client, spec: &ContainerSpec) -> Result<(), Failure> {

@@ -2,47 +2,85 @@
 
 use std::io::Write;
 
-use api::{Client, FloatingAddress, NodeApi as _};
+use api::{AddressMode, AddressSpec, BlockSpec, Client, FloatingAddress, NodeApi as _};
 
-use super::mutation::warn;
-use super::{Found, each, show};
+use super::each::each;
+use super::print::{self, say, warn};
+use crate::args::FormatArg;
+use crate::args::edge::{AddressVerb, BlockVerb};
 use crate::failure::Failure;
 use crate::noun::edge;
-use crate::output::{Format, single};
-use crate::request::EdgeRequest;
 
-pub(super) async fn execute(
+pub(super) async fn addresses(
     client: &Client,
-    request: EdgeRequest,
+    verb: AddressVerb,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    match request {
-        EdgeRequest::CreateAddress(spec, format) => {
+    match verb {
+        AddressVerb::Create {
+            address,
+            mode,
+            interface,
+            constraint,
+            format,
+        } => {
+            let spec = AddressSpec {
+                address,
+                mode: if mode == "all" {
+                    AddressMode::All
+                } else {
+                    AddressMode::One
+                },
+                interface,
+                constraints: constraint,
+            };
             held(&client.create_address(&spec).await?, &format, out)
         }
-        EdgeRequest::ListAddresses(style) => show(client.addresses().await?, |_| true, &style, out),
-        EdgeRequest::MoveAddress(address, node, format) => {
-            held(&client.move_address(&address, &node).await?, &format, out)
+        AddressVerb::Ls { list } => print::rows(&client.addresses().await?, &list, out),
+        AddressVerb::Move {
+            address,
+            node,
+            format,
+        } => {
+            let moved = client.move_address(&address.to_string(), &node).await?;
+            held(&moved, &format, out)
         }
-        EdgeRequest::RemoveAddresses(all) => {
+        AddressVerb::Rm { addresses } => {
+            let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
             let remove = async |address: &str| Ok(client.remove_address(address).await?.id);
-            each(&all, remove).await?.report(out)
+            each(&addresses, remove).await?.report(out)
         }
-        EdgeRequest::Block(spec) => {
+    }
+}
+
+pub(super) async fn blocks(
+    client: &Client,
+    verb: BlockVerb,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    match verb {
+        BlockVerb::Add { prefixes, duration } => {
+            let spec = BlockSpec {
+                prefixes,
+                duration_ms: duration,
+            };
             let added = client.add_blocks(&spec).await?.into_iter();
-            let (objects, refusals) = (added.map(|it| it.prefix).collect(), Vec::new());
-            Found::<String> { objects, refusals }.report(out)
+            say(&added.map(|it| it.prefix).collect::<Vec<_>>(), out)
         }
-        EdgeRequest::ListBlocks(style) => show(client.blocks().await?, |_| true, &style, out),
-        EdgeRequest::Unblock(all) => {
+        BlockVerb::Ls { list } => print::rows(&client.blocks().await?, &list, out),
+        BlockVerb::Rm { prefixes } => {
             let remove = async |prefix: &str| Ok(client.remove_block(prefix).await?.id);
-            each(&all, remove).await?.report(out)
+            each(&prefixes, remove).await?.report(out)
         }
     }
 }
 
 /// Shows where an address is. It is a failure if no node can take it.
-fn held(address: &FloatingAddress, format: &Format, out: &mut impl Write) -> Result<(), Failure> {
+fn held(
+    address: &FloatingAddress,
+    format: &FormatArg,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
     if address.holders.is_empty() {
         warn(&address.notes);
         let address = address.address;
@@ -50,5 +88,5 @@ fn held(address: &FloatingAddress, format: &Format, out: &mut impl Write) -> Res
             "no node holds {address} yet: see `netctl address ls`, or remove it with `netctl address rm {address}`"
         )));
     }
-    Ok(single(address, format, edge::describe, out)?)
+    print::object(address, format, edge::describe, out)
 }

@@ -6,9 +6,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use api::{Client, Event, HistoryQuery, NodeApi as _, Timestamp};
 
-use super::mutation::warn;
+use super::print::warn;
+use crate::args::monitoring::Events;
 use crate::failure::Failure;
-use crate::output::{Listing, Style};
+use crate::output::Listing;
 use crate::watch::Pace;
 
 /// Time before the newest event from which a watch asks again: managers answer late, and their clocks differ.
@@ -16,12 +17,12 @@ const OVERLAP: Duration = Duration::from_secs(60);
 
 pub(super) async fn show(
     client: &Client,
-    mut query: HistoryQuery,
-    is_watching: bool,
-    style: &Style,
+    options: &Events,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let (mut pace, mut listing) = (Pace::new(), Listing::new(style));
+    let (mut query, is_watching) = (options.query(), options.watch);
+    let style = options.format.read()?.into();
+    let (mut pace, mut listing) = (Pace::new(), Listing::new(&style));
     let (mut shown, mut warned) = (None::<Vec<Event>>, Vec::new());
     while is_watching || shown.is_none() {
         let Some(mut history) = pace.next(client.history(&query)).await? else {

@@ -9,11 +9,15 @@ use api::{
     Client, ClientError, Feed, Image, ImagePull, ImageTag, NodeApi as _, PullEvent, read_archive,
 };
 
-use super::mutation::{read, say};
-use super::{each, login};
+use super::each::{change_each, each};
+use super::input::read;
+use super::login;
+use super::print::{self, say};
+use crate::args::Verbs;
 use crate::args::image::{ImageVerb, Transfer};
 use crate::cell;
 use crate::failure::Failure;
+use crate::noun::image::describe;
 use crate::output::OutputError;
 
 /// Does what was asked, and prints the names of images.
@@ -23,8 +27,13 @@ pub(super) async fn execute(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     match verb {
-        // It is a list or an inspection.
-        ImageVerb::Known(_) => Ok(()),
+        ImageVerb::Known(Verbs::Ls { list, .. }) => {
+            print::rows(&client.images().await?, &list, out)
+        }
+        ImageVerb::Known(Verbs::Inspect { names, format }) => {
+            let found = each(&names, |name| client.image(name)).await?;
+            found.show(&format, describe, out)
+        }
         ImageVerb::Pull { image, platform } => {
             let pull = ImagePull {
                 platform: platform.unwrap_or_default(),
@@ -68,11 +77,7 @@ pub(super) async fn execute(
             say(&[tag.name], out)
         }
         ImageVerb::Rm { images, force } => {
-            let remove = async |name: &str| {
-                let removed = client.remove_image(name, force).await;
-                removed.map(|_| name.to_owned())
-            };
-            each(&images, remove).await?.report(out)
+            change_each(&images, |name| client.remove_image(name, force), out).await
         }
         ImageVerb::Prune { all } => {
             let freed = client.prune_images(all).await?.freed;

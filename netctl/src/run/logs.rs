@@ -6,39 +6,69 @@ use std::sync::Arc;
 use api::cluster::{LogEvent, LogQuery};
 use api::{Client, ErrorBody, Feed, Feeder, NodeApi as _};
 
-use super::stack;
+use super::{stack, until_interrupted};
+use crate::args::managed::Logs;
 use crate::failure::Failure;
 use crate::noun::log;
-use crate::output::{Format, Listing, OutputError, plain};
-use crate::request::{LogStyle, LogsOf};
+use crate::output::{Format, Listing, OutputError, Style, plain};
 
-/// Prints the logs until the stream ends. Lines that tasks wrote to standard error go to standard error.
+/// The kind of object that a `logs` command names.
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
+    /// These services of a stack, or all of them.
+    Stack(&'a [String]),
+    Service,
+    Task,
+    Container,
+}
+
+/// Prints logs until their stream ends, or until Ctrl-C.
 pub(super) async fn show(
     client: &Client,
-    of: LogsOf,
-    query: LogQuery,
-    style: &LogStyle,
+    origin: Origin<'_>,
+    args: &Logs,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let is_stack = matches!(of, LogsOf::Stack(..));
-    let (mut logs, is_service) = match of {
-        LogsOf::Stack(name, services) => {
+    until_interrupted(async { print(open(client, origin, args).await?, origin, args, out).await })
+        .await
+}
+
+async fn open(client: &Client, origin: Origin<'_>, args: &Logs) -> Result<Feed<LogEvent>, Failure> {
+    let query = LogQuery {
+        follow: args.follow,
+        tail: args.tail.0,
+        since: args.since,
+    };
+    Ok(match origin {
+        Origin::Stack(services) => {
             let mut logs = Vec::new();
-            for service in stack::named(client, &name, &services).await? {
+            for service in stack::named(client, &args.name, services).await? {
                 logs.push(client.service_logs(&service.id, &query).await?);
             }
-            (merge(logs, query), true)
+            merge(logs, query)
         }
-        LogsOf::Service(name) => (client.service_logs(&name, &query).await?, true),
-        LogsOf::Task(name) => (client.task_logs(&name, &query).await?, false),
-        LogsOf::Container(name) => (client.container_logs(&name, &query).await?, false),
-    };
-    let mut listing = Listing::new(&style.list);
+        Origin::Service => client.service_logs(&args.name, &query).await?,
+        Origin::Task => client.task_logs(&args.name, &query).await?,
+        Origin::Container => client.container_logs(&args.name, &query).await?,
+    })
+}
+
+/// Lines that tasks wrote to standard error go to standard error.
+async fn print(
+    mut logs: Feed<LogEvent>,
+    origin: Origin<'_>,
+    args: &Logs,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let is_stack = matches!(origin, Origin::Stack(_));
+    let is_service = is_stack || matches!(origin, Origin::Service);
+    let style = Style::from(Format::parse(args.format.as_deref())?);
+    let mut listing = Listing::new(&style);
     let mut is_complete = true;
     while let Some(event) = logs.next().await? {
         match event {
-            LogEvent::Line(line) if matches!(style.list.format, Format::Human) => {
-                let mut text = log::text(&line, is_service, style.timestamps);
+            LogEvent::Line(line) if matches!(style.format, Format::Human) => {
+                let mut text = log::text(&line, is_service, args.timestamps);
                 if is_stack {
                     // One service must not write over the lines of others.
                     text = plain(&text.replace("\r\n", "\n"));

@@ -2,41 +2,39 @@
 
 use std::io::Write;
 
-use api::{Client, NodeApi as _, PolicyRule, PolicySuggestion};
+use api::{Client, NodeApi as _, PolicySuggestion};
 
-use super::mutation::warn;
-use super::show;
+use super::print::{self, warn};
+use crate::args::policy::PolicyVerb;
 use crate::failure::Failure;
 use crate::noun::policy;
-use crate::output::single;
-use crate::request::PolicyRequest;
 
 pub(super) async fn execute(
     client: &Client,
-    request: PolicyRequest,
+    verb: PolicyVerb,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    match request {
-        PolicyRequest::List(stack, style) => {
-            let rules = client.policy_rules().await?;
-            let takes = |rule: &PolicyRule| stack.as_ref().is_none_or(|it| *it == rule.stack);
-            match &stack {
-                Some(stack) if !rules.iter().any(takes) => {
-                    Err(Failure::Over(format!("no such stack: {stack}")))
+    match verb {
+        PolicyVerb::Ls { stack, list } => {
+            let mut rules = client.policy_rules().await?;
+            if let Some(stack) = stack {
+                rules.retain(|it| it.stack == stack);
+                if rules.is_empty() {
+                    return Err(Failure::Over(format!("no such stack: {stack}")));
                 }
-                Some(_) | None => show(rules, takes, &style, out),
             }
+            print::rows(&rules, &list, out)
         }
-        PolicyRequest::Denials(style) => {
+        PolicyVerb::Denials { list } => {
             let all = client.denials().await?;
             warn(&all.warnings);
-            show(all.denials, |_| true, &style, out)
+            print::rows(&all.denials, &list, out)
         }
-        PolicyRequest::Suggest(stack, format) => {
+        PolicyVerb::Suggest { stack, format } => {
             let suggestion = client.suggest_policy(stack.clone()).await?;
             warn(&suggestion.warnings);
             let human = |it: &PolicySuggestion| policy::describe(it, stack.as_deref());
-            Ok(single(&suggestion, &format, human, out)?)
+            print::object(&suggestion, &format, human, out)
         }
     }
 }

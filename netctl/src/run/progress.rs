@@ -9,6 +9,7 @@ use api::cluster::{Authority, Mode, NetworkChange, RestartCondition, Rotation, S
 use api::{Client, ClientError, NodeApi as _};
 use tokio::time::{self, Instant};
 
+use crate::args::managed::Detach;
 use crate::failure::Failure;
 
 /// Between two looks.
@@ -32,13 +33,16 @@ pub(super) enum Goal {
     Rollback,
 }
 
-/// Waits for one service after the other, for `limit` at most. To interrupt it is no failure.
-pub(super) async fn follow(
+/// Waits for one service after the other, as `detach` says. To interrupt it is no failure.
+pub(super) async fn services(
     client: &Client,
     services: &[String],
     goal: Goal,
-    limit: Option<Duration>,
+    detach: Detach,
 ) -> Result<(), Failure> {
+    if detach.detach {
+        return Ok(());
+    }
     let all = async {
         for service in services {
             converge(client, service, goal).await?;
@@ -47,7 +51,7 @@ pub(super) async fn follow(
     };
     let timeout_hint = format!("; still updating: {}", hint(services));
     tokio::select! {
-        ended = within(limit, &timeout_hint, all) => ended,
+        ended = within(detach.limit(), &timeout_hint, all) => ended,
         interrupted = tokio::signal::ctrl_c() => {
             interrupted.map_err(Failure::Start)?;
             Line::default().show(&format!("still updating: {}\n", hint(services)));

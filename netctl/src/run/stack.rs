@@ -16,53 +16,90 @@ use std::io::Write;
 use api::cluster::{Service, Task};
 use api::{Client, NodeApi as _, STACK_LABEL};
 
+use self::build::Builds;
 use self::console::Console;
 use self::plan::Plan;
 use self::rollout::Rollout;
 use self::status::Snapshot;
-use super::mutation::say;
-use crate::args::stack::{Source, Waiting, Wanted};
+use super::logs::{self, Origin};
+use super::print::{self, say};
+use crate::args::stack::{Source, StackVerb, Waiting, Wanted};
 use crate::failure::Failure;
 use crate::noun::stack::describe_plan;
 use crate::output::{Format, single};
-use crate::request::{Builds, StackRequest};
 
 /// Exit status of `diff --exit-code` for changes; 1 and 2 are errors.
 const HAS_CHANGES: u8 = 3;
 
 pub(super) async fn execute(
     client: &Client,
-    request: StackRequest,
-    format: &Format,
-    out: &mut dyn Write,
+    verb: StackVerb,
+    out: &mut impl Write,
 ) -> Result<(), Failure> {
-    match request {
-        StackRequest::Deploy(wanted, builds, waiting) => {
-            let mut console = Console::new(format, out).quiet_if(waiting.quiet);
-            let result = deploy(client, (&wanted, builds), &waiting, &mut console).await;
+    match verb {
+        StackVerb::Deploy {
+            wanted,
+            build,
+            no_build,
+            waiting,
+        } => {
+            let builds = match (build, no_build) {
+                (true, _) => Builds::All,
+                (_, true) => Builds::None,
+                _ => Builds::Missing,
+            };
+            let format = Format::parse(waiting.format.as_deref())?;
+            let mut console = Console::new(&format, out).quiet_if(waiting.quiet);
+            let result = deploy(client, &wanted, builds, &waiting, &mut console).await;
             console.conclude(result)
         }
-        StackRequest::RollBack(name, waiting) => {
-            let mut console = Console::new(format, out).quiet_if(waiting.quiet);
-            console.outcome.name = name;
-            let result = roll_back(client, &waiting, &mut console).await;
-            console.conclude(result)
-        }
-        StackRequest::Diff { wanted, exit_code } => {
-            let has_changes = diff(client, &wanted, format, out).await?;
-            if exit_code && has_changes {
+        StackVerb::Diff {
+            wanted,
+            exit_code,
+            format,
+        } => {
+            let format = Format::parse(format.as_deref())?;
+            if diff(client, &wanted, &format, out).await? && exit_code {
                 return Err(Failure::Exit(HAS_CHANGES));
             }
             Ok(())
         }
-        StackRequest::Remove(names) => remove(client, names, format, out).await,
-        StackRequest::Config { source, quiet } => config(&source, quiet, format, out),
+        StackVerb::Rollback { stack, waiting } => {
+            let format = Format::parse(waiting.format.as_deref())?;
+            let mut console = Console::new(&format, out).quiet_if(waiting.quiet);
+            console.outcome.name = stack.name;
+            let result = roll_back(client, &waiting, &mut console).await;
+            console.conclude(result)
+        }
+        StackVerb::Rm { names, format } => {
+            remove(client, names, &Format::parse(format.as_deref())?, out).await
+        }
+        StackVerb::Ls(list) => print::rows(&client.stacks().await?, &list, out),
+        StackVerb::Ps {
+            stack,
+            filter,
+            list,
+        } => {
+            let mut tasks = tasks(client, &stack.name).await?;
+            tasks.retain(|it| filter.takes(it));
+            print::rows(&tasks, &list, out)
+        }
+        StackVerb::Services { stack, list } => {
+            print::rows(&services(client, &stack.name).await?, &list, out)
+        }
+        StackVerb::Config {
+            source,
+            format,
+            quiet,
+        } => config(&source, quiet, &format, out),
+        StackVerb::Logs(it) => logs::show(client, Origin::Stack(&it.services), &it.logs, out).await,
     }
 }
 
 async fn deploy(
     client: &Client,
-    (wanted, builds): (&Wanted, Builds),
+    wanted: &Wanted,
+    builds: Builds,
     waiting: &Waiting,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
@@ -166,20 +203,15 @@ async fn remove(
     result
 }
 
-fn config(
-    source: &Source,
-    quiet: bool,
-    format: &Format,
-    mut out: &mut dyn Write,
-) -> Result<(), Failure> {
+fn config(source: &Source, quiet: bool, format: &str, out: &mut impl Write) -> Result<(), Failure> {
     let project = source::load(source, &[])?;
     let (warnings, text) = match format {
         _ if quiet => (project.deployment(&source::Disk)?.warnings, None),
-        Format::Json => (
+        "json" => (
             project.warnings.clone(),
             Some(format!("{:#}", project.to_json())),
         ),
-        Format::Human | Format::JsonLines | Format::Template(_) | Format::TemplateTable(_) => {
+        _ => {
             let text = project.to_yaml();
             let text = text.strip_suffix('\n').unwrap_or(&text).to_owned();
             (project.warnings, Some(text))
@@ -188,11 +220,11 @@ fn config(
     for warning in warnings {
         console::complain(&format!("warning: {warning}"));
     }
-    say(text.as_slice(), &mut out)
+    say(text.as_slice(), out)
 }
 
 /// The services of a stack, which must exist.
-pub(super) async fn services(client: &Client, stack: &str) -> Result<Vec<Service>, Failure> {
+async fn services(client: &Client, stack: &str) -> Result<Vec<Service>, Failure> {
     let mut services = client.services().await?;
     services.retain(|it| {
         it.spec
@@ -207,7 +239,7 @@ pub(super) async fn services(client: &Client, stack: &str) -> Result<Vec<Service
 }
 
 /// The tasks of a stack, in the order of their services.
-pub(super) async fn tasks(client: &Client, stack: &str) -> Result<Vec<Task>, Failure> {
+async fn tasks(client: &Client, stack: &str) -> Result<Vec<Task>, Failure> {
     let mut tasks = Vec::new();
     for service in services(client, stack).await? {
         tasks.extend(client.tasks_of(&service.id).await?);

@@ -1,13 +1,13 @@
 mod mutations;
 
 use super::*;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use api::cluster::{Data, Node, Service, Task};
 use api::{
     Acknowledged, Convergence, Departure, DnsAnswer, DnsCounts, DnsStatus, DropCount, Endpoint,
-    EndpointState, Finding, Flow, KeyRotation, Network, NetworkDetail, Port, Status, Vip,
+    EndpointState, Finding, Flow, KeyRotation, Member, Network, NetworkDetail, Port, Status, Vip,
 };
 use clap::Parser;
 use serde::Serialize;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::output::Width;
+use crate::output::Shown as _;
 
 #[tokio::test]
 async fn every_noun_has_its_list() {
@@ -73,7 +73,7 @@ async fn everything_listed_has_id_and_name() {
     ] {
         let words = [noun, "ls", "--format", r"table {{.ID}}\t{{.Name}}"];
         let mut out = Vec::new();
-        run(request(&netd.socket(), words), &mut out).await.unwrap();
+        run(args(&netd.socket(), words), &mut out).await.unwrap();
         assert_eq!(String::from_utf8(out).unwrap(), expected, "{noun}");
     }
 }
@@ -119,7 +119,7 @@ async fn inspect_shows_what_there_is_and_fails_for_the_rest() {
     assert_eq!(text.unwrap(), "web\n");
 
     let mut out = Vec::new();
-    let failure = run(netd.request("vip inspect web mail --format json"), &mut out).await;
+    let failure = run(netd.args("vip inspect web mail --format json"), &mut out).await;
     assert!(matches!(failure, Err(Failure::Incomplete)));
     let shown: serde_json::Value = serde_json::from_slice(&out).unwrap();
     assert_eq!(shown.as_array().map(Vec::len), Some(1));
@@ -182,7 +182,7 @@ async fn a_change_is_done_when_all_nodes_have_confirmed_it() {
 async fn who_has_not_confirmed_is_told_and_a_failure() {
     let netd = Netd::start();
     let mut out = Vec::new();
-    let failure = run(netd.request("endpoint drain slow"), &mut out).await;
+    let failure = run(netd.args("endpoint drain slow"), &mut out).await;
     let failure = failure.unwrap_err();
     assert_eq!(failure.outcome(), (ExitCode::from(1), None));
     let text = String::from_utf8(out).unwrap();
@@ -197,7 +197,7 @@ async fn a_name_that_does_not_exist_is_a_failure() {
     assert!(text.starts_with(";; status: NOERROR\nweb "), "{text}");
 
     let mut out = Vec::new();
-    let failure = run(netd.request("dns query nope"), &mut out).await;
+    let failure = run(netd.args("dns query nope"), &mut out).await;
     assert_eq!(failure.unwrap_err().outcome(), (ExitCode::from(1), None));
     let text = String::from_utf8(out).unwrap();
     assert!(text.starts_with(";; status: NXDOMAIN ("), "{text}");
@@ -225,9 +225,9 @@ async fn a_misspelt_service_is_no_service_without_flows() {
 #[tokio::test]
 async fn completion_asks_nobody_and_knows_every_verb() {
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
-        let request = request(Path::new("/nowhere"), ["completion", shell]);
+        let args = args(Path::new("/nowhere"), ["completion", shell]);
         let mut out = Vec::new();
-        run(request, &mut out).await.unwrap();
+        run(args, &mut out).await.unwrap();
         let script = String::from_utf8(out).unwrap();
         for word in ["netctl", "convergence", "inspect", "drain", "leave"] {
             assert!(script.contains(word), "{word} for {shell}");
@@ -257,21 +257,20 @@ impl Netd {
         self.dir.path().join("netd.sock")
     }
 
-    fn request(&self, line: &str) -> Request {
-        request(&self.socket(), line.split(' '))
+    fn args(&self, line: &str) -> Args {
+        args(&self.socket(), line.split(' '))
     }
 
     async fn ask(&self, line: &str) -> Result<String, Failure> {
         let mut out = Vec::new();
-        run(self.request(line), &mut out).await?;
+        run(self.args(line), &mut out).await?;
         Ok(String::from_utf8(out).unwrap())
     }
 }
 
-fn request<'a>(socket: &'a Path, line: impl IntoIterator<Item = &'a str>) -> Request {
+fn args<'a>(socket: &'a Path, line: impl IntoIterator<Item = &'a str>) -> Args {
     let words = ["netctl", "--socket", socket.to_str().unwrap()];
-    let args = Args::try_parse_from(words.into_iter().chain(line)).unwrap();
-    Request::new(args, |_| None, Width::Short).unwrap()
+    Args::try_parse_from(words.into_iter().chain(line)).unwrap()
 }
 
 async fn answer(mut stream: UnixStream) {

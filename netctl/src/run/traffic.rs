@@ -5,22 +5,24 @@ use std::io::Write;
 
 use api::{Client, NodeApi as _, TrafficMap, TrafficRow};
 
-use super::mutation::warn;
+use super::print::warn;
 use crate::failure::Failure;
 use crate::noun::traffic;
-use crate::output::{Listing, OutputError};
-use crate::request::TrafficRequest;
+use crate::output::{Format, Listing, OutputError, Style};
 use crate::watch::Pace;
 
-pub(super) async fn execute(
+pub(super) async fn show(
     client: &Client,
-    request: TrafficRequest,
+    stack: Option<String>,
+    is_watching: bool,
+    format: Option<&str>,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let (mut pace, mut shown) = (Pace::new(), None::<TrafficMap>);
-    let mut listing = request.style.as_ref().map(Listing::new);
-    while request.watch || shown.is_none() {
-        let Some(map) = pace.next(client.traffic(request.stack.clone())).await? else {
+    let style = Style::from(Format::parse(format)?);
+    let mut listing = (format != Some("dot")).then(|| Listing::new(&style));
+    while is_watching || shown.is_none() {
+        let Some(map) = pace.next(client.traffic(stack.clone())).await? else {
             continue;
         };
         let before = shown.as_ref();

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use api::{Client, NodeApi as _, Timestamp, Usage};
 use tokio::time::sleep;
 
-use super::mutation::warn;
+use super::print::warn;
 use crate::failure::Failure;
 use crate::noun::container::Rate;
 

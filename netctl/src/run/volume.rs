@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 use api::{Client, ClientError, NodeApi as _, Reason, Volume, read_archive};
 use tokio::time::sleep;
 
-use super::each;
+use super::each::each;
 use super::image::{archive, write_archive};
-use super::mutation::say;
+use super::print::{self, say};
+use crate::args::Verbs;
 use crate::args::volume::{Place, VolumeVerb};
 use crate::failure::Failure;
-use crate::noun::volume::progress;
+use crate::noun::volume::{describe, progress};
 
 const POLL: Duration = Duration::from_millis(100);
 /// How long a move is followed while managers do not answer: they may be electing a leader.
@@ -26,8 +27,17 @@ pub(super) async fn execute(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     match verb {
-        // It is a list or an inspection.
-        VolumeVerb::Known(_) => Ok(()),
+        // The names are for `volume rm`, which acts on this node.
+        VolumeVerb::Known(Verbs::Ls { list, .. }) if list.quiet => {
+            print::rows(&client.volumes().await?, &list, out)
+        }
+        VolumeVerb::Known(Verbs::Ls { list, .. }) => {
+            print::rows(&list_all(client).await?, &list, out)
+        }
+        VolumeVerb::Known(Verbs::Inspect { names, format }) => {
+            let found = each(&names, |name| find(client, name)).await?;
+            found.show(&format, describe, out)
+        }
         VolumeVerb::Create(create) => {
             let volume = client.create_volume(&create.spec()).await?;
             say(&[volume.name], out)
@@ -76,7 +86,7 @@ fn is_local(error: &ClientError) -> bool {
 }
 
 /// The volumes of all nodes on a manager; otherwise those of this node.
-pub(super) async fn list(client: &Client) -> Result<Vec<Volume>, ClientError> {
+async fn list_all(client: &Client) -> Result<Vec<Volume>, ClientError> {
     let error = match client.cluster_volumes().await {
         Err(error @ ClientError::Refused { .. }) => error,
         answer => return answer,
@@ -91,7 +101,7 @@ pub(super) async fn list(client: &Client) -> Result<Vec<Volume>, ClientError> {
 }
 
 /// This node's copy of a volume, else the owner's.
-pub(super) async fn find(client: &Client, name: &str) -> Result<Volume, ClientError> {
+async fn find(client: &Client, name: &str) -> Result<Volume, ClientError> {
     let local = client.volume(name).await;
     let Ok(ownership) = client.volume_owner(name).await else {
         return local;

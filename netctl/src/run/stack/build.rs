@@ -9,11 +9,21 @@ use compose::{Build, Pull, Service};
 use super::console::Console;
 use super::context::{Context, DOCKERFILE};
 use crate::failure::Failure;
-use crate::request::Builds;
 use crate::run::login;
 
 /// Lines of a failed build that are repeated if its output was not shown.
 const LAST_LINES: usize = 20;
+
+/// The images that a deploy builds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Builds {
+    /// All that have `build`.
+    All,
+    /// Those that do not exist, or have `pull_policy: build`.
+    Missing,
+    /// No image.
+    None,
+}
 
 /// Builds the image of a service where that is due. Returns whether the node has the image, so that the service is to follow
 /// its tag, also after a build whose deploy has failed.

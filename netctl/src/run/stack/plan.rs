@@ -10,7 +10,7 @@ use super::source;
 use super::status::Snapshot;
 use crate::args::stack::Wanted;
 use crate::failure::Failure;
-use crate::run::mutation::add_login;
+use crate::run::service::add_login;
 
 pub(super) struct Plan {
     /// The whole deploy as one step.

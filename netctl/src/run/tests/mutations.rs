@@ -32,7 +32,7 @@ async fn an_order_is_answered_with_what_it_was_about() {
 async fn what_is_refused_does_not_keep_the_rest() {
     let netd = Netd::start();
     let mut out = Vec::new();
-    let failure = run(netd.request("service rm mail web"), &mut out).await;
+    let failure = run(netd.args("service rm mail web"), &mut out).await;
     assert!(matches!(failure, Err(Failure::Incomplete)));
     assert_eq!(out, b"web\n");
     let failure = netd.ask("config create site /nowhere/at/all").await;

@@ -1,0 +1,132 @@
+//! `netctl service`.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use api::cluster::{Change, RegistryLogin, Scale, ServiceSpec};
+use api::{Accepted, Client, ClientError, NodeApi as _, Resource};
+
+use super::each::{each, remove_each};
+use super::logs::{self, Origin};
+use super::print::{self, say, warn};
+use super::progress::{self, Goal};
+use super::{conflict, image, login};
+use crate::args::Verbs;
+use crate::args::managed::{Detach, ServiceVerb, Tasks};
+use crate::args::service::{Create, Update};
+use crate::args::value::Pair;
+use crate::failure::Failure;
+use crate::noun::service::describe;
+
+/// First format in which all managers notice that `ServiceSpec::docker` is outdated.
+const OUTDATED_FORM_SINCE: u16 = 8;
+
+pub(super) async fn execute(
+    client: &Client,
+    verb: ServiceVerb,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let (detach, goal, id) = match verb {
+        ServiceVerb::Known(Verbs::Ls { list, .. }) => {
+            return print::rows(&client.services().await?, &list, out);
+        }
+        ServiceVerb::Known(Verbs::Inspect { names, format }) => {
+            let found = each(&names, |name| client.service(name)).await?;
+            return found.show(&format, describe, out);
+        }
+        ServiceVerb::Ps(it) => return list_tasks(client, &it, out).await,
+        ServiceVerb::Logs(it) => return logs::show(client, Origin::Service, &it, out).await,
+        ServiceVerb::Rm(of) => return remove_each(client, Resource::Service, &of.names, out).await,
+        ServiceVerb::Scale { scales, detach } => return scale(client, &scales, detach, out).await,
+        ServiceVerb::Create(it) => (it.detach, Goal::NewSpec, create(client, *it).await?),
+        ServiceVerb::Update(it) => (it.detach, Goal::NewSpec, update(client, &it).await?),
+        ServiceVerb::Rollback { name, detach } => {
+            (detach, Goal::Rollback, client.roll_back(&name).await?.id)
+        }
+    };
+    let ids = [id];
+    say(&ids, out)?;
+    progress::services(client, &ids, goal, detach).await
+}
+
+async fn list_tasks(client: &Client, args: &Tasks, out: &mut impl Write) -> Result<(), Failure> {
+    let mut services = BTreeSet::new();
+    for name in &args.of.names {
+        services.insert(client.service(name).await?.id);
+    }
+    let mut tasks = Vec::new();
+    for service in services {
+        tasks.extend(client.tasks_of(&service).await?);
+    }
+    tasks.retain(|it| args.filter.takes(it));
+    print::rows(&tasks, &args.list, out)
+}
+
+async fn scale(
+    client: &Client,
+    scales: &[Pair<u64>],
+    detach: Detach,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let names: Vec<_> = scales.iter().map(|it| it.name.clone()).collect();
+    let scale = async |name: &str| {
+        let wanted = scales.iter().rfind(|it| it.name == name);
+        let replicas = wanted.map_or(0, |it| it.value);
+        client.scale(name, &Scale { replicas }).await?;
+        Ok(format!("{name} scaled to {replicas}"))
+    };
+    each(&names, scale).await?.report(out)?;
+    progress::services(client, &names, Goal::NewSpec, detach).await
+}
+
+/// Returns the ID of the service.
+async fn create(client: &Client, args: Create) -> Result<String, ClientError> {
+    let has_login = args.with_registry_auth;
+    let mut spec = args.spec();
+    if has_login {
+        add_login(&mut spec);
+    }
+    client.create_service(&spec).await.map(accepted)
+}
+
+/// Returns the ID of the service.
+async fn update(client: &Client, update: &Update) -> Result<String, ClientError> {
+    let mut warnings = Vec::new();
+    let answer = conflict::retry(async || {
+        warnings.clear();
+        let service = client.service(&update.name).await?;
+        let (version, mut spec) = (service.version, service.spec);
+        if spec.docker.is_some() {
+            let cluster = client.membership().await?.cluster;
+            spec.docker
+                .take_if(|_| cluster.is_some_and(|it| it.format < OUTDATED_FORM_SINCE));
+        }
+        let before = spec.task.container.as_ref().map(|it| it.image.clone());
+        warnings = update.clone().apply(&mut spec);
+        if update.with_registry_auth {
+            add_login(&mut spec);
+        }
+        if update.has_image() {
+            warnings.extend(image::pin(client, &mut spec, before).await);
+        }
+        let change = Change { version, spec };
+        client.update_service(&service.id, &change).await
+    });
+    let answer = answer.await;
+    warn(&warnings);
+    answer.map(accepted)
+}
+
+/// Prints the managers' warnings about a service, and returns its ID.
+fn accepted(Accepted { id, warnings }: Accepted) -> String {
+    warn(&warnings);
+    id
+}
+
+/// Adds the stored login for the registry of the service's image, if there is one.
+pub(super) fn add_login(spec: &mut ServiceSpec) {
+    if let Some(container) = &mut spec.task.container {
+        let login = login::credentials(&container.image);
+        container.login = login.map(|(user, password)| RegistryLogin { user, password });
+    }
+}
