@@ -37,19 +37,6 @@ pub(crate) enum Failure {
     /// A name did not resolve; the reason is already printed.
     #[error("the name does not resolve")]
     Unresolved,
-    /// Managers have paused an update until the operator decides.
-    #[error(
-        "the update has stopped: {0}; resume with `netctl service update` or revert with `netctl service rollback`"
-    )]
-    Halted(String),
-    /// Managers have rolled back an update.
-    #[error("update of {service} failed: {reason}; see `netctl service ps {service}`")]
-    RolledBack {
-        /// Name of the service.
-        service: String,
-        /// The managers' status message, with the last task error if known.
-        reason: String,
-    },
     /// The awaited state will not be reached.
     #[error("{0}")]
     Over(String),
@@ -114,8 +101,6 @@ impl Failure {
             Self::Options(error) => (ExitCode::from(2), Some(error.to_string())),
             Self::Client(_)
             | Self::Output(_)
-            | Self::Halted(_)
-            | Self::RolledBack { .. }
             | Self::Over(_)
             | Self::Elsewhere(_)
             | Self::NotStarted(_)

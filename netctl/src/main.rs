@@ -1,7 +1,8 @@
 //! `netctl`: shows what netd does on this node, over netd's unix socket.
 //!
 //! Path of a command: [`args`] parses it, [`run`] sends its requests to netd, [`noun`] formats
-//! each kind of object, [`output`] writes a table, JSON or a template.
+//! each kind of object, [`output`] writes a table, JSON or a template. A command that waits for
+//! services asks [`judge`] whether they have converged.
 //! Results go to standard output, everything else to standard error.
 
 #![forbid(unsafe_code)]
@@ -9,6 +10,7 @@
 mod args;
 mod cell;
 mod failure;
+mod judge;
 mod noun;
 mod output;
 mod run;

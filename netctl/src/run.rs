@@ -28,6 +28,7 @@ mod gossip;
 mod host;
 mod image;
 mod input;
+mod line;
 mod login;
 mod logs;
 mod network;

@@ -9,13 +9,13 @@ use api::{Accepted, Client, ClientError, NodeApi as _, Resource};
 use super::each::{each, remove_each};
 use super::logs::{self, Origin};
 use super::print::{self, say, warn};
-use super::progress::{self, Goal};
-use super::{conflict, image, login};
+use super::{conflict, image, login, progress};
 use crate::args::Verbs;
 use crate::args::managed::{Detach, ServiceVerb, Tasks};
 use crate::args::service::{Create, Update};
 use crate::args::value::Pair;
 use crate::failure::Failure;
+use crate::judge::Goal;
 use crate::noun::service::describe;
 
 /// First format in which all managers notice that `ServiceSpec::docker` is outdated.

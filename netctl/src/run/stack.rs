@@ -1,15 +1,15 @@
 //! `netctl stack`.
 //!
 //! A deploy reads the files (`source`), builds images (`build`), has managers check the whole stack (`plan`), and applies
-//! it in the order of its dependencies (`rollout`), which `status` judges by their tasks.
+//! it in the order of its dependencies (`rollout`), while it looks at their tasks (`snapshot`).
 
 mod build;
 mod console;
 mod context;
 mod plan;
 mod rollout;
+mod snapshot;
 mod source;
-mod status;
 
 use std::io::Write;
 
@@ -20,7 +20,7 @@ use self::build::Builds;
 use self::console::Console;
 use self::plan::Plan;
 use self::rollout::Rollout;
-use self::status::Snapshot;
+use self::snapshot::Snapshot;
 use super::logs::{self, Origin};
 use super::print::{self, say};
 use crate::args::stack::{Source, StackVerb, Waiting, Wanted};

@@ -7,7 +7,7 @@ use api::StackReport;
 use crate::failure::Failure;
 use crate::noun::stack::{Outcome, done};
 use crate::output::{Format, plain, single};
-use crate::run::progress::Line;
+use crate::run::line::Line;
 
 pub(super) struct Console<'a> {
     pub(super) outcome: Outcome,

@@ -6,8 +6,8 @@ use api::{Client, NodeApi as _, StackChange, StackObject, StackStep};
 use compose::{Condition, Dependency, Externals, Pull, Service};
 
 use super::console::Console;
+use super::snapshot::Snapshot;
 use super::source;
-use super::status::Snapshot;
 use crate::args::stack::Wanted;
 use crate::failure::Failure;
 use crate::run::service::add_login;

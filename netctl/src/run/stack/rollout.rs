@@ -10,9 +10,10 @@ use tokio::time::{self, Instant};
 
 use super::console::Console;
 use super::plan::Plan;
-use super::status::{Snapshot, Status, Watch, describe, is_job};
+use super::snapshot::Snapshot;
 use crate::args::stack::Waiting;
 use crate::failure::Failure;
+use crate::judge::{Convergence, Judge, Status, describe, is_job};
 use crate::noun::stack::done;
 use crate::run::progress::SILENCE;
 
@@ -31,7 +32,7 @@ pub(super) struct Rollout<'a, 'b> {
     step: StackStep,
     /// Services that have not been applied yet.
     pending: Vec<Service>,
-    watches: BTreeMap<String, Watch>,
+    judges: BTreeMap<String, Judge>,
     /// The last status of each service that is not pending.
     statuses: BTreeMap<String, Status>,
     /// Services whose failure is a warning, since all that depend on them say `required: false`.
@@ -47,7 +48,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             console,
             step: StackStep::default(),
             pending: Vec::new(),
-            watches: BTreeMap::new(),
+            judges: BTreeMap::new(),
             statuses: BTreeMap::new(),
             optional: BTreeSet::new(),
             culprit: None,
@@ -69,9 +70,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             .iter()
             .chain(dependencies().map(|it| &it.service))
         {
-            rollout
-                .watches
-                .insert(name.clone(), Watch::new(before, name));
+            rollout.judges.insert(name.clone(), before.judge(name));
         }
         rollout.optional = dependencies().map(|it| it.service.clone()).collect();
         for required in dependencies().filter(|it| it.is_required) {
@@ -97,9 +96,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 .service(name)
                 .is_some_and(|it| it.iteration == service.iteration);
             if !(is_job(service) && is_same_run) {
-                rollout
-                    .watches
-                    .insert(name.clone(), Watch::new(before, name));
+                rollout.judges.insert(name.clone(), before.judge(name));
             }
         }
         rollout
@@ -132,7 +129,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             self.observe(&snapshot)?;
             let holds = |dependency: &Dependency| {
                 let status = self.statuses.get(&dependency.service);
-                status.is_some_and(|it| it.meets(dependency.condition) || it.failure.is_some())
+                status.is_some_and(|it| it.meets(dependency.condition) || it.failure().is_some())
             };
             let ready = self
                 .pending
@@ -173,15 +170,15 @@ impl<'a, 'b> Rollout<'a, 'b> {
 
     fn observe(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
         let pending: BTreeSet<_> = self.pending.iter().map(|it| &it.name).collect();
-        for (name, watch) in self.watches.iter_mut().filter(|it| !pending.contains(it.0)) {
+        for (name, judge) in self.judges.iter_mut().filter(|it| !pending.contains(it.0)) {
             let before = self.statuses.get(name);
-            if before.is_some_and(|it| it.failure.is_some()) {
+            if before.is_some_and(|it| it.failure().is_some()) {
                 continue;
             }
-            let status = watch.observe(snapshot, name);
+            let status = snapshot.status(name, judge);
             let status =
                 status.ok_or_else(|| Failure::Over(format!("service {name} was removed")))?;
-            if let Some(failure) = &status.failure {
+            if let Some(failure) = status.failure() {
                 let cause = status
                     .culprit
                     .as_ref()
@@ -194,7 +191,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 self.console.warn(format!("{text}; it is not required"));
             } else if let Some(warning) = &status.warning {
                 self.console.warn(warning.clone());
-            } else if status.is_settled && before.is_some_and(|it| !it.is_settled) {
+            } else if !is_open(&status) && before.is_some_and(is_open) {
                 self.console.settled(&status.text);
             }
             self.statuses.insert(name.clone(), status);
@@ -225,11 +222,11 @@ impl<'a, 'b> Rollout<'a, 'b> {
         self.pending.retain(|it| !step.services.contains(&it.name));
         for spec in &step.spec.services {
             let mut changes = report.changes.iter();
-            if let Some(watch) = self.watches.get_mut(&spec.name)
+            if let Some(judge) = self.judges.get_mut(&spec.name)
                 && changes.any(|it| it.kind == StackObject::Service && it.name == spec.name)
             {
                 let policy = &spec.update;
-                watch.submit(
+                judge.submit(
                     policy.monitor_ms.is_some() || policy.failure_action == FailureAction::Rollback,
                 );
             }
@@ -308,7 +305,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
 }
 
 const fn is_open(status: &Status) -> bool {
-    !status.is_settled && status.failure.is_none()
+    matches!(status.convergence, Convergence::Pending)
 }
 
 /// The last lines of a task, as far as its node answers in time.

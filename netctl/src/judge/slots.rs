@@ -1,4 +1,4 @@
-//! Progress of a stack's services, judged by their tasks.
+//! The rules of `netctl stack`: a service is judged by the tasks in its slots.
 //!
 //! The status of an update is of little use here: it has no end before its monitor period, and calls the regular end of a
 //! one-shot task a failure.
@@ -6,9 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use api::Timestamp;
 use api::cluster::{Mode, RestartCondition, Service, Task};
-use api::{Client, ClientError, NodeApi as _, STACK_LABEL, Timestamp};
-use compose::Condition;
+
+use super::state::{
+    describe, has_crashed, has_ended, has_failed, is_current, is_job, is_paused, is_wanted,
+    update_state,
+};
+use super::{Convergence, Status};
 
 /// Time for which a task has to run: programs with a wrong setting end at once.
 const STEADY: Duration = Duration::from_secs(1);
@@ -17,77 +22,19 @@ const STEADY_AFTER_CRASH: Duration = Duration::from_secs(5);
 /// Crashes in one slot that fail a deploy. The first ones may be for lack of a service that is still starting.
 const MOST_CRASHES: u64 = 3;
 
-/// The services of a stack, with their tasks.
-pub(super) struct Snapshot {
-    pub(super) services: BTreeMap<String, (Service, Vec<Task>)>,
-    time: SystemTime,
-}
-
-impl Snapshot {
-    pub(super) async fn read(client: &Client, stack: &str) -> Result<Self, ClientError> {
-        // Tasks come first: after a rollback by managers the old ones are up to date, and only the service tells why.
-        let tasks = client.tasks().await?;
-        let services = client.services().await?.into_iter();
-        let services = services.filter(|it| {
-            it.spec
-                .labels
-                .get(STACK_LABEL)
-                .is_some_and(|it| it == stack)
-        });
-        let mut services: BTreeMap<_, _> = services
-            .map(|it| (it.name.clone(), (it, Vec::new())))
-            .collect();
-        for task in tasks {
-            if let Some((_, tasks)) = services.get_mut(&task.service) {
-                tasks.push(task);
-            }
-        }
-        Ok(Self {
-            services,
-            time: SystemTime::now(),
-        })
-    }
-
-    pub(super) fn service(&self, name: &str) -> Option<&Service> {
-        self.services.get(name).map(|(service, _)| service)
-    }
-
-    /// Whether managers have given up a service, so that it needs new tasks although its specification stays.
-    pub(super) fn is_stuck(&self, name: &str) -> bool {
-        self.services.get(name).is_some_and(|(service, tasks)| {
-            let has_ended = |slot: &Vec<&Task>| {
-                has_crashed(service, slot[0]) && !slot.iter().any(|it| is_wanted(it))
-            };
-            let is_behind = |it: &Task| is_wanted(it) && !(it.up_to_date && it.state == "running");
-            slots(service, tasks).iter().any(has_ended)
-                || is_paused(service) && tasks.iter().any(is_behind)
-        })
-    }
-}
-
-/// The state of a service at one moment.
-#[derive(Debug)]
-pub(super) struct Status {
-    is_started: bool,
-    /// Whether all tasks are up to date and healthy, or have succeeded.
-    is_ready: bool,
-    /// Whether they also have been so for long enough.
-    pub(super) is_settled: bool,
-    /// The reason why waiting is of no use.
-    pub(super) failure: Option<String>,
-    pub(super) warning: Option<String>,
-    /// The task that explains a failure or a delay.
-    pub(super) culprit: Option<Task>,
-    pub(super) text: String,
-}
-
-impl Status {
-    pub(super) const fn meets(&self, condition: Condition) -> bool {
-        match condition {
-            Condition::Started => self.is_started,
-            Condition::Healthy | Condition::Completed => self.is_ready,
-        }
-    }
+/// The history of a service during one command.
+#[derive(Debug, Default)]
+pub(super) struct Slots {
+    /// Whether the update's monitor period is waited for.
+    is_monitored: bool,
+    /// Tasks that had ended before the command.
+    ended: BTreeSet<String>,
+    /// The time at which a task was first seen in a state. Other nodes have other clocks.
+    since: BTreeMap<(String, String), SystemTime>,
+    /// The tasks that have crashed, by slot.
+    crashes: BTreeMap<String, BTreeSet<String>>,
+    first_look: Option<SystemTime>,
+    was_paused: bool,
 }
 
 /// Numbers of a service's tasks.
@@ -108,54 +55,33 @@ struct Counts {
     has_young: bool,
 }
 
-/// The history of a service during one command.
-#[derive(Debug, Default)]
-pub(super) struct Watch {
-    /// Whether the command has submitted a specification, whose rollback by managers is a failure.
-    is_submitted: bool,
-    /// Whether the update's monitor period is waited for.
-    is_monitored: bool,
-    /// Tasks that had ended before the command.
-    ended: BTreeSet<String>,
-    /// The time at which a task was first seen in a state. Other nodes have other clocks.
-    since: BTreeMap<(String, String), SystemTime>,
-    /// The tasks that have crashed, by slot.
-    crashes: BTreeMap<String, BTreeSet<String>>,
-    first_look: Option<SystemTime>,
-    was_paused: bool,
-}
-
-impl Watch {
-    pub(super) fn new(before: &Snapshot, name: &str) -> Self {
-        let mut watch = Self::default();
-        let Some((service, tasks)) = before.services.get(name) else {
-            return watch;
-        };
-        for task in tasks {
-            if has_ended(task) {
-                watch.ended.insert(task.id.clone());
-            }
-            watch.since.insert(
-                (task.id.clone(), task.state.clone()),
-                task.since.0.min(before.time),
-            );
+impl Slots {
+    pub(super) fn new(service: &Service, tasks: &[Task], start: SystemTime) -> Self {
+        let ended = tasks.iter().filter(|it| has_ended(it));
+        let since = |it: &Task| ((it.id.clone(), it.state.clone()), it.since.0.min(start));
+        Self {
+            ended: ended.map(|it| it.id.clone()).collect(),
+            since: tasks.iter().map(since).collect(),
+            first_look: Some(service.updated.0.min(start)),
+            ..Self::default()
         }
-        watch.first_look = Some(service.updated.0.min(before.time));
-        watch
     }
 
-    /// Notes that the command has changed the service.
-    pub(super) const fn submit(&mut self, is_monitored: bool) {
-        self.is_submitted = true;
+    pub(super) const fn begin_update(&mut self, is_monitored: bool) {
         self.is_monitored = is_monitored;
         self.first_look = None;
     }
 
-    /// The status of a service; `None` if it does not exist.
-    pub(super) fn observe(&mut self, snapshot: &Snapshot, name: &str) -> Option<Status> {
-        let (service, tasks) = snapshot.services.get(name)?;
+    pub(super) fn observe(
+        &mut self,
+        service: &Service,
+        tasks: &[Task],
+        is_submitted: bool,
+        now: SystemTime,
+    ) -> Status {
+        let name = &service.name;
         let slots = slots(service, tasks);
-        let counts = self.count(service, &slots, snapshot.time);
+        let counts = self.count(service, &slots, now);
         let Counts {
             started,
             running,
@@ -169,8 +95,8 @@ impl Watch {
             }
             // Without tasks, either no node fits or managers have yet to create them.
             Mode::Global | Mode::GlobalJob => {
-                let first = Timestamp(*self.first_look.get_or_insert(snapshot.time));
-                (filled, filled > 0 || first.age(snapshot.time) >= STEADY)
+                let first = Timestamp(*self.first_look.get_or_insert(now));
+                (filled, filled > 0 || first.age(now) >= STEADY)
             }
         };
         let (done, is_ready) = if is_job(service) {
@@ -200,34 +126,34 @@ impl Watch {
         match &culprit {
             _ if is_ready && is_watched => text.push_str("; monitoring the update"),
             _ if is_ready => {}
-            Some(task) if self.is_notable(task, snapshot.time) => {
+            Some(task) if self.is_notable(task, now) => {
                 text.push_str(&format!("; {}", describe(task)))
             }
             _ if counts.stranded > 0 => text.push_str("; the node of a task is down"),
             _ => {}
         }
         let least = if is_job(service) { 1 } else { wanted };
-        let failure = self.failure(service, &slots, is_ready);
-        Some(Status {
-            is_started: is_ready || is_known && started + succeeded >= least,
-            is_ready,
-            is_settled: is_ready && !counts.has_young && !is_watched,
-            failure: failure.or_else(|| no_node.clone().filter(|_| is_job(service))),
+        let failure = self.failure(service, &slots, is_submitted, is_ready);
+        let failure = failure.or_else(|| no_node.clone().filter(|_| is_job(service)));
+        Status {
+            convergence: Convergence::new(failure, is_ready && !counts.has_young && !is_watched),
+            text,
             warning: no_node,
             culprit,
-            text,
-        })
+            is_started: is_ready || is_known && started + succeeded >= least,
+            is_ready,
+        }
     }
 
     fn count(&mut self, service: &Service, slots: &[Vec<&Task>], now: SystemTime) -> Counts {
         let mut counts = Counts::default();
         for slot in slots {
-            let has_failed = has_crashed(service, slot[0]);
+            let is_down = has_crashed(service, slot[0]);
             let has_succeeded =
-                is_current(service, slot[0]) && slot[0].state == "complete" && !has_failed;
+                is_current(service, slot[0]) && slot[0].state == "complete" && !is_down;
             counts.succeeded += u64::from(has_succeeded);
             counts.filled +=
-                u64::from(has_succeeded || has_failed || slot.iter().any(|it| is_wanted(it)));
+                u64::from(has_succeeded || is_down || slot.iter().any(|it| is_wanted(it)));
             let has_relapsed = slot.get(1).is_some_and(|it| has_crashed(service, it));
             let steady = if has_relapsed {
                 STEADY_AFTER_CRASH
@@ -262,10 +188,11 @@ impl Watch {
         &mut self,
         service: &Service,
         slots: &[Vec<&Task>],
+        is_submitted: bool,
         is_ready: bool,
     ) -> Option<String> {
         let name = &service.name;
-        if self.is_submitted && update_state(service).starts_with("rollback") {
+        if is_submitted && update_state(service).starts_with("rollback") {
             return Some(format!(
                 "the update of {name} has failed, and managers roll that service back"
             ));
@@ -286,16 +213,11 @@ impl Watch {
                 return Some(format!("{name} has failed"));
             }
             if crashes.len() as u64 >= most {
-                return Some(
-                    if slot
-                        .iter()
-                        .all(|it| it.state != "failed" && it.state != "rejected")
-                    {
-                        format!("tasks of {name} keep ending, which needs `restart: \"no\"`")
-                    } else {
-                        format!("tasks of {name} keep failing")
-                    },
-                );
+                return Some(if slot.iter().any(|it| has_failed(it)) {
+                    format!("tasks of {name} keep failing")
+                } else {
+                    format!("tasks of {name} keep ending, which needs `restart: \"no\"`")
+                });
             }
         }
         // The tasks are older than the service: the next look may find that they have succeeded.
@@ -315,9 +237,7 @@ impl Watch {
     /// The last task that has crashed, or else one that does not run yet.
     fn culprit(&self, service: &Service, tasks: &[Task]) -> Option<Task> {
         let is_news = |it: &&Task| {
-            let has_failed =
-                matches!(it.state.as_str(), "failed" | "rejected") || has_crashed(service, it);
-            has_failed && !self.ended.contains(&it.id)
+            (has_failed(it) || has_crashed(service, it)) && !self.ended.contains(&it.id)
         };
         let crashed = tasks.iter().filter(is_news).max_by_key(|it| it.since);
         let waiting = tasks
@@ -336,20 +256,12 @@ impl Watch {
     }
 }
 
-/// A task's state with its reason: `shop_web.1 on n1 is pending: no suitable node`.
-pub(super) fn describe(task: &Task) -> String {
-    let place = if task.node.is_empty() {
-        String::new()
-    } else {
-        format!(" on {}", task.node)
-    };
-    let state = match task.state.as_str() {
-        "complete" => "has exited with status 0".to_owned(),
-        "failed" => "has failed".to_owned(),
-        state => format!("is {state}"),
-    };
-    let colon = if task.error.is_empty() { "" } else { ": " };
-    format!("{}{place} {state}{colon}{}", task.name, task.error)
+/// Whether managers have given up a service, so that it needs new tasks although its specification stays.
+pub(crate) fn is_stuck(service: &Service, tasks: &[Task]) -> bool {
+    let has_ended =
+        |slot: &Vec<&Task>| has_crashed(service, slot[0]) && !slot.iter().any(|it| is_wanted(it));
+    let is_behind = |it: &Task| is_wanted(it) && !(it.up_to_date && it.state == "running");
+    slots(service, tasks).iter().any(has_ended) || is_paused(service) && tasks.iter().any(is_behind)
 }
 
 /// The tasks of each slot, the newest first. Of a job, only those of its last run.
@@ -365,49 +277,6 @@ fn slots<'a>(service: &Service, tasks: &'a [Task]) -> Vec<Vec<&'a Task>> {
         slot.sort_by_key(|it| std::cmp::Reverse(it.created));
     }
     slots
-}
-
-pub(super) const fn is_job(service: &Service) -> bool {
-    matches!(
-        service.spec.mode,
-        Mode::ReplicatedJob { .. } | Mode::GlobalJob
-    )
-}
-
-const fn is_current(service: &Service, task: &Task) -> bool {
-    if is_job(service) {
-        task.iteration == service.iteration
-    } else {
-        task.up_to_date
-    }
-}
-
-fn is_wanted(task: &Task) -> bool {
-    matches!(task.desired_state.as_str(), "ready" | "running")
-}
-
-fn has_ended(task: &Task) -> bool {
-    matches!(
-        task.state.as_str(),
-        "complete" | "failed" | "rejected" | "shutdown" | "orphaned"
-    )
-}
-
-/// Whether a task of the present specification has failed, or has ended although it is to run for ever.
-fn has_crashed(service: &Service, task: &Task) -> bool {
-    let is_endless =
-        !is_job(service) && service.spec.task.restart.condition == RestartCondition::Any;
-    let state = task.state.as_str();
-    is_current(service, task)
-        && (matches!(state, "failed" | "rejected") || is_endless && state == "complete")
-}
-
-fn update_state(service: &Service) -> &str {
-    service.update.as_ref().map_or("", |it| &it.state)
-}
-
-fn is_paused(service: &Service) -> bool {
-    update_state(service).ends_with("paused")
 }
 
 #[cfg(test)]

@@ -1,0 +1,64 @@
+//! The meaning of the states of services and tasks, which the API gives as text.
+
+use api::cluster::{Mode, RestartCondition, Service, Task};
+
+/// A task's state with its reason: `shop_web.1 on n1 is pending: no suitable node`.
+pub(crate) fn describe(task: &Task) -> String {
+    let place = if task.node.is_empty() {
+        String::new()
+    } else {
+        format!(" on {}", task.node)
+    };
+    let state = match task.state.as_str() {
+        "complete" => "has exited with status 0".to_owned(),
+        "failed" => "has failed".to_owned(),
+        state => format!("is {state}"),
+    };
+    let colon = if task.error.is_empty() { "" } else { ": " };
+    format!("{}{place} {state}{colon}{}", task.name, task.error)
+}
+
+pub(crate) const fn is_job(service: &Service) -> bool {
+    matches!(
+        service.spec.mode,
+        Mode::ReplicatedJob { .. } | Mode::GlobalJob
+    )
+}
+
+pub(super) const fn is_current(service: &Service, task: &Task) -> bool {
+    if is_job(service) {
+        task.iteration == service.iteration
+    } else {
+        task.up_to_date
+    }
+}
+
+pub(super) fn is_wanted(task: &Task) -> bool {
+    matches!(task.desired_state.as_str(), "ready" | "running")
+}
+
+pub(super) fn has_failed(task: &Task) -> bool {
+    matches!(task.state.as_str(), "failed" | "rejected")
+}
+
+pub(super) fn has_ended(task: &Task) -> bool {
+    matches!(
+        task.state.as_str(),
+        "complete" | "failed" | "rejected" | "shutdown" | "orphaned"
+    )
+}
+
+/// Whether a task of the present specification has failed, or has ended although it is to run for ever.
+pub(super) fn has_crashed(service: &Service, task: &Task) -> bool {
+    let is_endless =
+        !is_job(service) && service.spec.task.restart.condition == RestartCondition::Any;
+    is_current(service, task) && (has_failed(task) || is_endless && task.state == "complete")
+}
+
+pub(super) fn update_state(service: &Service) -> &str {
+    service.update.as_ref().map_or("", |it| &it.state)
+}
+
+pub(super) fn is_paused(service: &Service) -> bool {
+    update_state(service).ends_with("paused")
+}

@@ -1,0 +1,66 @@
+//! One look at a stack.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use api::cluster::{Service, Task};
+use api::{Client, ClientError, NodeApi as _, STACK_LABEL};
+
+use crate::judge::{Judge, Status, is_stuck};
+
+/// The services of a stack, with their tasks.
+pub(super) struct Snapshot {
+    pub(super) services: BTreeMap<String, (Service, Vec<Task>)>,
+    time: SystemTime,
+}
+
+impl Snapshot {
+    pub(super) async fn read(client: &Client, stack: &str) -> Result<Self, ClientError> {
+        // Tasks come first: after a rollback by managers the old ones are up to date, and only the service tells why.
+        let tasks = client.tasks().await?;
+        let services = client.services().await?.into_iter();
+        let services = services.filter(|it| {
+            it.spec
+                .labels
+                .get(STACK_LABEL)
+                .is_some_and(|it| it == stack)
+        });
+        let mut services: BTreeMap<_, _> = services
+            .map(|it| (it.name.clone(), (it, Vec::new())))
+            .collect();
+        for task in tasks {
+            if let Some((_, tasks)) = services.get_mut(&task.service) {
+                tasks.push(task);
+            }
+        }
+        Ok(Self {
+            services,
+            time: SystemTime::now(),
+        })
+    }
+
+    pub(super) fn service(&self, name: &str) -> Option<&Service> {
+        self.services.get(name).map(|(service, _)| service)
+    }
+
+    /// Whether managers have given up a service.
+    pub(super) fn is_stuck(&self, name: &str) -> bool {
+        let found = self.services.get(name);
+        found.is_some_and(|(service, tasks)| is_stuck(service, tasks))
+    }
+
+    /// The judge of a service, for a command that starts from this state.
+    pub(super) fn judge(&self, name: &str) -> Judge {
+        let before = self.services.get(name);
+        Judge::of_stack(
+            before.map(|(service, tasks)| (service, &tasks[..])),
+            self.time,
+        )
+    }
+
+    /// The status of a service; `None` if it does not exist.
+    pub(super) fn status(&self, name: &str, judge: &mut Judge) -> Option<Status> {
+        let (service, tasks) = self.services.get(name)?;
+        Some(judge.observe(service, tasks, self.time))
+    }
+}
