@@ -44,7 +44,6 @@ mod probe;
 mod protocol;
 mod publish;
 mod resource;
-mod size;
 mod stack;
 mod status;
 mod streams;
@@ -85,6 +84,7 @@ pub use local::{
 };
 pub use member::{Departure, Member, MemberState};
 pub use metrics::*;
+pub use model::{DurationError, DurationSyntax, SizeError, parse_duration, parse_size};
 pub use network::{Network, NetworkDetail, NetworkSettings};
 pub use operations::{NodeApi, Pending, SharedApi};
 pub use overview::*;
@@ -93,7 +93,6 @@ pub use port::{Port, PortMode};
 pub use probe::{Probe, ProbeAnswer, ProbeSent, ProbeWait, Sighting, SightingKind, Watched};
 pub use protocol::Protocol;
 pub use resource::{DataKind, Resource};
-pub use size::{SizeError, parse_size};
 pub use stack::*;
 pub use status::{
     Audit, Counts, NodeState, Problem, Program, Repair, Status, Topology, TopologyError, Underlay,

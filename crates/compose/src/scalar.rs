@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use api::{DurationSyntax, parse_duration};
+
 /// An integer of YAML 1.1: `0440` is octal, and `1_000` is 1000.
 pub(crate) fn integer(text: &str) -> Option<i64> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
@@ -48,37 +50,8 @@ pub(crate) fn respelled(text: &str) -> Option<String> {
 
 /// A duration of Go, with days and weeks: `1m30s`, `1.5h`.
 pub(crate) fn duration(text: &str) -> Option<Duration> {
-    const SECOND: u128 = 1_000_000_000;
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    let is_digit = |it: char| it.is_ascii_digit() || it == '.';
-    let (mut nanos, mut rest) = (0_u64, text);
-    loop {
-        let (number, after) = rest.split_at(rest.find(|it| !is_digit(it))?);
-        let (unit, after) = after.split_at(after.find(is_digit).unwrap_or(after.len()));
-        let unit = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1000,
-            "ms" => 1_000_000,
-            "s" => SECOND,
-            "m" => 60 * SECOND,
-            "h" => 3600 * SECOND,
-            "d" => 86_400 * SECOND,
-            "w" => 604_800 * SECOND,
-            _ => return None,
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        let digits: u64 = format!("{whole}{fraction}").parse().ok()?;
-        let part = fraction
-            .bytes()
-            .fold(u128::from(digits) * unit, |it, _| it / 10);
-        nanos = nanos.checked_add(part.try_into().ok()?)?;
-        if after.is_empty() {
-            return Some(Duration::from_nanos(nanos));
-        }
-        rest = after;
-    }
+    let time = parse_duration(text, DurationSyntax::Compose).ok();
+    time.filter(|it| u64::try_from(it.as_nanos()).is_ok())
 }
 
 /// A duration as Go prints it.

@@ -192,7 +192,7 @@ pub(crate) fn time(text: &str) -> Result<SystemTime> {
         let since = Duration::new(seconds, nanos);
         return UNIX_EPOCH.checked_add(since).ok_or_else(invalid);
     }
-    if let Ok(age) = humantime::parse_duration(text) {
+    if let Ok(age) = api::parse_duration(text, api::DurationSyntax::Words) {
         return SystemTime::now().checked_sub(age).ok_or_else(invalid);
     }
     let time = text.parse::<api::Timestamp>().map(|it| it.0);

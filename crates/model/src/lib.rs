@@ -19,6 +19,7 @@ mod name;
 pub mod policy;
 mod port;
 mod problem;
+mod quantity;
 pub mod raw;
 mod sources;
 pub mod spec;
@@ -43,6 +44,7 @@ pub use local::{
 pub use name::{Alias, BadName, EndpointName, NetworkName, NodeName, ServiceName};
 pub use port::{BadPort, Port, Protocol, UnknownProtocol};
 pub use problem::{Problem, ProblemKind};
+pub use quantity::{DurationError, DurationSyntax, SizeError, parse_duration, parse_size};
 pub use sources::{BadSources, Sources};
 pub use topology::{
     Backend, BackendKind, Endpoint, EndpointMode, Frontend, FrontendKind, Ingress, Network, Node,

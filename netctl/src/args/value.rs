@@ -5,7 +5,9 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::cluster::{DataUse, Labels, NetworkUse, Publish, SubnetSpec};
-use api::{PortMode, Protocol, Timestamp, parse_size};
+use api::{
+    DurationError, DurationSyntax, PortMode, Protocol, Timestamp, parse_duration, parse_size,
+};
 
 /// A name with a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,12 +43,14 @@ pub(crate) fn label(text: &str) -> Result<Pair, String> {
     pair(&format!("{text}="))
 }
 
-/// A time span in milliseconds: `10s`, `1m30s`; 0 needs no unit.
+/// A time span: `10s`, `1m30s`, `2 days`; 0 needs no unit.
+pub(crate) fn duration(text: &str) -> Result<Duration, DurationError> {
+    parse_duration(text, DurationSyntax::Words)
+}
+
+/// A time span in milliseconds.
 pub(crate) fn millis(text: &str) -> Result<u64, String> {
-    let time = match text {
-        "0" => Duration::ZERO,
-        _ => humantime::parse_duration(text).map_err(|error| error.to_string())?,
-    };
+    let time = duration(text).map_err(|error| error.to_string())?;
     u64::try_from(time.as_millis()).map_err(|error| error.to_string())
 }
 
@@ -66,7 +70,7 @@ pub(crate) fn tail(text: &str) -> Result<Tail, String> {
 /// A time: RFC 3339, seconds since 1970, or a duration before now.
 pub(crate) fn since(text: &str) -> Result<Timestamp, String> {
     let seconds = text.parse().ok().map(Duration::from_secs);
-    let time = match (seconds, humantime::parse_duration(text)) {
+    let time = match (seconds, duration(text)) {
         (Some(since), _) => UNIX_EPOCH.checked_add(since),
         (None, Ok(ago)) => SystemTime::now().checked_sub(ago),
         (None, Err(_)) => {
@@ -308,5 +312,34 @@ mod tests {
         assert_eq!(millis("2000µs"), Ok(2));
         assert_eq!(millis("0"), Ok(0));
         assert!(millis("10").is_err());
+    }
+
+    /// Released versions read time spans with `humantime`.
+    #[test]
+    fn time_spans_of_earlier_releases_keep_their_values() {
+        let units = "ns nsec nanos us µs usec ms msec millis s sec secs second seconds m min mins minute minutes \
+            h hr hrs hour hours d day days w wk wks week weeks M month months y yr yrs year years";
+        for unit in units.split(' ') {
+            for number in [
+                "0",
+                "7",
+                " 1 0 ",
+                "1.5",
+                "2 . 25",
+                "1h 30",
+                "1s007",
+                "18446744073",
+            ] {
+                let text = format!("{number}{unit} ");
+                match humantime::parse_duration(&text) {
+                    Ok(expected) => assert_eq!(duration(&text), Ok(expected), "{text}"),
+                    Err(_) => assert!(number.contains('.'), "{text}"),
+                }
+            }
+        }
+        for text in ["", "10", "1.5", "-1s", "soon", "1x", "1m30", "1:30"] {
+            let expected = humantime::parse_duration(text).unwrap_err().to_string();
+            assert_eq!(millis(text), Err(expected), "{text}");
+        }
     }
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use api::CatalogAddresses;
 
+use super::value::duration;
+
 /// Help below the options.
 pub(crate) const ABOUT_TEMPLATES: &str = r#"Templates are Go's, with the functions of --format and these:
   service "[TAG.]NAME" ["any"]   passing instances, or all: .ID .Name .Node .NodeAddress .Address
@@ -33,14 +35,14 @@ pub(crate) struct Watch {
     pub(crate) exec: Option<String>,
     /// Time after which the command is killed and counts as failed
     #[arg(long, value_name = "DURATION", default_value = "30s", requires = "exec",
-          value_parser = humantime::parse_duration)]
+          value_parser = duration)]
     pub(crate) exec_timeout: Duration,
     /// Addresses of instances: published, ingress or network:NAME
     #[arg(long, value_name = "CHOICE", default_value = "published")]
     pub(crate) addresses: CatalogAddresses,
     /// Time to collect further changes after the first one
     #[arg(long, value_name = "DURATION", default_value = "100ms", conflicts_with = "once",
-          value_parser = humantime::parse_duration)]
+          value_parser = duration)]
     pub(crate) debounce: Duration,
     /// Render once and exit; nothing is retried
     #[arg(long)]

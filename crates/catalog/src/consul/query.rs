@@ -164,7 +164,7 @@ impl Query {
                 self.index = Some(value.parse().map_err(|_| invalid(name, "a number"))?);
             }
             ("wait", ..) => {
-                let wait = humantime::parse_duration(value);
+                let wait = model::parse_duration(value, model::DurationSyntax::Words);
                 let wait = wait.map_err(|_| invalid(name, "a time such as 30s"))?;
                 if !wait.is_zero() {
                     self.wait = wait.min(MAX_WAIT);

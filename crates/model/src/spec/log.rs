@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::{DurationSyntax, parse_duration, parse_size};
+
 /// A log driver by Docker's name, with its options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSpec {
@@ -219,57 +221,12 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Splits `1.5g` into `1.5` and `g`.
-fn split_number(text: &str) -> (&str, &str) {
-    let rest = text.trim_start_matches(|it: char| it.is_ascii_digit() || it == '.');
-    text.split_at(text.len() - rest.len())
-}
-
-/// Multiplies a decimal number, and rounds down.
-fn scale(number: &str, unit: u64) -> Option<u64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
-    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
-    (digits.checked_mul(unit.into())? / divisor).try_into().ok()
-}
-
-/// `10m`, `10MB` and `10MiB`: 10 · 2²⁰ bytes.
 fn bytes(text: &str) -> Option<u64> {
-    let (number, unit) = split_number(text);
-    let shift = match unit.trim_start().to_ascii_lowercase().as_str() {
-        "" | "b" => 0,
-        "k" | "kb" | "kib" => 10,
-        "m" | "mb" | "mib" => 20,
-        "g" | "gb" | "gib" => 30,
-        "t" | "tb" | "tib" => 40,
-        _ => return None,
-    };
-    scale(number, 1 << shift).filter(|size| *size > 0)
+    parse_size(text).ok().filter(|size| *size > 0)
 }
 
-/// `1m30s` or `0.5s`, as Go reads it.
-fn duration(mut text: &str) -> Option<Duration> {
-    let mut sum = Duration::ZERO;
-    if text == "0" {
-        return Some(sum);
-    }
-    loop {
-        let (number, rest) = split_number(text);
-        text = rest.trim_start_matches(char::is_alphabetic);
-        let nanoseconds = match &rest[..rest.len() - text.len()] {
-            "ns" => 1,
-            "us" | "µs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
-            _ => return None,
-        };
-        sum = sum.checked_add(Duration::from_nanos(scale(number, nanoseconds)?))?;
-        if text.is_empty() {
-            return Some(sum);
-        }
-    }
+fn duration(text: &str) -> Option<Duration> {
+    parse_duration(text, DurationSyntax::Go).ok()
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Numbers of bytes as people write them.
 
+use super::Decimal;
+
 /// A text is no number of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SizeError {
@@ -30,12 +32,10 @@ pub fn parse_size(text: &str) -> Result<u64, SizeError> {
         "p" | "pb" | "pib" => 50,
         _ => return Err(SizeError::Unit),
     };
-    let digits = digits.strip_suffix(' ').unwrap_or(digits);
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let number = format!("{whole}{fraction}").parse::<u64>();
-    let number = u128::from(number.map_err(|_| SizeError::Number)?);
-    let bytes = fraction.bytes().fold(number << shift, |it, _| it / 10);
-    u64::try_from(bytes).map_err(|_| SizeError::TooLarge)
+    let digits = digits.strip_prefix('+').unwrap_or(digits).trim_end();
+    let number = Decimal::parse(digits).ok_or(SizeError::Number)?;
+    let bytes = number.times(1 << shift).and_then(|it| it.try_into().ok());
+    bytes.ok_or(SizeError::TooLarge)
 }
 
 #[cfg(test)]
@@ -51,6 +51,7 @@ mod tests {
             ("2Gb", 2 << 30),
             ("1.5g", 3 << 29),
             (".3 kB", 307),
+            ("+1  k", 1024),
         ] {
             assert_eq!(parse_size(text), Ok(size), "{text}");
         }
