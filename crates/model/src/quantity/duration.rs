@@ -98,8 +98,9 @@ fn unit(name: &str) -> Option<(u64, DurationSyntax)> {
         _ => return None,
     };
     let syntax = match name {
-        "ns" | "us" | "µs" | "μs" | "ms" | "s" | "m" | "h" => Go,
-        "d" | "w" => Compose,
+        "ns" | "us" | "µs" | "ms" | "s" | "m" | "h" => Go,
+        // The Greek letter: nodes of 0.9.0 read only the micro sign in log options.
+        "d" | "w" | "μs" => Compose,
         _ => Words,
     };
     Some((nanos, syntax))
@@ -121,7 +122,8 @@ mod tests {
             ("0", 0, Go),
             ("1m30s", 90_000, Go),
             (".5s1.ms", 501, Go),
-            ("1500µs500μs", 2, Go),
+            ("2000µs", 2, Go),
+            ("1500µs500μs", 2, Compose),
             ("1w0.5d", 648_000_000, Compose),
             (" 1 hour 2min ", 3_720_000, Words),
             ("1y1M", 34_187_616_000, Words),

@@ -222,7 +222,9 @@ fn boolean(text: &str) -> Option<bool> {
 }
 
 fn bytes(text: &str) -> Option<u64> {
-    parse_size(text).ok().filter(|size| *size > 0)
+    // Managers accept only what nodes of 0.9.0 read, which know neither a sign nor petabytes.
+    let size = parse_size(text).ok()?;
+    (size > 0 && !text.contains(['+', 'p', 'P'])).then_some(size)
 }
 
 fn duration(text: &str) -> Option<Duration> {
@@ -241,6 +243,18 @@ mod tests {
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
                 .collect(),
         }
+    }
+
+    #[test]
+    fn values_that_nodes_of_the_release_before_refuse_are_refused() {
+        assert_eq!(
+            ["1t", "1p", "1PiB", "+1m"].map(bytes),
+            [Some(1 << 40), None, None, None]
+        );
+        assert_eq!(
+            ["5µs", "5μs"].map(duration),
+            [Some(Duration::from_micros(5)), None]
+        );
     }
 
     #[test]
