@@ -1,6 +1,6 @@
 //! Why data could not be read or written.
 
-use serde::{de, ser};
+use serde::de;
 
 use crate::format::Format;
 
@@ -36,12 +36,6 @@ pub enum EncodeError {
 }
 
 impl de::Error for DecodeError {
-    fn custom<T: std::fmt::Display>(message: T) -> Self {
-        Self::Type(message.to_string())
-    }
-}
-
-impl ser::Error for EncodeError {
     fn custom<T: std::fmt::Display>(message: T) -> Self {
         Self::Type(message.to_string())
     }

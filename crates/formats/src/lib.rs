@@ -1,35 +1,35 @@
 //! Data formats of all releases: what is on disk, and what nodes send each other.
 //!
 //! Values are encoded by postcard, which writes neither field names nor lengths: a value can only be read by the types
-//! that wrote it. So each release's types are recorded as a [`Schema`], by which later releases read old data
-//! (`decode.rs`) and write data that old releases can read (`encode.rs`). Today's types need no schema.
+//! that wrote it. So each release's types are recorded as a [`Schema`], and `translate.rs` rewrites bytes from one
+//! schema to another. Data of the newest format is not translated.
 //!
 //! ```text
-//! today's types ── Tracer ──► Schema, recorded as text when a format is released
-//! old bytes ── Schema::decode ──► today's types: new fields have their defaults
-//! today's value ── Schema::encode ──► old bytes, or an error if the old format cannot express the value
+//! today's types ── Tracer ──► Schema, recorded as its difference from the one before
+//! old bytes ── translate ──► today's bytes, with zeros for new fields ── postcard ──► today's value
+//! today's value ── postcard ──► today's bytes ── translate ──► old bytes, or an error
 //! ```
 //!
 //! All data of a cluster has one [`Format`], which is raised when no node of an earlier release is left.
 #![forbid(unsafe_code)]
 
 mod codec;
-mod decode;
-mod encode;
 mod error;
 mod format;
 mod label;
 mod packing;
 mod schema;
 mod trace;
+mod translate;
 
 #[cfg(test)]
 mod tests;
 
 /// What to do when types differ from the recorded schema of [`Format::NEWEST`].
 pub const HOW_TO_RECORD: &str = "\
-These types differ from their recorded schema. If a release has that format, raise `Format::NEWEST` and record \
-all types as a new schema; if none has, change them in the newest file of crates/formats/schemas:\n\n";
+These types differ from their recorded schema. If a release has that format, raise `Format::NEWEST` and add a file \
+to crates/formats/schemas. Add these lines to the newest file there; fields and variants are added at the \
+end of their types, and never removed:\n\n";
 
 pub use codec::{decode, encode, take};
 pub use error::{DecodeError, EncodeError};

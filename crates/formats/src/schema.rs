@@ -1,6 +1,6 @@
 //! The types of a format.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// How a value is encoded.
@@ -42,6 +42,9 @@ pub(crate) struct Field {
 /// enum Change { Put(Object), Remove(Kind, u128, u64) }
 /// type Labels = Map<str, str>
 /// ```
+///
+/// A second definition of a struct or an enum extends the first: its fields or variants replace those of the same name,
+/// and the others are appended. So a difference can add to a format, but cannot remove anything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schema {
     pub(crate) types: Vec<(String, Shape)>,
@@ -121,15 +124,18 @@ impl Schema {
         true
     }
 
-    /// Definitions that `other` does not have, or has differently; empty if there are none.
+    /// The text that extends `other` to the types of this schema; empty if it has them all. A type that no text can
+    /// extend in this way, since it has lost or reordered its parts, is printed whole.
     #[must_use]
     pub fn beyond(&self, other: &Self) -> String {
-        let own = (0..self.types.len()).map(|index| self.definition(index));
-        let theirs: BTreeSet<String> = (0..other.types.len())
-            .map(|index| other.definition(index))
-            .collect();
-        own.filter(|definition| !theirs.contains(definition))
-            .collect()
+        let difference = |(index, (name, _)): (usize, &(String, Shape))| {
+            let own = self.definition(index);
+            match other.names.get(name) {
+                Some(index) => added_lines(&other.definition(*index), own),
+                None => own,
+            }
+        };
+        self.types.iter().enumerate().map(difference).collect()
     }
 
     /// The definition of a named type, or the shape itself.
@@ -139,6 +145,34 @@ impl Schema {
         }
         shape
     }
+}
+
+/// A definition without the fields or variants that it had `before`.
+fn added_lines(before: &str, now: String) -> String {
+    if before == now {
+        return String::new();
+    }
+    let name = |line: &str| {
+        line.split_whitespace()
+            .next()
+            .map(first_word)
+            .map(str::to_owned)
+    };
+    let parts = |text: &str| -> Vec<_> {
+        let parts = text.lines().filter(|line| line.starts_with(' '));
+        parts.map(name).collect()
+    };
+    if !parts(&now).starts_with(&parts(before)) {
+        return now;
+    }
+    let is_new = |line: &&str| !line.starts_with(' ') || !before.lines().any(|it| it == *line);
+    let lines = now.lines().filter(is_new);
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
+fn first_word(text: &str) -> &str {
+    let end = text.find(|it: char| !it.is_alphanumeric() && it != '_');
+    &text[..end.unwrap_or(text.len())]
 }
 
 struct Parser<'a> {
@@ -160,7 +194,18 @@ impl Parser<'_> {
             }
             _ => return self.fail("`struct`, `enum` or `type`"),
         };
-        self.schema.types[index].1 = shape;
+        match (&mut self.schema.types[index].1, shape) {
+            (Shape::Struct(parts), Shape::Struct(more))
+            | (Shape::Enum(parts), Shape::Enum(more)) => {
+                for part in more {
+                    match parts.iter_mut().find(|it| it.name == part.name) {
+                        Some(before) => *before = part,
+                        None => parts.push(part),
+                    }
+                }
+            }
+            (before, shape) => *before = shape,
+        }
         Ok(())
     }
 
@@ -253,17 +298,12 @@ impl Parser<'_> {
     }
 
     fn word(&mut self) -> Result<String, BadSchema> {
-        let end = self
-            .rest
-            .find(|it: char| !it.is_alphanumeric() && it != '_')
-            .unwrap_or(self.rest.len());
-        if end == 0 {
+        let word = first_word(self.rest);
+        if word.is_empty() {
             return self.fail("a word");
         }
-        let (word, rest) = self.rest.split_at(end);
-        let word = word.to_owned();
-        self.rest = rest.trim_start();
-        Ok(word)
+        self.rest = self.rest[word.len()..].trim_start();
+        Ok(word.to_owned())
     }
 
     fn take(&mut self, token: &str) -> bool {
@@ -401,6 +441,41 @@ type Number = u64
         assert_eq!(schema.to_string(), TEXT);
         let on_one_line = TEXT.replace('\n', " ");
         assert_eq!(Schema::parse(&on_one_line), Ok(schema));
+    }
+
+    #[test]
+    fn a_difference_extends_a_schema() {
+        let difference = "\
+struct Change {
+    owner: Owner,
+}
+enum Object {
+    Named { name: str, alias: str },
+    Lost,
+}
+struct Owner {
+    id: u64,
+}
+";
+        let before = Schema::parse(TEXT).unwrap();
+        let now = Schema::parse(&[TEXT, difference].concat()).unwrap();
+        let text = now.to_string();
+        assert!(text.contains("bool)>,\n    owner: Owner,\n}"), "{text}");
+        assert!(
+            text.contains("u16),\n    Named { name: str, alias"),
+            "{text}"
+        );
+        assert_eq!(now.beyond(&before), difference);
+        assert_eq!(now.beyond(&now), "");
+    }
+
+    #[test]
+    fn removed_and_reordered_fields_are_a_difference() {
+        let before = Schema::parse("struct A { a: u8, b: u8 }").unwrap();
+        for text in ["struct A { a: u8 }", "struct A { b: u8, a: u8 }"] {
+            let now = Schema::parse(text).unwrap();
+            assert_eq!(now.beyond(&before), now.to_string());
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::*;
+use crate::translate::{Error, translate};
 
 /// The types of an old release.
 mod before {
@@ -38,7 +39,6 @@ mod now {
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     pub(super) struct Task {
         pub(super) id: u128,
-        #[serde(default)]
         pub(super) images: Vec<String>,
         pub(super) slot: u64,
         pub(super) offset: i64,
@@ -48,7 +48,6 @@ mod now {
         pub(super) labels: BTreeMap<String, (u32, bool)>,
         pub(super) data: Vec<u8>,
         pub(super) exit: Option<i8>,
-        #[serde(default)]
         pub(super) detail: Option<State>,
     }
 
@@ -57,11 +56,7 @@ mod now {
         Paused,
         New,
         Failed(String, u8),
-        Running {
-            since: u64,
-            #[serde(default)]
-            by: String,
-        },
+        Running { since: u64, by: String },
     }
 }
 
@@ -69,6 +64,20 @@ fn schema<T: DeserializeOwned>() -> Schema {
     let mut tracer = Tracer::new(&[]);
     tracer.add::<T>("Task").unwrap();
     tracer.finish()
+}
+
+/// Reads data of the old release as a `T`.
+fn read<T: DeserializeOwned>(data: &[u8]) -> Option<(T, &[u8])> {
+    let (from, to) = (schema::<before::Task>(), schema::<T>());
+    let (value, rest) = translate(&from, &to, "Task", data, Unknown::Refuse).ok()?;
+    Some((postcard::from_bytes(&value).ok()?, rest))
+}
+
+/// Writes a task for the old release.
+fn write(task: &now::Task, unknown: Unknown) -> Result<Vec<u8>, Error> {
+    let (from, to) = (schema::<now::Task>(), schema::<before::Task>());
+    let data = postcard::to_allocvec(task).unwrap();
+    translate(&from, &to, "Task", &data, unknown).map(|(value, _)| value)
 }
 
 fn old(state: before::State) -> before::Task {
@@ -165,40 +174,37 @@ fn a_variant_without_values_has_a_schema() {
     let schema = tracer.finish();
     let text = schema.to_string();
     assert!(text.contains("Refused(Never),\n    Given,"), "{text}");
-    assert!(schema.take::<(Answer, u8)>("Pair", &[1, 7]).is_ok());
-    assert!(schema.take::<(Answer, u8)>("Pair", &[0, 7]).is_err());
+    let is_valid = |data| translate(&schema, &schema, "Pair", data, Unknown::Refuse).is_ok();
+    assert!(is_valid(&[1, 7]));
+    assert!(!is_valid(&[0, 7]));
 }
 
 #[test]
 fn old_data_is_read_with_new_types() {
-    let schema = schema::<before::Task>();
     for (before, now) in pairs() {
         let mut data = postcard::to_allocvec(&before).unwrap();
         data.extend([1, 2]);
-        assert_eq!(schema.take("Task", &data), Ok((now, &[1, 2][..])));
+        assert_eq!(read(&data), Some((now, &[1, 2][..])));
         for end in 0..data.len() - 2 {
-            let cut = schema.take::<now::Task>("Task", &data[..end]);
-            assert!(cut.is_err(), "{end}");
+            assert_eq!(read::<now::Task>(&data[..end]), None, "{end}");
         }
     }
 }
 
 #[test]
 fn new_values_are_written_as_old_releases_read_them() {
-    let schema = schema::<before::Task>();
     for (before, now) in pairs() {
-        let data = schema.encode("Task", &now, Unknown::Refuse).unwrap();
+        let data = write(&now, Unknown::Refuse).unwrap();
         assert_eq!(data, postcard::to_allocvec(&before).unwrap());
     }
 }
 
 #[test]
 fn what_an_old_format_cannot_express_is_refused() {
-    let schema = schema::<before::Task>();
-    let refused = |task: now::Task| schema.encode("Task", &task, Unknown::Refuse).unwrap_err();
+    let refused = |task: now::Task| write(&task, Unknown::Refuse).unwrap_err();
     let task = new(now::State::New);
     let images = vec!["nginx".to_owned()];
-    let newer = |name: &str| EncodeError::Newer(name.to_owned());
+    let newer = |name: &str| Error::Target(EncodeError::Newer(name.to_owned()));
     assert_eq!(
         refused(now::Task {
             images,
@@ -211,8 +217,8 @@ fn what_an_old_format_cannot_express_is_refused() {
         images,
         ..task.clone()
     };
-    let data = schema.encode("Task", &dropped, Unknown::Drop).unwrap();
-    assert_eq!(schema.take("Task", &data), Ok((task.clone(), &[][..])));
+    let data = write(&dropped, Unknown::Drop).unwrap();
+    assert_eq!(read(&data), Some((task.clone(), &[][..])));
     assert_eq!(refused(new(now::State::Paused)), newer("Paused"));
     let by = "a".to_owned();
     assert_eq!(
@@ -221,22 +227,43 @@ fn what_an_old_format_cannot_express_is_refused() {
     );
     let slot = 70_000;
     let error = refused(now::Task { slot, ..task });
-    assert!(matches!(error, EncodeError::Type(_)), "{error}");
+    assert!(
+        matches!(error, Error::Target(EncodeError::Type(_))),
+        "{error}"
+    );
 }
 
 #[test]
 fn any_data_is_read_or_refused() {
-    let schema = schema::<before::Task>();
     let data = postcard::to_allocvec(&pairs()[1].0).unwrap();
     for place in 0..data.len() {
         for change in [1, 0x80, 0xff] {
             let mut data = data.clone();
             data[place] ^= change;
             let as_old = postcard::take_from_bytes::<before::Task>(&data);
-            let as_new = schema.take::<before::Task>("Task", &data);
-            assert_eq!(as_new.ok(), as_old.ok(), "{place} {change}");
+            assert_eq!(read(&data), as_old.ok(), "{place} {change}");
         }
     }
+}
+
+#[test]
+fn new_fields_of_every_shape_are_zero() {
+    let before = "struct A { a: u8 }";
+    let added = "struct A { b: B, c: ([u16; 2], f32, f64), d: Map<str, str>, e: unit }
+        enum B { First { x: i8, y: Option<str> }, Second }";
+    let [before, now] = [before, &[before, added].concat()].map(|it| Schema::parse(it).unwrap());
+    let (upgraded, _) = translate(&before, &now, "A", &[7], Unknown::Refuse).unwrap();
+    assert_eq!(upgraded, [&[7][..], &[0; 3 + 14 + 1]].concat());
+    let back = translate(&now, &before, "A", &upgraded, Unknown::Refuse);
+    assert_eq!(back, Ok((vec![7], &[][..])));
+}
+
+#[test]
+fn reordered_fields_are_refused() {
+    let schemas = ["struct A { a: u8, b: u8 }", "struct A { b: u8, a: u8 }"];
+    let [from, to] = schemas.map(|it| Schema::parse(it).unwrap());
+    let error = translate(&from, &to, "A", &[1, 2], Unknown::Drop).unwrap_err();
+    assert_eq!(error.to_string(), "no place for `b` in another order");
 }
 
 #[test]

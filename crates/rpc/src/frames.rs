@@ -102,7 +102,7 @@ impl FrameReader {
 
     pub(crate) async fn next<T: Message>(&mut self) -> Result<T, Error> {
         let bytes = self.bytes().await?;
-        formats::decode(self.format, T::NAME, &bytes).map_err(|_| self.refuse(Error::Malformed))
+        T::decode(self.format, &bytes).map_err(|_| self.refuse(Error::Malformed))
     }
 
     /// Counts a refused message. The log has fewer and fewer of them.
@@ -131,7 +131,7 @@ impl FrameWriter {
 
     /// Sends a message without the fields that its format does not have: the peer could not read them.
     pub(crate) async fn send<T: Message>(&mut self, message: &T) -> Result<(), Error> {
-        let message = formats::encode(self.format, T::NAME, message, Unknown::Drop);
+        let message = message.encode(self.format, Unknown::Drop);
         self.bytes(message.map_err(|_| Error::Version)?).await
     }
 

@@ -1,8 +1,8 @@
 //! Types of messages.
 
 use control::ca::JoinSecret;
+use formats::{DecodeError, EncodeError, Format, Unknown};
 use model::spec::Availability;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::blobs::{BlobPart, BlobPurpose};
@@ -11,51 +11,69 @@ use crate::error::Denied;
 use crate::session::{FromManager, FromNode};
 use crate::task_logs::{LogEvent, LogPurpose};
 use crate::tunnel::{TunnelPart, TunnelPurpose};
+use crate::volumes::{VolumeAnswer, VolumeRequest};
 
-/// A message, with the name of its type in the schemas of the formats.
-pub trait Message: Serialize + DeserializeOwned {
-    /// Name in the schemas.
+/// A message between nodes.
+pub trait Message: Sized {
+    /// Name of its type in the schemas of the formats.
     const NAME: &str;
+
+    /// Encodes the message.
+    ///
+    /// # Errors
+    /// When the format cannot express it.
+    fn encode(&self, format: Format, unknown: Unknown) -> Result<Vec<u8>, EncodeError>;
+
+    /// Decodes a message.
+    ///
+    /// # Errors
+    /// When the data is something else.
+    fn decode(format: Format, data: &[u8]) -> Result<Self, DecodeError>;
 }
 
-impl Message for FromNode {
-    const NAME: &str = "FromNode";
+/// The methods are neither generic nor inlined: serde's code for each message is compiled here, and not again in each
+/// crate that sends or receives it.
+macro_rules! messages {
+    ($($name:ident),* $(,)?) => {
+        $(impl Message for $name {
+            const NAME: &str = stringify!($name);
+
+            #[inline(never)]
+            fn encode(&self, format: Format, unknown: Unknown) -> Result<Vec<u8>, EncodeError> {
+                formats::encode(format, Self::NAME, self, unknown)
+            }
+
+            #[inline(never)]
+            fn decode(format: Format, data: &[u8]) -> Result<Self, DecodeError> {
+                formats::decode(format, Self::NAME, data)
+            }
+        })*
+
+        #[cfg(test)]
+        fn trace_all(tracer: &mut formats::Tracer) {
+            $(tracer.add::<$name>($name::NAME).unwrap();)*
+        }
+    };
 }
 
-impl Message for FromManager {
-    const NAME: &str = "FromManager";
-}
-
-impl Message for LogPurpose {
-    const NAME: &str = "LogPurpose";
-}
-
-impl Message for LogEvent {
-    const NAME: &str = "LogEvent";
-}
-
-impl Message for BlobPurpose {
-    const NAME: &str = "BlobPurpose";
-}
-
-impl Message for BlobPart {
-    const NAME: &str = "BlobPart";
-}
-
-impl Message for TunnelPurpose {
-    const NAME: &str = "TunnelPurpose";
-}
-
-impl Message for TunnelPart {
-    const NAME: &str = "TunnelPart";
-}
+messages!(
+    FromNode,
+    FromManager,
+    Application,
+    CertificateAnswer,
+    Greeting,
+    LogPurpose,
+    LogEvent,
+    BlobPurpose,
+    BlobPart,
+    TunnelPurpose,
+    TunnelPart,
+    VolumeRequest,
+    VolumeAnswer,
+);
 
 /// A manager's first message: whether it accepts the client.
 pub(crate) type Greeting = Result<(), Denied>;
-
-impl Message for Greeting {
-    const NAME: &str = "Greeting";
-}
 
 /// Request for a certificate.
 #[derive(Serialize, Deserialize)]
@@ -69,44 +87,20 @@ pub(crate) struct Application {
     pub(crate) availability: Availability,
 }
 
-impl Message for Application {
-    const NAME: &str = "Application";
-}
-
 /// The certificate with its chain.
 pub(crate) type CertificateAnswer = Result<Chain, Denied>;
 
-impl Message for CertificateAnswer {
-    const NAME: &str = "CertificateAnswer";
-}
-
 #[cfg(test)]
 mod tests {
-    use formats::{Format, Schema, Tracer};
+    use formats::{Schema, Tracer};
 
     use super::*;
-    use crate::volumes::{VolumeAnswer, VolumeRequest};
 
     #[test]
     fn types_are_those_of_the_newest_format() {
-        fn add<T: Message>(tracer: &mut Tracer) {
-            tracer.add::<T>(T::NAME).unwrap();
-        }
         let texts = ["subnet", "range", "pools", "subnets", "from", "blocks"];
         let mut tracer = Tracer::new(&texts.map(|field| (field, "10.0.0.0/8")));
-        add::<FromNode>(&mut tracer);
-        add::<FromManager>(&mut tracer);
-        add::<Application>(&mut tracer);
-        add::<CertificateAnswer>(&mut tracer);
-        add::<Greeting>(&mut tracer);
-        add::<LogPurpose>(&mut tracer);
-        add::<LogEvent>(&mut tracer);
-        add::<BlobPurpose>(&mut tracer);
-        add::<BlobPart>(&mut tracer);
-        add::<TunnelPurpose>(&mut tracer);
-        add::<TunnelPart>(&mut tracer);
-        add::<VolumeRequest>(&mut tracer);
-        add::<VolumeAnswer>(&mut tracer);
+        trace_all(&mut tracer);
         let changed = tracer.finish().beyond(Schema::of(Format::NEWEST).unwrap());
         assert!(changed.is_empty(), "{}{changed}", formats::HOW_TO_RECORD);
     }

@@ -24,7 +24,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::connection::{TIMEOUT, peer};
 use crate::error::{Denied, Error};
 use crate::frames::{self, FrameReader, FrameWriter};
-use crate::message::Message;
 use crate::service::Service;
 use crate::session::{NODE_TIMEOUT, Session};
 use crate::tls::{Stream, Tls};
@@ -66,14 +65,6 @@ pub struct VolumeOffer {
 
 /// `None` if no task has created the volume yet. The error is the reason for a refusal.
 pub(crate) type VolumeAnswer = Result<Option<VolumeOffer>, String>;
-
-impl Message for VolumeRequest {
-    const NAME: &str = "VolumeRequest";
-}
-
-impl Message for VolumeAnswer {
-    const NAME: &str = "VolumeAnswer";
-}
 
 /// Asks the node `owner` for a pass. The inner error is its reason for a refusal; `None` means that it has no files yet.
 ///

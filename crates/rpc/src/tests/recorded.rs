@@ -14,7 +14,7 @@ use crate::{GossipKeys, Message};
 const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/session-1.txt");
 
 fn hex<T: Message>(format: Format, message: &T) -> String {
-    let bytes = formats::encode(format, T::NAME, message, Unknown::Refuse).unwrap();
+    let bytes = message.encode(format, Unknown::Refuse).unwrap();
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -27,7 +27,7 @@ fn bytes(line: &str) -> Vec<u8> {
 }
 
 fn read<T: Message>(format: Format, line: &str) -> T {
-    formats::decode(format, T::NAME, &bytes(line)).unwrap()
+    T::decode(format, &bytes(line)).unwrap()
 }
 
 fn description() -> Description {
