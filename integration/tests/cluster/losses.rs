@@ -14,6 +14,9 @@ const LEADERLESS: Duration = Duration::from_secs(2);
 /// Time limit for a manager without quorum to report it.
 const REFUSED: Duration = Duration::from_secs(4);
 
+/// Time limit for a node that has restarted to notice that another is gone.
+const UNPICKED: Duration = Duration::from_secs(5);
+
 #[test]
 fn restarts_of_the_leader_replace_no_task() -> Result<()> {
     if !can_make_labs() {
@@ -109,6 +112,9 @@ fn last_manager_recovers_the_quorum_and_readmits_others() -> Result<()> {
     let _alone = alone();
     let mut lab = five("last")?;
     lab.serve_web(5, &[])?;
+    wait::until(REPLACED, "n3 picks a task of n2", || {
+        picks_task_of(&lab, "n3", "n2").is_ok_and(|it| it)
+    })?;
     for lost in ["n1", "n2"] {
         lab.kill(lost)?;
         lab.unplug(lost)?;
@@ -126,8 +132,23 @@ fn last_manager_recovers_the_quorum_and_readmits_others() -> Result<()> {
     })?;
     lab.netctl("n3", &["node", "promote", "n1", "n4"])?;
     lab.wait_managers(3)?;
+    for node in lab.running_nodes() {
+        wait::until(UNPICKED, &format!("{node} picks no task of n2"), || {
+            picks_task_of(&lab, &node, "n2").is_ok_and(|it| !it)
+        })?;
+    }
     all_answer(&lab)?;
     lab.down()
+}
+
+/// Whether `node` sends new connections to the published port to a task on `other`.
+fn picks_task_of(lab: &Lab, node: &str, other: &str) -> Result<bool> {
+    let vip = lab.ask(node, "vips/web")?;
+    let backends = vip["Published"].as_array().context("backends")?;
+    let mut picked = backends
+        .iter()
+        .filter(|it| it["Share"].as_f64() > Some(0.0));
+    Ok(picked.any(|it| it["Node"] == other))
 }
 
 fn other_manager(lab: &Lab, than: &str) -> Result<String> {

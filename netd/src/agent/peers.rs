@@ -301,9 +301,9 @@ impl Peers {
         refusals.extend(take_oversized(&mut records, &self.place.node));
         let mut errors = self.mistakes.clone();
         errors.extend(missing);
-        self.memory.keep(&snapshot, false);
         let has_company = hearing::has_company(&snapshot, &self.place.node);
-        self.memory.fade(has_company);
+        self.memory.fade(has_company, Instant::now().into_std());
+        self.memory.keep(&snapshot, false);
         let heard = hearing::heard(&snapshot, &self.place.node, &self.memory);
         let mark = snapshot.mark;
         if let Some(last) = &mut self.joined

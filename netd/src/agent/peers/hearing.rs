@@ -16,9 +16,20 @@ use super::memory::Memory;
 /// Time after its death at which a node is lost: see [`Owner::is_lost`]. A shorter pause resets no connection.
 const LOST_AFTER: Duration = Duration::from_secs(10);
 
-/// Fingerprint of the peers' records: of each owner the last version, how many
-/// records there are, whether it lives, how many are remembered from before the start, whether any are, and whether it is lost.
-pub(super) type Heard = BTreeMap<NodeName, (u64, usize, Option<Presence>, usize, bool, bool)>;
+/// Fingerprints of the peers' records and liveness.
+pub(super) type Heard = BTreeMap<NodeName, Fingerprint>;
+
+/// Changes whenever a peer's part of the topology may.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Fingerprint {
+    /// The last version and the number of its records.
+    records: (u64, usize),
+    /// Number of saved records that still apply.
+    saved: usize,
+    presence: Option<Presence>,
+    is_dead: bool,
+    is_lost: bool,
+}
 
 /// This node's desired and published records, and the records received from the others.
 pub(super) fn owners<'a>(
@@ -40,7 +51,7 @@ pub(super) fn owners<'a>(
     all.insert(node, records.collect());
     let owner = |(name, records): (&'a NodeName, BTreeMap<_, _>)| Owner {
         name,
-        dead_since: dead_since(snapshot, name, memory).filter(|_| name != node),
+        dead_since: memory.dead_since(name, snapshot).filter(|_| name != node),
         is_lost: name != node && is_lost(snapshot, name, memory),
         told: (name == node).then_some(told),
         records: records.into_iter().collect(),
@@ -54,7 +65,7 @@ pub(super) fn all_published<'a>(snapshot: &'a Snapshot, memory: &Memory) -> Vec<
     for (name, table) in snapshot.tables.iter() {
         owners.push(Owner {
             name,
-            dead_since: dead_since(snapshot, name, memory),
+            dead_since: memory.dead_since(name, snapshot),
             is_lost: false,
             told: None,
             records: table.entries().map(|(key, body, _)| (key, body)).collect(),
@@ -63,18 +74,11 @@ pub(super) fn all_published<'a>(snapshot: &'a Snapshot, memory: &Memory) -> Vec<
     owners
 }
 
-/// A node known only through other nodes' gossip counts as dead since this node started. Nodes
-/// remembered from before the restart do not: they are expected to appear.
-fn dead_since(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Option<Instant> {
-    match snapshot.liveness.get(node) {
-        Some(it) => (it.presence != Presence::Alive).then_some(it.since),
-        None => (!memory.knows(node)).then_some(memory.started),
-    }
-}
-
 /// When a dead node is lost; never in gossip mode, where nothing replaces its tasks.
 fn lost_at(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Option<Instant> {
-    let died = dead_since(snapshot, node, memory).filter(|_| memory.has_managers);
+    let died = memory
+        .dead_since(node, snapshot)
+        .filter(|_| memory.has_managers);
     died.map(|it| it + LOST_AFTER)
 }
 
@@ -84,9 +88,7 @@ fn is_lost(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> bool {
 
 /// When the next node is lost that `heard` does not have as lost.
 pub(super) fn next_loss(snapshot: &Snapshot, memory: &Memory, heard: &Heard) -> Option<Instant> {
-    let others = heard
-        .iter()
-        .filter(|(name, (.., is_lost))| !is_lost && snapshot.tables.get(name).is_some());
+    let others = heard.iter().filter(|(_, it)| !it.is_lost);
     others
         .filter_map(|(name, _)| lost_at(snapshot, name, memory))
         .min()
@@ -94,28 +96,21 @@ pub(super) fn next_loss(snapshot: &Snapshot, memory: &Memory, heard: &Heard) -> 
 
 /// Records received from other nodes.
 pub(super) fn heard(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Heard {
-    let remembered = |name| memory.of(name, snapshot).map_or(0, BTreeMap::len);
-    let mut heard: Heard = memory
-        .nodes()
-        .map(|name| (name.clone(), (0, 0, None, remembered(name), true, false)))
-        .collect();
-    for (name, table) in snapshot.tables.iter() {
-        let (last, count) = desired_state(table);
-        let presence = snapshot.liveness.get(name).map(|it| it.presence);
-        heard.insert(
-            name.clone(),
-            (
-                last,
-                count,
-                presence,
-                remembered(name),
-                memory.knows(name),
-                is_lost(snapshot, name, memory),
-            ),
-        );
-    }
-    heard.remove(node);
-    heard
+    let tables = snapshot.tables.iter().map(|(name, _)| name);
+    let fingerprint = |name: &NodeName| Fingerprint {
+        records: snapshot
+            .tables
+            .get(name)
+            .map_or((0, 0), |it| desired_state(it)),
+        saved: memory.of(name, snapshot).map_or(0, BTreeMap::len),
+        presence: snapshot.liveness.get(name).map(|it| it.presence),
+        is_dead: memory.dead_since(name, snapshot).is_some(),
+        is_lost: is_lost(snapshot, name, memory),
+    };
+    let others = memory.nodes().chain(tables).filter(|name| *name != node);
+    others
+        .map(|name| (name.clone(), fingerprint(name)))
+        .collect()
 }
 
 /// The last version of a table's records, and how many there are.

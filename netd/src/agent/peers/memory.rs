@@ -1,17 +1,17 @@
 //! Records of other nodes, persisted across restarts.
 //!
 //! After a restart the kernel still routes to all peers, but netd has no gossip from them yet. The saved records apply
-//! until it has.
+//! until it has, and so does their liveness: a restart does not bring back the backends of a dead node.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use gossip::record::{self, Record};
-use members::Snapshot;
+use members::{Presence, Snapshot};
 use model::NodeName;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -21,6 +21,9 @@ use super::hearing::desired_state;
 
 /// Time after the start for gossip to rediscover saved nodes.
 const REDISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time from the first contact until saved nodes that have not appeared count as dead. The contact brings all live
+/// members; this is what the failure detector would give the others.
+const APPEARANCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between writes: a crash loses the records received within it.
 const REST: Duration = Duration::from_secs(1);
 
@@ -36,8 +39,11 @@ struct Contents {
     tables: BTreeMap<String, (u64, BTreeMap<String, Vec<u8>>)>,
 }
 
-/// Fingerprint that detects unsaved changes.
-type RecordVersions = BTreeMap<NodeName, (u64, usize)>;
+/// Times of death by node. They follow the [`Contents`], where releases before 0.10.0 neither write nor read them.
+type Deaths = BTreeMap<String, SystemTime>;
+
+/// Fingerprint that detects unsaved changes: the versions of records, and the dead nodes.
+type Fingerprint = (BTreeMap<NodeName, (u64, usize)>, Vec<String>);
 
 /// Saved records of peers.
 #[derive(Debug)]
@@ -46,13 +52,17 @@ pub(super) struct Memory {
     file: PathBuf,
     /// Of the time before the start; empty once it no longer counts.
     before: BTreeMap<NodeName, (u64, Records)>,
+    /// Times of death of the saved nodes that were dead before the start, or have not appeared since.
+    dead: BTreeMap<NodeName, Instant>,
+    /// Deadline for the other saved nodes to appear; `None` once it has passed.
+    expected_until: Option<Instant>,
     /// Since when this node listens.
-    pub(super) started: Instant,
+    started: Instant,
     /// Whether the tasks of dead nodes get replaced.
     pub(super) has_managers: bool,
     until: Instant,
     /// Time of the last write, and the versions written.
-    written: Option<(Instant, RecordVersions)>,
+    written: Option<(Instant, Fingerprint)>,
     /// Whether newer records have arrived since.
     is_behind: bool,
 }
@@ -62,9 +72,9 @@ impl Memory {
     /// before a reboot are dropped: its tasks have ended.
     pub(super) fn load(state_dir: &Path, node: &NodeName) -> Self {
         let file = state_dir.join(dataplane::DAEMON_STATE_DIR).join("peers");
-        let contents = read(&file).unwrap_or_else(|error| {
+        let (contents, deaths) = read(&file).unwrap_or_else(|error| {
             warn!(file = %file.display(), %error, "cannot read the saved records of other nodes");
-            Contents::default()
+            Default::default()
         });
         let table = |(name, (version, records)): (String, (u64, BTreeMap<_, Vec<u8>>))| {
             let records = records.into_iter().map(|(key, body)| (key, body.into()));
@@ -75,9 +85,15 @@ impl Memory {
             before.remove(node);
         }
         let started = Instant::now();
+        let death = |(name, time): (String, SystemTime)| {
+            let died = started.checked_sub(time.elapsed().unwrap_or_default());
+            Some((name.parse().ok()?, died.unwrap_or(started)))
+        };
         Self {
             node: node.clone(),
             file,
+            dead: deaths.into_iter().filter_map(death).collect(),
+            expected_until: (!before.is_empty()).then_some(started + REDISCOVERY_TIMEOUT),
             before,
             started,
             has_managers: false,
@@ -102,7 +118,10 @@ impl Memory {
         let fades = (!self.before.is_empty()).then_some(self.until);
         let written = self.written.as_ref().filter(|_| self.is_behind);
         let is_written = written.map(|(last, _)| *last + REST);
-        fades.into_iter().chain(is_written).min()
+        [fades, self.expected_until, is_written]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Saved records of a node, until all have been received again.
@@ -120,9 +139,14 @@ impl Memory {
             .unwrap_or_default()
     }
 
-    /// Whether a node's records from before the restart are still valid.
-    pub(super) fn knows(&self, node: &NodeName) -> bool {
-        self.before.contains_key(node)
+    /// The time of a node's death; `None` while it is alive, or expected to appear. A node known only through other
+    /// nodes' gossip counts as dead since this node started.
+    pub(super) fn dead_since(&self, node: &NodeName, snapshot: &Snapshot) -> Option<Instant> {
+        if let Some(it) = snapshot.liveness.get(node) {
+            return (it.presence != Presence::Alive).then_some(it.since);
+        }
+        let unknown = (!self.before.contains_key(node)).then_some(self.started);
+        self.dead.get(node).copied().or(unknown)
     }
 
     /// The nodes known before the restart.
@@ -130,39 +154,59 @@ impl Memory {
         self.before.keys()
     }
 
-    /// Expires unconfirmed records once the timeout has passed and a peer could have confirmed them.
-    pub(super) fn fade(&mut self, has_company: bool) {
-        if Instant::now() < self.until {
+    /// Stops expecting the nodes that have not appeared in time. Expires unconfirmed records once the timeout has passed
+    /// and a peer could have confirmed them.
+    pub(super) fn fade(&mut self, has_company: bool, now: Instant) {
+        if has_company && let Some(deadline) = &mut self.expected_until {
+            *deadline = (*deadline).min(now + APPEARANCE_TIMEOUT);
+        }
+        if self.expected_until.take_if(|it| *it <= now).is_some() {
+            for name in self.before.keys().filter(|it| **it != self.node) {
+                self.dead.entry(name.clone()).or_insert(now);
+            }
+        }
+        if now < self.until {
             return;
         }
         if has_company {
             self.before.clear();
         } else {
-            self.until = Instant::now() + REDISCOVERY_TIMEOUT;
+            self.until = now + REDISCOVERY_TIMEOUT;
         }
     }
 
     /// Saves the received records; rate-limited unless `is_last`.
     pub(super) fn keep(&mut self, snapshot: &Snapshot, is_last: bool) {
         let each = snapshot.tables.iter();
-        let standings = each.map(|(name, table)| (name.clone(), desired_state(table)));
-        let standings: RecordVersions = standings.collect();
+        let versions = each.map(|(name, table)| (name.clone(), desired_state(table)));
+        let deaths = self.deaths(snapshot);
+        let fingerprint = (versions.collect(), deaths.keys().cloned().collect());
         let written = self.written.as_ref();
         self.is_behind = false;
-        if written.is_some_and(|(_, last)| *last == standings) {
+        if written.is_some_and(|(_, last)| *last == fingerprint) {
             return;
         }
         self.is_behind = written.is_some_and(|(last, _)| last.elapsed() < REST);
         if self.is_behind && !is_last {
             return;
         }
-        self.written = Some((Instant::now(), standings));
-        if let Err(error) = self.write(snapshot) {
+        self.written = Some((Instant::now(), fingerprint));
+        if let Err(error) = self.write(snapshot, &deaths) {
             warn!(file = %self.file.display(), %error, "cannot save the records of other nodes");
         }
     }
 
-    fn write(&self, snapshot: &Snapshot) -> io::Result<()> {
+    fn deaths(&self, snapshot: &Snapshot) -> Deaths {
+        let nodes = snapshot.tables.iter().map(|(name, _)| name);
+        let others = nodes.chain(self.nodes()).filter(|it| **it != self.node);
+        let death = |name: &NodeName| {
+            let ago = self.dead_since(name, snapshot)?.elapsed();
+            Some((name.to_string(), SystemTime::now().checked_sub(ago)?))
+        };
+        others.filter_map(death).collect()
+    }
+
+    fn write(&self, snapshot: &Snapshot, deaths: &Deaths) -> io::Result<()> {
         let table = |(name, table): (&NodeName, &Arc<gossip::Table>)| {
             let records = table.entries().filter(|(key, ..)| Record::has_key(key));
             let records = records.map(|(key, body, _)| (key.to_owned(), body.to_vec()));
@@ -183,25 +227,26 @@ impl Memory {
             fs::create_dir_all(directory)?;
         }
         let draft = self.file.with_extension("new");
-        let bytes =
-            postcard::to_allocvec(&(record::VERSION, contents)).map_err(io::Error::other)?;
+        let bytes = postcard::to_allocvec(&(record::VERSION, contents, deaths))
+            .map_err(io::Error::other)?;
         fs::write(&draft, bytes)?;
         fs::rename(&draft, &self.file)
     }
 }
 
 /// Ignores files of another version; gossip soon restores their contents.
-fn read(file: &Path) -> io::Result<Contents> {
+fn read(file: &Path) -> io::Result<(Contents, Deaths)> {
     let bytes = match fs::read(file) {
         Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Contents::default()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
         Err(error) => return Err(error),
     };
-    match postcard::take_from_bytes::<u16>(&bytes) {
-        Ok((record::VERSION, rest)) => postcard::from_bytes(rest).map_err(io::Error::other),
-        Ok(_) => Ok(Contents::default()),
-        Err(error) => Err(io::Error::other(error)),
+    let (version, rest) = postcard::take_from_bytes::<u16>(&bytes).map_err(io::Error::other)?;
+    if version != record::VERSION {
+        return Ok(Default::default());
     }
+    let (contents, rest) = postcard::take_from_bytes(rest).map_err(io::Error::other)?;
+    Ok((contents, postcard::from_bytes(rest).unwrap_or_default()))
 }
 
 fn boot() -> String {
@@ -212,6 +257,8 @@ fn boot() -> String {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+
+    use members::Liveness;
 
     use super::*;
 
@@ -229,6 +276,14 @@ mod tests {
         Memory::load(directory, &"n1".parse().unwrap())
     }
 
+    fn nothing_heard() -> Snapshot {
+        Snapshot {
+            tables: gossip::Tables::default(),
+            liveness: Arc::default(),
+            mark: gossip::Mark::default(),
+        }
+    }
+
     fn nodes(memory: &Memory) -> Vec<String> {
         memory.nodes().map(ToString::to_string).collect()
     }
@@ -240,18 +295,50 @@ mod tests {
         assert_eq!(nodes(&memory), ["n1", "n2"]);
         let body: gossip::Body = Arc::from([1]);
         assert_eq!(memory.records(&"n1".parse().unwrap())["node"], body);
-        memory.fade(true);
+        memory.fade(true, memory.started);
         assert_eq!(nodes(&memory).len(), 2, "too early");
-        memory.until = Instant::now();
-        memory.fade(false);
+        memory.fade(false, memory.until);
         assert_eq!(
             nodes(&memory).len(),
             2,
             "nobody is there who could have said it"
         );
-        memory.until = Instant::now();
-        memory.fade(true);
+        memory.fade(true, memory.until);
         assert_eq!((nodes(&memory).len(), memory.due()), (0, None));
+    }
+
+    #[test]
+    fn a_saved_node_that_does_not_appear_is_dead_and_stays_so_after_a_restart() {
+        for (has_company, timeout) in [(true, APPEARANCE_TIMEOUT), (false, REDISCOVERY_TIMEOUT)] {
+            let directory = tempfile::tempdir().unwrap();
+            let mut memory = written(directory.path(), boot(), record::VERSION);
+            let (n2, snapshot) = ("n2".parse().unwrap(), nothing_heard());
+            memory.fade(has_company, memory.started);
+            assert_eq!(memory.dead_since(&n2, &snapshot), None);
+            let deadline = memory.started + timeout;
+            assert_eq!(memory.due(), Some(deadline));
+            memory.fade(false, deadline);
+            assert_eq!(memory.dead_since(&n2, &snapshot), Some(deadline));
+
+            memory.keep(&snapshot, true);
+            let restarted = Memory::load(directory.path(), &memory.node);
+            assert_eq!(nodes(&restarted), ["n2"]);
+            assert!(restarted.dead_since(&n2, &snapshot).is_some());
+            let alive = Liveness {
+                presence: Presence::Alive,
+                since: deadline,
+            };
+            let liveness = Arc::new([(n2.clone(), alive)].into());
+            let snapshot = Snapshot {
+                liveness,
+                ..snapshot
+            };
+            assert_eq!(restarted.dead_since(&n2, &snapshot), None);
+
+            let bytes = fs::read(&memory.file).unwrap();
+            let (_, earlier): (u16, Contents) = postcard::from_bytes(&bytes).unwrap();
+            assert!(earlier.tables.contains_key("n2"), "as 0.9.0 reads it");
+        }
     }
 
     #[test]
