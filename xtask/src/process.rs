@@ -48,7 +48,17 @@ pub(crate) fn command(program: &str) -> Command {
 
 /// A command for `cargo`, of the toolchain that runs this program, in `root`.
 pub(crate) fn cargo(root: &Path) -> Command {
-    let mut cargo = command("cargo");
+    in_workspace(command("cargo"), root)
+}
+
+/// As [`cargo`], at the lowest priority.
+pub(crate) fn background_cargo(root: &Path) -> Command {
+    let mut nice = command("nice");
+    nice.args(["-n", "19", "cargo"]);
+    in_workspace(nice, root)
+}
+
+fn in_workspace(mut cargo: Command, root: &Path) -> Command {
     cargo
         .current_dir(root)
         .env_remove("CARGO_TARGET_DIR")
@@ -143,15 +153,18 @@ fn find_on(path: &OsString, program: &str) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
+/// The directory into which cargo installs programs.
+pub(crate) fn cargo_programs() -> Option<PathBuf> {
+    let home = env::var_os("CARGO_HOME").map(PathBuf::from);
+    let home = home.or_else(|| env::var_os("HOME").map(|home| Path::new(&home).join(".cargo")));
+    home.map(|home| home.join("bin"))
+}
+
 /// `PATH`, extended by the directories of cargo, the system and setup.
 fn search_path() -> OsString {
     let path = env::var_os("PATH").unwrap_or_default();
     let mut directories: Vec<PathBuf> = env::split_paths(&path).collect();
-    let installed = env::var_os("CARGO_HOME")
-        .map(PathBuf::from)
-        .or_else(|| env::var_os("HOME").map(|home| Path::new(&home).join(".cargo")))
-        .map(|home| home.join("bin"));
-    for extra in installed
+    for extra in cargo_programs()
         .into_iter()
         .chain(SYSTEM_DIRECTORIES.iter().map(PathBuf::from))
         .chain(Workspace::current().map(|it| it.tools()))

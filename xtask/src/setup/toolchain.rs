@@ -1,13 +1,13 @@
 //! The tools for building the eBPF programs: a nightly Rust toolchain with the sources of `core`,
 //! and bpf-linker, which loads that toolchain's LLVM library. Also the test runner.
 
-use std::env;
 use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, Result, bail};
 
-use crate::process::{cargo, command, find, output, run, run_cargo, say};
+use crate::process::{cargo, cargo_programs, command, find, output, run, run_cargo, say};
 
 /// The toolchain to install if no suitable one exists.
 const PINNED: &str = "nightly-2026-05-20";
@@ -21,8 +21,8 @@ const LLVM: std::ops::RangeInclusive<u32> = 20..=22;
 /// The bpf-linker version to install; a later existing one is kept.
 const LINKER: &str = "0.10.4";
 
-/// The cargo-nextest version to install; a later existing one is kept.
-const NEXTEST: &str = "0.9.143";
+/// The cargo-nextest version to install, which conda-forge has; a later existing one is kept.
+const NEXTEST: &str = "0.9.132";
 
 const COMPONENTS: &[&str] = &["rust-src", "rustfmt", "clippy"];
 
@@ -44,7 +44,7 @@ impl Toolchain {
         }
         let (name, version) = choose()?;
         add_components(&name)?;
-        let linker = ensure_program("bpf-linker", LINKER)?;
+        let linker = ensure_program("bpf-linker", LINKER, compile)?;
         Ok(Self {
             identity: format!("{version}\n{linker}"),
             name,
@@ -144,11 +144,24 @@ fn missing_components(installed: &str) -> Vec<&'static str> {
 /// # Errors
 /// When the installation fails.
 pub(crate) fn ensure_nextest() -> Result<()> {
-    ensure_program("cargo-nextest", NEXTEST).map(drop)
+    let install = |name: &str, version: &str| {
+        if find("micromamba").is_some() {
+            match unpack(name, version) {
+                Ok(()) => return Ok(()),
+                Err(error) => say(&format!("setup: {error:#}")),
+            }
+        }
+        compile(name, version)
+    };
+    ensure_program("cargo-nextest", NEXTEST, install).map(drop)
 }
 
-/// Installs the program of a crate unless a suitable version exists; returns its version.
-fn ensure_program(name: &str, wanted: &str) -> Result<String> {
+/// Installs a program unless a suitable version exists; returns its version.
+fn ensure_program(
+    name: &str,
+    wanted: &str,
+    install: fn(&str, &str) -> Result<()>,
+) -> Result<String> {
     let installed = || {
         let version = output(command(name).arg("--version")).ok()?;
         fits(&version, wanted).then_some(version)
@@ -156,13 +169,39 @@ fn ensure_program(name: &str, wanted: &str) -> Result<String> {
     if let Some(version) = installed() {
         return Ok(version);
     }
+    install(name, wanted)?;
+    installed().with_context(|| format!("{name} {wanted} is not in PATH after its installation"))
+}
+
+/// Installs the program of a crate, without optimisation: both tools spend their time in other programs and in LLVM.
+fn compile(name: &str, version: &str) -> Result<()> {
     say(&format!(
-        "setup: installing {name} {wanted} (cargo install, some minutes)"
+        "setup: installing {name} {version} (cargo install, some minutes)"
     ));
     let home = env::var_os("HOME").unwrap_or_else(|| "/".into());
-    let install = ["install", name, "--version", wanted, "--locked"];
-    run_cargo(cargo(Path::new(&home)).args(install))?;
-    installed().with_context(|| format!("{name} {wanted} is not in PATH after its installation"))
+    let mut install = cargo(Path::new(&home));
+    install
+        .args(["install", name, "--version", version, "--locked", "--debug"])
+        .env("CARGO_PROFILE_DEV_DEBUG", "false");
+    run_cargo(&mut install).map(drop)
+}
+
+/// Copies a program from its package in conda-forge to cargo's programs.
+fn unpack(name: &str, version: &str) -> Result<()> {
+    say(&format!("setup: installing {name} {version} (micromamba)"));
+    let directory = cargo_programs().context("neither CARGO_HOME nor HOME is set")?;
+    let prefix = directory.with_file_name(format!("{name}.conda"));
+    output(
+        command("micromamba")
+            .args(["create", "--yes", "--quiet", "--no-deps", "--prefix"])
+            .arg(&prefix)
+            .args(["--override-channels", "--channel", "conda-forge"])
+            .arg(format!("{name}={version}")),
+    )?;
+    let copied = fs::create_dir_all(&directory)
+        .and_then(|()| fs::copy(prefix.join("bin").join(name), directory.join(name)));
+    fs::remove_dir_all(&prefix).with_context(|| format!("remove {}", prefix.display()))?;
+    copied.map(drop).with_context(|| format!("copy {name}"))
 }
 
 /// Whether the output of `--version` names the wanted version or a later one.
