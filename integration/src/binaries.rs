@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-/// The path of one of the project's programs (`netd`, `netctl`, `netd-lab`).
+/// The path of one of the project's programs (`netd`, `netctl`, `netd-lab`, `netd-bench`).
 ///
 /// # Errors
 /// When it is neither in `NETD_BIN_DIR` nor beside the running program (for a test: one above).

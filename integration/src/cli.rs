@@ -1,11 +1,14 @@
 //! Command line of `netd-lab`.
 
-mod bench;
 mod lab;
 mod load;
 
-use anyhow::Result;
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt as _;
+
+use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
+use integration::binaries;
 
 /// Test labs for netd, made of network namespaces, with their servers and clients.
 ///
@@ -40,17 +43,21 @@ enum Command {
     Load(load::Load),
     /// Send one UDP or HTTP request and print the answer.
     Ask(load::Ask),
-    /// Measure netd and comparable systems in the same run.
-    Bench(bench::Bench),
-    /// Run a benchmark's server.
-    #[command(hide = true)]
-    BenchRespond,
+    /// Measure netd and comparable systems in the same run, by `netd-bench`.
+    #[command(disable_help_flag = true)]
+    Bench {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Apply the network faults of a lab, as a process of its own.
     #[command(hide = true)]
     FaultKeeper(lab::Name),
     /// Remove a lab as soon as standard input is closed.
     #[command(hide = true)]
     Janitor(lab::Name),
+    /// Keep the labs and programs that tests share, until standard input is closed.
+    #[command(hide = true)]
+    Pool,
 }
 
 #[derive(Debug, Args)]
@@ -81,8 +88,11 @@ pub(crate) fn run(arguments: Arguments) -> Result<()> {
         Command::Serve(serve) => load::serve(serve),
         Command::Load(load) => load::load(&load),
         Command::Ask(ask) => load::ask(&ask),
-        Command::Bench(bench) => bench::run(&bench),
-        Command::BenchRespond => integration::bench::respond(),
+        Command::Bench { arguments } => {
+            let mut bench = std::process::Command::new(binaries::find("netd-bench")?);
+            Err(bench.args(arguments).exec()).context("start netd-bench")
+        }
         Command::Janitor(lab) => integration::lab::watch_owner(&lab.name),
+        Command::Pool => integration::lab::keep_pool(),
     }
 }

@@ -18,6 +18,7 @@ use self::session::Session;
 /// # Errors
 /// When the lab cannot be created, or a check fails.
 pub(crate) fn run(uses_docker: bool) -> Result<()> {
+    integration::wait::poll_closely();
     let mut console = Console::new();
     if uses_docker {
         docker::run(&mut console)?;

@@ -7,9 +7,8 @@ trap 'rm -r "$place"' EXIT
 root=$place/root
 mkdir -p "$root/bin" "$root/etc" "$root/www"
 cp "$(command -v busybox)" "$root/bin/busybox"
-for applet in $(busybox --list); do
-    test "$applet" = busybox || ln -s busybox "$root/bin/$applet"
-done
+# Links to /bin/busybox, made by one process.
+chroot "$root" /bin/busybox --install -s /bin
 echo 'root:x:0:0::/:/bin/sh' >"$root/etc/passwd"
 echo 'from an image' >"$root/www/index.html"
 if test -n "$PROGRAM"; then

@@ -14,6 +14,7 @@ pub mod fault;
 mod gossip;
 mod janitor;
 mod node;
+mod pool;
 mod record;
 mod spec;
 mod task;
@@ -32,6 +33,7 @@ pub use self::document::{ClientEntry, Document, NodeEntry, PublishedEntry, TaskE
 pub use self::down::down;
 use self::janitor::Janitor;
 pub use self::janitor::watch_owner;
+pub use self::pool::keep_pool;
 pub use self::record::{Record, directory, names};
 pub use self::spec::{Family, Mode, Outsider, Spec, Underlay};
 use self::topology::Topology;
@@ -53,6 +55,8 @@ pub struct Lab {
     janitor: Option<Janitor>,
     /// Another program to start as netd.
     netd: Option<PathBuf>,
+    /// The lock of a shared lab.
+    lease: Option<fs::File>,
 }
 
 impl Lab {
@@ -69,6 +73,7 @@ impl Lab {
             record,
             janitor,
             netd: None,
+            lease: None,
         };
         wire::build(&lab.spec, &mut lab.record)?;
         Ok(lab)
@@ -85,6 +90,7 @@ impl Lab {
             record,
             janitor: None,
             netd: None,
+            lease: None,
         })
     }
 

@@ -18,6 +18,16 @@ pub(crate) const DIRECTORY_VARIABLE: &str = "NETD_BIN_DIR";
 /// the workspace.
 pub(crate) const TEST_FEATURES: &str = "netd-integration/like-tests";
 
+/// Cargo's arguments for the programs of a lab. The whole workspace decides the features of dependencies, so that
+/// they are the same for every selection of programs.
+pub(crate) const PROGRAMS: &[&str] = &[
+    "--workspace",
+    "--bin=netd",
+    "--bin=netd-shim",
+    "--bin=netctl",
+    "--bin=netd-lab",
+];
+
 /// Build profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Profile {
@@ -37,17 +47,17 @@ impl Profile {
     }
 }
 
-/// Builds the eBPF programs, then the user space programs.
+/// Builds the eBPF programs, then the user space programs; the benchmarks only with optimisation.
 ///
 /// # Errors
 /// When the compilation fails.
 pub(crate) fn build(workspace: &Workspace, toolchain: &Toolchain, profile: Profile) -> Result<()> {
     object::ensure(workspace, toolchain)?;
     let mut build = cargo(workspace.root());
-    build.args(["build", "--workspace", "--exclude", "xtask", "--bins"]);
+    build.arg("build").args(PROGRAMS);
     build.args(match profile {
         Profile::Dev => ["--features", TEST_FEATURES].as_slice(),
-        Profile::Release => &["--release"],
+        Profile::Release => &["--release", "--bin=netd-bench"],
     });
     run_cargo(&mut build)?;
     Ok(())

@@ -59,7 +59,7 @@ pub(crate) fn build(workspace: &Workspace) -> Result<Packages> {
     object::ensure(workspace, &Toolchain::ensure()?)?;
     let mut build = cargo(workspace.root());
     // With the features of the whole workspace, these are the programs that benchmarks measure.
-    build.args(["build", "--release", "--workspace", "--exclude", "xtask"]);
+    build.args(["build", "--release", "--workspace"]);
     for (program, _) in PROGRAMS {
         build.args(["--bin", program]);
     }

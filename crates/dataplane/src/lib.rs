@@ -54,6 +54,8 @@ pub use grace::ShortGrace;
 pub use handle::{ApplyError, Dataplane, GARBAGE_INTERVAL, OpenError, Report, Settings};
 pub use host_routes::host_prefixes;
 pub use kernel::bpf::AttachMethod;
+#[cfg(any(test, feature = "recycling"))]
+pub use kernel::bpf::recycling;
 pub use lower::Underlay;
 pub use names::{mac_of, mac_text};
 pub use namespace::{Namespace, NamespaceError, name_servers};

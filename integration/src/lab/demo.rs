@@ -31,6 +31,14 @@ pub fn up(spec: Spec) -> Result<Lab> {
     Ok(lab)
 }
 
+/// The [shared](Lab::shared) demo of a module, on three nodes.
+///
+/// # Errors
+/// As [`up`].
+pub fn shared(module: &str) -> Result<Lab> {
+    Lab::shared(module, |name| up(Spec::new(name, 3)))
+}
+
 /// Creates a lab with the tasks and topology of the demo, without starting netd.
 ///
 /// # Errors

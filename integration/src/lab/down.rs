@@ -28,7 +28,8 @@ pub fn down(name: &str) -> Result<()> {
         Ok(_) | Err(_) => Ok(()),
     }));
     problems.note(each(&started, |node| {
-        lab.clean(node).with_context(|| format!("clean up {node}"))
+        lab.clean_and_recycle(node)
+            .with_context(|| format!("clean up {node}"))
     }));
     problems.note([netns::delete(&lab.namespace("hold"))]);
     problems.note(each(&lab.record.namespaces, netns::delete));

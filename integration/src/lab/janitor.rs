@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
+use dataplane::recycling::Recycler;
 
 use super::{down, record};
 use crate::binaries;
@@ -20,12 +21,19 @@ pub(super) struct Janitor {
 
 impl Janitor {
     pub(super) fn start(lab: &str) -> Result<Self> {
+        Self::holding(lab, Stdio::null())
+    }
+
+    /// Starts a janitor that keeps `file` open, and so its lock held, until the lab is removed.
+    pub(super) fn holding(lab: &str, file: Stdio) -> Result<Self> {
         // A new session, so that Ctrl-C does not reach it.
         let child = Command::new("setsid")
             .arg(binaries::find("netd-lab")?)
             .args(["janitor", "--name", lab])
             .stdin(Stdio::piped())
-            .stdout(Stdio::null())
+            .stdout(file)
+            // The pool may be on its way out, too.
+            .env_remove(Recycler::VARIABLE)
             .spawn()
             .context("start the lab's janitor")?;
         Ok(Self { child })

@@ -59,6 +59,7 @@ impl Lab {
             bail!("the netd of {node} is running");
         }
         let entry = self.entry(node)?;
+        self.preload(node)?;
         let (namespace, socket) = (entry.namespace.clone(), entry.socket.clone());
         fs::create_dir_all(&entry.data_dir).context("make the state directory")?;
         let mut args = self.identity(node)?;

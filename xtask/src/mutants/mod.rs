@@ -246,14 +246,18 @@ fn check_baseline(outcome: &Outcome) -> Result<(), String> {
 /// Multi-node tests need the daemon and the command line.
 fn cargo_selection(selection: &Selection) -> Vec<&str> {
     let package = selection.package.as_str();
-    match &selection.program {
+    let mut arguments = match &selection.program {
         Some(program) => vec!["-p", package, "--test", program],
         None if package == INTEGRATION => {
             let programs = ["-p", "netd", "-p", "netctl", "-p", package, "--bins"];
             [&programs[..], &["--test", NODES]].concat()
         }
         None => vec!["-p", package, "--tests"],
+    };
+    if package == suite::SIMULATIONS.0 {
+        arguments.push("--profile=test");
     }
+    arguments
 }
 
 fn report(patch: &Patch, fate: &MutantResult) -> Tally {

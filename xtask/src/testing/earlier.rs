@@ -97,15 +97,10 @@ fn build(workspace: &Workspace, toolchain: &Toolchain, release: &Workspace) -> R
     run_cargo(&mut build).map(drop)
 }
 
-/// The development profile of a manifest, without the optimisation of the project's own crates,
-/// which only simulations need.
+/// The development profile of a manifest.
 fn profiles(manifest: &Table) -> Table {
     let dev = manifest.get("profile").and_then(|it| it.get("dev"));
-    let mut dev = dev.and_then(Value::as_table).cloned().unwrap_or_default();
-    if let Some(packages) = dev.get_mut("package").and_then(Value::as_table_mut) {
-        packages.retain(|name, _| !name.starts_with("netd"));
-    }
-    Table::from_iter([("dev".to_owned(), dev.into())])
+    Table::from_iter(dev.map(|dev| ("dev".to_owned(), dev.clone())))
 }
 
 fn version(manifest: &Table) -> Option<&Value> {
@@ -119,7 +114,7 @@ mod tests {
     #[test]
     fn only_dependencies_stay_optimised() {
         let manifest = "[profile]\nrelease.lto = true\ndev.debug = false\n\
-            dev.package = { ring.opt-level = 2, netd-raft.opt-level = 2 }";
+            dev.package.ring.opt-level = 2\ntest.package.netd-raft.opt-level = 1";
         let expected = "dev = { debug = false, package.ring.opt-level = 2 }";
         assert_eq!(
             profiles(&manifest.parse().unwrap()),

@@ -4,6 +4,7 @@
 mod earlier;
 mod nextest;
 mod outcome;
+mod pool;
 pub(crate) mod program;
 mod report;
 pub(crate) mod suite;
@@ -48,7 +49,7 @@ pub(crate) fn execute(workspace: &Workspace, request: &Request) -> Result<ExitCo
     let toolchain = setup::tests(workspace)?;
     setup::nextest()?;
     object::ensure(workspace, &toolchain)?;
-    let suites = suite::build(workspace, &["--workspace", "--bins", "--tests"])?;
+    let suites = suite::build_all(workspace)?;
     let earlier = earlier::ensure(workspace, &toolchain, request)?;
     let cases = nextest::run(workspace, request, &suites, earlier.as_deref())?;
     let is_ci = env::var_os("CI").is_some_and(|it| it == "true");

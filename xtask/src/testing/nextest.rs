@@ -1,16 +1,22 @@
 //! Runs tests by cargo-nextest, on the schedule of `.config/nextest.toml`.
+//!
+//! Only the simulations need optimised code. A second nextest compiles and runs them at the lowest priority, with the
+//! processor time that the other tests leave while they wait.
 
+use std::fs::{self, File};
 use std::num::NonZero;
-use std::path::Path;
-use std::{env, fs, thread};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::{env, thread};
 
 use anyhow::{Context, Result, ensure};
 
+use super::pool::{self, Pool};
 use super::report::{self, Case};
-use super::suite::{ERROR_STACKS, Suite};
+use super::suite::{ERROR_STACKS, SIMULATIONS, Suite};
 use super::{Request, earlier};
 use crate::binaries::{self, Profile};
-use crate::process::cargo;
+use crate::process::{background_cargo, cargo, output, say};
 use crate::workspace::Workspace;
 
 /// Enables the long variants of tests.
@@ -29,39 +35,128 @@ pub(super) fn run(
     suites: &[Suite],
     earlier: Option<&Path>,
 ) -> Result<Vec<Case>> {
+    let selected = request.filter.as_deref();
+    let selected = selected.map_or_else(|| "all()".to_owned(), |it| filterset(it, suites));
+    let (package, programs) = SIMULATIONS;
+    let simulations = programs.map(|it| format!("binary_id(={package}::{it})"));
+    let others = format!("({selected}) - ({})", simulations.join(" | "));
     let profile = match thread::available_parallelism().map_or(1, NonZero::get) {
         _ if request.long => "long",
         WIDE.. => "wide",
         _ => "default",
     };
-    let report = format!("nextest/{profile}/report.xml");
-    let report = workspace.target().join(report);
-    drop(fs::remove_file(&report));
-    let mut nextest = cargo(workspace.root());
+    let mut nextest = nextest(cargo(workspace.root()), request, &others);
     nextest
-        .args(["nextest", "run", "--workspace", "--tests", "--cargo-quiet"])
-        .args(["--no-tests=pass", "--profile", profile])
+        .arg("--binaries-metadata")
+        .arg(list_programs(workspace)?)
         .envs(earlier.map(|directory| (earlier::VARIABLE, directory)))
         .env(
             binaries::DIRECTORY_VARIABLE,
             Profile::Dev.directory(workspace),
         );
-    if let Some(filter) = &request.filter {
-        nextest.args(["--filterset", &filterset(filter, suites)]);
+    let has_simulations = has_simulations(suites, request)?;
+    let pool = Pool::start(workspace)?;
+    let others = Run::start(workspace, nextest.env(pool::VARIABLE, &pool.name), profile)?;
+    let log = workspace.target().join("nextest/simulations.log");
+    let simulations = has_simulations.then(|| simulate(workspace, request, &selected, &log));
+    let (cases, pool) = (others.finish(), pool.finish());
+    let simulated = simulations.map_or(Ok(Vec::new()), |run| {
+        say("test: waiting for the simulations");
+        let cases = run.and_then(Run::finish);
+        say(&fs::read_to_string(&log).unwrap_or_default());
+        cases
+    });
+    let leftovers = pool.err().map(|error| Case::failure(&format!("{error:#}")));
+    Ok(cases?
+        .into_iter()
+        .chain(simulated?)
+        .chain(leftovers)
+        .collect())
+}
+
+/// Starts the build and the run of the simulations, with their output in `log`.
+fn simulate(workspace: &Workspace, request: &Request, selected: &str, log: &Path) -> Result<Run> {
+    let log = File::create(log).with_context(|| format!("create {}", log.display()))?;
+    let mut nextest = nextest(background_cargo(workspace.root()), request, selected);
+    nextest
+        .args(["--workspace", "--cargo-profile=test"])
+        .args(SIMULATIONS.1.map(|it| format!("--test={it}")))
+        .stdout(log.try_clone().context("duplicate the log")?)
+        .stderr(log);
+    Run::start(workspace, &mut nextest, "simulations")
+}
+
+fn has_simulations(suites: &[Suite], request: &Request) -> Result<bool> {
+    for suite in suites.iter().filter(|it| it.is_simulation()) {
+        let listed = output(suite.command(request.filter.as_deref()).arg("--list"))?;
+        if listed.lines().any(|line| line.ends_with(": test")) {
+            return Ok(true);
+        }
     }
+    Ok(false)
+}
+
+/// Writes the list of test programs, with which nextest does not need cargo's lock of the build directory.
+fn list_programs(workspace: &Workspace) -> Result<PathBuf> {
+    let mut list = cargo(workspace.root());
+    list.args([
+        "nextest",
+        "list",
+        "--workspace",
+        "--tests",
+        "--cargo-profile=dev",
+    ])
+    .args(["--list-type=binaries-only", "--message-format=json"]);
+    let directory = workspace.target().join("nextest");
+    let (file, programs) = (directory.join("programs.json"), output(&mut list)?);
+    fs::create_dir_all(&directory)
+        .and_then(|()| fs::write(&file, programs))
+        .with_context(|| format!("write {}", file.display()))?;
+    Ok(file)
+}
+
+fn nextest(mut cargo: Command, request: &Request, filterset: &str) -> Command {
+    cargo.args([
+        "nextest",
+        "run",
+        "--no-tests=pass",
+        "--filterset",
+        filterset,
+    ]);
     if request.long {
-        nextest.env(LONG_VARIABLE, "1");
+        cargo.env(LONG_VARIABLE, "1");
     }
     if env::var_os(ERROR_STACKS).is_none() {
-        nextest.env(ERROR_STACKS, "0");
+        cargo.env(ERROR_STACKS, "0");
     }
-    let status = nextest.status().context("start cargo-nextest")?;
-    let cases = report::parse(&fs::read_to_string(&report).unwrap_or_default());
-    ensure!(
-        status.success() || cases.iter().any(|case| case.has_failed),
-        "cargo-nextest ended with {status}"
-    );
-    Ok(cases)
+    cargo
+}
+
+/// A running nextest, and the file for its report.
+struct Run {
+    child: Child,
+    report: PathBuf,
+}
+
+impl Run {
+    fn start(workspace: &Workspace, nextest: &mut Command, profile: &str) -> Result<Self> {
+        let report = format!("nextest/{profile}/report.xml");
+        let report = workspace.target().join(report);
+        drop(fs::remove_file(&report));
+        let child = nextest.args(["--profile", profile]).spawn();
+        let child = child.context("start cargo-nextest")?;
+        Ok(Self { child, report })
+    }
+
+    fn finish(mut self) -> Result<Vec<Case>> {
+        let status = self.child.wait().context("wait for cargo-nextest")?;
+        let cases = report::parse(&fs::read_to_string(&self.report).unwrap_or_default());
+        ensure!(
+            status.success() || cases.iter().any(|case| case.has_failed),
+            "cargo-nextest ended with {status}"
+        );
+        Ok(cases)
+    }
 }
 
 /// Selects the tests whose names contain `filter`, and the package or program of that name.

@@ -17,6 +17,18 @@ pub(super) struct Case {
     skips: Vec<String>,
 }
 
+impl Case {
+    /// A failure outside the tests.
+    pub(super) fn failure(what: &str) -> Self {
+        Self {
+            program: "after the tests:".to_owned(),
+            name: what.to_owned(),
+            has_failed: true,
+            skips: Vec::new(),
+        }
+    }
+}
+
 /// Parses a report. XML escapes `<` and `"` in texts, so splitting at them is exact.
 pub(super) fn parse(report: &str) -> Vec<Case> {
     let case = |text: &str| {

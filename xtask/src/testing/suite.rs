@@ -7,12 +7,16 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::object;
 use crate::process::{cargo, command, run_cargo};
 use crate::workspace::Workspace;
+use crate::{binaries, object};
 
 /// Enables backtraces for errors other than panics.
 pub(super) const ERROR_STACKS: &str = "RUST_LIB_BACKTRACE";
+
+/// The package with the simulations, and their test programs. They are built with cargo's profile `test`, which
+/// optimises; all others with `dev`.
+pub(crate) const SIMULATIONS: (&str, [&str; 2]) = ("netd-tests", ["gossip", "managers"]);
 
 /// One test program.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +38,11 @@ impl Suite {
     /// Whether it is the test program `target` of this package.
     pub(crate) fn is(&self, package: &str, target: &str) -> bool {
         self.package == package && self.target == target
+    }
+
+    pub(super) fn is_simulation(&self) -> bool {
+        let (package, programs) = SIMULATIONS;
+        programs.iter().any(|program| self.is(package, program))
     }
 
     /// Path of the program.
@@ -99,6 +108,14 @@ fn is_example_in(text: &str) -> bool {
     let fences = lines.filter_map(|line| line[3..].trim_start().strip_prefix("```"));
     // Every second fence ends a block.
     fences.step_by(2).any(|kind| kind != "text")
+}
+
+/// Builds all test programs, and the programs that they start.
+///
+/// # Errors
+/// When the compilation fails.
+pub(crate) fn build_all(workspace: &Workspace) -> Result<Vec<Suite>> {
+    build(workspace, &[binaries::PROGRAMS, &["--tests"]].concat())
 }
 
 /// Builds the targets in `selection` (arguments for cargo) and returns their test programs, by

@@ -28,14 +28,14 @@ pub(crate) fn bench(workspace: &Workspace, arguments: &[String]) -> Result<()> {
     let machine = Machine::new(workspace)?;
     let bin = Profile::Release.directory(workspace);
     let mut image = Image::new(&kernel)?;
-    for name in ["netd", "netctl", "netd-lab"] {
+    for name in ["netd", "netctl", "netd-lab", "netd-bench"] {
         image.program(&bin.join(name), &machine.directory().join(name))?;
     }
     let bin = quote(&bin.display().to_string());
     let arguments: Vec<_> = arguments.iter().map(|it| quote(it)).collect();
     let script = format!(
         "export {DIRECTORY_VARIABLE}={bin} {SLOWNESS_VARIABLE}={SLOWNESS} RECORD=/tmp/results\n\
-         {bin}/netd-lab bench {} >/tmp/partial && mv /tmp/partial $RECORD\n",
+         {bin}/netd-bench {} >/tmp/partial && mv /tmp/partial $RECORD\n",
         arguments.join(" ")
     );
     image.text("/vm/run", script);

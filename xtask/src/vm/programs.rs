@@ -142,7 +142,7 @@ type Call = (Suite, &'static [&'static str]);
 /// Builds as for the whole suite, since another selection would compile dependencies with other features; returns the
 /// programs that `filter` selects.
 fn build(workspace: &Workspace, filter: &str) -> Result<Vec<Call>> {
-    let suites = suite::build(workspace, &["--workspace", "--bins", "--tests"])?;
+    let suites = suite::build_all(workspace)?;
     let mut calls = Vec::new();
     for (_, package, target, arguments) in PROGRAMS.iter().filter(|it| is_selected(it, filter)) {
         let suite = suites.iter().find(|it| it.is(package, target)).cloned();

@@ -14,7 +14,7 @@ mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use abi::{Algorithm, NetId};
 
@@ -23,7 +23,10 @@ use crate::desired::{
     Attachment, Backend, Desired, Endpoint, Frontend, Gateway, Location, Network, Published,
     Service,
 };
-use crate::kernel::testing::Namespace;
+use crate::kernel::bpf;
+use crate::kernel::testing::{self, Namespace};
+use crate::names::Names;
+use crate::recycling::{Loaded, Recycler};
 
 const NET: NetId = NetId(4097);
 const INGRESS: NetId = NetId(4096);
@@ -38,6 +41,29 @@ pub(crate) fn settings(directory: &Path) -> Settings {
         attach: None,
         forwards_for_others: false,
     }
+}
+
+/// As [`testing::in_node`], for tests to which it does not matter when the programs were loaded.
+pub(crate) fn in_recycled_node<F: Future<Output = ()>>(
+    address: &'static str,
+    test: impl FnOnce(PathBuf) -> F + Send + 'static,
+) {
+    const KIND: &str = "unit";
+    testing::in_node(address, async move |directory| {
+        let Some(recycler) = Recycler::from_environment() else {
+            return test(directory).await;
+        };
+        let Settings {
+            bpffs, instance, ..
+        } = settings(&directory);
+        bpf::mount_bpffs(&bpffs).unwrap();
+        recycler.take(KIND, &bpffs, &instance).unwrap();
+        test(directory).await;
+        if let Some(loaded) = Loaded::of(&bpffs, &instance) {
+            mounts::remove_tree(&Names::new(&instance).pin_root(&bpffs)).unwrap();
+            recycler.put(KIND, &loaded).unwrap();
+        }
+    });
 }
 
 fn desired(tasks: &[&Namespace]) -> Desired {

@@ -11,6 +11,8 @@ mod loads;
 mod object;
 mod pins;
 mod program_cache;
+#[cfg(any(test, feature = "recycling"))]
+pub mod recycling;
 mod stale_flows;
 mod sys;
 mod table;

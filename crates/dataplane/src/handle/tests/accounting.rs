@@ -7,15 +7,16 @@ use std::time::Duration;
 use abi::protocol::TCP;
 use abi::{DropReason, Rate};
 
+use super::in_recycled_node;
 use super::policy::{addresses, echo, ip, is_open, open, reaches, services};
 use super::settings;
 use crate::Dataplane;
-use crate::kernel::testing::{Namespace, in_node};
+use crate::kernel::testing::Namespace;
 use crate::traffic::{TrafficCount, open_connections};
 
 #[test]
 fn connections_are_counted_once_by_their_client() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (client, server) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane
@@ -63,7 +64,7 @@ fn connections_are_counted_once_by_their_client() {
 
 #[test]
 fn a_block_cuts_connections_and_a_rate_limits_each_client() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (task, outside) = (Namespace::new(), Namespace::new());
         super::policy::plug(&outside, "192.0.2.100");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();

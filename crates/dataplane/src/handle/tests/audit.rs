@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::in_recycled_node;
 use super::{desired, settings};
 use crate::Dataplane;
 use crate::kernel::netns::Netns;
-use crate::kernel::testing::{Namespace, in_node, run};
+use crate::kernel::testing::{Namespace, run};
 
 /// The repairs reported by an audit without a new desired state; a second audit must find nothing.
 async fn repaired(dataplane: &mut Dataplane, task: &Namespace) -> String {
@@ -21,7 +22,7 @@ async fn repaired(dataplane: &mut Dataplane, task: &Namespace) -> String {
 
 #[test]
 fn repairs_are_reported_by_object() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let first = dataplane.apply(&desired(&[&task])).await.unwrap();
@@ -71,7 +72,7 @@ fn repairs_are_reported_by_object() {
 
 #[test]
 fn deleted_map_entries_are_restored() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane.apply(&desired(&[&task])).await.unwrap();
@@ -109,7 +110,7 @@ fn deleted_map_entries_are_restored() {
 
 #[test]
 fn requested_changes_are_no_repairs() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane.apply(&desired(&[&one])).await.unwrap();
@@ -133,7 +134,7 @@ fn requested_changes_are_no_repairs() {
 
 #[test]
 fn foreign_changes_are_detected_and_own_passes_ignored() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let full = desired(&[&task]);
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
@@ -159,7 +160,7 @@ fn foreign_changes_are_detected_and_own_passes_ignored() {
 
 #[test]
 fn new_and_removed_interfaces_are_no_repairs() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let full = desired(&[&task]);
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
@@ -186,7 +187,7 @@ fn new_and_removed_interfaces_are_no_repairs() {
 
 #[test]
 fn flushed_routes_are_restored() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut tampering = dataplane.tampering().unwrap();

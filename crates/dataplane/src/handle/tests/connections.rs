@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use abi::DropReason;
 
+use super::in_recycled_node;
 use super::{desired, settings};
-use crate::kernel::testing::{Namespace, in_node, run};
+use crate::kernel::testing::{Namespace, run};
 use crate::{Dataplane, Location};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -40,7 +41,7 @@ fn connect(from: &Namespace, to: &str, listener: &TcpListener) -> (TcpStream, Tc
 
 #[test]
 fn connections_survive_until_a_moved_address_is_known() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (task, client) = (Namespace::new(), client());
         run("ip address add 192.0.2.50/32 dev eth0");
         let wanted = desired(&[&task]);
@@ -73,7 +74,7 @@ fn connections_survive_until_a_moved_address_is_known() {
 
 #[test]
 fn listeners_on_routed_local_addresses_keep_their_packets() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (task, client) = (Namespace::new(), client());
         run("ip route add local 198.51.100.0/24 dev lo");
         client.run("ip route add default via 192.0.2.1");
@@ -94,7 +95,7 @@ fn listeners_on_routed_local_addresses_keep_their_packets() {
 #[test]
 fn connections_outlast_a_silent_task_and_end_with_its_endpoint() {
     for socket_lb in [true, false] {
-        in_node("192.0.2.1/24", move |directory| async move {
+        in_recycled_node("192.0.2.1/24", move |directory| async move {
             let (lost, other, client) = (Namespace::new(), Namespace::new(), client());
             let mut wanted = desired(&[&lost, &other]);
             wanted

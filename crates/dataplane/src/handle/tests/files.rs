@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use super::in_recycled_node;
 use super::{desired, settings};
 use crate::desired::{Desired, Resolver};
-use crate::kernel::testing::{Namespace, in_node, run};
+use crate::kernel::testing::{Namespace, run};
 use crate::{Dataplane, ProblemCode};
 
 const FILE: &str = "/etc/netns/web-1/resolv.conf";
@@ -20,7 +21,7 @@ fn named(task: &Namespace) -> Desired {
 
 #[test]
 fn unwritable_resolv_conf_is_not_fatal() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         run("mount -o remount,ro /etc/netns");
@@ -38,7 +39,7 @@ fn unwritable_resolv_conf_is_not_fatal() {
 
 #[test]
 fn resolv_conf_is_removed_without_socket_hooks() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let settings = settings(&directory);
         let mut dataplane = Dataplane::open(settings.clone()).await.unwrap();
@@ -59,7 +60,7 @@ fn resolv_conf_is_removed_without_socket_hooks() {
 
 #[test]
 fn temporary_files_of_a_killed_process_are_removed() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let settings = settings(&directory);
         let mut dataplane = Dataplane::open(settings.clone()).await.unwrap();
         std::fs::create_dir_all("/etc/netns/web-1").unwrap();

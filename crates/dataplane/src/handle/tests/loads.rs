@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use abi::RemoteLoad;
 
+use super::in_recycled_node;
 use super::{desired, settings};
 use crate::Dataplane;
-use crate::kernel::testing::{Namespace, in_node};
+use crate::kernel::testing::Namespace;
 
 fn others(dataplane: &Dataplane) -> BTreeMap<u32, RemoteLoad> {
     let loads = dataplane.loads().unwrap().into_iter();
@@ -18,7 +19,7 @@ fn others(dataplane: &Dataplane) -> BTreeMap<u32, RemoteLoad> {
 
 #[test]
 fn remote_loads_stay_until_updated() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let desired = desired(&[&one, &two]);
@@ -53,7 +54,7 @@ fn remote_loads_stay_until_updated() {
 
 #[test]
 fn remote_loads_are_set_in_batches() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let ids: Vec<u32> = (1..=100).collect();
         let loads: Vec<_> = ids.iter().map(|id| (*id, abi::Load::default())).collect();

@@ -13,9 +13,10 @@ use abi::protocol::{TCP, UDP};
 use abi::{Algorithm, DropReason, Identity, NetId};
 use tokio::runtime::Builder;
 
+use super::in_recycled_node;
 use super::{NET, desired, settings};
 use crate::desired::{Backend, Desired, Encapsulation, Frontend, Location, Service};
-use crate::kernel::testing::{Namespace, in_node, run};
+use crate::kernel::testing::{Namespace, run};
 use crate::policy::{Enforcement, Peer, Policy, Rule};
 use crate::trace::{Outcome, Packet};
 use crate::{Dataplane, Settings, trace::TraceOrigin};
@@ -225,7 +226,7 @@ fn policy(rules: &[Allowed], open: u8) -> Policy {
 
 #[test]
 fn random_policies_allow_what_the_oracle_allows_on_every_path() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (tasks, other) = ([(); 3].map(|()| Namespace::new()), Namespace::new());
         plug(&other, NODES[1]);
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
@@ -310,7 +311,7 @@ pub(super) fn is_open(stream: &mut TcpStream) -> bool {
 
 #[test]
 fn audit_only_counts_and_enforcement_ends_forbidden_connections() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (client, server) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut desired = services(&[&client, &server]);
@@ -359,7 +360,7 @@ fn audit_only_counts_and_enforcement_ends_forbidden_connections() {
 
 #[test]
 fn task_reaches_only_the_outside_prefixes_and_ports_of_its_rules() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (task, outside) = (Namespace::new(), Namespace::new());
         plug(&outside, "192.0.2.100");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();

@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::in_recycled_node;
 use super::{desired, settings};
-use crate::kernel::testing::{Namespace, in_node, run};
+use crate::kernel::testing::{Namespace, run};
 use crate::{Attachment, Dataplane, Object, ProblemCode};
 
 #[test]
 fn state_is_reached_kept_and_removed() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
         let full = desired(&[&one, &two]);
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
@@ -47,7 +48,7 @@ fn state_is_reached_kept_and_removed() {
 
 #[test]
 fn addresses_move_to_another_task_in_one_pass() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let [one, two, three] = std::array::from_fn(|_| Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         // A task replaces another; then two exchange their addresses.
@@ -60,7 +61,7 @@ fn addresses_move_to_another_task_in_one_pass() {
 
 #[test]
 fn events_report_new_addresses_but_not_tasks() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut events = dataplane.events().unwrap();
@@ -110,7 +111,7 @@ fn events_report_new_addresses_but_not_tasks() {
 
 #[test]
 fn dropping_chains_are_reported() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         // Not a table of iptables, where netd would add its rules.
         run("nft add table ip own");
         run("nft add chain ip own FORWARD { type filter hook forward priority 0; policy drop; }");
@@ -129,7 +130,7 @@ fn dropping_chains_are_reported() {
 
 #[test]
 fn damage_is_repaired() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let full = desired(&[&task]);
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
@@ -172,7 +173,7 @@ fn damage_is_repaired() {
 
 #[test]
 fn failed_pairs_are_removed_and_the_rest_is_applied() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
         // The interface name is taken, so the pair cannot be created; the route exists, so the
         // other pair cannot be completed.
@@ -225,7 +226,7 @@ fn failed_pairs_are_removed_and_the_rest_is_applied() {
 
 #[test]
 fn invalid_namespace_fails_its_endpoint_only() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         for path in ["/run/netns/netd-does-not-exist", "/proc/thread-self/ns/net"] {
@@ -249,7 +250,7 @@ fn invalid_namespace_fails_its_endpoint_only() {
 
 #[test]
 fn full_map_is_announced_and_blocks_no_removal() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let capacity = dataplane.maps.networks.capacity();
         let with = |numbers: std::ops::Range<u32>| {
@@ -284,7 +285,7 @@ fn full_map_is_announced_and_blocks_no_removal() {
 
 #[test]
 fn missing_underlay_address_is_a_problem() {
-    in_node("198.51.100.1/24", |directory| async move {
+    in_recycled_node("198.51.100.1/24", |directory| async move {
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let error = dataplane.apply(&desired(&[])).await.unwrap_err();
         assert!(!error.applied);
@@ -295,7 +296,7 @@ fn missing_underlay_address_is_a_problem() {
 
 #[test]
 fn interface_name_moves_between_attachment_and_gateway() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let task = Namespace::new();
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let one = desired(&[&task]);

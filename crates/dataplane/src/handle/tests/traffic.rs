@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use abi::protocol;
 
+use super::in_recycled_node;
 use super::{NET, desired, settings};
 use crate::Dataplane;
 use crate::kernel::bpf;
-use crate::kernel::testing::{Namespace, in_node};
+use crate::kernel::testing::Namespace;
 
 /// A TCP server that answers each connection with the client's address.
 pub(super) fn serve(task: &Namespace) {
@@ -37,7 +38,7 @@ pub(super) fn ask(place: &Namespace, server: &str) -> String {
 
 #[test]
 fn traffic_flows_on_one_node() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two, client) = (Namespace::new(), Namespace::new(), Namespace::new());
         super::policy::plug(&client, "192.0.2.100");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
@@ -74,7 +75,7 @@ fn traffic_flows_on_one_node() {
 
 #[test]
 fn endpoint_changes_apply_to_the_next_packet() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let present = desired(&[&one, &two]);
@@ -160,7 +161,7 @@ fn ended(flows: u64) -> abi::Load {
 
 #[test]
 fn expired_flows_are_removed_and_counted() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane.apply(&desired(&[&one, &two])).await.unwrap();
@@ -192,7 +193,7 @@ fn expired_flows_are_removed_and_counted() {
 
 #[test]
 fn idle_udp_flows_leave_draining_backends() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut desired = desired(&[&one, &two]);
@@ -223,7 +224,7 @@ fn idle_udp_flows_leave_draining_backends() {
 /// Race: a program reads a frontend before an update, and opens its flow after the purge.
 #[test]
 fn flows_opened_after_the_purge_are_removed() {
-    in_node("192.0.2.1/24", |directory| async move {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane.apply(&desired(&[&one, &two])).await.unwrap();

@@ -21,10 +21,10 @@ use crate::kernel::requirements;
 use crate::kernel_state::{Program, SocketHook};
 
 /// The object with all programs, built by `cargo xtask build`.
-static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("NETD_EBPF_OBJECT"));
+pub(super) static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("NETD_EBPF_OBJECT"));
 
 /// The pinned maps, by their names in the object.
-const PINNED: [&str; 38] = [
+pub(super) const PINNED: [&str; 38] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",

@@ -1,13 +1,15 @@
 //! Cache of verified programs, pinned for the next start: verifying them all takes seconds.
 
 use std::fs;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::PathBuf;
+
+use xxhash_rust::xxh64::xxh64;
 
 use super::object::LoadError;
 use super::pins::{PinError, Pins};
 use super::sys;
+use super::table::slice;
 
 /// The programs of one object and one set of maps.
 #[derive(Debug)]
@@ -19,12 +21,15 @@ impl ProgramCache {
     /// Opens the cache for an object and these maps. A program stays bound to the maps that it was
     /// loaded with, even if their pins are replaced.
     pub(super) fn new(pins: &Pins, object: &[u8], maps: &[u32]) -> Result<Self, PinError> {
-        let mut hasher = DefaultHasher::new();
-        (object, maps).hash(&mut hasher);
-        let directory = pins.programs().join(format!("{:016x}", hasher.finish()));
+        let directory = pins.programs().join(Self::name(object, maps));
         fs::create_dir_all(&directory)
             .map_err(|source| PinError::new("create", &directory, source))?;
         Ok(Self { directory })
+    }
+
+    /// The name of the cache's directory.
+    pub(super) fn name(object: &[u8], maps: &[u32]) -> String {
+        format!("{:016x}", xxh64(object, xxh64(slice(maps), 0)))
     }
 
     /// Returns a program from the cache, or loads and pins it.

@@ -1,0 +1,138 @@
+//! `netd-bench`: measurements of the goals in docs/benchmarks.md: each against its peers, in the same run.
+//!
+//! A figure is a cost: CPU time of everything that an operation makes the machine do, client and
+//! server included. Ways that are compared are used in turn, round after round, so that whatever
+//! else the machine does meets all of them.
+
+#![forbid(unsafe_code)]
+
+mod catalog;
+mod change;
+mod cluster;
+mod containers;
+mod cpu;
+mod dns;
+mod encrypted;
+mod fabric;
+mod failover;
+mod flat;
+mod foreign;
+mod gossip;
+mod ingress;
+mod labs;
+mod load;
+mod managers;
+mod measurement;
+mod observe;
+mod overlay;
+mod packet;
+mod policy;
+mod profile;
+mod reference;
+mod report;
+mod restart;
+mod rounds;
+mod routed;
+mod scale;
+mod traffic;
+mod vip;
+mod volume;
+
+use std::io::Write;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use clap::{Parser, ValueEnum};
+
+use measurement::Measurement;
+use report::Row;
+
+/// Measure netd and comparable systems in the same run.
+#[derive(Debug, Parser)]
+#[command(name = "netd-bench", version, max_term_width = 100)]
+struct Arguments {
+    /// Measurements to run [default: all].
+    #[arg(value_enum)]
+    names: Vec<Measurement>,
+    /// Print one JSON object per line instead of a table.
+    #[arg(long)]
+    json: bool,
+    /// Number of rounds, 1 to 1,000; results are medians.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    rounds: u16,
+    /// Time per system and round in seconds, 0.1 to 600, divided into short turns.
+    #[arg(long, default_value_t = 2.0)]
+    seconds: f64,
+    /// Also print the CPU time per operation by function, for measurements of traffic and `dns`.
+    #[arg(long)]
+    profile: bool,
+    /// Run a benchmark's server.
+    #[arg(long, hide = true, exclusive = true)]
+    respond: bool,
+}
+
+/// How much work is put into a figure.
+#[derive(Clone, Copy, Debug)]
+struct Effort {
+    /// How many rounds there are, at least 1.
+    rounds: usize,
+    /// How long each way is used in a round.
+    window: Duration,
+    /// Whether each way is used once more, to print its profile.
+    profiles: bool,
+}
+
+fn main() -> ExitCode {
+    match run(&Arguments::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            progress(&format!("netd-bench: {error:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(arguments: &Arguments) -> Result<()> {
+    if arguments.respond {
+        return traffic::respond();
+    }
+    if !(0.1..=600.0).contains(&arguments.seconds) {
+        bail!("--seconds is 0.1 to 600, not {}", arguments.seconds);
+    }
+    if !rustix::process::geteuid().is_root() {
+        bail!("benchmarks need root");
+    }
+    let effort = Effort {
+        rounds: usize::from(arguments.rounds),
+        window: Duration::from_secs_f64(arguments.seconds),
+        profiles: arguments.profile,
+    };
+    let names = match arguments.names.as_slice() {
+        [] => Measurement::value_variants(),
+        names => names,
+    };
+    integration::wait::poll_closely();
+    for name in names {
+        let rows = measurement::run(*name, &effort);
+        let printed = rows.and_then(|rows| print(&rows, arguments));
+        printed.and(labs::finish())?;
+    }
+    Ok(())
+}
+
+fn print(rows: &[Row], arguments: &Arguments) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    if !arguments.json {
+        return Ok(write!(out, "{}", report::table(rows))?);
+    }
+    for row in rows {
+        writeln!(out, "{}", serde_json::to_string(row)?)?;
+    }
+    Ok(())
+}
+
+/// Prints a line on standard error.
+fn progress(text: &str) {
+    let _ = writeln!(std::io::stderr(), "{text}");
+}
