@@ -69,7 +69,7 @@ fn errors_are_reported_with_their_line() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = demo::up(Spec::new(&Spec::unique_name("wrong"), 3))?;
+    let lab = demo::shared("input")?;
     let good = text(&lab)?;
     let (fine, output) = check(&lab, &good)?;
     ensure!(fine, "the demo's own topology is refused: {output}");
@@ -91,7 +91,7 @@ fn errors_are_reported_with_their_line() -> Result<()> {
         }
     }
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn all_errors_are_reported_at_once() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = demo::up(Spec::new(&Spec::unique_name("many"), 3))?;
+    let lab = demo::shared("input")?;
     let bad = text(&lab)?
         .replace("endpoint = \"web-2\"", "endpoint = \"web-7\"")
         .replace("node = \"n2\"", "node = \"n7\"")
@@ -109,7 +109,7 @@ fn all_errors_are_reported_at_once() -> Result<()> {
     for word in ["web-7", "n7", "10.0.7.12"] {
         ensure!(output.contains(word), "nothing of {word} in: {output}");
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]

@@ -38,14 +38,14 @@ fn round_robin_uses_all_backends_in_turn() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = demo::up(Spec::new(&Spec::unique_name("rr"), 3))?;
+    let lab = demo::shared("balance")?;
     for family in Family::BOTH {
         let vip = demo::topology(&lab).vip("web", family).context("a VIP")?;
         let answers = answers(&lab, PROBE, SocketAddr::new(vip, 80))?;
         let wanted = ["web-1", "web-2"].map(|task| (task.to_owned(), CONNECTIONS / 2));
         ensure!(answers == BTreeMap::from(wanted), "{family:?}: {answers:?}");
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn maglev_selects_the_same_backend_on_every_node() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = demo::up(Spec::new(&Spec::unique_name("mh"), 3))?;
+    let lab = demo::shared("balance")?;
     for family in Family::BOTH {
         let client = family
             .of(&lab.document().client.addresses)
@@ -100,7 +100,7 @@ fn maglev_selects_the_same_backend_on_every_node() -> Result<()> {
         }
         ensure!(met.len() == 2, "{family:?}: both are picked: {met:?}");
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]

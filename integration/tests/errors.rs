@@ -26,16 +26,22 @@ struct TestLab {
     topology: Topology,
 }
 
-fn bench(name: &str) -> Result<TestLab> {
-    let mut lab = Lab::up(Spec::new(&Spec::unique_name(name), 3))?;
+fn lab(name: &str) -> Result<Lab> {
+    let mut lab = Lab::up(Spec::new(name, 3))?;
     for (task, node, ..) in SERVICES {
         lab.add_task(task, node)?;
     }
     lab.add_task("mate", "n1")?;
-    let mut topology = Topology::of(&lab);
+    lab.write_topology(&topology(&lab))?;
+    lab.start_all()?;
+    Ok(lab)
+}
+
+fn topology(lab: &Lab) -> Topology {
+    let mut topology = Topology::of(lab);
     topology.add_network("app", 1);
     for (task, host) in ["near", "far", "mate"].into_iter().zip(11..) {
-        topology.attach(&lab, task, "app", host);
+        topology.attach(lab, task, "app", host);
     }
     for (name, _, port, host) in SERVICES {
         topology.service.push(Service {
@@ -49,12 +55,15 @@ fn bench(name: &str) -> Result<TestLab> {
             ..Service::new(&format!("{name}-service"), "app", &[name])
         });
     }
-    lab.write_topology(&topology)?;
-    lab.start_all()?;
-    Ok(TestLab { lab, topology })
+    topology
 }
 
 impl TestLab {
+    fn of(lab: Lab) -> Self {
+        let topology = topology(&lab);
+        Self { lab, topology }
+    }
+
     /// Every frontend with a client; `port` is the VIP's port, or an offset for published ports.
     fn roads(&self, family: Family) -> Result<Vec<Access>> {
         let node = self.lab.document().node("n1").context("a node")?;
@@ -108,7 +117,7 @@ fn port_unreachable_reaches_the_client() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = bench("refuse")?;
+    let bench = TestLab::of(Lab::shared("errors", lab)?);
     for family in Family::BOTH {
         for road in bench.roads(family)? {
             let work = || -> Result<()> {
@@ -120,7 +129,7 @@ fn port_unreachable_reaches_the_client() -> Result<()> {
                 .with_context(|| format!("{} to {}", road.client, road.closed))?;
         }
     }
-    bench.lab.down()
+    bench.lab.release()
 }
 
 #[test]
@@ -128,14 +137,14 @@ fn port_unreachable_reaches_the_backend() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = bench("gone")?;
+    let bench = TestLab::of(Lab::shared("errors", lab)?);
     for family in Family::BOTH {
         for road in bench.roads(family)? {
             client_goes(&bench, &road)
                 .with_context(|| format!("{} to {}", road.client, road.closed))?;
         }
     }
-    bench.lab.down()
+    bench.lab.release()
 }
 
 /// The test itself is the server: its socket has received a datagram of the client, and connects to
@@ -177,7 +186,7 @@ fn oversized_datagram_gets_the_mtu_from_the_frontend() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = bench("fits")?;
+    let bench = TestLab::of(Lab::shared("errors", lab)?);
     for family in Family::BOTH {
         let roads = bench.roads(family)?;
         let road = roads
@@ -204,7 +213,7 @@ fn oversized_datagram_gets_the_mtu_from_the_frontend() -> Result<()> {
         };
         netns::inside(&bench.lab.namespace("client"), work)?.with_context(|| target.to_string())?;
     }
-    bench.lab.down()
+    bench.lab.release()
 }
 
 /// The path MTU to an address, as stored in the current namespace.
@@ -222,7 +231,7 @@ fn mss_is_clamped_to_the_tunnel_mtu() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = bench("clamp")?;
+    let bench = TestLab::of(lab(&Spec::unique_name("clamp"))?);
     // The task assumes an MTU of 1,500 bytes, for sending and receiving.
     let inside = bench.lab.namespace("far");
     for line in command::run_inside(&inside, "ip", &["-o", "link"])?.lines() {

@@ -14,8 +14,8 @@ use integration::{can_make_labs, command, netns, wait};
 
 /// Two tasks on one node: `free` on a network with a gateway, `shut` on an internal one. `free`
 /// backs a service with a published port. The client runs a server.
-fn lab(prefix: &str) -> Result<Lab> {
-    let mut lab = Lab::up(Spec::new(&Spec::unique_name(prefix), 2))?;
+fn lab(name: &str) -> Result<Lab> {
+    let mut lab = Lab::up(Spec::new(name, 2))?;
     lab.add_task("free", "n1")?;
     lab.add_task("shut", "n1")?;
     lab.serve_in("client", "outside", "elsewhere")?;
@@ -51,7 +51,7 @@ fn tasks_reach_the_outside_with_the_nodes_address() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = lab("out")?;
+    let lab = Lab::shared("gateway", lab)?;
     for family in Family::BOTH {
         let client = family.of(&lab.underlay().client()).context("an address")?;
         let node = family.of(&lab.underlay().node(0)).context("an address")?;
@@ -69,7 +69,7 @@ fn tasks_reach_the_outside_with_the_nodes_address() -> Result<()> {
         };
         netns::inside(&lab.namespace("free"), work)?.with_context(|| target.to_string())?;
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn internal_networks_have_no_gateway() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = lab("shut")?;
+    let lab = Lab::shared("gateway", lab)?;
     ensure!(
         gateways(&lab, "shut")?.is_empty(),
         "it has a gateway address"
@@ -91,7 +91,7 @@ fn internal_networks_have_no_gateway() -> Result<()> {
         let routes = command::run("ip", &all)?;
         ensure!(routes.trim().is_empty(), "a way out: {routes}");
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn gateway_rejects_incoming_connections() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = lab("stray")?;
+    let lab = Lab::shared("gateway", lab)?;
     let addresses = gateways(&lab, "free")?;
     ensure!(addresses.len() == 2, "one of each family: {addresses:?}");
     for gateway in addresses {
@@ -120,7 +120,7 @@ fn gateway_rejects_incoming_connections() -> Result<()> {
             lab.drops("n1", "unsolicited").is_ok_and(|now| now > before)
         })?;
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]

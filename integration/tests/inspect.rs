@@ -105,7 +105,7 @@ fn backends_show_their_connection_counts() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = demo::up(Spec::new(&Spec::unique_name("count"), 3))?;
+    let lab = demo::shared("inspect")?;
     let topology = demo::topology(&lab);
     let vip = topology.vip("web", Family::V6).context("a VIP")?;
     let active = || -> Result<u64> {
@@ -128,7 +128,7 @@ fn backends_show_their_connection_counts() -> Result<()> {
     wait::until(TIMEOUT, "none is counted", || {
         active().is_ok_and(|now| now == 0)
     })?;
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn mesh_flow_is_listed_on_both_nodes() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = demo::up(Spec::new(&Spec::unique_name("flow"), 3))?;
+    let lab = demo::shared("inspect")?;
     for node in lab.underlay().node(2) {
         let target = SocketAddr::new(node, HTTP_PORT);
         let kept = open(&lab, "client", target)?;
@@ -160,7 +160,7 @@ fn mesh_flow_is_listed_on_both_nodes() -> Result<()> {
             "{flow}"
         );
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]

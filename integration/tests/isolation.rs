@@ -22,8 +22,8 @@ const BLUE: u32 = 5002;
 
 /// Two networks with the same subnets on the same two nodes; tasks and services have the same
 /// addresses. Only red has a third task, `.13`.
-fn lab(prefix: &str) -> Result<Lab> {
-    let mut lab = Lab::up(Spec::new(&Spec::unique_name(prefix), 2))?;
+fn lab(name: &str) -> Result<Lab> {
+    let mut lab = Lab::up(Spec::new(name, 2))?;
     let tasks = [
         ("red-1", "n1", "red", 11),
         ("blue-1", "n1", "blue", 11),
@@ -85,7 +85,7 @@ fn networks_with_the_same_subnet_are_isolated() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = lab("same")?;
+    let lab = Lab::shared("isolation", lab)?;
     for family in Family::BOTH {
         for transport in [Transport::Tcp, Transport::Udp] {
             for colour in ["red", "blue"] {
@@ -122,7 +122,7 @@ fn networks_with_the_same_subnet_are_isolated() -> Result<()> {
             probe::send(None, target, b"who")
         })?;
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn packets_with_spoofed_sources_are_dropped() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = lab("spoof")?;
+    let lab = lab(&Spec::unique_name("spoof"))?;
     // An unused address, and that of another task.
     for (family, number) in [Family::V4, Family::V6]
         .into_iter()
@@ -154,7 +154,7 @@ fn vxlan_is_accepted_from_the_right_node_only() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = lab("forge")?;
+    let lab = Lab::shared("isolation", lab)?;
     let node = |index: u8| lab.underlay().node(index);
     let [n1, n2] = [node(0)[0], node(1)[0]].map(|address| SocketAddr::new(address, 4789));
     let addressed = |source, target| Inner { source, target };
@@ -183,7 +183,7 @@ fn vxlan_is_accepted_from_the_right_node_only() -> Result<()> {
         is_dropped(&lab, ("n1", "vxlan-from-task"), "red-1", forge)
             .with_context(|| format!("to {target}"))?;
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn vlan_tags_of_tasks_do_not_leave_the_node() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = lab("tags")?;
+    let lab = Lab::shared("isolation", lab)?;
     netns::inside(&lab.namespace("red-1"), || {
         let server = SocketAddr::new(host(Family::V4, 12), 8080);
         let client = UdpSocket::bind((host(Family::V4, 11), CLIENT_PORT))?;
@@ -221,7 +221,7 @@ fn vlan_tags_of_tasks_do_not_leave_the_node() -> Result<()> {
             .context("an answer to a tagged datagram")?;
         anyhow::Ok(())
     })??;
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn tasks_cannot_reach_each_other_through_gateways() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = lab("gate")?;
+    let lab = Lab::shared("isolation", lab)?;
     let endpoint = lab.ask("n1", "endpoints/blue-1")?;
     let addresses = endpoint["GatewayAddresses"]
         .as_array()
@@ -247,7 +247,7 @@ fn tasks_cannot_reach_each_other_through_gateways() -> Result<()> {
             probe::send(None, target, b"who")
         })?;
     }
-    lab.down()
+    lab.release()
 }
 
 /// Addresses of an encapsulated packet.

@@ -155,6 +155,9 @@ fn members(lab: &Lab) -> Vec<String> {
 
 /// Enables or disables features of every Ethernet device in these namespaces.
 fn switch(namespaces: &[String], features: &[&str], state: &str) -> Result<()> {
+    if features.is_empty() {
+        return Ok(());
+    }
     for namespace in namespaces {
         let text = command::run("ip", &["-n", namespace, "-json", "link", "show"])?;
         let links: Vec<serde_json::Value> = serde_json::from_str(&text)?;
@@ -168,10 +171,10 @@ fn switch(namespaces: &[String], features: &[&str], state: &str) -> Result<()> {
             if features == ["gro"] && name.starts_with("vx") {
                 continue;
             }
-            for feature in features {
-                // Skip features that the device cannot change.
-                let _ = command::run_inside(namespace, "ethtool", &["-K", name, feature, state]);
-            }
+            let settings = features.iter().flat_map(|feature| [*feature, state]);
+            let arguments: Vec<&str> = ["-K", name].into_iter().chain(settings).collect();
+            // It changes what the device can, and fails if that is nothing.
+            let _ = netns::inside(namespace, || command::run("ethtool", &arguments))?;
         }
     }
     Ok(())

@@ -73,7 +73,7 @@ fn trace_predicts_the_backend() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = demo::up(Spec::new(&Spec::unique_name("trace"), 3))?;
+    let lab = demo::shared("trace")?;
     let all = ["n1", "n2", "n3"];
     // From outside, by the connection's hash, on a node with a backend and on one without.
     for node in [0, 2] {
@@ -119,7 +119,7 @@ fn trace_predicts_the_backend() -> Result<()> {
             answer.task
         );
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn trace_guesses_the_result_on_other_nodes() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = demo::up(Spec::new(&Spec::unique_name("guess"), 3))?;
+    let lab = demo::shared("trace")?;
     let guess = trace(&lab, &["n1"], &[PROBE, "web-2:8080"])?;
     let hop = last(&guess)?;
     ensure!(
@@ -186,7 +186,7 @@ fn trace_guesses_the_result_on_other_nodes() -> Result<()> {
         &[&[PROBE, "web-2:8080"], &field[..]].concat(),
     )?;
     ensure!(shown.stdout == b"tunnel\n", "{shown:?}");
-    lab.down()
+    lab.release()
 }
 
 #[test]

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use integration::process::{self, Process};
 use integration::{can_make_labs, netns};
 
-use super::{REPLACED, alone, node_with, run_in};
+use super::{REPLACED, alone, node_with, run_in, shared_node};
 
 #[test]
 fn containers_follow_their_restart_policy_when_all_processes_were_lost() -> Result<()> {
@@ -50,19 +50,19 @@ fn later_mounts_of_the_host_reach_a_container_by_propagation_only() -> Result<()
         return Ok(());
     }
     let _alone = alone();
-    let lab = node_with("mounts", &[])?;
+    let lab = shared_node()?;
     let script = r#"
         mkdir shared; mount -t tmpfs shared shared; trap 'umount --recursive --lazy shared' EXIT
         mount --make-shared shared; mkdir shared/later
-        netctl run -d --name box --mount type=bind,source=$PWD/shared,target=/slave,bind-propagation=rslave \
+        netctl run -d --name slave --mount type=bind,source=$PWD/shared,target=/slave,bind-propagation=rslave \
             --mount type=bind,source=$PWD/shared,target=/private web:1 >&2
         mount -t tmpfs later shared/later; touch shared/later/file
-        netctl exec box find /slave /private -name file
-        netctl container rm --force box >&2
+        netctl exec slave find /slave /private -name file
+        netctl container rm --force slave >&2
         "#;
     let output = run_in(&lab, script)?;
     ensure!(output == "/slave/later/file\n", "{output}");
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn lines_of_a_container_reach_syslog() -> Result<()> {
         return Ok(());
     }
     let _alone = alone();
-    let lab = node_with("syslog", &[])?;
+    let lab = shared_node()?;
     let server = netns::inside(&lab.namespace("n1"), || UdpSocket::bind("127.0.0.1:514"))??;
     server.set_read_timeout(Some(REPLACED))?;
     let script = r#"
@@ -99,5 +99,5 @@ fn lines_of_a_container_reach_syslog() -> Result<()> {
     );
     server.set_nonblocking(true)?;
     ensure!(server.recv(&mut [0; 512]).is_err(), "a line came twice");
-    lab.down()
+    lab.release()
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use integration::can_make_labs;
 
-use super::{alone, node_with, run_in};
+use super::{alone, node_with, run_in, shared_node};
 
 #[test]
 fn compressed_archives_and_many_layers_run() -> Result<()> {
@@ -44,20 +44,20 @@ fn only_a_healthy_container_is_a_backend() -> Result<()> {
         return Ok(());
     }
     let _alone = alone();
-    let lab = node_with("health", &[])?;
+    let lab = shared_node()?;
     let script = r#"
-        answers() { ip netns exec $CLIENT curl -sfm1 http://$NODE:8080/; }
-        netctl service create --detach --name web --publish 8080:8080 --restart-condition none --image web:1 \
+        answers() { ip netns exec $CLIENT curl -sfm1 http://$NODE:8081/; }
+        netctl service create --detach --name checked --publish 8081:8080 --restart-condition none --image web:1 \
             --health-cmd 'test -e /well' --health-interval 200ms --health-retries 1 --health-start-period 60s >/dev/null
-        soon netctl exec web.1 nc 127.0.0.1 8080 -e true
+        soon netctl exec checked.1 nc 127.0.0.1 8080 -e true
         not answers
-        netctl exec web.1 touch /well
+        netctl exec checked.1 touch /well
         soon answers
-        netctl exec web.1 rm /well
+        netctl exec checked.1 rm /well
         soon not answers >/dev/null
         "#;
     ensure!(run_in(&lab, script)? == "from an image\n");
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn nginx_serves_reloads_and_logs() -> Result<()> {
         return Ok(());
     }
     let _alone = alone();
-    let lab = node_with("nginx", &[])?;
+    let lab = shared_node()?;
     let script = r#"
         mkdir -p root/run root/var/log/nginx root/var/lib/nginx root/etc
         tar -hc /usr/sbin/nginx /etc/nginx/nginx.conf /etc/nginx/mime.types $(ldd /usr/sbin/nginx | grep -o '/[^ ]*') | tar -xC root
@@ -111,5 +111,5 @@ fn nginx_serves_reloads_and_logs() -> Result<()> {
         "#;
     let output = run_in(&lab, script)?;
     ensure!(output == lab.underlay().client()[0].to_string(), "{output}");
-    lab.down()
+    lab.release()
 }

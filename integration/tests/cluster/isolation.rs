@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::can_make_labs;
 
-use super::{alone, node_with, run_in};
+use super::{alone, node_with, run_in, shared_node};
 
 #[test]
 fn containers_and_their_further_processes_are_confined() -> Result<()> {
@@ -11,7 +11,7 @@ fn containers_and_their_further_processes_are_confined() -> Result<()> {
         return Ok(());
     }
     let _alone = alone();
-    let lab = node_with("confined", &[])?;
+    let lab = shared_node()?;
     std::fs::write(lab.file("try.c"), include_str!("isolation.c"))?;
     let script = r#"
         musl-gcc -static -o try try.c
@@ -31,7 +31,7 @@ fn containers_and_their_further_processes_are_confined() -> Result<()> {
         output == "personality\nrefused\nrefused\nhosts\nread-only\n1\n",
         "{output}"
     );
-    lab.down()
+    lab.release()
 }
 
 #[test]

@@ -88,9 +88,18 @@ fn run_script(lab: &Lab, node: &str, script: &str) -> Result<String> {
 
 /// A cluster of one node, whose netd has these options and the image `web:1`.
 pub(crate) fn node_with(prefix: &str, options: &[&str]) -> Result<Lab> {
+    named_node(&Spec::unique_name(prefix), options)
+}
+
+/// The [shared](Lab::shared) cluster of one node, with the image `web:1`.
+fn shared_node() -> Result<Lab> {
+    Lab::shared("node", |name| named_node(name, &[]))
+}
+
+fn named_node(name: &str, options: &[&str]) -> Result<Lab> {
     let mut spec = Spec {
         mode: Mode::Cluster { managers: 1 },
-        ..Spec::new(&Spec::unique_name(prefix), 1)
+        ..Spec::new(name, 1)
     };
     spec.node_args.insert(
         "n1".to_owned(),

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::can_make_labs;
 
-use super::{alone, node_with, run_in};
+use super::{alone, run_in, shared_node};
 
 #[test]
 fn subpaths_and_read_only_binds_limit_a_container() -> Result<()> {
@@ -11,16 +11,16 @@ fn subpaths_and_read_only_binds_limit_a_container() -> Result<()> {
         return Ok(());
     }
     let _alone = alone();
-    let lab = node_with("subpath", &[])?;
+    let lab = shared_node()?;
     let script = r#"
         netctl run --rm -v data:/data web:1 sh -c 'cd /data; mkdir -m 777 a b; touch b/other; echo text >file; ln -s / out'
         part=type=volume,source=data,target=/data,volume-subpath
-        netctl run -d --name box --user 1000 --mount $part=a --mount $part=file,target=/file web:1 sleep 1000 >&2
-        netctl exec box sh -c 'touch /data/mine; find /data -type f; cat /file'
+        netctl run -d --name part --user 1000 --mount $part=a --mount $part=file,target=/file web:1 sleep 1000 >&2
+        netctl exec part sh -c 'touch /data/mine; find /data -type f; cat /file'
         not netctl volume rm data >&2
         not netctl run --rm --mount $part=out/etc web:1 true 2>error
         grep -q 'leads out of the volume' error
-        netctl container rm --force box >&2
+        netctl container rm --force part >&2
         netctl run --rm -v data:/data web:1 ls /data/a
 
         mkdir -p host/disk; mount -t tmpfs disk host/disk; trap 'umount host/disk' EXIT; touch host/disk/seen
@@ -33,5 +33,5 @@ fn subpaths_and_read_only_binds_limit_a_container() -> Result<()> {
     let expected =
         "/data/mine\ntext\nmine\nenabled: seen\nreadonly: seen\ndisabled:\nwritable: new seen\n";
     ensure!(output == expected, "{output}");
-    lab.down()
+    lab.release()
 }

@@ -22,14 +22,15 @@ impl TestLab {
         Self::with(Spec::new(&Spec::unique_name(name), 3))
     }
 
+    pub(crate) fn shared() -> Result<Self> {
+        let lab = Lab::shared("dns", |name| Ok(Self::with(Spec::new(name, 3))?.lab))?;
+        let topology = topology(&lab);
+        Ok(Self { lab, topology })
+    }
+
     pub(crate) fn with(spec: Spec) -> Result<Self> {
         let mut lab = demo::prepare(spec)?;
-        let mut topology = demo::topology(&lab);
-        topology.service[0].aliases = vec!["www".to_owned()];
-        topology.service.push(Service {
-            endpoint_mode: Some("dnsrr".to_owned()),
-            ..Service::new("pool", NETWORK, &["web-1", "web-2"])
-        });
+        let topology = topology(&lab);
         lab.write_topology(&topology)?;
         lab.start_all()?;
         Ok(Self { lab, topology })
@@ -45,6 +46,16 @@ impl TestLab {
         let (program, arguments) = words.split_first().context("a program")?;
         command::run_as_task(&self.lab.namespace(PROBE), program, arguments)
     }
+}
+
+fn topology(lab: &Lab) -> Topology {
+    let mut topology = demo::topology(lab);
+    topology.service[0].aliases = vec!["www".to_owned()];
+    topology.service.push(Service {
+        endpoint_mode: Some("dnsrr".to_owned()),
+        ..Service::new("pool", NETWORK, &["web-1", "web-2"])
+    });
+    topology
 }
 
 /// Sends a DNS query on a TCP connection.

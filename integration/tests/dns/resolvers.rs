@@ -33,7 +33,7 @@ fn common_resolvers_find_services_and_tasks() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = TestLab::up("dnsall")?;
+    let bench = TestLab::shared()?;
     let dig = |words: &[&str]| -> Result<String> {
         Ok(bench
             .run(&[&["dig", "+short"], words].concat())?
@@ -73,7 +73,7 @@ fn common_resolvers_find_services_and_tasks() -> Result<()> {
             }
         }
     }
-    bench.lab.down()
+    bench.lab.release()
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn dns_answers_come_from_the_queried_address() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = TestLab::up("dnssock")?;
+    let bench = TestLab::shared()?;
     bench.inside(|| {
         for (own, server) in [
             ((Ipv4Addr::UNSPECIFIED, 0).into(), RESOLVER),
@@ -111,7 +111,7 @@ fn dns_answers_come_from_the_queried_address() -> Result<()> {
         }
         Ok(())
     })?;
-    bench.lab.down()
+    bench.lab.release()
 }
 
 #[test]

@@ -12,7 +12,7 @@ fn task_can_bind_port_53_on_every_address() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = TestLab::up("dnsown")?;
+    let bench = TestLab::shared()?;
     let own: [IpAddr; 2] = ["10.0.1.13".parse()?, "fd00:1::13".parse()?];
     for any in [
         IpAddr::from(Ipv4Addr::UNSPECIFIED),
@@ -51,7 +51,7 @@ fn task_can_bind_port_53_on_every_address() -> Result<()> {
             Ok(())
         })?;
     }
-    bench.lab.down()
+    bench.lab.release()
 }
 
 /// Binds port 53. The previous sockets may still be open: child processes of other tests hold

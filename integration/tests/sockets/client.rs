@@ -18,9 +18,16 @@ pub(crate) struct TestLab {
 
 impl TestLab {
     pub(crate) fn up(name: &str) -> Result<Self> {
-        let lab = demo::up(Spec::new(&Spec::unique_name(name), 3))?;
+        demo::up(Spec::new(&Spec::unique_name(name), 3)).map(Self::of)
+    }
+
+    pub(crate) fn shared() -> Result<Self> {
+        demo::shared("sockets").map(Self::of)
+    }
+
+    fn of(lab: Lab) -> Self {
         let topology = demo::topology(&lab);
-        Ok(Self { lab, topology })
+        Self { lab, topology }
     }
 
     pub(crate) fn vip(&self, service: &str, family: Family, port: u16) -> Result<SocketAddr> {

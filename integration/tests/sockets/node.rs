@@ -26,7 +26,7 @@ fn node_processes_reach_published_ports() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = TestLab::up("socknode")?;
+    let bench = TestLab::shared()?;
     let inside =
         |work: &(dyn Fn() -> Result<()> + Sync)| netns::inside(&bench.lab.namespace("n1"), work)?;
     for own in own_addresses(&bench.lab)? {
@@ -91,7 +91,7 @@ fn node_processes_reach_published_ports() -> Result<()> {
     })?;
     outside.refused()?;
     ensure!(bench.lab.drops("n1", "spoofed-source")? == 0);
-    bench.lab.down()
+    bench.lab.release()
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn published_ports_cannot_be_bound_on_the_node() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = TestLab::up("sockbind")?;
+    let bench = TestLab::shared()?;
     let before = bench.lab.drops("n1", "port-reserved")?;
     let any = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
     let all: Vec<IpAddr> = own_addresses(&bench.lab)?.into_iter().chain(any).collect();
@@ -156,5 +156,5 @@ fn published_ports_cannot_be_bound_on_the_node() -> Result<()> {
     ensure!(after == before + 2 * all.len() as u64, "{before}, {after}");
     // Tasks may bind any port.
     bench.ask(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, demo::UDP_PORT))?))?;
-    bench.lab.down()
+    bench.lab.release()
 }

@@ -27,7 +27,7 @@ fn connected_socket_has_the_vip_as_its_peer() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = TestLab::up("sockname")?;
+    let bench = TestLab::shared()?;
     for family in Family::BOTH {
         let (web, echo) = (
             bench.vip("web", family, 80)?,
@@ -53,7 +53,7 @@ fn connected_socket_has_the_vip_as_its_peer() -> Result<()> {
         }
     }
     bench.no_flow_is_open()?;
-    bench.lab.down()
+    bench.lab.release()
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn unconnected_socket_gets_answers_from_the_vip() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = TestLab::up("sockdgram")?;
+    let bench = TestLab::shared()?;
     let targets = [
         bench.vip("echo", Family::V4, ECHO)?,
         bench.vip("echo", Family::V6, ECHO)?,
@@ -93,7 +93,7 @@ fn unconnected_socket_gets_answers_from_the_vip() -> Result<()> {
         Ok(())
     })?;
     bench.no_flow_is_open()?;
-    bench.lab.down()
+    bench.lab.release()
 }
 
 #[test]
@@ -238,7 +238,7 @@ fn task_cannot_reach_ingress_addresses() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let bench = TestLab::up("sockcross")?;
+    let bench = TestLab::shared()?;
     let before = bench.lab.drops("n1", "cross-network")?;
     // Another task's address in the ingress network, and the node's own.
     for target in ["10.255.0.2:8080", "10.255.128.0:22", "10.255.128.1:22"] {
@@ -250,7 +250,7 @@ fn task_cannot_reach_ingress_addresses() -> Result<()> {
         ensure!(!outcome, "{target} is reached");
     }
     ensure!(bench.lab.drops("n1", "cross-network")? >= before + 3);
-    bench.lab.down()
+    bench.lab.release()
 }
 
 #[test]
