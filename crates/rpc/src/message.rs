@@ -11,7 +11,6 @@ use crate::error::Denied;
 use crate::session::{FromManager, FromNode};
 use crate::task_logs::{LogEvent, LogPurpose};
 use crate::tunnel::{TunnelPart, TunnelPurpose};
-use crate::volumes::{VolumeAnswer, VolumeRequest};
 
 /// A message between nodes.
 pub trait Message: Sized {
@@ -34,27 +33,27 @@ pub trait Message: Sized {
 /// The methods are neither generic nor inlined: serde's code for each message is compiled here, and not again in each
 /// crate that sends or receives it.
 macro_rules! messages {
-    ($($name:ident),* $(,)?) => {
-        $(impl Message for $name {
+    ($($name:ident),* $(,)?) => {$(
+        impl $crate::message::Message for $name {
             const NAME: &str = stringify!($name);
 
             #[inline(never)]
-            fn encode(&self, format: Format, unknown: Unknown) -> Result<Vec<u8>, EncodeError> {
+            fn encode(
+                &self,
+                format: formats::Format,
+                unknown: formats::Unknown,
+            ) -> Result<Vec<u8>, formats::EncodeError> {
                 formats::encode(format, Self::NAME, self, unknown)
             }
 
             #[inline(never)]
-            fn decode(format: Format, data: &[u8]) -> Result<Self, DecodeError> {
+            fn decode(format: formats::Format, data: &[u8]) -> Result<Self, formats::DecodeError> {
                 formats::decode(format, Self::NAME, data)
             }
-        })*
-
-        #[cfg(test)]
-        fn trace_all(tracer: &mut formats::Tracer) {
-            $(tracer.add::<$name>($name::NAME).unwrap();)*
         }
-    };
+    )*};
 }
+pub(crate) use messages;
 
 messages!(
     FromNode,
@@ -68,8 +67,6 @@ messages!(
     BlobPart,
     TunnelPurpose,
     TunnelPart,
-    VolumeRequest,
-    VolumeAnswer,
 );
 
 /// A manager's first message: whether it accepts the client.
@@ -93,14 +90,31 @@ pub(crate) type CertificateAnswer = Result<Chain, Denied>;
 #[cfg(test)]
 mod tests {
     use formats::{Schema, Tracer};
+    use serde::de::DeserializeOwned;
 
     use super::*;
+    use crate::volumes::{VolumeAnswer, VolumeRequest};
 
     #[test]
     fn types_are_those_of_the_newest_format() {
+        fn add<T: Message + DeserializeOwned>(tracer: &mut Tracer) {
+            tracer.add::<T>(T::NAME).unwrap();
+        }
         let texts = ["subnet", "range", "pools", "subnets", "from", "blocks"];
         let mut tracer = Tracer::new(&texts.map(|field| (field, "10.0.0.0/8")));
-        trace_all(&mut tracer);
+        add::<FromNode>(&mut tracer);
+        add::<FromManager>(&mut tracer);
+        add::<Application>(&mut tracer);
+        add::<CertificateAnswer>(&mut tracer);
+        add::<Greeting>(&mut tracer);
+        add::<LogPurpose>(&mut tracer);
+        add::<LogEvent>(&mut tracer);
+        add::<BlobPurpose>(&mut tracer);
+        add::<BlobPart>(&mut tracer);
+        add::<TunnelPurpose>(&mut tracer);
+        add::<TunnelPart>(&mut tracer);
+        add::<VolumeRequest>(&mut tracer);
+        add::<VolumeAnswer>(&mut tracer);
         let changed = tracer.finish().beyond(Schema::of(Format::NEWEST).unwrap());
         assert!(changed.is_empty(), "{}{changed}", formats::HOW_TO_RECORD);
     }

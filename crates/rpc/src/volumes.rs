@@ -24,6 +24,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::connection::{TIMEOUT, peer};
 use crate::error::{Denied, Error};
 use crate::frames::{self, FrameReader, FrameWriter};
+use crate::message::messages;
 use crate::service::Service;
 use crate::session::{NODE_TIMEOUT, Session};
 use crate::tls::{Stream, Tls};
@@ -65,6 +66,8 @@ pub struct VolumeOffer {
 
 /// `None` if no task has created the volume yet. The error is the reason for a refusal.
 pub(crate) type VolumeAnswer = Result<Option<VolumeOffer>, String>;
+
+messages!(VolumeRequest, VolumeAnswer);
 
 /// Asks the node `owner` for a pass. The inner error is its reason for a refusal; `None` means that it has no files yet.
 ///

@@ -32,7 +32,7 @@ impl Janitor {
             .args(["janitor", "--name", lab])
             .stdin(Stdio::piped())
             .stdout(file)
-            // The pool may be on its way out, too.
+            // After an interrupt the pool is being removed, too.
             .env_remove(Recycler::VARIABLE)
             .spawn()
             .context("start the lab's janitor")?;

@@ -17,7 +17,7 @@ struct Habit {
 const HABITS: &[Habit] = &[
     Habit {
         phrases: &["whoever", "somebody", "nobody"],
-        limit: 110,
+        limit: 109,
         advice: "name the actor",
     },
     Habit {
