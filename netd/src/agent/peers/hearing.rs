@@ -96,7 +96,7 @@ pub(super) fn next_loss(snapshot: &Snapshot, memory: &Memory, heard: &Heard) -> 
 
 /// Records received from other nodes.
 pub(super) fn heard(snapshot: &Snapshot, node: &NodeName, memory: &Memory) -> Heard {
-    let tables = snapshot.tables.iter().map(|(name, _)| name);
+    let tables = snapshot.tables.keys();
     let fingerprint = |name: &NodeName| Fingerprint {
         records: snapshot
             .tables

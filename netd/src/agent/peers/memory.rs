@@ -197,7 +197,7 @@ impl Memory {
     }
 
     fn deaths(&self, snapshot: &Snapshot) -> Deaths {
-        let nodes = snapshot.tables.iter().map(|(name, _)| name);
+        let nodes = snapshot.tables.keys();
         let others = nodes.chain(self.nodes()).filter(|it| **it != self.node);
         let death = |name: &NodeName| {
             let ago = self.dead_since(name, snapshot)?.elapsed();
