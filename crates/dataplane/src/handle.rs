@@ -33,6 +33,7 @@ use crate::observe::{self, Node, Nodes, Sources};
 use crate::plan::rejection::{self, Rejections};
 use crate::plan::{Change, Observed, TableChange, plan};
 use crate::policy::{Identities, Policy};
+use crate::ports::KernelSockets;
 use crate::problem::{Problem, ProblemCode};
 use crate::record::Record;
 use crate::repair;
@@ -156,6 +157,9 @@ pub struct Dataplane {
     _locks: [Lock; 2],
     previous: PreviousTables,
     pub(crate) drift: LoadDrift,
+    /// The backends for which other nodes have reported a load; `None` if only the kernel knows them.
+    pub(crate) with_remote_load: Option<BTreeSet<u32>>,
+    pub(crate) kernel_sockets: KernelSockets,
     /// Freed ranges of the backend table array, with the time of freeing.
     quarantine: Vec<(Instant, Range<u32>)>,
     pub(crate) status: Status,
@@ -242,6 +246,8 @@ impl Dataplane {
             _locks: locks,
             previous: PreviousTables::default(),
             drift: LoadDrift::default(),
+            with_remote_load: None,
+            kernel_sockets: KernelSockets::new(),
             quarantine: Vec::new(),
             status: Status::default(),
             applied: None,

@@ -22,6 +22,9 @@ pub(crate) struct PortClaims {
     pub(crate) ingress_from: Vec<IpNetwork>,
 }
 
+/// Inodes of the kernel's VXLAN sockets. To find that no process has a socket, all descriptors of the host are read.
+pub(crate) type KernelSockets = BTreeSet<u64>;
+
 /// Formats a port: `8080/tcp`.
 pub(crate) fn name(protocol: u8, port: u16) -> String {
     let protocol = if protocol == protocol::TCP {
@@ -63,20 +66,29 @@ impl PortClaims {
         published.chain(self.data_path).collect()
     }
 
-    /// Finds every conflicting socket.
-    pub(crate) fn conflicts(&self) -> std::io::Result<Vec<PortConflict>> {
+    /// Finds every conflicting socket, and brings `of_kernel` up to date.
+    pub(crate) fn conflicts(
+        &self,
+        of_kernel: &mut KernelSockets,
+    ) -> std::io::Result<Vec<PortConflict>> {
+        let known = std::mem::take(of_kernel);
         let mut conflicts: Vec<PortConflict> = Vec::new();
         for bound in sockets::bound_sockets()? {
             let Some(is_data_path) = self.claim(&bound) else {
                 continue;
             };
-            let process = sockets::process_of(bound.inode);
-            let is_own = match &process {
-                Some(process) => process.pid == std::process::id(),
-                // The kernel's VXLAN sockets belong to no process.
-                None => is_data_path,
-            };
-            if is_own {
+            let is_known = known.contains(&bound.inode);
+            let process = (!is_known)
+                .then(|| sockets::process_of(bound.inode))
+                .flatten();
+            if is_data_path && process.is_none() {
+                of_kernel.insert(bound.inode);
+                continue;
+            }
+            if process
+                .as_ref()
+                .is_some_and(|it| it.pid == std::process::id())
+            {
                 continue;
             }
             let same = |conflict: &&PortConflict| {
@@ -155,8 +167,8 @@ impl PortConflict {
 }
 
 /// Reports conflicts with netd's ports.
-pub(crate) fn report_conflicts(desired: &Desired) -> Vec<Problem> {
-    match PortClaims::of(desired).conflicts() {
+pub(crate) fn report_conflicts(desired: &Desired, of_kernel: &mut KernelSockets) -> Vec<Problem> {
+    match PortClaims::of(desired).conflicts(of_kernel) {
         Ok(conflicts) => {
             let problem = |conflict: &PortConflict| {
                 Problem::new(
@@ -226,7 +238,7 @@ mod tests {
             published: BTreeSet::from([published("0.0.0.0", port)]),
             ..PortClaims::default()
         };
-        assert_eq!(claims.conflicts().unwrap(), []);
+        assert_eq!(claims.conflicts(&mut KernelSockets::new()).unwrap(), []);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Reads flows, drops and loads from the maps, in the types of the API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
@@ -211,14 +211,35 @@ impl Dataplane {
         Ok(self.maps.loads().map_err(failure)?)
     }
 
+    /// As [`Self::loads`], for these backends only.
+    ///
+    /// # Errors
+    /// When a map cannot be read.
+    pub fn loads_of(&self, backends: &BTreeSet<u32>) -> Result<BTreeMap<u32, Load>, ReadError> {
+        Ok(self.maps.loads_of(backends).map_err(failure)?)
+    }
+
     /// Sets the load that other nodes report for each backend, by its number; 0 for those not in
     /// `others`. The values stay until the next call, even when netd restarts. Returns the number
     /// of backends that changed.
     ///
     /// # Errors
     /// When a map cannot be accessed.
-    pub fn set_remote_loads(&self, others: &BTreeMap<u32, RemoteLoad>) -> Result<usize, ReadError> {
-        Ok(self.maps.set_remote_loads(others).map_err(failure)?)
+    pub fn set_remote_loads(
+        &mut self,
+        others: &BTreeMap<u32, RemoteLoad>,
+    ) -> Result<usize, ReadError> {
+        let named: BTreeSet<u32> = others.keys().copied().collect();
+        let present = match self.with_remote_load.take() {
+            Some(before) => self.loads_of(&(&before | &named))?,
+            None => self.loads()?,
+        };
+        let changed = self
+            .maps
+            .set_remote_loads(present, others)
+            .map_err(failure)?;
+        self.with_remote_load = Some(named);
+        Ok(changed)
     }
 
     /// Removes expired flows and reads the sample buffer. Returns the number of flows removed. To

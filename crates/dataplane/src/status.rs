@@ -112,7 +112,7 @@ impl Dataplane {
                 .cloned()
                 .chain(lower::missing_address(desired))
                 .chain(open_firewalls(&names.gateway_prefix()))
-                .chain(ports::report_conflicts(desired))
+                .chain(ports::report_conflicts(desired, &mut self.kernel_sockets))
                 .chain(direct_return::problems(desired, facts))
                 .collect(),
             ..Status::default()

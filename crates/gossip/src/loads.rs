@@ -172,6 +172,16 @@ impl Loads {
     }
 }
 
+/// The backends whose flows [`Loads::round`] looks at.
+#[must_use]
+pub fn shared_backends(topology: &Topology) -> BTreeSet<u32> {
+    services(topology)
+        .into_values()
+        .flatten()
+        .flatten()
+        .collect()
+}
+
 fn services(topology: &Topology) -> Services {
     let mut services = Services::new();
     for (name, service) in &topology.services {

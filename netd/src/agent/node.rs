@@ -360,11 +360,11 @@ impl NodeAgent {
     /// Publishes this node's backend loads, and writes those of other nodes to the kernel.
     pub(super) async fn share_loads(&mut self) {
         let (Some(peers), Some(dataplane), Some(topology)) =
-            (&mut self.peers, &self.dataplane, &self.current)
+            (&mut self.peers, &mut self.dataplane, &self.current)
         else {
             return;
         };
-        let shared = match dataplane.loads() {
+        let shared = match dataplane.loads_of(&gossip::loads::shared_backends(topology)) {
             Ok(loads) => {
                 let carried = loads.iter().map(|(id, load)| (*id, load.carried()));
                 let others = peers.share_loads(topology, &carried.collect()).await;

@@ -3,6 +3,7 @@
 use super::{CheckInput, Finding};
 use crate::kernel::nft::{self, Packet, PacketVerdict};
 use crate::kernel::requirements;
+use crate::ports::KernelSockets;
 
 /// Whether nftables rules drop tunnel packets or the traffic of tasks to the outside.
 pub(super) fn foreign(input: &CheckInput) -> Vec<Finding> {
@@ -85,7 +86,7 @@ fn packets(input: &CheckInput) -> Vec<(Packet, String, String)> {
 
 /// Whether another process has bound one of netd's ports.
 pub(super) fn ports(input: &CheckInput) -> Vec<Finding> {
-    let conflicts = match input.claims.conflicts() {
+    let conflicts = match input.claims.conflicts(&mut KernelSockets::new()) {
         Ok(conflicts) => conflicts,
         Err(error) => {
             let message = format!("bound ports cannot be read: {error}");

@@ -103,10 +103,10 @@ impl NodeAgent {
     }
 
     /// Takes a data plane that has just been opened.
-    pub(super) fn keep(&mut self, opened: Dataplane) {
+    pub(super) fn keep(&mut self, mut opened: Dataplane) {
         info!(instance = %self.config.instance, "data plane opened");
         if self.peers.is_none() {
-            forget_others(&opened);
+            forget_others(&mut opened);
         }
         self.dataplane = Some(opened);
     }
@@ -218,7 +218,7 @@ impl NodeAgent {
 }
 
 /// Clears the loads of other nodes, which are stale without gossip.
-fn forget_others(dataplane: &Dataplane) {
+fn forget_others(dataplane: &mut Dataplane) {
     if let Err(error) = dataplane.set_remote_loads(&BTreeMap::new()) {
         let error = model::chain(&error);
         warn!(error, "cannot clear the loads of other nodes");

@@ -55,7 +55,7 @@ fn remote_loads_stay_until_updated() {
 #[test]
 fn remote_loads_are_set_in_batches() {
     in_recycled_node("192.0.2.1/24", |directory| async move {
-        let dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let ids: Vec<u32> = (1..=100).collect();
         let loads: Vec<_> = ids.iter().map(|id| (*id, abi::Load::default())).collect();
         dataplane.maps.loads.put_all(&loads).unwrap();

@@ -80,6 +80,15 @@ impl Maps {
         Ok(self.loads.entries()?.into_iter().collect())
     }
 
+    /// The load counters of those of these backends that exist. Listing the map would visit a million buckets.
+    pub(crate) fn loads_of(&self, backends: &BTreeSet<u32>) -> Result<Loads, TableError> {
+        let mut loads = Loads::new();
+        for backend in backends {
+            loads.extend(self.loads.get(backend)?.map(|load| (*backend, load)));
+        }
+        Ok(loads)
+    }
+
     /// Whether sockets are connected to one of these backends; true if the counters cannot be read.
     pub(crate) fn have_connected_sockets(&self, backends: &BTreeSet<u32>) -> bool {
         backends.iter().any(|backend| {
@@ -110,14 +119,15 @@ impl Maps {
         Ok(())
     }
 
-    /// Sets the load that other nodes report for each backend; 0 for those not in `others`. Returns
-    /// the number of backends that changed.
+    /// Sets the load that other nodes report for each backend of `present`; 0 for those not in `others`.
+    /// Returns the number of backends that changed.
     pub(crate) fn set_remote_loads(
         &self,
+        present: Loads,
         others: &BTreeMap<u32, RemoteLoad>,
     ) -> Result<usize, TableError> {
         let mut corrections = Loads::new();
-        for (backend, load) in self.loads()? {
+        for (backend, load) in present {
             let wanted = others.get(&backend).copied().unwrap_or_default();
             if load.remote != wanted {
                 let remote = load.remote.delta_to(&wanted);
@@ -137,14 +147,17 @@ impl Maps {
     pub(crate) fn repair_loads(&self, drift: &mut LoadDrift) -> Result<usize, TableError> {
         let before = self.loads()?;
         let present = self.flow_counts()?;
-        let after = self.loads()?;
         let mut found = Loads::new();
         for (backend, before) in &before {
             let present = present.get(backend).copied().unwrap_or_default();
-            let Some(after) = after.get(backend) else {
+            // Traffic in the meantime can only explain a difference.
+            if correction(before, present, before) == Load::default() {
+                continue;
+            }
+            let Some(after) = self.loads.get(backend)? else {
                 continue;
             };
-            let load = correction(before, present, after);
+            let load = correction(before, present, &after);
             if load != Load::default() {
                 found.insert(*backend, load);
             }
