@@ -1,15 +1,26 @@
 //! A payload that reveals loss, duplication and reordering: each byte depends on its offset,
 //! without repetition at distances typical of buffers or packets.
 
+use std::sync::LazyLock;
+
 /// Length of the repeated block in bytes: a prime, so that it divides no power of two.
 const PERIOD: usize = 65_521;
 /// Fibonacci hashing's multiplier for 32 bits.
 const MULTIPLIER: u32 = 0x9E37_79B1;
 
+/// The repeated block; twice, so that a slice may start anywhere in the first copy.
+static BLOCK: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let mixed = (0..PERIOD).scan(0u32, |state, _| {
+        *state = state.wrapping_add(MULTIPLIER);
+        Some(state.to_be_bytes()[0])
+    });
+    mixed.collect::<Vec<u8>>().repeat(2)
+});
+
 /// The payload of every transfer.
 #[derive(Clone, Debug)]
 pub struct Pattern {
-    block: Vec<u8>,
+    block: &'static [u8],
 }
 
 impl Default for Pattern {
@@ -19,17 +30,10 @@ impl Default for Pattern {
 }
 
 impl Pattern {
-    /// Creates the repeated block.
+    /// The payload.
     #[must_use]
     pub fn new() -> Self {
-        let mixed = (0..PERIOD).scan(0u32, |state, _| {
-            *state = state.wrapping_add(MULTIPLIER);
-            Some(state.to_be_bytes()[0])
-        });
-        let mut block: Vec<u8> = mixed.collect();
-        // Twice, so that a slice may start anywhere in the first copy.
-        block.extend_from_within(..);
-        Self { block }
+        Self { block: &BLOCK }
     }
 
     /// Up to `length` bytes of the payload from `offset`; at least one if `length` is not 0.

@@ -4,6 +4,7 @@
 //! enum, so that `netctl` can tell an operator what to do. What an answer means is not looked at
 //! here.
 
+use std::io::BufRead;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -158,16 +159,16 @@ impl Client {
                 let batch = match part {
                     Some(Ok(part)) => {
                         let known = rest.len();
-                        rest.extend(part.into_data().unwrap_or_default());
+                        rest.extend_from_slice(&part.into_data().unwrap_or_default());
                         let end = rest[known..].iter().rposition(|it| *it == b'\n');
-                        let whole: Vec<_> =
-                            rest.drain(..end.map_or(0, |it| known + it + 1)).collect();
-                        let lines = whole.split(|it| *it == b'\n').filter(|it| !it.is_empty());
-                        let lines = lines.take_while(|it| {
-                            is_failed = *it == PANIC_LINE.trim_end().as_bytes();
+                        let whole = rest.drain(..end.map_or(0, |it| known + it + 1));
+                        // Unlike that of slices, this `split` uses memchr.
+                        let lines = BufRead::split(whole.as_slice(), b'\n').flatten();
+                        let lines = lines.filter(|it| !it.is_empty()).take_while(|it| {
+                            is_failed = it == PANIC_LINE.trim_end().as_bytes();
                             !is_failed
                         });
-                        lines.map(|line| parse(&request, line)).collect()
+                        lines.map(|line| parse(&request, &line)).collect()
                     }
                     Some(Err(error)) => Err(client.hung_up(error)),
                     None => return,

@@ -59,10 +59,10 @@ pub fn choose(
         let present = present.find(|it| Family::of_subnet(*it) == family);
         let stays = |it: &IpNetwork| !is_taken(*it) && host.conflicting(*it).is_none();
         let is_free = |it: &IpNetwork| !is_taken(*it) && host.overlapping(*it).is_none();
-        let mut all = candidates(family, last_octet(address));
-        let first = all.first().copied();
-        all.retain(is_free);
-        present.filter(stays).or(all.first().copied()).or(first)
+        present.filter(stays).or_else(|| {
+            let all = candidates(family, last_octet(address));
+            all.iter().copied().find(is_free).or(all.first().copied())
+        })
     });
     blocks.collect()
 }
