@@ -9,6 +9,7 @@ mod addresses;
 mod assemble;
 mod endpoints;
 mod local;
+mod lookup;
 mod networks;
 mod nodes;
 mod numbers;

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use super::addresses::{self, Addresses, Users};
 use super::endpoints::Endpoints;
+use super::lookup::Lookup;
 use super::networks::{self, Networks};
 use super::nodes::Nodes;
 use super::numbers::Numbers;
@@ -31,11 +32,14 @@ impl Parts {
     pub(super) fn assemble(self) -> Topology {
         let tasks = self.tasks();
         let endpoints = self.endpoints();
+        let by_id: Lookup<_, _> = tasks.iter().collect();
         let mut numbering = Numbering {
-            tasks: &tasks,
-            endpoints: &endpoints,
+            endpoints: endpoints
+                .iter()
+                .filter_map(|(name, it)| Some((name, (it, *by_id.get(&&it.task)?))))
+                .collect(),
             ids: Numbers::default(),
-            backends: BTreeMap::new(),
+            backends: Vec::new(),
         };
         let mut service_ids = Numbers::default();
         let mut services = BTreeMap::new();
@@ -59,7 +63,7 @@ impl Parts {
             };
             services.insert(draft.name.clone(), service);
         }
-        let backends = numbering.backends;
+        let backends = numbering.backends.into_iter().collect();
         Topology {
             steering: Steering::default(),
             data_path_port: self.data_path_port,
@@ -127,7 +131,7 @@ impl Parts {
         let needs = addresses::outgoing_tasks(&users)
             .into_iter()
             .zip(addresses::serving_tasks(&users));
-        let mut tasks = BTreeMap::new();
+        let mut tasks = Vec::new();
         for (index, (draft, (outgoing, serving))) in
             self.endpoints.tasks.iter().zip(needs).enumerate()
         {
@@ -142,7 +146,7 @@ impl Parts {
             let ingress = needed(serving, &self.addresses.ingress);
             let has_way_out = !gateway.is_empty() || !ingress.is_empty();
             let name = |index: &usize| self.endpoints.all[*index].name.clone();
-            tasks.insert(
+            tasks.push((
                 draft.id.clone(),
                 Task {
                     endpoints: draft.endpoints.iter().map(name).collect(),
@@ -150,9 +154,9 @@ impl Parts {
                     gateway,
                     ingress,
                 },
-            );
+            ));
         }
-        tasks
+        tasks.into_iter().collect()
     }
 
     fn endpoints(&self) -> BTreeMap<EndpointName, Endpoint> {
@@ -173,10 +177,9 @@ impl Parts {
 
 /// Numbers backends, each once however many frontends name it.
 struct Numbering<'a> {
-    tasks: &'a BTreeMap<TaskId, Task>,
-    endpoints: &'a BTreeMap<EndpointName, Endpoint>,
+    endpoints: Lookup<&'a EndpointName, (&'a Endpoint, &'a Task)>,
     ids: Numbers,
-    backends: BTreeMap<BackendId, Backend>,
+    backends: Vec<(BackendId, Backend)>,
 }
 
 /// What tells the backends of one service apart.
@@ -237,10 +240,12 @@ impl Numbering<'_> {
     ) -> Vec<BackendId> {
         let mut ids = Vec::new();
         for backend in &draft.endpoints {
-            let endpoint = &self.endpoints[&backend.endpoint];
+            let Some((endpoint, task)) = self.endpoints.get(&&backend.endpoint) else {
+                continue;
+            };
             let addresses = match kind {
                 BackendKind::Vip => &endpoint.addresses,
-                BackendKind::Published => &self.tasks[&endpoint.task].ingress,
+                BackendKind::Published => &task.ingress,
             };
             let Some(address) = addresses.get(family) else {
                 continue;
@@ -249,7 +254,7 @@ impl Numbering<'_> {
                 .entry((kind, backend.endpoint.clone(), port, family))
                 .or_insert_with_key(|key| {
                     let id = BackendId(self.ids.assign(&label(draft, key)));
-                    self.backends.insert(
+                    self.backends.push((
                         id,
                         Backend {
                             service: draft.name.clone(),
@@ -260,7 +265,7 @@ impl Numbering<'_> {
                             weight: backend.weight,
                             state: backend.state,
                         },
-                    );
+                    ));
                     id
                 });
             ids.push(id);

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ipnetwork::IpNetwork;
 
+use super::lookup::Lookup;
 use super::networks::Networks;
 use super::nodes::Nodes;
 use super::ranges::{self, Range};
@@ -22,7 +23,7 @@ pub(super) struct Endpoints {
     pub(super) names: Names,
     /// Complete ones, in the order of the file.
     pub(super) all: Vec<Draft>,
-    index: BTreeMap<EndpointName, usize>,
+    index: Lookup<EndpointName, usize>,
     /// The tasks, in the order of their first endpoint.
     pub(super) tasks: Vec<Task>,
 }
@@ -77,7 +78,7 @@ pub(super) fn read(
         networks,
         report,
         endpoints: Endpoints::default(),
-        by_task: BTreeMap::new(),
+        by_task: Lookup::default(),
     };
     for endpoint in raw {
         reader.read(endpoint);
@@ -92,7 +93,7 @@ struct Reader<'a> {
     networks: &'a Networks,
     report: &'a mut Report,
     endpoints: Endpoints,
-    by_task: BTreeMap<TaskId, usize>,
+    by_task: Lookup<TaskId, usize>,
 }
 
 impl Reader<'_> {

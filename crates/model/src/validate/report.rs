@@ -1,9 +1,10 @@
 //! Collects problems, and reads fields while it does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use super::lookup::Lookup;
 use crate::raw::{Field, Located};
 use crate::{Algorithm, Alias, BadName, Problem, ProblemKind, Protocol};
 
@@ -25,7 +26,7 @@ pub(super) struct Key {
 /// The names of one kind, bad ones included, with the line of each: a reference to a thing that is
 /// broken is not a second problem.
 #[derive(Debug, Default)]
-pub(super) struct Names(BTreeMap<String, usize>);
+pub(super) struct Names(Lookup<String, usize>);
 
 impl Report {
     pub(super) fn add(&mut self, line: usize, kind: ProblemKind) {
@@ -115,7 +116,7 @@ impl Report {
         N: FromStr<Err = BadName>,
     {
         let text = self.required(field, key)?;
-        if !names.0.contains_key(&text.value) {
+        if names.0.get(&text.value).is_none() {
             self.add(
                 text.line,
                 ProblemKind::Unknown {
