@@ -42,9 +42,22 @@ pub fn write_server(name: &str, archive: &Path) -> Result<()> {
 /// # Errors
 /// As [`write`].
 pub fn write_program(name: &str, archive: &Path, program: &Path) -> Result<()> {
+    write_with_volume(name, archive, program, "")
+}
+
+/// As [`write_program`], for an image that declares a directory as a volume.
+///
+/// # Errors
+/// As [`write`].
+pub fn write_with_volume(name: &str, archive: &Path, program: &Path, volume: &str) -> Result<()> {
     let archive = archive.to_str().context("a path in UTF-8")?;
-    let program = format!("PROGRAM={}", program.display());
-    let build = [&program, "sh", "-c", SCRIPT, "image.sh", name, archive];
+    let (program, volume) = (
+        format!("PROGRAM={}", program.display()),
+        format!("VOLUME={volume}"),
+    );
+    let build = [
+        &program, &volume, "sh", "-c", SCRIPT, "image.sh", name, archive,
+    ];
     command::run("env", &build)?;
     Ok(())
 }

@@ -21,6 +21,7 @@ mod copy;
 mod data;
 mod datapath;
 mod dns;
+mod drain;
 mod each;
 mod edge;
 mod events;

@@ -111,6 +111,12 @@ impl Client {
         self
     }
 
+    /// Whether netd is on this machine.
+    #[must_use]
+    pub const fn is_local(&self) -> bool {
+        self.remote.is_none() && self.dial.is_none()
+    }
+
     /// The socket's path.
     #[must_use]
     pub fn socket(&self) -> &Path {

@@ -103,4 +103,4 @@ pub use timestamp::Timestamp;
 pub use trace::{Hop, Next, Step, Trace, TraceQuestion, TraceVerdict};
 pub use traffic::*;
 pub use vip::{Backend, BackendState, PublishedPort, Vip, VipPort};
-pub use volume::{Volume, VolumeMove, VolumeOwner, VolumeSpec};
+pub use volume::{Volume, VolumeMove, VolumeNames, VolumeOwner, VolumeSpec};

@@ -50,7 +50,8 @@ pub use crate::{
     Watched,
 };
 pub use crate::{
-    Catalog, CatalogQuery, Stack, StackReport, StackStep, Token, TokenSecret, TokenSpec,
+    Catalog, CatalogQuery, HoldRequest, Stack, StackHistory, StackHold, StackReport, StackStep,
+    Token, TokenSecret, TokenSpec, VolumeNames,
 };
 pub use crate::{History, HistoryQuery, NodeMetrics, NodeWork, Overview, ServiceUsage, TaskUsage};
 
@@ -185,9 +186,9 @@ macro_rules! operations {
         /// Gives a service another spec; [`crate::Reason::OutOfSequence`] if it has changed meanwhile, as for all objects.
         fn update_service(path name: &'a str, json change: &'a Change<ServiceSpec>) -> json Accepted = POST "/services/{name}/update" Slow;
         /// Gives a service more or fewer tasks.
-        fn scale(path name: &'a str, json scale: &'a Scale) -> json Reference = POST "/services/{name}/scale" Usual;
+        fn scale(path name: &'a str, json scale: &'a Scale) -> json Accepted = POST "/services/{name}/scale" Usual;
         /// Gives a service its previous spec.
-        fn roll_back(path name: &'a str) -> json Reference = POST "/services/{name}/rollback" Usual;
+        fn roll_back(path name: &'a str) -> json Accepted = POST "/services/{name}/rollback" Usual;
         /// Logs of a service.
         fn service_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/services/{name}/logs" Usual;
         /// Names and IDs of the objects that services refer to.
@@ -213,8 +214,14 @@ macro_rules! operations {
         fn plan_stack(path name: &'a str, large_json step: &'a StackStep) -> json StackReport = POST "/stacks/{name}/plan" Slow;
         /// Applies a step of a deploy, wholly or not at all.
         fn apply_stack(path name: &'a str, large_json step: &'a StackStep) -> json StackReport = POST "/stacks/{name}/apply" Slow;
-        /// Restores a stack as it was before its last deploy; 409 without a previous revision.
-        fn roll_back_stack(path name: &'a str) -> json StackReport = POST "/stacks/{name}/rollback" Slow;
+        /// Takes, renews or ends the hold that keeps other deploys of a stack out.
+        fn hold_stack(path name: &'a str, json request: &'a HoldRequest) -> json StackHold = POST "/stacks/{name}/hold" Usual;
+        /// The holder of a stack, and the effect of a rollback.
+        fn stack_history(path name: &'a str, option values: bool) -> json StackHistory = GET "/stacks/{name}/history" Slow;
+        /// Restores a stack as it was before its last deploy; 409 without a previous revision. With `force` also over the
+        /// changes of other clients.
+        fn roll_back_stack(path name: &'a str, option hold: Option<String>, option force: bool) -> json StackReport
+            = POST "/stacks/{name}/rollback" Slow;
         /// Removes a stack but for its volumes, and returns when its tasks and networks are gone.
         fn remove_stack(path name: &'a str) -> json StackReport = POST "/stacks/{name}/remove" Long;
         /// The network policy of all services.
@@ -306,6 +313,10 @@ macro_rules! operations {
             fn export_volume(path name: &'a str) -> download Archive = GET "/volumes/{name}/archive" Never;
             /// Replaces its files by those of a tar archive, after stopping its containers.
             fn import_volume(path name: &'a str, upload archive: Archive) -> json Volume = POST "/volumes/{name}/archive" Never;
+            /// Whether a container may open this node's copy of a volume; 409 if another node has the data.
+            fn check_volume(path name: &'a str) -> json Accepted = GET "/volumes/{name}/check" Usual;
+            /// The owner of each name, and the services that name it. Nodes ask managers for this.
+            fn volume_claims(json names: &'a VolumeNames) -> json Vec<VolumeOwner> = POST "/cluster/volume-claims" Usual;
             /// The volumes of all nodes that answer, and all that have an owner. From here to the containers, only on managers.
             fn cluster_volumes() -> json Vec<Volume> = GET "/cluster/volumes" Slow;
             /// The owner of a volume; 404 without one.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::Timestamp;
 use crate::cluster::{DataSpec, NetworkSpec, ServiceSpec};
 
 /// The label with the name of an object's stack, as `docker stack` sets it.
@@ -38,6 +39,58 @@ pub struct StackStep {
     pub prune: bool,
     /// Whether the deploy is complete: unused versions of secrets and configs are removed, and the next deploy starts a revision.
     pub finish: bool,
+    /// The ID of the deploy's [`StackHold`]. A step without one is refused while the stack is held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<String>,
+    /// Whether the report has the values of variables.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub show_values: bool,
+}
+
+/// A request about the hold of a stack. A hold lasts for 20 s.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all_fields = "PascalCase", deny_unknown_fields)]
+pub enum HoldRequest {
+    /// Holds the stack, which need not exist.
+    Take {
+        /// The client, as other clients are told.
+        holder: String,
+        /// Whether the hold of another client ends.
+        force: bool,
+    },
+    /// Extends the hold with this ID.
+    Renew(String),
+    /// Ends the hold with this ID.
+    Release(String),
+}
+
+/// The answer to a [`HoldRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StackHold {
+    /// The client holds the stack, with this ID.
+    Held(String),
+    /// It does not, for this reason.
+    Refused(String),
+    /// It has no hold: that has ended as requested, or some nodes run a release without holds.
+    None,
+}
+
+/// The state of a stack's deploys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct StackHistory {
+    /// Its name.
+    pub name: String,
+    /// The client that deploys it now.
+    pub holder: Option<String>,
+    /// The time at which that has begun.
+    pub held_since: Option<Timestamp>,
+    /// Whether the last deploy or rollback has changed something and not finished.
+    pub is_unfinished: bool,
+    /// Services that other clients have changed since. A rollback then needs `force`.
+    pub changed_by_others: Vec<String>,
+    /// The effect of a rollback; `null` without a previous revision.
+    pub rollback: Option<StackReport>,
 }
 
 /// The effect of a step, a rollback or a removal.
@@ -48,7 +101,8 @@ pub struct StackReport {
     pub changes: Vec<StackChange>,
     /// Warnings for the user.
     pub warnings: Vec<String>,
-    /// A sentence for each object that a rollback could not restore; it has restored the others.
+    /// A sentence for each object that a rollback could not restore; it has restored the others. In a plan: the reasons
+    /// for which tasks would wait until a person acts.
     #[serde(default)]
     pub failures: Vec<String>,
 }
@@ -101,7 +155,7 @@ words! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct FieldChange {
-    /// Its place: `Task.Container.Image`.
+    /// Its place: `Task.Container.Image`, or for an entry of a list `Task.Environment[LEVEL]`.
     pub path: String,
     /// Its value before; `null` if it had none.
     pub old: serde_json::Value,
@@ -123,4 +177,7 @@ pub struct Stack {
     pub desired: u64,
     /// Whether managers have a previous revision.
     pub can_roll_back: bool,
+    /// Its jobs whose last run has failed.
+    #[serde(default)]
+    pub failed_jobs: Vec<String>,
 }

@@ -39,7 +39,7 @@ impl Volume {
     /// The label of volumes with a generated name, as in Docker. A container that is removed at its end takes them with it.
     pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
 
-    /// Whether a prune may remove it: no container has it, and no service keeps its data in it.
+    /// Whether it is dangling, and a prune may remove it: no container has it, and no service names it.
     #[must_use]
     pub fn is_unused(&self) -> bool {
         let ownership = self.ownership.as_ref();
@@ -51,7 +51,9 @@ impl Volume {
 fn or_nulls<S: Serializer>(ownership: &Option<VolumeOwner>, to: S) -> Result<S::Ok, S::Error> {
     match ownership {
         Some(ownership) => ownership.serialize(to),
-        None => to.collect_map(["Owner", "Services", "Move", "Error"].map(|it| (it, ()))),
+        None => {
+            to.collect_map(["Owner", "OwnerID", "Services", "Move", "Error"].map(|it| (it, ())))
+        }
     }
 }
 
@@ -59,8 +61,11 @@ fn or_nulls<S: Serializer>(ownership: &Option<VolumeOwner>, to: S) -> Result<S::
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeOwner {
-    /// Its name; its ID if it was removed.
+    /// Its name; its ID if it was removed; empty if services name the volume, and no node owns it.
     pub owner: String,
+    /// Its ID.
+    #[serde(rename = "OwnerID", default)]
+    pub owner_id: String,
     /// Names of the services that keep their data in it.
     pub services: Vec<String>,
     /// The move that is under way.
@@ -77,14 +82,28 @@ pub struct VolumeOwner {
 pub struct VolumeMove {
     /// Name of the target.
     pub to: String,
-    /// `copying` while tasks run, then `stopping` and `verifying`.
+    /// `copying` while tasks run, then `stopping`, `verifying`, and `starting` on the target.
     pub state: String,
     /// Bytes of the first pass so far.
     pub copied_bytes: u64,
     /// Length of all files.
     pub total_bytes: u64,
+    /// Files of the first pass so far.
+    #[serde(default)]
+    pub copied_files: u64,
+    /// Files that the first pass has found so far.
+    #[serde(default)]
+    pub total_files: u64,
     /// Estimated duration of `verifying`; 0 before there is an estimate.
     pub expected_pause_seconds: u64,
+}
+
+/// Volumes to ask about.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub struct VolumeNames {
+    /// Their names.
+    pub names: Vec<String>,
 }
 
 /// A volume to create.

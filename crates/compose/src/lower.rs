@@ -5,6 +5,7 @@ mod binds;
 mod build;
 mod container;
 mod data;
+mod directories;
 mod mounts;
 mod networks;
 mod ports;
@@ -25,6 +26,7 @@ use crate::project::Project;
 use crate::reader::Reader;
 use crate::schema::PROJECT;
 use crate::shape::{Shape, Support};
+use crate::site::Site;
 use crate::tree::{Node, Value};
 
 /// Maximum length of a label of DNS.
@@ -35,9 +37,10 @@ impl Project {
     ///
     /// # Errors
     /// When the project asks for something that a cluster cannot do.
-    pub fn deployment(&self, files: &dyn Files) -> Result<Deployment, Error> {
+    pub fn deployment(&self, files: &dyn Files, site: &Site) -> Result<Deployment, Error> {
         let mut lowering = Lowering {
             reader: Reader::new(files, &self.working_directory),
+            site,
             stack: &self.name,
             root: &self.root,
             directory: &self.directory,
@@ -59,6 +62,7 @@ impl Project {
 
 struct Lowering<'a> {
     reader: Reader<'a>,
+    site: &'a Site,
     stack: &'a str,
     root: &'a Node,
     directory: &'a Path,

@@ -164,13 +164,51 @@ pub enum Cause {
     },
     /// The source of a relative bind cannot be copied to the nodes.
     #[error(
-        "cannot send {path} to the nodes: {reason}; use a named volume for data, an image for code, or an absolute path of the nodes"
+        "cannot send {path} to the nodes: {reason}; use an image for code; for data, `--data-dirs node` keeps it on this node with its service, and `--data-dirs volume` makes it a volume that follows the task"
     )]
     Bind {
         /// The source.
         path: String,
         /// The reason.
         reason: &'static str,
+    },
+    /// A bind would show a directory without the files that are in a volume.
+    #[error(
+        "{path} contains a directory that is a volume: mount that one, or use `--data-dirs node`"
+    )]
+    AboveVolume {
+        /// The source.
+        path: String,
+    },
+    /// A constraint would take a service away from its directory.
+    #[error(
+        "the stack has {path} on another node: constrain the service with {tie}, or copy the files and remove the stack first"
+    )]
+    OtherNode {
+        /// The source.
+        path: String,
+        /// The constraint of the deployed services.
+        tie: String,
+    },
+    /// Probably the files are deployed from another checkout.
+    #[error(
+        "{path} is empty, and the service has its data in {earlier}: deploy from there, or confirm with `--data-dirs node`"
+    )]
+    OtherDirectory {
+        /// The source in the file.
+        path: String,
+        /// The deployed one.
+        earlier: String,
+    },
+    /// A directory is to become a volume, which would start without its files.
+    #[error(
+        "{path} has files, and its volume does not exist: copy them with `tar -C {path} -c . | netctl volume import {volume}`"
+    )]
+    NotImported {
+        /// The directory.
+        path: String,
+        /// The name of its volume.
+        volume: String,
     },
     /// A value in one of Docker's text forms is invalid.
     #[error(transparent)]

@@ -22,6 +22,15 @@ pub struct Project {
 }
 
 impl Project {
+    /// Whether a service has a relative bind that is not read-only.
+    #[must_use]
+    pub fn has_written_binds(&self) -> bool {
+        let mut mounts = self.root["services"]
+            .entries()
+            .flat_map(|(_, it)| it["volumes"].items());
+        mounts.any(|it| matches!(it["source"].value, Value::Local(_)) && !it["read_only"].is_true())
+    }
+
     /// The project in the form of `docker compose config --format json`. Dollar signs in values are doubled.
     #[must_use]
     pub fn to_json(&self) -> Json {

@@ -4,6 +4,7 @@ mod bad_input;
 mod cluster;
 mod keys;
 mod oracle;
+mod sites;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -39,7 +40,7 @@ fn project(text: &str) -> Result<Project, Error> {
 }
 
 fn deploy(text: &str) -> Result<Deployment, Error> {
-    project(text)?.deployment(&files(text))
+    project(text)?.deployment(&files(text), &crate::Site::default())
 }
 
 /// A file whose service `a` has these keys, in flow style, on line 2.

@@ -39,15 +39,20 @@ pub use node::{
     Removal, add_node, register_manager, remove_node, remove_other_managers, reset_other_nodes,
     set_node_role, update_node,
 };
-pub use service::{Rollback, create_service, remove_service, roll_back_service, update_service};
+pub use service::{
+    BadAddress, Rollback, create_service, remove_service, roll_back_service, update_service,
+};
 pub use stack::{
-    DeployStep, StackMember, StackRefusal, StackRemarks, VERSION_LABEL, deploy_stack,
-    remove_stack_resources, remove_stack_services, roll_back_stack, stack_members,
+    DeployStep, HoldRequest, RollbackScope, StackMember, StackRefusal, StackRemarks, VERSION_LABEL,
+    check_hold, check_successor, deploy_stack, has_job_failed, hold_stack, note_other_client,
+    release_stack, remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack,
+    stack_members,
 };
 pub use standalone::report_containers;
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 pub use volume::{
-    VolumeRefusal, adopt_volumes, move_volume, recover_volume, report_volume, unknown_volumes,
+    FoundCopy, VolumeRefusal, adopt_volumes, check_obstacles, forget_volume, move_volume,
+    obstacles, recover_volume, report_volume, unknown_volumes, volume_warnings,
 };
 
 use model::spec::ServiceSpec;

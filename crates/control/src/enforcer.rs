@@ -42,7 +42,9 @@ fn misplaced(draft: &Draft, node: Id) -> Vec<Id> {
         // A service whose constraints alone have changed keeps its tasks.
         let service = draft.get::<Service>(task.service);
         let spec = service.map_or(&*task.spec, |service| &service.spec.task);
-        let fits = meets(node, &spec.placement.constraints) && room.has(&task.spec.resources);
+        // One whose volume has an owner leaves with that volume.
+        let may_stay = meets(node, &spec.placement.constraints) || draft.is_pinned(task.id);
+        let fits = may_stay && room.has(&task.spec.resources);
         if fits {
             room.take(&task.spec.resources);
         }

@@ -51,17 +51,21 @@ pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
 pub use nodes::{Faults, GossipState};
 pub use object::{
-    ApiToken, Attachment, BadGenericResource, CONTAINERS_SINCE, Cluster, Config, Description, Edge,
-    Endpoint, FloatingAddress, GenericResources, Kind, Manager, Meta, Move, MoveFailure,
-    MoveProgress, MoveState, Network, Node, NodeContainers, NodeState, NodeStatus, Object, Origin,
-    Published, Reachability, Revision, STACK_LABEL, Secret, Service, Slot, StackHistory,
-    StandaloneContainer, StandalonePort, Stored, Task, TaskState, TaskStatus, TokenRole, Update,
-    UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
+    ApiToken, Arrival, Attachment, BadGenericResource, CONTAINERS_SINCE, Cluster, Config,
+    Description, Edge, Endpoint, FloatingAddress, GenericResources, Kind, Manager, Meta, Move,
+    MoveFailure, MoveProgress, MoveState, Network, Node, NodeContainers, NodeState, NodeStatus,
+    Object, Origin, Published, Reachability, Revision, STACK_LABEL, Secret, Service, Slot,
+    StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored, Task, TaskState,
+    TaskStatus, TokenRole, UnnamedVolumes, Update, UpdateState, Vip, Volume, VolumeEvent,
+    VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use roles::{Step, next_step};
 pub use state::{Change, Event, FindError, Refusal, State, Table, Transaction};
 pub use template::{BadTemplate, Facts, Files};
 pub use time::Time;
-pub use updater::is_outdated;
+pub use updater::{awaits_move, is_outdated};
 pub use upgrade::held_back_by;
-pub use volumes::VOLUMES_SINCE;
+pub use volumes::claim::{ScopeLabel, is_shared_device};
+pub use volumes::unnamed::{passes_on, unnamed_volume};
+pub use volumes::usage::VolumeUsers;
+pub use volumes::{VOLUME_CHECKS_SINCE, VOLUMES_SINCE};

@@ -24,14 +24,14 @@ pub use generic::{BadGenericResource, GenericResources};
 pub use network::Network;
 pub use node::{Description, Manager, Node, NodeState, NodeStatus, Origin, Reachability};
 pub use service::{Endpoint, Published, Service, Update, UpdateState, Vip};
-pub use stack::{Revision, STACK_LABEL, StackHistory, stack_of};
+pub use stack::{Revision, STACK_LABEL, StackHistory, StackHold, UnnamedVolumes, stack_of};
 pub use standalone::{CONTAINERS_SINCE, NodeContainers, StandaloneContainer, StandalonePort};
 pub use task::{Attachment, Slot, Task, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
 pub use token::{ApiToken, TokenRole};
 pub use volume::{
-    Move, MoveFailure, MoveProgress, MoveState, Volume, VolumeEvent, VolumeFiles, VolumeReport,
-    VolumeUser,
+    Arrival, Move, MoveFailure, MoveProgress, MoveState, Volume, VolumeEvent, VolumeFiles,
+    VolumeReport, VolumeUser,
 };
 
 use crate::Time;

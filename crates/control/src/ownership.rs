@@ -3,6 +3,8 @@
 //! A task is a user of its volumes until it is known to have ended, and its node starts it when its predecessors are no
 //! users any more. No time-out ends a use: only the task's node does, or a command. [`moves`] changes the owner.
 
+mod arrivals;
+mod evacuation;
 pub(crate) mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +27,8 @@ pub(crate) struct Ownership {
     /// The services that had claims when all were last checked for volumes without a record. Changes of others cost no
     /// such check.
     claiming: Option<BTreeSet<Id>>,
-    /// Time of the next attempt to move a volume off a drained node.
+    pauses: moves::Pauses,
+    /// The end of a pause or a move, or the next attempt to move a volume off its owner.
     due: Option<Time>,
 }
 
@@ -60,10 +63,16 @@ impl Ownership {
         if is_outdated || changed.any(is_new) {
             note_services(draft);
         }
+        // Before the users that have failed to start are released.
+        let arrival = arrivals::decide(draft);
         for volume in all(draft) {
             release(draft, &volume);
         }
-        self.due = moves::decide(draft);
+        let pause = moves::decide(draft, &mut self.pauses);
+        self.due = [arrival, pause, evacuation::decide(draft)]
+            .into_iter()
+            .flatten()
+            .min();
     }
 
     pub(crate) const fn due(&self) -> Option<Time> {

@@ -107,7 +107,8 @@ fn remove_histories(draft: &mut Draft) {
         .filter_map(|it| stack_of(&it.spec.labels))
         .collect();
     let histories = draft.all::<StackHistory>();
-    let stale = histories.filter(|it| !stacks.contains(it.name.as_str()));
+    let stale = histories
+        .filter(|it| !stacks.contains(it.name.as_str()) && it.held_at(draft.time()).is_none());
     for id in stale.map(|it| it.id).collect::<Vec<_>>() {
         draft.remove::<StackHistory>(id);
     }

@@ -7,6 +7,7 @@ use model::Id;
 use crate::draft::Draft;
 use crate::object::{Task, TaskState, TaskStatus};
 use crate::time::Time;
+use crate::volumes::unnamed;
 
 /// Maximum length of a message or an error in bytes; the rest is cut off.
 const MAX_TEXT: usize = 4096;
@@ -29,14 +30,18 @@ impl Reports {
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
         let now = draft.time();
         self.pending.retain(|(id, node), reported| {
-            let task = draft.get::<Task>(*id);
-            task.is_some_and(|task| task.node == Some(*node) && is_newer(reported, &task.status))
+            let task = draft.get::<Task>(*id).filter(|it| it.node == Some(*node));
+            let Some(task) = task.cloned() else {
+                return false;
+            };
+            let is_newer = is_newer(reported, &task.status);
+            if is_newer {
+                draft.change(*id, |task: &mut Task| {
+                    task.status = merged(&task.status, reported, now)
+                });
+            }
+            unnamed::note(draft, task.service, &reported.unnamed_volumes) || is_newer
         });
-        for ((id, _), reported) in &self.pending {
-            draft.change(*id, |task: &mut Task| {
-                task.status = merged(&task.status, reported, now)
-            });
-        }
     }
 }
 
@@ -55,6 +60,7 @@ fn merged(known: &TaskStatus, reported: &TaskStatus, now: Time) -> TaskStatus {
             now
         },
         running: known.running.or(began),
+        unnamed_volumes: Vec::new(),
         ..reported.clone()
     }
 }

@@ -84,6 +84,9 @@ impl Restarts {
 
 /// Whether a task is replaced when it ends. `slot` has all tasks of its slot.
 pub(crate) fn is_followed(service: &Service, task: &Task, slot: &[Arc<Task>]) -> bool {
+    if task.status.message == crate::object::TaskStatus::IMPORTING {
+        return true;
+    }
     let policy = &task.spec.restart;
     let has_succeeded = task.status.state == TaskState::Complete;
     let is_due = match policy.condition {
@@ -141,9 +144,8 @@ fn is_lost(draft: &Draft, task: &Task) -> bool {
     let keeps = |id| {
         let node = draft.get::<Node>(id);
         node.is_some_and(|node| {
-            let is_pinned = || draft.volumes_of(task.id).any(|it| it.owner.is_some());
             node.status.state != NodeState::Down
-                && (node.spec.availability != Availability::Drain || is_pinned())
+                && (node.spec.availability != Availability::Drain || draft.is_pinned(task.id))
         })
     };
     task.status.state.has_ended()

@@ -7,6 +7,7 @@ mod constraint;
 mod failures;
 mod fit;
 mod node_info;
+mod predecessors;
 mod ranking;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,7 @@ use model::Id;
 
 pub(crate) use constraint::meets;
 pub(crate) use node_info::Room;
+pub(crate) use predecessors::written_paths;
 
 use crate::draft::Draft;
 use crate::object::{Kind, Node, NodeState, Task, TaskState, TaskStatus, is_placed, is_wanted};
@@ -41,7 +43,12 @@ impl Scheduler {
             return;
         }
         let mut groups: BTreeMap<_, Vec<Arc<Task>>> = BTreeMap::new();
+        let mut predecessors = predecessors::Predecessors::default();
         for task in due {
+            if let Some(reason) = predecessors.reason_to_wait(draft, &task) {
+                refuse(draft, &task, reason);
+                continue;
+            }
             // Tasks with a fixed node come first.
             let key = (task.node.is_none(), task.service, task.generation);
             groups.entry(key).or_default().push(task);
@@ -124,7 +131,13 @@ fn place_with_volumes(draft: &mut Draft, hosts: &mut NodeSet, task: &Arc<Task>) 
             .get::<Node>(*id)
             .is_some_and(|it| meets(it, &task.spec.placement.constraints))
     };
-    let node = node.or_else(|| volumes::readers(draft, &claims).into_iter().find(fits));
+    let node = node.or_else(|| {
+        let near = [
+            volumes::readers(draft, &claims),
+            volumes::usage::neighbours(draft, &claims),
+        ];
+        near.concat().into_iter().find(fits)
+    });
     let mut misfit = String::new();
     if let Some(host) = node.and_then(|it| hosts.get_mut(it)) {
         let is_open = host.is_open;
@@ -151,19 +164,19 @@ fn place_with_volumes(draft: &mut Draft, hosts: &mut NodeSet, task: &Arc<Task>) 
     }
 }
 
-/// A node on which all these tasks fit, beside those that are `arriving` there: `wanted`, or the one with the fewest
-/// tasks. The error says why none does.
+/// A node on which all these tasks fit, beside those that are `arriving` there: of those that are allowed, the one with the
+/// fewest tasks. The error says why none does.
 pub(crate) fn node_for_all(
     state: &State,
     tasks: &[Task],
-    wanted: Option<Id>,
+    is_allowed: impl Fn(Id) -> bool,
     arriving: &[(Id, Task)],
 ) -> Result<Id, String> {
     let mut hosts = NodeSet::of(state);
     let mut reasons = BTreeSet::new();
     let mut fitting = Vec::new();
     let hosts = hosts.all_mut().iter_mut();
-    for host in hosts.filter(|it| wanted.is_none_or(|wanted| it.node.id == wanted)) {
+    for host in hosts.filter(|it| is_allowed(it.node.id)) {
         let node = host.node.id;
         let coming = arriving
             .iter()

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::spec::{
-    Availability, ClusterSpec, Labels, Mode, NodeSpec, PublishSpec, Role, ServiceSpec,
+    Availability, ClusterSpec, Container, Labels, Mode, Mount, NodeSpec, PublishSpec, Role,
+    ServiceSpec, Source,
 };
 use model::{Affinity, Algorithm, Balancing, Id, Protocol, PublishMode, Returns, Sources};
 
@@ -101,6 +102,32 @@ pub(crate) fn cluster() -> Cluster {
         ..ClusterSpec::default()
     };
     Cluster::new(Id::new(u128::MAX), spec, trust)
+}
+
+/// The spec of a service that mounts these volumes.
+pub(crate) fn with_volumes(name: &str, replicas: u64, volumes: &[&str]) -> ServiceSpec {
+    let mount = |name: &&str| Mount {
+        target: format!("/{}", name.len()),
+        is_read_only: false,
+        source: Source::Volume {
+            name: Some((*name).to_owned()),
+            options: Labels::new(),
+            is_empty: false,
+            labels: Labels::new(),
+        },
+        subpath: None,
+        recursion: None,
+        tmpfs_options: Vec::new(),
+        creates_source: false,
+    };
+    let mut spec = service(0, name, replicas).spec;
+    (spec.task.restart.delay, spec.update.monitor) = (Duration::ZERO, Duration::from_millis(500));
+    spec.task.process.container = Some(Box::new(Container {
+        image: "db".to_owned(),
+        mounts: volumes.iter().map(mount).collect(),
+        ..Container::default()
+    }));
+    spec
 }
 
 /// A CA that signs nothing.

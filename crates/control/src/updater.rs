@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::Id;
 
-pub use outdated::is_outdated;
+pub use outdated::{awaits_move, is_outdated};
 use service_update::ServiceUpdate;
 use slot_update::SlotUpdate;
 pub(crate) use slot_update::{is_preceded, stops_first};

@@ -4,6 +4,8 @@
 //! [`crate::ownership`] takes it from there.
 
 pub(crate) mod claim;
+pub(crate) mod unnamed;
+pub(crate) mod usage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +23,10 @@ use crate::state::State;
 
 /// The first format with [`Volume`]. Before it, a task only stays on the node of its predecessor.
 pub const VOLUMES_SINCE: Format = Format::new(8);
+
+/// The first format with unnamed volumes that have an owner, moves that are prepared and undone, and the reports
+/// `Local` and `Found`.
+pub const VOLUME_CHECKS_SINCE: Format = Format::new(9);
 
 /// Tasks with their claims, including ended ones, by the names of the volumes.
 pub(crate) fn claimants(state: &State) -> BTreeMap<String, Vec<(Arc<Task>, Claim)>> {
@@ -70,6 +76,8 @@ pub(crate) fn create(draft: &mut Draft, name: &str, owner: Option<Id>, files: Vo
         users: BTreeMap::new(),
         moving: None,
         failure: None,
+        arrival: None,
+        contender: None,
     };
     draft.put(volume);
 }
@@ -79,7 +87,7 @@ pub(crate) fn set_owner(draft: &mut Draft, volume: Id, owner: Option<Id>) {
     let copy = draft.new_id();
     draft.change(volume, |it: &mut Volume| {
         (it.owner, it.copy, it.files) = (owner, copy, VolumeFiles::Adopted);
-        it.failure = None;
+        (it.failure, it.arrival, it.contender) = (None, None, None);
     });
 }
 
@@ -159,6 +167,12 @@ fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, St
             None => Ok(None),
         };
     };
+    if let Some(other) = volume.contender.filter(|_| state.is_down(owner)) {
+        let [owner, other] = [owner, other].map(|it| state.node_name(it));
+        return Err(format!(
+            "volume data is on {owner} ({name}), and {other} has a copy that may be newer: see `netctl volume recover --help`"
+        ));
+    }
     match &volume.moving {
         _ if state.get::<Node>(owner).is_none() => Err(format!(
             "volume data is on a removed node ({name}): see `netctl volume recover --help`"
@@ -223,6 +237,11 @@ impl State {
     pub(crate) fn volumes_of(&self, task: Id) -> impl Iterator<Item = &Arc<Volume>> {
         let all = self.all::<Volume>();
         all.filter(move |it| it.users.contains_key(&task))
+    }
+
+    /// Whether a task uses a volume that has an owner.
+    pub(crate) fn is_pinned(&self, task: Id) -> bool {
+        self.volumes_of(task).any(|it| it.owner.is_some())
     }
 
     /// The host name of a node, for messages.

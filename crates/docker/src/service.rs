@@ -146,12 +146,12 @@ pub(crate) async fn update(
         if engine.client.service(&name).await?.version != version {
             return Err(Error::out_of_sequence());
         }
-        engine
+        let accepted = engine
             .client
             .roll_back(&name)
             .await
             .map_err(Error::of_managers)?;
-        return Ok(Json(json!({"Warnings": []})));
+        return Ok(Json(json!({"Warnings": accepted.warnings})));
     }
     let current = engine.client.service(&name).await?;
     let spec = spec.apply_to(&current.spec, login(&headers)?)?;

@@ -54,17 +54,28 @@ pub(crate) async fn list(
     parameters: Parameters,
 ) -> Result<Json<Value>> {
     let filters = parameters.filters(&["dangling", "driver", "label", "name"])?;
+    let asks_for_use = !filters.values("dangling").is_empty();
+    let containers = if asks_for_use {
+        engine.client.container_history().await?
+    } else {
+        Vec::new()
+    };
     let all = engine.client.volumes().await?.into_iter();
     let all = all.filter(|it| {
         filters.any("name", |name| it.name.contains(name))
             && filters.any("driver", |driver| it.driver == driver)
             && filters.any("dangling", |wanted| {
-                ["true", "1"].contains(&wanted) == it.used_by.is_empty()
+                ["true", "1"].contains(&wanted) == is_unused(it, &containers)
             })
             && filters.labels("label", &it.labels)
     });
     let all: Vec<_> = all.map(|it| describe(&it)).collect();
     Ok(Json(json!({"Volumes": all, "Warnings": null})))
+}
+
+/// The containers of ended tasks keep their volumes, as in Swarm.
+fn is_unused(volume: &Volume, containers: &[api::Container]) -> bool {
+    volume.is_unused() && !volumes_of_ended_tasks(containers).contains(&&volume.name)
 }
 
 pub(crate) async fn show(
@@ -127,11 +138,11 @@ pub(crate) async fn prune(
             .iter()
             .any(|it| ["true", "1"].contains(&it.as_str()));
     let containers = engine.client.container_history().await?;
-    let needed = volumes_of_ended_tasks(&containers);
     let (mut removed, mut freed) = (Vec::new(), 0_u64);
     for volume in engine.client.volumes().await? {
-        let is_unused = volume.is_unused() && !needed.contains(&&volume.name);
-        let is_meant = is_unused && (has_all || is_anonymous(&volume.name));
+        let has_no_name =
+            is_anonymous(&volume.name) || volume.labels.contains_key(Volume::ANONYMOUS);
+        let is_meant = (has_all || has_no_name) && is_unused(&volume, &containers);
         if is_meant && filters.labels("label", &volume.labels) {
             let size = engine.client.volume_size(&volume.name).await;
             // One that has been taken meanwhile stays.

@@ -21,6 +21,7 @@ const TEXTS: [&str; Format::NEWEST.number() as usize] = [
     include_str!("../schemas/6.schema"),
     include_str!("../schemas/7.schema"),
     include_str!("../schemas/8.schema"),
+    include_str!("../schemas/9.schema"),
 ];
 
 static SCHEMAS: [OnceLock<Schema>; TEXTS.len()] = [const { OnceLock::new() }; TEXTS.len()];

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::ca::KeyId;
-use control::{Assignment, CONTAINERS_SINCE, Encryption, TaskStatus, VOLUMES_SINCE, VolumeReport};
+use control::{
+    Assignment, CONTAINERS_SINCE, Encryption, TaskStatus, VOLUME_CHECKS_SINCE, VOLUMES_SINCE,
+    VolumeEvent, VolumeReport,
+};
 use model::Id;
 use raft::NodeReport;
 use rpc::{ATTACH_SINCE, Denied, Error, FromManager, FromNode, Session, Tls};
@@ -283,7 +286,10 @@ impl LeaderSession {
                 }
                 Some(report) = self.reports.recv() => progress.collect(report),
                 Some(report) = self.volumes.recv(), if sender.format() >= VOLUMES_SINCE => {
-                    sender.send(&FromNode::Volume(report)).await?;
+                    let is_newer = matches!(report.event, VolumeEvent::Local | VolumeEvent::Found(_));
+                    if !is_newer || sender.format() >= VOLUME_CHECKS_SINCE {
+                        sender.send(&FromNode::Volume(report)).await?;
+                    }
                 }
                 all = containers.next(), if sender.format() >= CONTAINERS_SINCE => {
                     sender.send(&FromNode::Containers(all)).await?;

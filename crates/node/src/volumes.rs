@@ -6,15 +6,19 @@
 
 mod rsync;
 mod source;
+mod sparse;
 mod target;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::{Assignment, Move, Node, Volume, VolumeEvent, VolumeFiles, VolumeReport};
+use control::{
+    Assignment, Move, Node, Task, Volume, VolumeEvent, VolumeFiles, VolumeReport, is_shared_device,
+};
+use model::spec::Source;
 use model::{Id, Port};
 use rpc::Tls;
 use runtime::{CopyState, VolumeError, Volumes};
@@ -29,6 +33,8 @@ use crate::worker::open_owned;
 
 /// Interval of rounds and of repeated reports.
 const REPEAT: Duration = Duration::from_secs(1);
+/// Rounds in which a valid copy without a record on this node is reported: its former owner may not be down yet.
+const FOUND_ROUNDS: u32 = 120;
 /// Reports that may wait for the leader.
 const QUEUE: usize = 64;
 
@@ -115,6 +121,10 @@ pub struct Keeper {
     transfers: JoinSet<()>,
     /// The volumes of the last round; `None` before the first.
     known: Option<Vec<Arc<Volume>>>,
+    /// Valid copies that this node does not own, and the rounds for which they are still reported.
+    found: (Vec<(String, Id)>, u32),
+    /// The volumes that managers have assigned to it in this membership. Only of those does it know that they have left.
+    owned: BTreeSet<String>,
     /// The last failure, which is logged once.
     problem: String,
 }
@@ -142,6 +152,8 @@ impl Keeper {
             pulls: BTreeMap::new(),
             transfers: JoinSet::new(),
             known: None,
+            found: (Vec::new(), 0),
+            owned: BTreeSet::new(),
             problem: String::new(),
         };
         tokio::spawn(keeper.run());
@@ -166,6 +178,13 @@ impl Keeper {
                 }
                 Some(_) = self.transfers.join_next() => continue,
             };
+            if is_due && let (copies, rounds @ 1..) = &mut self.found {
+                *rounds -= 1;
+                copies.iter().for_each(|(name, it)| {
+                    self.context
+                        .report((*it, *it), VolumeEvent::Found(name.clone()))
+                });
+            }
             let assignment = assignments.borrow_and_update().clone();
             let volumes: Vec<_> = assignment.all::<Volume>().cloned().collect();
             let is_new = self.known.as_ref() != Some(&volumes);
@@ -224,6 +243,13 @@ impl Keeper {
     /// Brings markers and copies in line with the volumes.
     async fn settle(&mut self, volumes: Vec<Arc<Volume>>, is_new: bool) {
         let (context, all) = (self.context.clone(), volumes.clone());
+        let owned = volumes.iter().filter(|it| it.owner == Some(context.node));
+        self.owned.extend(owned.map(|it| it.name.clone()));
+        let had = if is_new {
+            self.owned.clone()
+        } else {
+            BTreeSet::new()
+        };
         let settled = self.context.disk(move |store| {
             let mut results: Vec<_> = all.iter().map(|it| mark(&context, store, it)).collect();
             let next = |it: &Arc<Volume>| it.moving.as_ref().map(|moving| (it.id, moving.id));
@@ -233,15 +259,40 @@ impl Keeper {
                 all.iter()
                     .any(|it| it.name == name && it.owner == Some(context.node))
             };
+            let mut found = Vec::new();
             for (name, marker) in if is_new { store.markers() } else { Vec::new() } {
-                // A valid copy may be that of another cluster, or of one that is restored from a backup.
-                if marker.state != CopyState::Valid && !is_owned(&name) {
-                    results.push(store.disown(&name));
+                match marker.state {
+                    _ if is_owned(&name) => {}
+                    CopyState::Removed => results.push(store.disown(&name)),
+                    CopyState::Sent if had.contains(&name) => results.push(store.disown(&name)),
+                    // It may be that of another cluster, of one that is restored from a backup, or of this node before it left.
+                    CopyState::Valid | CopyState::Sent => {
+                        let opened = store.open(&name, (marker.copy, marker.copy), true);
+                        found.extend(opened.map(|()| (name, marker.copy)));
+                    }
                 }
             }
-            results.into_iter().collect::<Result<(), _>>()
+            let outdated = if is_new {
+                store.outdated_copies()
+            } else {
+                Vec::new()
+            };
+            Ok((
+                results.into_iter().collect::<Result<(), _>>(),
+                found,
+                outdated,
+            ))
         });
-        let problem = settled.await.err().map(|it| model::chain(&it));
+        let (mut result, found, outdated) = settled
+            .await
+            .unwrap_or_else(|it| (Err(it), Vec::new(), Vec::new()));
+        if is_new && found != self.found.0 {
+            self.found = (found, FOUND_ROUNDS);
+        }
+        for name in outdated {
+            result = result.and(self.context.containers.remove_volume(name).await.map(drop));
+        }
+        let problem = result.err().map(|it| model::chain(&it));
         let problem = problem.unwrap_or_default();
         if !problem.is_empty() && problem != self.problem {
             warn!("{problem}");
@@ -250,23 +301,76 @@ impl Keeper {
     }
 }
 
+/// Where the files of a volume are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Directory,
+    /// A disk or a directory of this node, by the volume's options.
+    Device,
+    SharedDevice,
+}
+
+/// `None` if the node lacks the volume, or has to mount it to tell.
+fn kind(context: &Context, store: &Volumes, volume: &Volume) -> Result<Option<Kind>, VolumeError> {
+    let settings = match store.find(&volume.name) {
+        Err(VolumeError::NotFound(_)) => return Ok(None),
+        found => found?.settings,
+    };
+    if settings.options.is_empty() {
+        return Ok(Some(Kind::Directory));
+    }
+    // A volume keeps the labels that it was created with, and a service may have got the label since.
+    let assignment = context.assignments.borrow().clone();
+    let tasks = volume
+        .users
+        .keys()
+        .filter_map(|it| assignment.get::<Task>(*it));
+    let mounts = tasks
+        .flat_map(|it| &it.spec.process.container)
+        .flat_map(|it| &it.mounts);
+    let labels = mounts.filter_map(|mount| match &mount.source {
+        Source::Volume { name, labels, .. } => {
+            Some(labels).filter(|_| name.as_ref() == Some(&volume.name))
+        }
+        Source::Bind { .. } | Source::Memory { .. } => None,
+    });
+    if labels
+        .chain([&settings.labels])
+        .any(|it| is_shared_device(&settings.options, it))
+    {
+        return Ok(Some(Kind::SharedDevice));
+    }
+    let kind = |file_system| {
+        let is_shared =
+            is_shared_device(&[("type".to_owned(), file_system)].into(), &settings.labels);
+        if is_shared {
+            Kind::SharedDevice
+        } else {
+            Kind::Device
+        }
+    };
+    Ok(store.file_system(&volume.name).map(kind))
+}
+
 /// Marks a volume that this node owns, and reports what managers do not know yet.
 fn mark(context: &Context, store: &Volumes, volume: &Volume) -> Result<(), VolumeError> {
     let (name, ids) = (&volume.name, (volume.id, volume.copy));
+    if volume.owner.is_none()
+        && !volume.users.is_empty()
+        && kind(context, store, volume)? == Some(Kind::Device)
+    {
+        context.report(ids, VolumeEvent::Local);
+    }
     if volume.owner != Some(context.node) {
         return Ok(());
     }
     open_owned(store, volume)?;
     let marker = store.marker(name).filter(|it| it.copy == volume.copy);
-    let has_device = match store.find(name) {
-        Err(VolumeError::NotFound(_)) => None,
-        found => Some(!found?.settings.options.is_empty()),
-    };
-    match (marker.map(|it| it.state), has_device) {
+    match (marker.map(|it| it.state), kind(context, store, volume)?) {
         (Some(CopyState::Removed), _) => context.report(ids, VolumeEvent::Removed),
-        (_, Some(true)) => context.report(ids, VolumeEvent::Mounted),
+        (_, Some(Kind::SharedDevice)) => context.report(ids, VolumeEvent::Mounted),
         (_, None) => {}
-        (state, Some(false)) => {
+        (state, Some(Kind::Directory | Kind::Device)) => {
             if state.is_none() || state == Some(CopyState::Sent) && volume.moving.is_none() {
                 store.mark(name, volume.copy, CopyState::Valid)?;
             }

@@ -6,10 +6,12 @@
 
 mod assigned;
 mod attachments;
+mod dependencies;
 mod files;
 mod part;
 mod policy;
 mod steps;
+mod unnamed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -35,6 +37,7 @@ pub use crate::host::{TASKS, shim};
 use crate::images::Images;
 use crate::lifecycle::{Lifecycle, Owner, Request, Stop, Workload, driver};
 pub use assigned::Assigned;
+pub(crate) use assigned::Interruption;
 pub use attachments::Attachments;
 pub(crate) use files::etc;
 pub(crate) use files::open_owned;
@@ -321,6 +324,7 @@ impl Worker {
             addresses: watch::channel(Vec::new()).1,
             endpoints: Vec::new(),
             last_check: Mutex::default(),
+            unnamed_volumes: Mutex::default(),
             statuses: self.statuses.clone(),
         }
     }

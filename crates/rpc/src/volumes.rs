@@ -3,7 +3,7 @@
 //! ```text
 //! target ── VolumeRequest ──► owner
 //!        ◄── VolumeAnswer ───
-//!        ◄──── TunnelPart ──►        the protocol of rsync(1)
+//!        ◄──── TunnelPart ──►        the protocol of rsync(1), or that for sparse files
 //! ```
 
 use std::collections::BTreeMap;
@@ -30,9 +30,6 @@ use crate::session::{NODE_TIMEOUT, Session};
 use crate::tls::{Stream, Tls};
 use crate::tunnel::Tunnel;
 
-/// The protocol name for ALPN, with the format of its messages.
-const PROTOCOL: &[u8] = b"netd-volume/8";
-const FORMAT: Format = VOLUMES_SINCE;
 /// Time for the owner to measure a volume, while its tasks run.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -52,16 +49,20 @@ pub enum Pass {
     Further,
     /// No container has the volume any more, and the owner keeps it so.
     Last,
+    /// For the files of [`VolumeOffer::sparse`].
+    Sparse,
 }
 
 /// A volume as its owner has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeOffer {
-    /// Length of all files; 0 unless the pass is the first.
+    /// Length of all files but for the holes of `sparse`. This and the next are for the first pass.
     pub total_bytes: u64,
     /// The same without holes.
     pub allocated_bytes: u64,
     pub labels: BTreeMap<String, String>,
+    /// In the first and the last pass: the paths of files with large holes, which the target leaves out.
+    pub sparse: Vec<Vec<u8>>,
 }
 
 /// `None` if no task has created the volume yet. The error is the reason for a refusal.
@@ -79,7 +80,7 @@ pub async fn pull_volume(
     request: &VolumeRequest,
 ) -> Result<Result<Option<(VolumeOffer, Tunnel)>, String>, Error> {
     let mut config = tls.current().client.clone();
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
+    config.alpn_protocols = formats().map(protocol).collect();
     let name = ServerName::try_from(owner.to_string()).map_err(|_| Error::Malformed)?;
     let opening = async {
         let tcp = TcpStream::connect(address).await?;
@@ -91,7 +92,7 @@ pub async fn pull_volume(
     let stream = Stream::from(timeout(TIMEOUT, opening).await??);
     let (_, (mut reader, mut writer)) = split(stream, tls)?;
     writer.send(request).await?;
-    let limit = if request.pass == Pass::First {
+    let limit = if matches!(request.pass, Pass::First | Pass::Last) {
         MEASURE_TIMEOUT
     } else {
         2 * NODE_TIMEOUT
@@ -101,13 +102,27 @@ pub async fn pull_volume(
     Ok(answer.map(|offer| offer.map(|it| (it, tunnel))))
 }
 
+/// The newest first.
+fn formats() -> impl Iterator<Item = Format> {
+    Format::known().filter(|it| *it >= VOLUMES_SINCE)
+}
+
+/// The name for ALPN.
+fn protocol(format: Format) -> Vec<u8> {
+    format!("netd-volume/{format}").into_bytes()
+}
+
 /// The peer, which has to be a node of this cluster, and both directions.
 fn split(stream: Stream, tls: &Tls) -> Result<(Id, (FrameReader, FrameWriter)), Error> {
     let peer = peer(&stream).ok_or(Denied::Role)?.identity;
     if peer.cluster != tls.identity().cluster {
         return Err(Error::OtherCluster);
     }
-    let frames = frames::split(stream, FORMAT, Service::Tunnels.limit());
+    let agreed = stream.get_ref().1.alpn_protocol();
+    let format = formats()
+        .find(|it| Some(&*protocol(*it)) == agreed)
+        .ok_or(Error::Version)?;
+    let frames = frames::split(stream, format, Service::Tunnels.limit());
     Ok((peer.node, frames))
 }
 
@@ -127,7 +142,7 @@ impl VolumeClient {
     pub async fn accept(tcp: TcpStream, tls: &Tls) -> Result<Self, Error> {
         tcp.set_nodelay(true)?;
         let mut config = ServerConfig::clone(&tls.current().server);
-        config.alpn_protocols = vec![PROTOCOL.to_vec()];
+        config.alpn_protocols = formats().map(protocol).collect();
         let accepting = TlsAcceptor::from(Arc::new(config)).accept(tcp);
         let stream = Stream::from(timeout(TIMEOUT, accepting).await??);
         let (node, mut frames) = split(stream, tls)?;

@@ -15,6 +15,7 @@ mod running;
 mod settings;
 mod signal;
 mod size;
+mod thaw;
 mod tuning;
 mod usage;
 mod volumes;
@@ -32,10 +33,11 @@ pub use settings::NodeSettings;
 pub use shim::{End, Exec, Exit, FileStat, Status, stream};
 pub use signal::{NoSignal, Signal};
 pub use size::size_bytes;
+pub use thaw::ThawGuard;
 pub use usage::{Process, Traffic, Usage};
 pub use volumes::{
-    CopyState, Hold, Marker, STANDALONE, Staging, TASKS, Volume, VolumeError, VolumeSettings,
-    Volumes,
+    CopyState, Hold, Marker, Measure, MountedVolume, STANDALONE, Staging, TASKS, Volume,
+    VolumeError, VolumeSettings, Volumes, fetch_sparse, send_sparse,
 };
 
 /// Why something could not be done to a task.

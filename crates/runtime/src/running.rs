@@ -109,12 +109,25 @@ impl Running {
         Ok(())
     }
 
+    /// Sends a signal that is to end it, also if it is paused. An export that has paused it lets it go on at its own end.
+    ///
+    /// # Errors
+    /// As [`Self::signal`].
+    pub async fn signal_end(&self, signal: Signal) -> Result<(), Error> {
+        self.signal(signal).await?;
+        if self.is_frozen() && !crate::volumes::has_held(&self.directory) {
+            // It may have ended just now.
+            let _ = self.freeze(false);
+        }
+        Ok(())
+    }
+
     /// Asks it to end, and kills it when it has not within `grace`.
     ///
     /// # Errors
     /// As [`Self::signal`] and [`Self::wait`].
     pub async fn stop(&self, signal: Signal, grace: Duration) -> Result<Exit, Error> {
-        self.signal(signal).await?;
+        self.signal_end(signal).await?;
         match timeout(grace, self.wait()).await {
             Ok(exit) => exit,
             Err(_) => self.kill().await,
@@ -144,7 +157,7 @@ impl Running {
     /// # Errors
     /// As [`Self::signal`] and [`Self::wait`].
     pub async fn kill(&self) -> Result<Exit, Error> {
-        self.signal(Signal::KILL).await?;
+        self.signal_end(Signal::KILL).await?;
         self.wait().await
     }
 
@@ -301,6 +314,14 @@ impl Running {
     pub fn freeze(&self, is_frozen: bool) -> Result<(), Error> {
         let frozen = cgroup::freeze(&self.status()?.groups, is_frozen);
         frozen.map_err(to("pause the task"))
+    }
+
+    /// Has it go on if netd ends while it is frozen.
+    ///
+    /// # Errors
+    /// When it does not run, or the host refuses.
+    pub fn thaw_without_netd(&self) -> Result<crate::ThawGuard, Error> {
+        crate::ThawGuard::start(&self.status()?.groups).map_err(to("watch the paused task"))
     }
 
     /// Gives it other limits. Settings that `settings` does not state stay as they are, but for swap, which has its default.

@@ -5,14 +5,17 @@
 //! | `NAME/_data/` | the files, as in Docker |
 //! | `NAME/volume.json` | options and labels, if there are any |
 //! | `NAME/copy.json` | the [`Marker`] of a volume that has an owner |
+//! | `NAME.old-XXXXXX/moved` | shows that a move has left these files behind |
 //! | `.incoming/`, `.import/` | volumes that are not complete yet |
 
 mod copies;
+mod rescue;
+mod sparse;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::SystemTime;
@@ -23,8 +26,10 @@ use nix::mount::umount;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub(crate) use copies::await_release;
-pub use copies::{CopyState, Hold, Marker, Staging};
+pub use copies::{CopyState, Hold, Marker, Measure, Staging};
+pub(crate) use copies::{await_release, note_writer};
+pub use rescue::MountedVolume;
+pub use sparse::{fetch_sparse, send_sparse};
 
 /// Directory of volumes, in the state directory.
 pub(crate) const VOLUMES: &str = "volumes";
@@ -132,6 +137,16 @@ impl Drop for Use {
             tracing::warn!(volume = self.name, %error, "cannot unmount an unused volume");
         }
     }
+}
+
+/// Whether a volume of the container in this directory has a [`Hold`].
+pub(crate) fn has_held(directory: &Path) -> bool {
+    let volumes = directory
+        .parent()
+        .unwrap_or(directory)
+        .with_file_name(VOLUMES);
+    let mut names = of_container(directory, &volumes).into_iter();
+    names.any(|it| copies::check_released(&volumes.join(it).join(DATA)).is_err())
 }
 
 /// Whether netd has mounted a device on `data`. A mount on a volume without options is the operator's.
@@ -362,6 +377,43 @@ impl Volumes {
         let marker = self.marker(name);
         mounts::remove_tree(&own).map_err(to("remove the volume"))?;
         marker.map_or(Ok(()), |it| self.mark(name, it.copy, CopyState::Removed))
+    }
+
+    /// The type of the file system that is mounted as a volume, if one is. A file server that does not answer cannot hold
+    /// this up.
+    #[must_use]
+    pub fn file_system(&self, name: &str) -> Option<String> {
+        let data = fs::canonicalize(self.0.join(name)).ok()?.join(DATA);
+        let data = data.to_str()?.replace(' ', "\\040");
+        let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
+        mounts.lines().rev().find_map(|line| {
+            let mut fields = line.split(' ').skip(1);
+            (fields.next()? == data)
+                .then(|| fields.next())?
+                .map(str::to_owned)
+        })
+    }
+
+    /// Whether the files of a volume with labels have changed since it was created and filled; true if that is not known.
+    #[must_use]
+    pub fn is_written(&self, name: &str) -> bool {
+        let own = self.0.join(name);
+        let Ok(settings) = fs::metadata(own.join(SETTINGS)) else {
+            return true;
+        };
+        let created = (settings.mtime(), settings.mtime_nsec());
+        let is_newer = |entry: walkdir::DirEntry| {
+            let it = entry.metadata().ok()?;
+            // The directory itself was renamed afterwards.
+            let changed = if entry.depth() == 0 {
+                (it.mtime(), it.mtime_nsec())
+            } else {
+                (it.ctime(), it.ctime_nsec())
+            };
+            Some(changed > created)
+        };
+        let mut entries = walkdir::WalkDir::new(own.join(DATA)).into_iter();
+        entries.any(|it| it.ok().and_then(is_newer).unwrap_or(true))
     }
 
     /// The volumes whose devices netd has mounted.

@@ -8,15 +8,17 @@ use control::{Node, Service, State, stack_of};
 use crate::ThisNode;
 
 /// Operations with the method POST that change nothing that lasts.
-const ROUTINE: [&str; 9] = [
+const ROUTINE: [&str; 11] = [
     "attach",
     "attach_container",
     "check_login",
     "check_token",
     "collect",
+    "hold_stack",
     "image_digest",
     "plan_stack",
     "send",
+    "volume_claims",
     "watch",
 ];
 

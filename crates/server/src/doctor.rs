@@ -27,6 +27,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
         .chain(membership.map(|it| failed(&it.code, "", it.message, it.needed)))
         .chain(store)
         .chain([containers])
+        .chain(stuck_volumes(agent))
         .chain(carriers(&state))
         .chain(encryption::check(agent))
         .chain(found.into_iter().map(|it| finding(&names, it)));
@@ -37,6 +38,39 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
             ..finding
         });
     Ok(numbered.collect())
+}
+
+/// Drains that are stuck: on a manager those of all nodes, elsewhere that of this one.
+fn stuck_volumes(agent: &Handle) -> Vec<Finding> {
+    let finding = |node: &control::Node, message| {
+        let advice =
+            "remove the cause and repeat the drain, or use `netctl volume move`".to_owned();
+        failed("drain", &node.description.hostname, message, advice)
+    };
+    if let Some(state) = agent.manager.borrow().as_ref().map(raft::Manager::state) {
+        let stuck = |node| crate::managed::volume::stuck_on(&state, node);
+        let nodes = state.all::<control::Node>();
+        return nodes
+            .flat_map(|node| stuck(node.id).into_iter().map(|it| finding(node, it)))
+            .collect();
+    }
+    let assignment = agent.containers.assigned().get();
+    let mut nodes = assignment.all::<control::Node>();
+    let drained = nodes.find(|it| it.spec.availability == model::spec::Availability::Drain);
+    let used = assignment
+        .all::<control::Volume>()
+        .filter(|it| it.moving.is_none() && !it.users.is_empty());
+    let stuck = used.filter_map(|it| {
+        Some(finding(
+            drained?,
+            format!(
+                "volume {} cannot leave: {}",
+                it.name,
+                it.failure.as_ref()?.reason
+            ),
+        ))
+    });
+    stuck.collect()
 }
 
 fn finding(names: &Names<'_>, found: dataplane::Finding) -> Finding {

@@ -47,8 +47,27 @@ pub(crate) async fn show(agent: &Handle, name: &str) -> Result<api::Container, R
     })
 }
 
-pub(crate) async fn create(agent: &Handle, spec: &ContainerSpec) -> Result<Accepted, Refusal> {
+/// The named volumes of a container that may have an owner.
+fn volumes(spec: &ContainerSpec) -> Vec<String> {
+    let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);
+    let volumes = mounts.filter(|it| it.kind == api::cluster::MountKind::Volume);
+    let is_own = |labels| control::ScopeLabel::of(labels) == Some(control::ScopeLabel::Node);
+    let named = volumes.filter(|it| {
+        !it.volume_labels.contains_key(api::Volume::ANONYMOUS) && !is_own(&it.volume_labels)
+    });
+    named.filter_map(|it| it.source.clone()).collect()
+}
+
+pub(crate) async fn create(
+    agent: &crate::ThisNode,
+    spec: &ContainerSpec,
+) -> Result<Accepted, Refusal> {
+    let of_volumes = crate::volume::check_copies(agent, volumes(spec)).await?;
+    for name in volumes(spec) {
+        agent.containers.check_owned_volume(&name).await?;
+    }
     let (container, mut warnings) = agent.containers.create(spec.clone()).await?;
+    warnings.extend(of_volumes);
     if spec.task.labels.contains_key(control::API_LABEL) {
         let label = control::API_LABEL;
         warnings.push(format!(
@@ -59,8 +78,11 @@ pub(crate) async fn create(agent: &Handle, spec: &ContainerSpec) -> Result<Accep
     Ok(Accepted { id, warnings })
 }
 
-pub(crate) async fn start(agent: &Handle, name: &str) -> Result<api::Container, Refusal> {
+pub(crate) async fn start(agent: &crate::ThisNode, name: &str) -> Result<api::Container, Refusal> {
     let container = agent.containers.own(name)?;
+    // A service may have taken the name of a volume since.
+    crate::volume::check_copies(agent, volumes(&agent.containers.describe(&container).spec))
+        .await?;
     agent.containers.run(&container).await?;
     Ok(agent.containers.describe(&container))
 }

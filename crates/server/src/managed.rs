@@ -84,7 +84,10 @@ pub(crate) async fn remove(
         Resource::Node => take::<control::Node>(draft, name, |draft, id| {
             command::remove_node(draft, id, Removal::Down)
         }),
-        Resource::Service => take::<control::Service>(draft, name, command::remove_service),
+        Resource::Service => take::<control::Service>(draft, name, |draft, id| {
+            let before = control::State::clone(draft);
+            command::remove_service(draft, id).map(|()| command::note_other_client(draft, &before))
+        }),
         Resource::Network => take::<control::Network>(draft, name, command::remove_network),
         Resource::Attachment => command::detach(draft, name),
         Resource::Data(DataKind::Secret) => take::<Secret>(draft, name, command::remove_secret),

@@ -60,8 +60,8 @@ use crate::managed::service::{
     update as update_service,
 };
 use crate::managed::stack::{
-    apply as apply_stack, list as stacks, plan as plan_stack, remove as remove_stack,
-    roll_back as roll_back_stack,
+    apply as apply_stack, history as stack_history, hold as hold_stack, list as stacks,
+    plan as plan_stack, remove as remove_stack, roll_back as roll_back_stack,
 };
 use crate::managed::task::{list as list_tasks, show as task};
 use crate::managed::token::{
@@ -69,9 +69,9 @@ use crate::managed::token::{
 };
 use crate::managed::traffic::map as traffic;
 use crate::managed::volume::{
-    export as export_volume_on, import as import_volume_on, list as cluster_volumes,
-    move_to as move_volume, owner as volume_owner, recover as recover_volume,
-    remove as remove_volume_on,
+    claims as volume_claims, export as export_volume_on, import as import_volume_on,
+    list as cluster_volumes, move_to as move_volume, owner as volume_owner,
+    recover as recover_volume, remove as remove_volume_on,
 };
 use crate::managed::{references, remove};
 use crate::measurements::{node as node_metrics, tasks as task_usage};
@@ -87,8 +87,9 @@ use crate::trace::show as trace;
 use crate::traffic::list as node_traffic;
 use crate::vip::{show as vip, vips};
 use crate::volume::{
-    create as create_volume, export as export_volume, import as import_volume, list as volumes,
-    remove as remove_volume, show as volume, size as volume_size,
+    check as check_volume, create as create_volume, export as export_volume,
+    import as import_volume, list as volumes, remove as remove_volume, show as volume,
+    size as volume_size,
 };
 
 /// The name of the object of an operation, from its arguments.

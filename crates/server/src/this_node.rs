@@ -50,7 +50,7 @@ impl ThisNode {
         }
     }
 
-    /// A manager's API: this node's own if it is one, else the leader's, which answers only `catalog` and `check_token`.
+    /// A manager's API: this node's own if it is one, else the leader's, which answers only `catalog`, `check_token` and `volume_claims`.
     /// Roles change, so callers do not keep the result.
     #[must_use]
     pub fn managers(&self) -> SharedApi {

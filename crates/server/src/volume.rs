@@ -5,48 +5,150 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use api::body::Channel;
-use api::{Archive, DiskSize, VolumeOwner, VolumeSpec};
+use api::{Accepted, Archive, Caller, DiskSize, VolumeNames, VolumeOwner, VolumeSpec};
+use control::ScopeLabel;
 use http_body_util::BodyExt as _;
 use runtime::{Volume, VolumeError, VolumeSettings, size_bytes};
 use tokio::time::timeout;
 
 use super::refusal::Refusal;
-use crate::Handle;
+use crate::{Handle, ThisNode};
 use node::images::blocking;
 
 /// An export ends when its client takes nothing for so long: containers are paused meanwhile.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for managers to answer. Volumes are listed and containers created without them, too.
+const CLAIMS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Parts of an export that may wait for the client.
 const QUEUE: usize = 4;
 
-pub(crate) async fn list(agent: &Handle) -> Result<Vec<api::Volume>, Refusal> {
-    let all = agent.containers.volumes().await?;
-    let assignment = agent.containers.assigned().get();
-    let node = assignment.all::<control::Node>().next();
+/// The managers' answer about names.
+enum Claims {
+    NoCluster,
+    /// No manager has answered.
+    Unknown,
+    /// In the order of the names.
+    Known(Vec<VolumeOwner>),
+}
+
+async fn claims(agent: &ThisNode, names: Vec<String>) -> Claims {
     let membership = agent.membership.as_ref();
-    let is_member = membership.is_some_and(|it| it.status().is_some() || it.problem().is_some());
-    let ownership = |name: &str| {
-        // Until a manager answers, only the marker shows that a service may keep its data here.
-        if node.is_none() && is_member {
-            agent.containers.volume_store().marker(name)?;
-            return Some(VolumeOwner {
-                services: vec!["(unknown)".to_owned()],
-                ..VolumeOwner::default()
-            });
+    if names.is_empty()
+        || !membership.is_some_and(|it| it.status().is_some() || it.problem().is_some())
+    {
+        return Claims::NoCluster;
+    }
+    let (managers, names) = (agent.managers(), VolumeNames { names });
+    match timeout(CLAIMS_TIMEOUT, managers.volume_claims(&names)).await {
+        Ok(Ok(all)) if all.len() == names.names.len() => Claims::Known(all),
+        Ok(_) | Err(_) => Claims::Unknown,
+    }
+}
+
+impl Claims {
+    /// That of the name at `index`. Without the managers' word, a named copy may hold a service's data; outside a
+    /// cluster, one that has had an owner.
+    fn of(&self, agent: &Handle, index: usize, name: &str) -> Option<VolumeOwner> {
+        if let Self::Known(all) = self {
+            return all
+                .get(index)
+                .filter(|it| **it != VolumeOwner::default())
+                .cloned();
         }
-        let mut owned = assignment.all::<control::Volume>();
-        let volume = owned.find(|it| it.name == name && it.owner == node.map(|it| it.id))?;
-        Some(VolumeOwner {
-            owner: node?.description.hostname.clone(),
-            services: volume.services.clone(),
+        let store = agent.containers.volume_store();
+        let is_named = |it: Volume| !it.settings.labels.contains_key(api::Volume::ANONYMOUS);
+        let is_doubtful = store.marker(name).is_some()
+            || matches!(self, Self::Unknown) && store.find(name).is_ok_and(is_named);
+        is_doubtful.then(|| VolumeOwner {
+            services: vec!["(unknown)".to_owned()],
             ..VolumeOwner::default()
         })
-    };
-    let volume = |it: (Volume, _)| api::Volume {
-        ownership: ownership(&it.0.name),
+    }
+}
+
+pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<api::Volume>, Refusal> {
+    let all = agent.containers.volumes().await?;
+    let claims = claims(agent, all.iter().map(|(it, _)| it.name.clone()).collect()).await;
+    let volume = |(index, it): (usize, (Volume, _))| api::Volume {
+        ownership: claims.of(agent, index, &it.0.name),
         ..describe(it)
     };
-    Ok(all.into_iter().map(volume).collect())
+    Ok(all.into_iter().enumerate().map(volume).collect())
+}
+
+pub(crate) async fn check(agent: &ThisNode, name: &str) -> Result<Accepted, Refusal> {
+    let mut warnings = check_copies(agent, vec![name.to_owned()]).await?;
+    if let Claims::Known(all) = claims(agent, vec![name.to_owned()]).await {
+        let unowned = all
+            .iter()
+            .filter(|it| it.owner.is_empty() && !it.services.is_empty());
+        warnings.extend(unowned.map(|it| {
+            let services = it.services.join(", ");
+            format!("each node with a task of {services} has a volume {name} of its own: this is that of this node; see --node")
+        }));
+    }
+    let id = name.to_owned();
+    Ok(Accepted { id, warnings })
+}
+
+/// Refuses this node's copies of volumes whose data is on another node, and returns warnings.
+pub(crate) async fn check_copies(
+    agent: &ThisNode,
+    names: Vec<String>,
+) -> Result<Vec<String>, Refusal> {
+    let claims = claims(agent, names.clone()).await;
+    let assignment = agent.containers.assigned().get();
+    let node = assignment.all::<control::Node>().next().map(|it| it.id);
+    let is_owned = |name: &String| {
+        assignment
+            .all::<control::Volume>()
+            .any(|it| it.name == *name && it.owner == node)
+    };
+    let node = node.map(|it| it.to_string());
+    let (store, mut warnings) = (agent.containers.volume_store(), Vec::new());
+    for (index, name) in names.iter().enumerate() {
+        let own = store.find(name).ok();
+        if own
+            .as_ref()
+            .is_some_and(|it| ScopeLabel::of(&it.settings.labels) == Some(ScopeLabel::Node))
+        {
+            continue;
+        }
+        let remedy = format!(
+            "or create a volume of this node's own with `netctl volume create --label netd.scope=node {name}`"
+        );
+        let claim = claims.of(agent, index, name).unwrap_or_default();
+        let is_elsewhere = !claim.owner_id.is_empty() && Some(&claim.owner_id) != node.as_ref();
+        let owner = &claim.owner;
+        match (&claims, own) {
+            (Claims::Unknown, None) if store.has_moved_away(name) => {
+                let text = format!(
+                    "volume {name} has moved to another node, and no manager says where: try again, {remedy}"
+                );
+                return Err(Refusal::Busy(text));
+            }
+            (Claims::Unknown, None) => {
+                warnings.push(format!("volume {name} is new on this node, and no manager says whether another one has its data"));
+            }
+            (Claims::Unknown, Some(_)) if !is_owned(name) => {
+                warnings.push(format!(
+                    "no manager says whether another node has newer data in its volume {name}"
+                ));
+            }
+            (_, Some(_)) if is_elsewhere && claim.services.is_empty() => {
+                warnings.push(format!("the data of the last service with a volume {name} is on {owner}: this is another copy"));
+            }
+            // The assignment is empty after a restart, until managers answer.
+            (_, Some(_)) if node.is_none() && store.marker(name).is_some() => {}
+            _ if is_elsewhere => {
+                return Err(Refusal::Busy(format!(
+                    "the data of volume {name} is on {owner}: use it there, or `netctl volume export` and `import` on a manager, {remedy}"
+                )));
+            }
+            _ => {}
+        }
+    }
+    Ok(warnings)
 }
 
 pub(crate) async fn show(agent: &Handle, name: &str) -> Result<api::Volume, Refusal> {
@@ -76,13 +178,56 @@ pub(crate) async fn create(agent: &Handle, spec: &VolumeSpec) -> Result<api::Vol
     Ok(created)
 }
 
-pub(crate) async fn remove(agent: &Handle, name: &str) -> Result<api::Volume, Refusal> {
-    let removed = agent.containers.remove_volume(name.to_owned()).await?;
+/// The answer has the services that name it.
+pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<api::Volume, Refusal> {
+    let ownership = claims(agent, vec![name.to_owned()])
+        .await
+        .of(agent, 0, name);
+    let removed = match agent.containers.remove_volume(name.to_owned()).await {
+        Err(VolumeError::NotFound(_)) if forget(agent, name).await => api::Volume {
+            name: name.to_owned(),
+            ..api::Volume::default()
+        },
+        removed => describe((removed?, Vec::new())),
+    };
+    if let Some(ownership) = ownership.as_ref().filter(|it| !it.services.is_empty()) {
+        tracing::warn!(
+            volume = name,
+            services = ownership.services.join(", "),
+            "a volume that services name is removed"
+        );
+    }
     emit(agent, "destroy", &removed.name);
-    Ok(describe((removed, Vec::new())))
+    Ok(api::Volume {
+        ownership,
+        ..removed
+    })
 }
 
-pub(crate) async fn export(agent: &Handle, name: &str) -> Result<Archive, Refusal> {
+/// On a manager, forgets a volume whose owner was removed from the cluster; returns whether it has done so.
+async fn forget(agent: &ThisNode, name: &str) -> bool {
+    let manager = agent
+        .manager()
+        .ok()
+        .filter(|it| it.state().named::<control::Volume>(name).is_some());
+    let Some(manager) = manager else {
+        return false;
+    };
+    let forgetting = manager.command(|draft| Ok(control::command::forget_volume(draft, name)));
+    forgetting.await.unwrap_or(false)
+}
+
+/// A manager that passes a request on has picked this node on purpose.
+async fn check_unless_routed(agent: &ThisNode, name: &str) -> Result<(), Refusal> {
+    let own = Some(std::process::id());
+    if !matches!(Caller::current(), Caller::Process { pid, .. } if pid == own) {
+        check_copies(agent, vec![name.to_owned()]).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn export(agent: &ThisNode, name: &str) -> Result<Archive, Refusal> {
+    check_unless_routed(agent, name).await?;
     let mut export = agent.containers.export_volume(name.to_owned()).await?;
     let (mut parts, body) = Channel::new(QUEUE);
     tokio::spawn(async move {
@@ -103,10 +248,11 @@ pub(crate) async fn export(agent: &Handle, name: &str) -> Result<Archive, Refusa
 }
 
 pub(crate) async fn import(
-    agent: &Handle,
+    agent: &ThisNode,
     name: &str,
     mut archive: Archive,
 ) -> Result<api::Volume, Refusal> {
+    check_unless_routed(agent, name).await?;
     let mut import = agent.containers.import_volume(name.to_owned()).await?;
     while let Some(frame) = archive.frame().await {
         let frame = frame.map_err(|error| VolumeError::Archive(error.to_string()))?;

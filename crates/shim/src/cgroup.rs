@@ -162,6 +162,15 @@ pub fn freeze(groups: &[PathBuf], is_frozen: bool) -> io::Result<()> {
     if has_worked { Ok(()) } else { Err(error) }
 }
 
+/// The files by which [`freeze`] has the processes of these groups go on, each with its text.
+#[must_use]
+pub fn thawing(groups: &[PathBuf]) -> Vec<(PathBuf, &'static str)> {
+    let files = FREEZERS
+        .iter()
+        .flat_map(|(file, [_, thawed])| groups.iter().map(move |it| (it.join(file), *thawed)));
+    files.filter(|(file, _)| file.exists()).collect()
+}
+
 /// Whether the processes of one of these groups are stopped.
 #[must_use]
 pub fn is_frozen(groups: &[PathBuf]) -> bool {

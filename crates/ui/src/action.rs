@@ -40,15 +40,17 @@ pub(crate) async fn run(api: &dyn NodeApi, action: Action) -> Result<Vec<String>
 async fn attempt(api: &dyn NodeApi, action: &Action) -> Result<Vec<String>, ClientError> {
     match action {
         Action::Scale { name, replicas } => {
-            api.scale(
-                name,
-                &Scale {
-                    replicas: *replicas,
-                },
-            )
-            .await?
+            return Ok(api
+                .scale(
+                    name,
+                    &Scale {
+                        replicas: *replicas,
+                    },
+                )
+                .await?
+                .warnings);
         }
-        Action::Rollback { name } => api.roll_back(name).await?,
+        Action::Rollback { name } => return Ok(api.roll_back(name).await?.warnings),
         Action::Restart { name } => {
             let service = api.service(name).await?;
             let (version, mut spec) = (service.version, service.spec);

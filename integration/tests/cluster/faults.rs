@@ -153,7 +153,10 @@ impl Chaos {
                 lab.clear_faults()
             }
             Fault::Drain => {
-                self.run(lab, &["node", "update", "--availability", "drain", node])?;
+                self.run(
+                    lab,
+                    &["node", "update", "-d", "--availability", "drain", node],
+                )?;
                 pause();
                 self.run(lab, &["node", "update", "--availability", "active", node])
             }

@@ -64,7 +64,7 @@ fn refused(lab: &Lab, line: &str, reason: &str) -> Result<()> {
 /// Creates a service whose task runs `script`, with `gate`, and the service's name as `$0`.
 fn create_service(lab: &Lab, name: &str, options: &str, script: &str) -> Result<()> {
     let line = format!(
-        "service create --detach --name {name} --restart-delay 200ms --stop-grace-period 5m \
+        "service create --detach --name {name} --restart-delay 200ms --update-monitor 100ms --stop-grace-period 5m \
          --mount type=bind,source={},target=/gate {options} sh -c",
         lab.file("gate").display()
     );

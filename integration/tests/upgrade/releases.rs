@@ -100,6 +100,39 @@ fn rolling_upgrade_from_e471fd4() -> Result<()> {
     lab.down()
 }
 
+/// With a named volume, and one that the image declares, which 0.9.0 keeps in the task's directory.
+#[test]
+fn rolling_upgrade_from_704444d5() -> Result<()> {
+    let release = Release {
+        commit: "704444d5",
+        version: "0.9.0",
+        format: 8,
+    };
+    let Some(mut lab) = release.cluster()? else {
+        return Ok(());
+    };
+    start_containers(&lab)?;
+    let archive = lab.file("db.tar");
+    image::write_with_volume("db:1", &archive, Path::new("/usr/bin/flock"), "/db")?;
+    lab.netctl("n1", &["image", "load", &archive.to_string_lossy()])?;
+    let create = "service create --name db --constraint node.hostname==n5 --env NODE={{.Node.Hostname}} \
+                  --mount source=rows,target=/data --stop-signal KILL --update-monitor 100ms --image db:1 sh -c";
+    let script = "echo $NODE >>/db/starts; cp /db/starts /data/; exec sleep 10000";
+    lab.netctl("n1", &create.split(' ').chain([script]).collect::<Vec<_>>())?;
+    wait_starts(&lab, "n5", "n5\n")?;
+    let before = containers(&lab)?;
+
+    release.upgrade_under_load(&mut lab)?;
+
+    let after = containers(&lab)?;
+    ensure!(after == before, "{before:?} became {after:?}");
+    let update = "service update --constraint-rm node.hostname==n5 db";
+    lab.netctl("n1", &update.split(' ').collect::<Vec<_>>())?;
+    lab.netctl("n1", &["volume", "move", "rows", "n4"])?;
+    wait_starts(&lab, "n4", "n5\nn4\n")?;
+    lab.down()
+}
+
 fn start_containers(lab: &Lab) -> Result<()> {
     let archive = lab.file("shop.tar");
     image::write_server("shop:1", &archive)?;

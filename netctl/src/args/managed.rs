@@ -203,6 +203,9 @@ pub(crate) struct NodeArgs {
     /// Node availability: active, pause (no new tasks) or drain (move tasks away)
     #[arg(long, value_name = "WORD")]
     pub(crate) availability: Option<Availability>,
+    /// Do not wait until a drained node has no tasks
+    #[arg(short, long)]
+    pub(crate) detach: bool,
     /// Node role: worker or manager
     #[arg(long, value_name = "WORD")]
     pub(crate) role: Option<Role>,

@@ -16,7 +16,7 @@ pub(crate) enum StackVerb {
     /// Create or update a stack from Compose files, and wait until it runs
     ///
     /// Services are deployed in the order of `depends_on`; those that have not changed keep their tasks. A deploy that
-    /// fails lists its changes, and can be repeated or rolled back.
+    /// fails lists its changes, and can be repeated or rolled back. It waits for another deploy of the same stack.
     #[command(visible_alias = "up")]
     Deploy {
         #[command(flatten)]
@@ -37,6 +37,9 @@ pub(crate) enum StackVerb {
         /// Exit with status 3 if there are changes
         #[arg(long)]
         exit_code: bool,
+        /// Show the values of variables that change
+        #[arg(long)]
+        show_values: bool,
         /// Output format: table, json, or a Go template
         #[arg(long, value_name = "FORMAT")]
         format: Option<String>,
@@ -47,6 +50,17 @@ pub(crate) enum StackVerb {
         stack: Name,
         #[command(flatten)]
         waiting: Waiting,
+    },
+    /// Show who deploys a stack, and what `rollback` would restore
+    History {
+        #[command(flatten)]
+        stack: Name,
+        /// Show the values of variables that would change
+        #[arg(long)]
+        show_values: bool,
+        /// Output format: table, json, or a Go template
+        #[arg(long, value_name = "FORMAT")]
+        format: Option<String>,
     },
     /// Remove stacks but for their volumes, and wait until they are gone
     #[command(visible_aliases = ["remove", "down"])]
@@ -161,6 +175,18 @@ pub(crate) struct Wanted {
     /// Send the registry credentials from `docker login` to the nodes that pull the images
     #[arg(long)]
     pub(crate) with_registry_auth: bool,
+    /// Place of writable relative binds such as ./data [default: `node` if the cluster has only one]
+    #[arg(long, value_name = "PLACE")]
+    pub(crate) data_dirs: Option<DataDirs>,
+}
+
+/// The place of data in relative binds.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum DataDirs {
+    /// That directory on this node; its services stay here
+    Node,
+    /// A volume that follows its task
+    Volume,
 }
 
 /// Waiting for a stack, and its output.
@@ -173,6 +199,9 @@ pub(crate) struct Waiting {
     /// Maximum time to wait for services; 0 for no limit
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = millis)]
     pub(crate) timeout: u64,
+    /// Take over from another deploy of the stack; roll back over the changes of other clients, or an unfinished rollback
+    #[arg(long)]
+    pub(crate) force: bool,
     /// Show only warnings and errors
     #[arg(short, long)]
     pub(crate) quiet: bool,

@@ -32,7 +32,7 @@ pub(crate) enum VolumeVerb {
     ///
     /// The files are copied while the tasks run. Then the tasks stop until all files have been compared. If anything
     /// fails, they go on where they were. Volumes that share a task move together. The old node keeps its files as
-    /// NAME.old-XXXXXX. A move to the present owner cancels a move.
+    /// NAME.old-XXXXXX, in place of those from an earlier move. A move to the present owner cancels a move.
     Move {
         /// Volume name
         name: String,
@@ -77,7 +77,7 @@ pub(crate) enum VolumeVerb {
     /// Remove all unused volumes and their data
     ///
     /// On this node only. This includes volumes of removed services, and the copies that moves and imports have
-    /// kept. A volume that this node owns for a service stays.
+    /// kept. A volume that a service names stays, and without the managers' answer any with a name.
     Prune {
         /// Include named volumes; every volume of netd has a name
         #[arg(short, long, required = true)]

@@ -35,6 +35,8 @@ pub(super) struct Slots {
     crashes: BTreeMap<String, BTreeSet<String>>,
     first_look: Option<SystemTime>,
     was_paused: bool,
+    /// Service and tasks come from two requests, so their counts may differ in one look.
+    was_stranded: bool,
 }
 
 /// Numbers of a service's tasks.
@@ -123,13 +125,14 @@ impl Slots {
             "running"
         };
         let mut text = format!("{name}: {done} of {wanted} tasks {verb}");
+        let was_stranded = std::mem::replace(&mut self.was_stranded, counts.stranded > 0);
         match &culprit {
             _ if is_ready && is_watched => text.push_str("; monitoring the update"),
             _ if is_ready => {}
             Some(task) if self.is_notable(task, now) => {
                 text.push_str(&format!("; {}", describe(task)))
             }
-            _ if counts.stranded > 0 => text.push_str("; the node of a task is down"),
+            _ if was_stranded && self.was_stranded => text.push_str("; the node of a task is down"),
             _ => {}
         }
         let least = if is_job(service) { 1 } else { wanted };
@@ -258,8 +261,13 @@ impl Slots {
 
 /// Whether managers have given up a service, so that it needs new tasks although its specification stays.
 pub(crate) fn is_stuck(service: &Service, tasks: &[Task]) -> bool {
-    let has_ended =
-        |slot: &Vec<&Task>| has_crashed(service, slot[0]) && !slot.iter().any(|it| is_wanted(it));
+    // One with ports or a health check is meant to run, whatever its exit status was.
+    let spec = &service.spec;
+    let is_server = !is_job(service) && (!spec.ports.is_empty() || spec.task.health.is_some());
+    let has_ended = |slot: &Vec<&Task>| {
+        let has_quit = is_server && slot[0].state == "complete";
+        (has_quit || has_crashed(service, slot[0])) && !slot.iter().any(|it| is_wanted(it))
+    };
     let is_behind = |it: &Task| is_wanted(it) && !(it.up_to_date && it.state == "running");
     slots(service, tasks).iter().any(has_ended) || is_paused(service) && tasks.iter().any(is_behind)
 }

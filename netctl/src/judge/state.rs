@@ -41,7 +41,7 @@ pub(super) fn has_failed(task: &Task) -> bool {
     matches!(task.state.as_str(), "failed" | "rejected")
 }
 
-pub(super) fn has_ended(task: &Task) -> bool {
+pub(crate) fn has_ended(task: &Task) -> bool {
     matches!(
         task.state.as_str(),
         "complete" | "failed" | "rejected" | "shutdown" | "orphaned"

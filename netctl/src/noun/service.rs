@@ -30,6 +30,7 @@ impl Shown for Service {
             running: 2,
             desired: 3,
             completed: 0,
+            failed: false,
             iteration: 0,
             previous_spec: Some(spec.clone()),
             spec,
@@ -88,12 +89,13 @@ fn replicas(service: &Service) -> String {
         completed,
         ..
     } = service;
+    let failed = if service.failed { ", failed" } else { "" };
     match service.spec.mode {
         Mode::Replicated { .. } | Mode::Global => format!("{running}/{desired}"),
         Mode::ReplicatedJob { total, .. } => {
-            format!("{running}/{desired} ({completed}/{total} completed)")
+            format!("{running}/{desired} ({completed}/{total} completed{failed})")
         }
-        Mode::GlobalJob => format!("{running}/{desired} ({completed} completed)"),
+        Mode::GlobalJob => format!("{running}/{desired} ({completed} completed{failed})"),
     }
 }
 

@@ -1,7 +1,10 @@
 //! Stacks: their table, and their changes.
 
-use api::{FieldChange, Stack, StackAction, StackChange, StackObject};
+use std::time::SystemTime;
+
+use api::{FieldChange, Stack, StackAction, StackChange, StackHistory, StackObject, StackReport};
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::cell;
 use crate::output::{Row, Shown, Width, plain};
@@ -14,6 +17,7 @@ impl Shown for Stack {
             running: 2,
             desired: 3,
             can_roll_back: true,
+            failed_jobs: vec!["shop_migrate".to_owned()],
         }
     }
 }
@@ -25,7 +29,10 @@ impl Row for Stack {
         vec![
             self.name.clone(),
             self.services.len().to_string(),
-            format!("{}/{}", self.running, self.desired),
+            match self.failed_jobs.join(", ").as_str() {
+                "" => format!("{}/{}", self.running, self.desired),
+                jobs => format!("{}/{} (failed: {jobs})", self.running, self.desired),
+            },
             cell::flag(self.can_roll_back),
         ]
     }
@@ -75,9 +82,20 @@ pub(crate) fn done(change: &StackChange) -> String {
 
 /// Describes planned changes with their fields.
 pub(crate) fn describe_plan(plan: &Outcome) -> Vec<String> {
-    let field = |it: &FieldChange| format!("    {}: {} -> {}", it.path, it.old, it.new);
+    describe_changes(&plan.changes)
+}
+
+fn describe_changes(changes: &[StackChange]) -> Vec<String> {
+    let field = |it: &FieldChange| match (&it.old, &it.new) {
+        (Value::Null, new) if it.path.ends_with(']') => {
+            format!("    {}: added {}", it.path, entry(new))
+        }
+        (_, Value::Null) if it.path.ends_with(']') => format!("    {}: removed", it.path),
+        (old, new) if old == new => format!("    {}: changed", it.path),
+        (old, new) => format!("    {}: {old} -> {new}", it.path),
+    };
     let mut lines = Vec::new();
-    for change in &plan.changes {
+    for change in changes {
         lines.push(format!(
             "{} {} {}",
             change.action.as_str(),
@@ -87,4 +105,71 @@ pub(crate) fn describe_plan(plan: &Outcome) -> Vec<String> {
         lines.extend(change.fields.iter().map(field));
     }
     lines.iter().map(|it| plain(it)).collect()
+}
+
+/// An entry of a list, as its fields: `Source=data Type=volume`.
+fn entry(value: &Value) -> String {
+    let text = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
+    let Some(fields) = value.as_object() else {
+        return text(value);
+    };
+    let fields: Vec<_> = fields
+        .iter()
+        .map(|(name, it)| format!("{name}={}", text(it)))
+        .collect();
+    fields.join(" ")
+}
+
+impl Shown for StackHistory {
+    fn example() -> Self {
+        Self {
+            name: "shop".to_owned(),
+            holder: Some("ann@laptop, process 4711".to_owned()),
+            held_since: Some(SystemTime::UNIX_EPOCH.into()),
+            is_unfinished: true,
+            changed_by_others: vec!["shop_web".to_owned()],
+            rollback: Some(StackReport {
+                changes: Outcome::example().changes,
+                ..StackReport::default()
+            }),
+        }
+    }
+}
+
+/// The state of a stack's deploys, and the plan of a rollback.
+pub(crate) fn describe_history(history: &StackHistory) -> Vec<String> {
+    let mut lines = vec![match history.holder.as_ref().zip(history.held_since) {
+        Some((holder, since)) => {
+            format!("A deploy is under way since {since}, by {}.", plain(holder))
+        }
+        None if history.is_unfinished => "The last deploy or rollback has not finished.".to_owned(),
+        None => "No deploy is under way.".to_owned(),
+    }];
+    let Some(rollback) = &history.rollback else {
+        lines.push("There is no previous revision.".to_owned());
+        return lines;
+    };
+    if !history.changed_by_others.is_empty() {
+        let services = history.changed_by_others.join(", ");
+        lines.push(format!(
+            "Another client has changed {services}: a rollback skips a release, and needs --force."
+        ));
+    }
+    lines.push(
+        if rollback.changes.is_empty() {
+            "A rollback would change nothing."
+        } else {
+            "A rollback would:"
+        }
+        .to_owned(),
+    );
+    lines.extend(describe_changes(&rollback.changes));
+    lines.extend(
+        rollback
+            .warnings
+            .iter()
+            .chain(&rollback.failures)
+            .map(|it| plain(it)),
+    );
+    lines
 }

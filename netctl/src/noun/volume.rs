@@ -50,7 +50,7 @@ impl Row for Volume {
             cell::list(&pairs(&self.options)),
             self.used_by.len().to_string(),
             cell::optional(self.node.as_ref()),
-            cell::optional(ownership.map(|it| &it.owner)),
+            cell::optional(ownership.map(|it| &it.owner).filter(|it| !it.is_empty())),
             cell::optional(self.size_bytes.map(cell::bytes)),
             cell::list(ownership.map_or(&[], |it| &it.services[..])),
             cell::text(&status(self)),
@@ -63,7 +63,7 @@ impl Row for Volume {
 }
 
 fn status(volume: &Volume) -> String {
-    let Some(ownership) = &volume.ownership else {
+    let Some(ownership) = volume.ownership.as_ref().filter(|it| !it.owner.is_empty()) else {
         return String::new();
     };
     if volume
@@ -89,6 +89,9 @@ pub(crate) fn progress(moving: &VolumeMove) -> String {
     if moving.state == "copying" && moving.total_bytes > 0 {
         let [done, total] = [moving.copied_bytes, moving.total_bytes].map(cell::bytes);
         text += &format!(", {done} of {total}");
+    }
+    if moving.state == "copying" && moving.total_files > 0 {
+        text += &format!(", {} of {} files", moving.copied_files, moving.total_files);
     }
     if moving.expected_pause_seconds > 0 {
         text += &format!("; expected pause up to {} s", moving.expected_pause_seconds);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use api::cluster::{Change, Role};
+use api::cluster::{Availability, Change, Role};
 use api::{Client, NodeApi as _, Resource};
 
 use super::each::{change_each, each, remove_each};
@@ -63,5 +63,9 @@ async fn update(client: &Client, args: &NodeArgs, out: &mut impl Write) -> Resul
                 .await
         })
     };
-    change_each(&args.names, update, out).await
+    change_each(&args.names, update, out).await?;
+    if args.availability == Some(Availability::Drain) && !args.detach {
+        super::drain::follow(client, &args.names).await?;
+    }
+    Ok(())
 }

@@ -40,9 +40,11 @@ pub(super) async fn execute(
         ServiceVerb::Scale { scales, detach } => return scale(client, &scales, detach, out).await,
         ServiceVerb::Create(it) => (it.detach, Goal::NewSpec, create(client, *it).await?),
         ServiceVerb::Update(it) => (it.detach, Goal::NewSpec, update(client, &it).await?),
-        ServiceVerb::Rollback { name, detach } => {
-            (detach, Goal::Rollback, client.roll_back(&name).await?.id)
-        }
+        ServiceVerb::Rollback { name, detach } => (
+            detach,
+            Goal::Rollback,
+            accepted(client.roll_back(&name).await?),
+        ),
     };
     let ids = [id];
     say(&ids, out)?;
@@ -72,7 +74,7 @@ async fn scale(
     let scale = async |name: &str| {
         let wanted = scales.iter().rfind(|it| it.name == name);
         let replicas = wanted.map_or(0, |it| it.value);
-        client.scale(name, &Scale { replicas }).await?;
+        accepted(client.scale(name, &Scale { replicas }).await?);
         Ok(format!("{name} scaled to {replicas}"))
     };
     each(&names, scale).await?.report(out)?;

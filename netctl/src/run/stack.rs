@@ -6,6 +6,7 @@
 mod build;
 mod console;
 mod context;
+mod hold;
 mod plan;
 mod rollout;
 mod snapshot;
@@ -18,6 +19,7 @@ use api::{Client, NodeApi as _, STACK_LABEL};
 
 use self::build::Builds;
 use self::console::Console;
+use self::hold::holding;
 use self::plan::Plan;
 use self::rollout::Rollout;
 use self::snapshot::Snapshot;
@@ -25,7 +27,7 @@ use super::logs::{self, Origin};
 use super::print::{self, say};
 use crate::args::stack::{Source, StackVerb, Waiting, Wanted};
 use crate::failure::Failure;
-use crate::noun::stack::describe_plan;
+use crate::noun::stack::{describe_history, describe_plan};
 use crate::output::{Format, single};
 
 /// Exit status of `diff --exit-code` for changes; 1 and 2 are errors.
@@ -56,10 +58,11 @@ pub(super) async fn execute(
         StackVerb::Diff {
             wanted,
             exit_code,
+            show_values,
             format,
         } => {
             let format = Format::parse(format.as_deref())?;
-            if diff(client, &wanted, &format, out).await? && exit_code {
+            if diff(client, &wanted, show_values, &format, out).await? && exit_code {
                 return Err(Failure::Exit(HAS_CHANGES));
             }
             Ok(())
@@ -68,8 +71,19 @@ pub(super) async fn execute(
             let format = Format::parse(waiting.format.as_deref())?;
             let mut console = Console::new(&format, out).quiet_if(waiting.quiet);
             console.outcome.name = stack.name;
-            let result = roll_back(client, &waiting, &mut console).await;
+            let work =
+                async |hold, console: &mut _| roll_back(client, hold, &waiting, console).await;
+            let result = holding(client, &waiting, &mut console, work).await;
             console.conclude(result)
+        }
+        StackVerb::History {
+            stack,
+            show_values,
+            format,
+        } => {
+            let format = Format::parse(format.as_deref())?;
+            let history = client.stack_history(&stack.name, show_values).await?;
+            Ok(single(&history, &format, describe_history, out)?)
         }
         StackVerb::Rm { names, format } => {
             remove(client, names, &Format::parse(format.as_deref())?, out).await
@@ -103,13 +117,44 @@ async fn deploy(
     waiting: &Waiting,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (mut plan, before) = Plan::load(client, wanted, console).await?;
+    let project = source::load(&wanted.source, &wanted.services)?;
+    console.outcome.name.clone_from(&project.name);
+    let work = async |hold, console: &mut _| {
+        let (mut plan, before) = Plan::load(client, &project, wanted, console).await?;
+        plan.hold(hold)?;
+        roll_out(
+            client,
+            (plan, before),
+            (builds, wanted.pull),
+            waiting,
+            console,
+        )
+        .await
+    };
+    holding(client, waiting, console, work).await
+}
+
+async fn roll_out(
+    client: &Client,
+    (mut plan, before): (Plan, Snapshot),
+    images: (Builds, bool),
+    waiting: &Waiting,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     for service in &plan.services {
-        if build::provide(client, service, (builds, wanted.pull), console).await? {
+        if build::provide(client, service, images, console).await? {
             plan.step.resolve.push(service.name.clone());
         }
     }
-    let has_work = !plan.check(client, &before, console).await?.is_empty();
+    let report = plan.check(client, &before, console).await?;
+    if !waiting.detach && !report.failures.is_empty() {
+        let reasons = report.failures.join("\n");
+        return Err(Failure::Over(format!(
+            "{reasons}\nNothing has changed. With --detach the stack is deployed, and those tasks wait."
+        )));
+    }
+    report.failures.into_iter().for_each(|it| console.warn(it));
+    let has_work = !report.changes.is_empty();
     let rollout = Rollout::of_deploy(client, plan, has_work, &before, console);
     rollout.run(before, waiting).await?;
     let state = match (console.outcome.changes.is_empty(), waiting.detach) {
@@ -123,16 +168,19 @@ async fn deploy(
 
 async fn roll_back(
     client: &Client,
+    hold: Option<String>,
     waiting: &Waiting,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let name = console.outcome.name.clone();
     let before = Snapshot::read(client, &name).await?;
-    let report = client.roll_back_stack(&name).await?;
+    let report = client
+        .roll_back_stack(&name, hold.clone(), waiting.force)
+        .await?;
     let failures = report.failures.clone();
     console.record(report);
     let now = Snapshot::read(client, &name).await?;
-    let result = Rollout::of_rollback(client, &before, &now, console)
+    let result = Rollout::of_rollback(client, hold, &before, &now, console)
         .run(now, waiting)
         .await;
     if !failures.is_empty() {
@@ -155,11 +203,15 @@ async fn roll_back(
 async fn diff(
     client: &Client,
     wanted: &Wanted,
+    show_values: bool,
     format: &Format,
     mut out: &mut dyn Write,
 ) -> Result<bool, Failure> {
     let mut console = Console::new(format, out);
-    let (mut plan, before) = Plan::load(client, wanted, &mut console).await?;
+    let project = source::load(&wanted.source, &wanted.services)?;
+    console.outcome.name.clone_from(&project.name);
+    let (mut plan, before) = Plan::load(client, &project, wanted, &mut console).await?;
+    plan.step.show_values = show_values;
     for service in plan.services.iter().filter(|it| it.build.is_some()) {
         let name = &service.name;
         console.warn(format!(
@@ -169,7 +221,10 @@ async fn diff(
             plan.step.resolve.push(name.clone());
         }
     }
-    let changes = plan.check(client, &before, &mut console).await?;
+    let api::StackReport {
+        changes, failures, ..
+    } = plan.check(client, &before, &mut console).await?;
+    failures.into_iter().for_each(|it| console.warn(it));
     if changes.is_empty() {
         console.note(&format!("stack {} is up to date", console.outcome.name));
     }
@@ -205,8 +260,13 @@ async fn remove(
 
 fn config(source: &Source, quiet: bool, format: &str, out: &mut impl Write) -> Result<(), Failure> {
     let project = source::load(source, &[])?;
+    // The files are right if some cluster takes them.
+    let site = compose::Site {
+        is_only_node: true,
+        ..compose::Site::default()
+    };
     let (warnings, text) = match format {
-        _ if quiet => (project.deployment(&source::Disk)?.warnings, None),
+        _ if quiet => (project.deployment(&source::Disk, &site)?.warnings, None),
         "json" => (
             project.warnings.clone(),
             Some(format!("{:#}", project.to_json())),

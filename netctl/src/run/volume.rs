@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::each::each;
 use super::image::{archive, write_archive};
-use super::print::{self, say};
+use super::print::{self, say, warn};
 use crate::args::Verbs;
 use crate::args::volume::{Place, VolumeVerb};
 use crate::failure::Failure;
@@ -122,9 +122,30 @@ async fn find(client: &Client, name: &str) -> Result<Volume, ClientError> {
 /// Whether managers pick the node. Without a quorum they refuse: this node's copy may be outdated.
 async fn is_routed(client: &Client, volume: &Place) -> Result<bool, ClientError> {
     match client.volume_owner(&volume.name).await {
-        Err(error) if is_local(&error) => Ok(volume.node.is_some()),
-        answer => answer.map(|_| true),
+        Err(error) if is_local(&error) && volume.node.is_none() => {
+            match client.check_volume(&volume.name).await {
+                Ok(checked) => warn(&checked.warnings),
+                // A release without the check.
+                Err(error) if error.status() == Some(404) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Err(error) if !is_local(&error) => return Err(error),
+        Ok(it)
+            if volume
+                .node
+                .as_ref()
+                .is_some_and(|node| *node != it.owner && *node != it.owner_id) =>
+        {
+            warn(&[format!(
+                "the data of volume {} is on {}: this is another copy",
+                volume.name, it.owner
+            )]);
+            return Ok(true);
+        }
+        Ok(_) | Err(_) => return Ok(true),
     }
+    Ok(false)
 }
 
 async fn remove(
@@ -138,7 +159,17 @@ async fn remove(
             Some(node) => client.remove_volume_on(name, node),
             None => client.remove_volume(name),
         };
-        Ok(removed.await?.name)
+        let removed = removed.await?;
+        let services = removed
+            .ownership
+            .map(|it| it.services.join(", "))
+            .unwrap_or_default();
+        if !services.is_empty() {
+            warn(&[format!(
+                "volume {name} is removed, although these services name it: {services}"
+            )]);
+        }
+        Ok(removed.name)
     };
     each(names, remove).await?.report(out)
 }
@@ -150,12 +181,15 @@ async fn follow(client: &Client, name: &str, to: &str) -> Result<(), Failure> {
         match client.volume_owner(name).await {
             Ok(now) => {
                 heard = Instant::now();
-                let Some(moving) = now.moving.filter(|it| it.to == to) else {
+                // It is on its way back if it has an error.
+                let Some(moving) = now.moving.filter(|it| it.to == to || now.error.is_some())
+                else {
+                    let has_arrived = now.owner == to && now.error.is_none();
                     let error = now
                         .error
                         .unwrap_or_else(|| "the move was cancelled".to_owned());
                     let error = format!("volume {name} stays on {}: {error}", now.owner);
-                    return (now.owner == to).then_some(()).ok_or(Failure::Over(error));
+                    return has_arrived.then_some(()).ok_or(Failure::Over(error));
                 };
                 let line = progress(&moving);
                 if line != shown {

@@ -24,7 +24,7 @@ fn stacks(bytes: &[u8]) {
     let Ok(project) = compose::load(&options, &files) else {
         return;
     };
-    if let Ok(deployment) = project.deployment(&files) {
+    if let Ok(deployment) = project.deployment(&files, &compose::Site::default()) {
         assert_eq!(deployment.services.len(), deployment.spec.services.len());
     }
     files.insert(paths[0].clone(), project.to_yaml().into_bytes());

@@ -14,7 +14,7 @@ use crate::setup::Toolchain;
 use crate::workspace::Workspace;
 
 /// The commits of the releases.
-const RELEASES: [&str; 2] = ["616c3d2", "e471fd4"];
+const RELEASES: [&str; 3] = ["616c3d2", "e471fd4", "704444d5"];
 /// The directory with `COMMIT/target/debug` of each release, for the tests.
 pub(super) const VARIABLE: &str = "NETD_TEST_EARLIER";
 /// The name of a test that uses a release, without the commit.

@@ -71,7 +71,7 @@ pub struct Mount {
     /// Further options of mount(8) for a tmpfs: `exec`, `uid=1000`. Left out if there are none: earlier releases do not know them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tmpfs_options: Vec<String>,
-    /// Whether the missing source of a bind mount is created as a directory at each start. Left out likewise.
+    /// Whether the missing source of a bind mount, or a missing subpath, is created as a directory at each start. Left out likewise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub create_source: bool,
 }

@@ -28,6 +28,9 @@ pub struct Service {
     pub desired: u64,
     /// Of a job: how many tasks have completed since it was started last.
     pub completed: u64,
+    /// Of a job: whether its last run has failed, and is not tried again.
+    #[serde(default)]
+    pub failed: bool,
     /// Of a job: how often it was started again.
     #[serde(default)]
     pub iteration: u64,

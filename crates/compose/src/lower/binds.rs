@@ -195,14 +195,14 @@ impl Lowering<'_> {
         found.map_err(|error| self.reader.unreadable(&item.at, path, &error))
     }
 
-    fn refusal(&self, item: &Node, reason: &'static str) -> Problem {
+    pub(super) fn refusal(&self, item: &Node, reason: &'static str) -> Problem {
         let path = self.reader.shown(Path::new(item["source"].as_str()));
         let path = path.display().to_string();
         item.problem(Cause::Bind { path, reason })
     }
 
     /// `STACK_FILE-HASH`. The hash is of the path from the project's directory, so that every checkout gives the same name.
-    fn data_name(&self, path: &Path) -> String {
+    pub(super) fn data_name(&self, path: &Path) -> String {
         let mut bases = self.directory.ancestors().enumerate();
         let relative = bases.find_map(|(up, base)| Some((up, path.strip_prefix(base).ok()?)));
         let (up, relative) = relative.unwrap_or((0, path));
@@ -219,7 +219,7 @@ impl Lowering<'_> {
 }
 
 /// Whether the names of a bind suggest that a program keeps its state there.
-fn is_for_data(source: &Path, target: &str, is_directory: bool) -> bool {
+pub(super) fn is_for_data(source: &Path, target: &str, is_directory: bool) -> bool {
     let has_word = |path: &Path| {
         let name = if is_directory {
             path.file_name()

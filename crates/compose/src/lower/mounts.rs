@@ -5,6 +5,7 @@ use std::path::Path;
 
 use api::cluster::{Labels, Mode, Mount, MountKind, TaskSpec};
 
+use super::directories::mount_at;
 use super::template::escape;
 use super::{Lowering, clash};
 use crate::problem::{Cause, Result};
@@ -15,7 +16,7 @@ impl Lowering<'_> {
     /// The mounts of a service. Files of relative binds are added to its task.
     pub(super) fn mounts(
         &mut self,
-        service: &Node,
+        (name, service): (&str, &Node),
         mode: Mode,
         task: &mut TaskSpec,
     ) -> Result<Vec<Mount>> {
@@ -39,7 +40,7 @@ impl Lowering<'_> {
             }
         }
         for item in items {
-            let step = self.mount(item, (mode, &targets), task);
+            let step = self.mount(item, (name, mode, &targets), task);
             let step = step.map(|mount| mounts.extend(mount));
             self.reader.report(step)?;
         }
@@ -49,7 +50,7 @@ impl Lowering<'_> {
     fn mount(
         &mut self,
         item: &Node,
-        (mode, targets): (Mode, &BTreeSet<String>),
+        (service, mode, targets): (&str, Mode, &BTreeSet<String>),
         task: &mut TaskSpec,
     ) -> Result<Option<Mount>> {
         let kind = &item["type"];
@@ -75,7 +76,9 @@ impl Lowering<'_> {
         let (source, options) = (&item["source"], &item[kind.as_str()]);
         match mount.kind {
             MountKind::Bind if matches!(source.value, Value::Local(_)) => {
-                return self.send(item, targets, task);
+                if !self.keep_data(item, service, &mut mount, task)? {
+                    return self.send(item, targets, task);
+                }
             }
             MountKind::Bind => {
                 let path = source
@@ -84,7 +87,7 @@ impl Lowering<'_> {
                 mount.source = Some(escape(&path));
                 mount.propagation = options["propagation"].stated();
                 mount.bind_recursive = options["recursive"].as_str().parse().ok();
-                mount.create_source = !options["create_host_path"].is_false();
+                mount.create_source = self.creates_source(item, service, &mount);
                 if !mount.read_only && can_move(mode, task) && !is_of_system(&path) {
                     let text = format!(
                         "{path} is another directory on each node, and tasks do not follow it: constrain the service to one node, \
@@ -104,7 +107,7 @@ impl Lowering<'_> {
                 if source.stated().is_some() {
                     self.name_volume(&mut mount, source)?;
                     self.warn_of_copies(&mount, source, (mode, task));
-                } else {
+                } else if !matches!(mode, Mode::Replicated { replicas: 0 | 1 }) {
                     let text = format!(
                         "the volume at {} has no name, so each new task starts with an empty one",
                         mount.target
@@ -114,6 +117,35 @@ impl Lowering<'_> {
             }
         }
         Ok(Some(mount))
+    }
+
+    /// Whether nodes create the missing source of a bind. One that nothing writes would stay an empty directory, where the
+    /// user means a file of the client.
+    fn creates_source(&self, item: &Node, service: &str, mount: &Mount) -> bool {
+        let (stated, path) = (
+            &item["bind"]["create_host_path"],
+            Path::new(item["source"].as_str()),
+        );
+        let items = self.root["services"]
+            .entries()
+            .flat_map(|(_, it)| it["volumes"].items());
+        let mut written =
+            items.filter(|it| it["type"].as_str() == "bind" && !it["read_only"].is_true());
+        let is_written = written.any(|it| {
+            let other = Path::new(it["source"].as_str());
+            path.starts_with(other) || other.starts_with(path)
+        });
+        let present = self
+            .site
+            .services
+            .get(service)
+            .and_then(|it| mount_at(it, &mount.target));
+        let is_kept = present.is_some_and(|it| it.source == mount.source && it.create_source);
+        !stated.is_false()
+            && (stated.is_true()
+                || is_written
+                || is_kept
+                || is_of_system(item["source"].as_str()) && !path.starts_with("/tmp"))
     }
 
     fn name_volume(&mut self, mount: &mut Mount, source: &Node) -> Result<()> {
@@ -169,7 +201,7 @@ impl Lowering<'_> {
     }
 }
 
-fn is_pinned(task: &TaskSpec) -> bool {
+pub(super) fn is_pinned(task: &TaskSpec) -> bool {
     task.placement.constraints.iter().any(|it| {
         let name = it.split_once("==").map(|(name, _)| name.trim());
         matches!(name, Some("node.hostname" | "node.id"))

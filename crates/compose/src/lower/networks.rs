@@ -19,7 +19,7 @@ const BRIDGE: &str = "bridge";
 impl Lowering<'_> {
     pub(super) fn networks(&mut self) -> Result<()> {
         let mut all = BTreeMap::new();
-        for (_, node) in self.root["networks"].entries() {
+        for (key, node) in self.root["networks"].entries() {
             let name = network_name(node);
             let step = match (node["external"].is_true(), name.as_str()) {
                 (true, HOST | BRIDGE) => Ok(()),
@@ -30,7 +30,8 @@ impl Lowering<'_> {
                     self.deployment.externals.networks.insert(name);
                     Ok(())
                 }
-                (false, _) => self.network(node, name).and_then(|spec| {
+                (false, _) => self.network(node, name).and_then(|mut spec| {
+                    self.spare_fixed_addresses(key, &mut spec)?;
                     match all.insert(spec.name.clone(), spec.clone()) {
                         Some(other) if other != spec => {
                             Err(clash(node, "the network name", &spec.name))
@@ -42,6 +43,18 @@ impl Lowering<'_> {
             self.reader.report(step)?;
         }
         self.deployment.spec.networks = all.into_values().collect();
+        Ok(())
+    }
+
+    /// Has managers assign addresses only from a part of each subnet in which the file fixes none.
+    fn spare_fixed_addresses(&self, key: &str, spec: &mut NetworkSpec) -> Result<()> {
+        let mut fixed = Vec::new();
+        for (_, service) in self.root["services"].entries() {
+            fixed.extend(fixed_addresses(&service["networks"][key])?);
+        }
+        for it in spec.subnets.iter_mut().filter(|it| it.range.is_none()) {
+            it.range = free_part(it.subnet, &fixed).filter(|part| *part != it.subnet);
+        }
         Ok(())
     }
 
@@ -172,6 +185,27 @@ impl Lowering<'_> {
         }
         Ok(uses)
     }
+}
+
+/// The addresses that a service states for one of its networks.
+pub(super) fn fixed_addresses(network: &Node) -> Result<Vec<IpAddr>> {
+    let stated = ["ipv4_address", "ipv6_address"]
+        .map(|key| parse::<IpAddr>(&network[key], key, "an IP address"));
+    stated.into_iter().filter_map(Result::transpose).collect()
+}
+
+/// The largest prefix within a subnet that has none of these addresses.
+fn free_part(subnet: IpNetwork, fixed: &[IpAddr]) -> Option<IpNetwork> {
+    let subnet = IpNetwork::new(subnet.network(), subnet.prefix()).ok()?;
+    if !fixed.iter().any(|it| subnet.contains(*it)) {
+        return Some(subnet);
+    }
+    let halves =
+        [subnet.broadcast(), subnet.network()].map(|it| IpNetwork::new(it, subnet.prefix() + 1));
+    let parts = halves
+        .into_iter()
+        .filter_map(|it| free_part(it.ok()?, fixed));
+    parts.min_by_key(IpNetwork::prefix)
 }
 
 fn network_name(network: &Node) -> String {

@@ -8,6 +8,7 @@ use api::cluster::{
     UpdatePolicy,
 };
 
+use super::directories::DATA_DIRS_LABEL;
 use super::{Lowering, check_name};
 use crate::complete::references;
 use crate::deployment::{Condition, Dependency, Pull, Service};
@@ -16,6 +17,9 @@ use crate::tree::Node;
 
 /// The label in which `docker stack` keeps the image as the file names it.
 const IMAGE_LABEL: &str = "com.docker.stack.image";
+/// The label by which a task resolves the names of its service to itself, and the one with its fixed addresses.
+const COMPOSE_LABEL: &str = "netd.compose";
+const ADDRESSES_LABEL: &str = "netd.addresses";
 /// Restarts of an awaited job that states no limit: it must not go on after its deploy has failed.
 const JOB_ATTEMPTS: u64 = 3;
 const COMPLETED: &str = "service_completed_successfully";
@@ -25,6 +29,8 @@ const COMPLETED: &str = "service_completed_successfully";
 pub(super) struct Uses<'a> {
     /// Services whose completion is waited for.
     awaited: BTreeSet<&'a str>,
+    /// Whether a service has `deploy` with more than the resources, which Compose applies, too.
+    is_for_swarm: bool,
     /// The items of `links`, by the service that they name.
     pub(super) links: BTreeMap<&'a str, Vec<Node>>,
     /// The services that mount each volume.
@@ -35,6 +41,7 @@ impl<'a> Uses<'a> {
     pub(super) fn of(services: &'a Node) -> Self {
         let mut uses = Self::default();
         for (key, service) in services.entries() {
+            uses.is_for_swarm |= service["deploy"].keys().any(|it| it != "resources");
             let dependencies = service["depends_on"].entries();
             let awaited = dependencies.filter(|(_, it)| it["condition"].as_str() == COMPLETED);
             uses.awaited.extend(awaited.map(|(name, _)| name));
@@ -59,6 +66,10 @@ impl Lowering<'_> {
         let image = node["image"].stated();
         let image = image.unwrap_or_else(|| name.to_ascii_lowercase());
         let is_awaited = self.uses.awaited.contains(key);
+        let deployed = self.site.services.get(&name);
+        let is_for_compose = deployed.map_or(!self.uses.is_for_swarm, |it| {
+            it.labels.contains_key(COMPOSE_LABEL)
+        });
         let mut mode = mode(node)?;
         let mut restart = restart(node)?;
         if is_awaited {
@@ -68,6 +79,11 @@ impl Lowering<'_> {
             } else if restart.max_attempts == 0 {
                 restart.max_attempts = JOB_ATTEMPTS;
             }
+        } else if is_for_compose
+            && node["restart"].is_null()
+            && node["deploy"]["restart_policy"].is_null()
+        {
+            restart.condition = RestartCondition::OnFailure;
         }
         let mut task = TaskSpec {
             networks: self.network_uses(key, node)?,
@@ -76,10 +92,22 @@ impl Lowering<'_> {
             restart,
             ..self.task(node)?
         };
+        let mut fixed = Vec::new();
+        for (_, network) in node["networks"].entries() {
+            fixed.extend(
+                super::networks::fixed_addresses(network)?
+                    .iter()
+                    .map(ToString::to_string),
+            );
+        }
+        task.labels
+            .extend((!fixed.is_empty()).then(|| (ADDRESSES_LABEL.to_owned(), fixed.join(","))));
         let mut container = self.container(node, &task.resources)?;
         container.image.clone_from(&image);
-        container.mounts = self.mounts(node, mode, &mut task)?;
+        container.mounts = self.mounts((&name, node), mode, &mut task)?;
         task.container = Some(container);
+        let is_tied = task.placement.constraints.len()
+            > node["deploy"]["placement"]["constraints"].items().len();
         let mut spec = ServiceSpec {
             name: name.clone(),
             labels: self.labels(&deploy["labels"]),
@@ -89,7 +117,11 @@ impl Lowering<'_> {
             task,
             ..ServiceSpec::default()
         };
+        spec.labels
+            .extend(is_tied.then(|| (DATA_DIRS_LABEL.to_owned(), "node".to_owned())));
         spec.labels.insert(IMAGE_LABEL.to_owned(), image.clone());
+        spec.labels
+            .extend(is_for_compose.then(|| (COMPOSE_LABEL.to_owned(), "true".to_owned())));
         for (key, policy) in [
             ("update_config", &mut spec.update),
             ("rollback_config", &mut spec.rollback),

@@ -111,7 +111,8 @@ fn an_awaited_service_is_a_job_that_comes_first() {
 #[test]
 fn restart_is_a_restart_policy() {
     for (keys, condition, attempts) in [
-        ("", RestartCondition::Any, 0),
+        ("", RestartCondition::OnFailure, 0),
+        ("deploy: {replicas: 1}", RestartCondition::Any, 0),
         ("restart: unless-stopped", RestartCondition::Any, 0),
         ("restart: no", RestartCondition::None, 0),
         ("restart: 'on-failure:3'", RestartCondition::OnFailure, 3),
@@ -210,7 +211,8 @@ fn copies_of_a_volume_are_warned_of() {
 #[test]
 fn data_that_a_new_task_would_miss_is_warned_of() {
     for (keys, count) in [
-        ("volumes: [/anonymous, /srv/db:/db]", 2),
+        ("volumes: [/anonymous, /srv/db:/db]", 1),
+        ("volumes: [/anonymous], deploy: {replicas: 2}", 1),
         ("volumes: ['/srv/www:/www:ro', /var/run/docker.sock:/s]", 0),
         ("volumes: [/srv/db:/db], deploy: {mode: global}", 0),
         (
@@ -249,7 +251,7 @@ fn small_relative_binds_are_sent_with_their_modes() {
         + "#> site/empty\n#> site/sub/key\nk\n#> site/run.sh\ncovered\n#> site/cache/covered\n#> run.sh\nr\n";
     let stack = project(&text)
         .unwrap()
-        .deployment(&Modes(files(&text)))
+        .deployment(&Modes(files(&text)), &crate::Site::default())
         .unwrap();
     let task = &stack.spec.services[0].task;
     let sent = task.configs.iter().chain(&task.secrets);
@@ -320,7 +322,7 @@ fn other_relative_binds_are_refused() {
             .unwrap_err()
             .to_string();
         assert!(
-            refusal.contains(reason) && refusal.contains("named volume"),
+            refusal.contains(reason) && refusal.contains("--data-dirs"),
             "{bind}: {refusal}"
         );
     }

@@ -32,6 +32,11 @@ const ALWAYS_TRUE: [&str; 8] = [
     "networks.ipam.config.gateway",
     "networks.ipam.driver",
 ];
+/// Keys that [`super::sites`] tests.
+const OF_SITES: [&str; 2] = [
+    "services.networks.ipv4_address",
+    "services.networks.ipv6_address",
+];
 
 #[test]
 fn every_applied_key_changes_the_deployment() {
@@ -46,7 +51,11 @@ fn every_applied_key_changes_the_deployment() {
         let keys: Vec<_> = path.split('.').collect();
         let is_of_loading =
             OF_LOADING.contains(&keys[usize::from(keys[0] == "services" && keys.len() > 1)]);
-        if support != Support::Applied || is_of_loading || ALWAYS_TRUE.contains(&path.as_str()) {
+        if support != Support::Applied
+            || is_of_loading
+            || ALWAYS_TRUE.contains(&path.as_str())
+            || OF_SITES.contains(&path.as_str())
+        {
             continue;
         }
         let mut changed = project.clone();
@@ -122,7 +131,8 @@ fn outcome(files: &mut Memory, project: &Value) -> String {
         format!("{DIRECTORY}/compose.yaml").into(),
         project.to_string().into(),
     );
-    let deployment = load(&all_profiles(), files).and_then(|it| it.deployment(files));
+    let deployment =
+        load(&all_profiles(), files).and_then(|it| it.deployment(files, &crate::Site::default()));
     format!("{:?}", deployment.map_err(|it| it.to_string()))
 }
 

@@ -194,6 +194,17 @@ impl Allocator {
         holder: Holder,
         id: Id,
     ) -> Result<Vec<IpAddr>, Shortage> {
+        self.addresses_with(state, holder, id, &[])
+    }
+
+    /// As [`Self::addresses`], with those of `fixed` that are in the network.
+    pub(super) fn addresses_with(
+        &mut self,
+        state: &State,
+        holder: Holder,
+        id: Id,
+        fixed: &[IpAddr],
+    ) -> Result<Vec<IpAddr>, Shortage> {
         let network = state.get::<Network>(id).filter(|it| it.vni.is_some());
         let Some(network) = network else {
             let reason = self.lacking.get(&(Kind::Network, id)).cloned();
@@ -206,6 +217,20 @@ impl Allocator {
         for subnet in &network.subnets {
             let family = Family::of_subnet(*subnet);
             let space = Space::Addresses(id, family);
+            if let Some(address) = fixed.iter().find(|it| subnet.contains(**it)) {
+                if !self
+                    .ledger
+                    .claim(holder, (space, claims::range((*address).into())))
+                {
+                    let reason = format!(
+                        "address {address} is in use in network {}",
+                        network.spec.name
+                    );
+                    return Err(Shortage { space, reason });
+                }
+                addresses.push(*address);
+                continue;
+            }
             let (start, middle) = parts(network, *subnet);
             let areas = if holder.0 == Kind::Task {
                 [start, middle]

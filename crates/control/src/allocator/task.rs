@@ -70,9 +70,10 @@ impl Allocator {
             return Err(Shortage { space, reason });
         }
         let holder = (Kind::Task, task.id);
+        let fixed = task.spec.fixed_addresses().unwrap_or_default();
         let mut attachments = Vec::new();
         for network in task.spec.networks.iter().map(|it| it.network) {
-            let addresses = self.addresses(state, holder, network)?;
+            let addresses = self.addresses_with(state, holder, network, &fixed)?;
             attachments.push(Attachment { network, addresses });
         }
         // Also where another service has the port: it may become free. Ports in host mode are translated to this

@@ -5,7 +5,7 @@ use model::spec::{BadCluster, BadConfig, BadDataName, BadNetwork, BadSecret, Bad
 use model::{BadName, Family, Id, Port, PublishMode, ServiceName};
 
 use super::BadEdge;
-use super::{StackRefusal, VolumeRefusal};
+use super::{BadAddress, StackRefusal, VolumeRefusal};
 use crate::object::Kind;
 use crate::state::{FindError, Refusal};
 use crate::template::BadTemplate;
@@ -22,6 +22,9 @@ pub enum CommandError {
     /// The service's spec is invalid.
     #[error(transparent)]
     Service(#[from] BadService),
+    /// The service cannot have its fixed addresses.
+    #[error(transparent)]
+    FixedAddress(#[from] BadAddress),
     /// The network's spec is invalid.
     #[error(transparent)]
     Network(#[from] BadNetwork),
@@ -280,6 +283,7 @@ impl CommandError {
             | Self::FirstRelease { .. }
             | Self::LastManager
             | Self::Volume(_)
+            | Self::FixedAddress(_)
             | Self::NoLock
             | Self::QuorumLoss
             | Self::NotDown { .. }

@@ -2,20 +2,25 @@
 
 use model::spec::{ServiceSpec, policy};
 
-use crate::API_LABEL;
+use crate::{API_LABEL, ScopeLabel};
 
 /// The labels of services that netd reads. `netd.tags.PORT` is the only family.
-const KNOWN: [&str; 11] = [
+const KNOWN: [&str; 16] = [
+    ServiceSpec::ADDRESSES,
     "netd.affinity",
     "netd.algorithm",
     policy::FROM,
     policy::TO,
     API_LABEL,
+    ServiceSpec::COMPOSE,
+    ServiceSpec::DATA_DIRS,
+    ServiceSpec::DEPENDS_ON,
     ServiceSpec::DEREGISTER_DELAY,
     policy::MODE,
     ServiceSpec::MAIN_PORT,
     ServiceSpec::PREFER,
     ServiceSpec::RATE,
+    ScopeLabel::NAME,
     "netd.tags",
 ];
 

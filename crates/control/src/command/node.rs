@@ -129,6 +129,9 @@ pub fn update_node(
         check_demotion(draft, &node)?;
     }
     check_version(&*node, version)?;
+    if spec.availability == model::spec::Availability::Drain {
+        super::volume::forget_failures(draft, id);
+    }
     draft.change(id, |node: &mut Node| node.spec = spec);
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Services.
 
+mod addresses;
 mod api_label;
 mod clients;
 mod limits;
@@ -15,6 +16,8 @@ use super::{CommandError, check_releases, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Network, Secret, Service, Stored, Update, UpdateState};
 use crate::template;
+
+pub use addresses::BadAddress;
 
 /// Source of the new spec in an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +125,7 @@ fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> 
     super::data::check_syntax(draft, template::check(spec)?)?;
     super::volume::check_scope(spec)?;
     check_networks(draft, spec)?;
+    addresses::check(draft, id, spec)?;
     check_ports(draft, id, spec)?;
     clients::check(draft, id, spec)?;
     let health = spec.task.process.health.as_ref();

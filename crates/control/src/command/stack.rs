@@ -4,8 +4,10 @@
 //! matched by their names. Both are made of the commands for single objects, and change the draft wholly or not at all.
 
 mod data;
+mod hold;
 mod network;
 mod service;
+mod writers;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,15 +20,22 @@ use super::{CommandError, CommandErrorKind, remove_network};
 use crate::draft::Draft;
 use crate::encoded;
 use crate::object::{
-    Config, Kind, Meta, Network, Revision, Secret, Service, StackHistory, Stored, stack_of,
+    Config, Kind, Network, Revision, Secret, Service, StackHistory, Stored, UnnamedVolumes,
+    stack_of,
 };
 use crate::state::State;
+use crate::volumes::usage::joined_by;
 use data::Data;
 
 pub use data::VERSION_LABEL;
+pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
+pub use service::has_failed as has_job_failed;
+pub use writers::check_successor;
 
 /// The first format with [`StackHistory`].
 const HISTORY_SINCE: Format = Format::new(8);
+/// The first format with holds, changes by other clients, and groups of volumes.
+const HOLDS_SINCE: Format = Format::new(9);
 /// Maximum size of a stack in bytes. A transaction may have it and the previous revision, and must reach a quorum in 3 s.
 const MAX_BYTES: usize = 8 << 20;
 /// Maximum size of a saved revision, which may have several versions of a secret or config.
@@ -76,6 +85,44 @@ pub enum StackRefusal {
     NoRevision(String),
     #[error("pruning would leave stack {0} without services: run `netctl stack rm {0}`")]
     PruneAll(String),
+    #[error(
+        "it exists, and cannot become internal: give it another name, or remove the stack first"
+    )]
+    NotInternal,
+    /// Another deploy or rollback is under way.
+    #[error("stack {name} is being deployed by {holder}, for {seconds} s now")]
+    Held {
+        name: String,
+        holder: String,
+        seconds: u64,
+    },
+    /// The client's hold has ended.
+    #[error("another deploy has taken stack {0} over, or the stack was removed")]
+    HoldLost(String),
+    /// The previous revision is more than one release old.
+    #[error(
+        "another client has changed {} since the last deploy of stack {name}, so a rollback would skip a release: deploy the files that you want, or see `netctl stack history {name}` and use --force",
+        services.join(", ")
+    )]
+    ChangedByOthers { name: String, services: Vec<String> },
+    /// Probably a service was renamed.
+    #[error(
+        "service {old} is not in the files, and would write {data} beside {new}: use --prune to stop it first, or keep it in the files"
+    )]
+    SecondWriter {
+        old: String,
+        new: String,
+        data: String,
+    },
+    /// The same for a client that does not show its file.
+    #[error(
+        "service {new} would write {data} beside {old}, and runs the same program: if it was renamed, use --prune; if both are meant, label the volume netd.writers=many or use `netctl stack deploy`"
+    )]
+    Twin {
+        old: String,
+        new: String,
+        data: String,
+    },
 }
 
 impl StackRefusal {
@@ -83,7 +130,13 @@ impl StackRefusal {
         match self {
             Self::Object { error, .. } => error.kind(),
             Self::Foreign { .. } => CommandErrorKind::AlreadyExists,
-            Self::NoRevision(_) => CommandErrorKind::FailedPrecondition,
+            Self::NoRevision(_)
+            | Self::NotInternal
+            | Self::Held { .. }
+            | Self::HoldLost(_)
+            | Self::ChangedByOthers { .. }
+            | Self::SecondWriter { .. }
+            | Self::Twin { .. } => CommandErrorKind::FailedPrecondition,
             Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
         }
     }
@@ -148,35 +201,92 @@ pub fn deploy_stack(
     let mut change = Transition::new(draft, name, wanted, Direction::Deploy);
     change.deploy(step)?;
     change.record_deploy(draft, step);
+    change.record_volumes();
     *draft = change.draft;
     Ok(change.remarks.warnings)
+}
+
+/// How far a rollback may go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RollbackScope {
+    /// To the release before the running one.
+    OneRelease,
+    /// To the saved revision, also over the changes of other clients.
+    Any,
 }
 
 /// Restores the previous revision of a stack, but for the objects in the returned failures. The replaced state becomes
 /// the previous revision.
 ///
 /// # Errors
-/// When there is no previous revision.
-pub fn roll_back_stack(draft: &mut Draft, name: &str) -> Result<StackRemarks, CommandError> {
+/// When there is no previous revision, or it is beyond the scope.
+pub fn roll_back_stack(
+    draft: &mut Draft,
+    name: &str,
+    scope: RollbackScope,
+) -> Result<StackRemarks, CommandError> {
     let history = history(draft, name);
     let wanted = history.as_ref().and_then(|it| it.previous.as_ref());
     let wanted = wanted.ok_or_else(|| StackRefusal::NoRevision(name.to_owned()))?;
+    let services = history.iter().flat_map(|it| it.changed_by_others.clone());
+    let services: Vec<_> = services.collect();
+    if scope == RollbackScope::OneRelease && !services.is_empty() {
+        let name = name.to_owned();
+        return Err(StackRefusal::ChangedByOthers { name, services }.into());
+    }
+    if scope == RollbackScope::OneRelease && history.as_ref().is_some_and(|it| it.is_rolling_back) {
+        let warnings =
+            vec!["the last rollback has not finished, and goes on: --force undoes it".to_owned()];
+        return Ok(StackRemarks {
+            warnings,
+            ..StackRemarks::default()
+        });
+    }
     let mut change = Transition::new(draft, name, wanted, Direction::Rollback);
     change.roll_back();
     let replaced = change.snapshot(draft);
-    change.save(replaced, Progress::Finished);
+    change.save(replaced, Progress::RollingBack);
     *draft = change.draft;
     Ok(change.remarks)
 }
 
-/// Removes the services of a stack, and its history.
-pub fn remove_stack_services(draft: &mut Draft, name: &str) {
-    for service in stack_members::<Service>(draft, name) {
+/// Notes that a command for a single service has given its stack another release since `before`. Other labels, numbers of
+/// replicas and restarts make none.
+pub fn note_other_client(draft: &mut Draft, before: &State) {
+    for id in draft.changed(Kind::Service) {
+        let (old, new) = (before.get::<Service>(id), draft.get::<Service>(id));
+        let Some(service) = new.or(old).filter(|_| draft.format() >= HOLDS_SINCE) else {
+            continue;
+        };
+        let history = stack_of(&service.spec.labels).and_then(|it| draft.named::<StackHistory>(it));
+        let Some(history) = history.filter(|it| it.previous.is_some()) else {
+            continue;
+        };
+        let name = service.spec.name.to_string();
+        let is_same = old
+            .zip(new)
+            .is_some_and(|(old, new)| service::runs_same(&old.spec, &new.spec));
+        if !is_same && !history.changed_by_others.contains(&name) {
+            draft.change(history.id, |it: &mut StackHistory| {
+                it.changed_by_others.push(name)
+            });
+        }
+    }
+}
+
+/// Removes the services of a stack, and its history. Returns warnings.
+pub fn remove_stack_services(draft: &mut Draft, name: &str) -> Vec<String> {
+    let services = stack_members::<Service>(draft, name);
+    for service in &services {
         draft.remove::<Service>(service.id);
     }
     if let Some(id) = draft.named::<StackHistory>(name).map(|it| it.id) {
         draft.remove::<StackHistory>(id);
     }
+    services
+        .iter()
+        .flat_map(|it| service::left_behind(it))
+        .collect()
 }
 
 /// Removes the networks, secrets and configs of a stack; returns the refusals for those that others use.
@@ -223,6 +333,7 @@ enum Direction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     Deploying,
+    RollingBack,
     Finished,
 }
 
@@ -251,16 +362,15 @@ impl<'a> Transition<'a> {
 
     fn deploy(&mut self, step: &DeployStep) -> Result<(), CommandError> {
         // First, so that a renamed service can keep its ports.
-        if step.prune {
+        if step.prune && self.needs_room(step) {
             self.prune_services();
-        } else if !self.wanted.services.is_empty() {
+        } else if !step.prune && !self.wanted.services.is_empty() {
             self.warn_of_surplus();
         }
+        self.check_writers(step)?;
         self.warn_of_shared_volumes();
         self.warn_of_labels();
-        let all = self.wanted.services.iter();
-        let listed = all.filter(|it| step.services.contains(it.name.as_str()));
-        for spec in self.hand_over_ports(listed.collect()) {
+        for spec in self.hand_over_ports(self.listed(step)) {
             self.provide_service(spec, step)?;
         }
         if step.finish {
@@ -314,18 +424,28 @@ impl<'a> Transition<'a> {
         } else {
             Progress::Deploying
         };
+        // After a failed deploy, another client's release is the one to return to.
+        let is_overtaken = |it: &StackHistory| self.is_revised && !it.changed_by_others.is_empty();
+        let is_continued = |it: &Arc<StackHistory>| it.is_deploying && !is_overtaken(it);
         if self.draft.format() < HISTORY_SINCE {
             if self.is_revised {
                 let text = "no revision is saved for `netctl stack rollback` until every node runs this release of netd";
                 self.warn(text.to_owned());
             }
-        } else if let Some(history) = history(before, self.name).filter(|it| it.is_deploying) {
+        } else if let Some(history) = history(before, self.name).filter(is_continued) {
             if step.finish {
-                self.save(history.previous.clone(), progress);
+                self.draft
+                    .change(history.id, |it: &mut StackHistory| it.is_deploying = false);
             }
         } else if self.is_revised {
             let previous = self.snapshot(before);
             self.save(previous, progress);
+        } else if let Some(history) =
+            history(before, self.name).filter(|it| it.is_rolling_back && step.finish)
+        {
+            self.draft.change(history.id, |it: &mut StackHistory| {
+                it.is_rolling_back = false
+            });
         }
     }
 
@@ -336,6 +456,15 @@ impl<'a> Transition<'a> {
             all.map(Arc::unwrap_or_clone).collect()
         }
         let services = stack_members::<Service>(state, self.name);
+        let unnamed = |it: &Arc<Service>| Some((it.spec.name.to_string(), UnnamedVolumes::of(it)?));
+        let unnamed_volumes = services.iter().filter_map(unnamed).collect();
+        let is_done =
+            |it: &&Arc<Service>| state.format() >= HOLDS_SINCE && service::is_done(state, it);
+        let completed = services
+            .iter()
+            .filter(is_done)
+            .map(|it| it.spec.name.to_string())
+            .collect();
         let services: Vec<ServiceSpec> = services.iter().map(|it| it.spec.clone()).collect();
         let used = network::used_by(&services);
         let networks = state.all::<Network>();
@@ -345,6 +474,8 @@ impl<'a> Transition<'a> {
             secrets: copies(state, self.name),
             configs: copies(state, self.name),
             services,
+            unnamed_volumes,
+            completed,
         };
         if encoded::size(&revision) > MAX_SAVED_BYTES {
             let limit = MAX_SAVED_BYTES >> 20;
@@ -355,16 +486,32 @@ impl<'a> Transition<'a> {
     }
 
     fn save(&mut self, previous: Option<Revision>, progress: Progress) {
-        let known = self.draft.named::<StackHistory>(self.name);
-        let known = known.map(|it| (it.id, it.meta));
-        let (id, meta) = known.unwrap_or_else(|| (self.draft.new_id(), Meta::default()));
+        let known = self.draft.named::<StackHistory>(self.name).cloned();
+        let known = known.map_or_else(
+            || StackHistory::new(self.draft.new_id(), self.name),
+            Arc::unwrap_or_clone,
+        );
         self.draft.put(StackHistory {
-            id,
-            meta,
-            name: self.name.to_owned(),
             previous,
             is_deploying: progress == Progress::Deploying,
+            is_rolling_back: progress == Progress::RollingBack
+                && self.draft.format() >= HOLDS_SINCE,
+            changed_by_others: Vec::new(),
+            ..known
         });
+    }
+
+    /// Tells the scheduler which volumes the services of later steps need together.
+    fn record_volumes(&mut self) {
+        let joined = |spec: &ServiceSpec| joined_by(&Service::new(Id::new(0), spec.clone()));
+        let groups: Vec<_> = self.wanted.services.iter().filter_map(joined).collect();
+        let history = self.draft.named::<StackHistory>(self.name);
+        let history =
+            history.filter(|it| self.draft.format() >= HOLDS_SINCE && it.volume_groups != groups);
+        if let Some(id) = history.map(|it| it.id) {
+            self.draft
+                .change(id, |it: &mut StackHistory| it.volume_groups = groups);
+        }
     }
 
     fn owns<T: StackMember>(&self, object: &T) -> bool {

@@ -1,6 +1,9 @@
 //! Owners of volumes.
 
+mod remarks;
+
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use model::Id;
 use model::spec::ServiceSpec;
@@ -8,13 +11,17 @@ use model::spec::ServiceSpec;
 use super::CommandError;
 use crate::draft::Draft;
 use crate::object::{
-    MoveState, Node, Service, Task, TaskState, Volume, VolumeEvent, VolumeFiles, VolumeReport,
+    MoveProgress, MoveState, Node, Service, Task, TaskState, Volume, VolumeEvent, VolumeFiles,
+    VolumeReport,
 };
 use crate::ownership::moves;
 use crate::scheduler::meets;
 use crate::state::{FindError, Refusal, State};
-use crate::volumes::claim::{self, NODE_SCOPE};
-use crate::volumes::{self, VOLUMES_SINCE};
+use crate::volumes::claim::{self, ScopeLabel};
+use crate::volumes::{self, VOLUME_CHECKS_SINCE, VOLUMES_SINCE};
+
+pub use remarks::{check_obstacles, obstacles, volume_warnings};
+pub(super) use remarks::{has_tasks, is_twin, rivals, shared_data};
 
 /// Maximum length of a node's reason in bytes; the rest is cut off.
 const MAX_REASON: usize = 1024;
@@ -52,8 +59,16 @@ pub enum VolumeRefusal {
         names.join(", ")
     )]
     NodeHas { node: String, names: Vec<String> },
-    #[error("the volume label netd.scope can only be `node`, not `{0}`")]
+    #[error("the volume label netd.scope can only be `node` or `shared`, not `{0}`")]
     Scope(String),
+    #[error("{}", .0.join("; "))]
+    Obstacles(Vec<String>),
+    /// Only a person knows which one is right.
+    #[error(
+        "it is not clear which copy of volume {name} to use ({}): pick one with `netctl volume recover {name} NODE`, or label it netd.scope=node if any will do",
+        copies.join("; ")
+    )]
+    Copies { name: String, copies: Vec<String> },
 }
 
 fn check_format(state: &State) -> Result<(), Refusal> {
@@ -93,7 +108,7 @@ pub fn move_volume(draft: &mut Draft, name: &str, to: Id) -> Result<Id, CommandE
         }
     }
     if group.iter().any(|it| it.owner != Some(to)) {
-        moves::target(draft, &group, Some(to)).map_err(|reason| VolumeRefusal::Unfit {
+        moves::target(draft, &group, |node| node == to).map_err(|reason| VolumeRefusal::Unfit {
             name: name.to_owned(),
             node: draft.node_name(to),
             reason,
@@ -113,6 +128,9 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
         draft.existing::<Node>(node)?;
     }
     let text = name.to_owned();
+    if node.is_some() && draft.named::<Volume>(name).is_none() {
+        volumes::create(draft, name, node, VolumeFiles::Adopted);
+    }
     let Some(volume) = draft.named::<Volume>(name).cloned() else {
         let kind = crate::Kind::Volume;
         return Err(FindError::NotFound { kind, text }.into());
@@ -134,12 +152,8 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
         let node = draft.node_name(user.node);
         return Err(VolumeRefusal::InUse { name: text, node }.into());
     }
-    let now = draft.time();
     for (task, _) in lost {
-        draft.change(*task, |task: &mut Task| {
-            (task.status.state, task.status.since) = (TaskState::Orphaned, now);
-            task.status.message = format!("volume {name} was recovered");
-        });
+        give_up(draft, *task, format!("volume {name} was recovered"));
     }
     if node.is_some() {
         for (task, _) in up {
@@ -151,6 +165,35 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
         volumes::set_owner(draft, volume.id, node);
     }
     Ok(volume.id)
+}
+
+/// Declares that a task on a node that is down has ended.
+fn give_up(draft: &mut Draft, task: Id, message: String) {
+    let now = draft.time();
+    draft.change(task, |task: &mut Task| {
+        (task.status.state, task.status.since) = (TaskState::Orphaned, now);
+        task.status.message = message;
+    });
+}
+
+/// Forgets a volume whose owner was removed from the cluster; returns whether it was such a one.
+pub fn forget_volume(draft: &mut Draft, name: &str) -> bool {
+    let is_lost = |it: &&Arc<Volume>| {
+        it.owner
+            .is_some_and(|owner| draft.get::<Node>(owner).is_none())
+    };
+    let lost = draft.named::<Volume>(name).filter(is_lost).map(|it| it.id);
+    lost.inspect(|id| draft.remove::<Volume>(*id)).is_some()
+}
+
+/// Has the volumes of a node try their moves at once.
+pub(super) fn forget_failures(draft: &mut Draft, node: Id) {
+    let owned = draft
+        .all::<Volume>()
+        .filter(|it| it.owner == Some(node) && it.failure.is_some());
+    for id in owned.map(|it| it.id).collect::<Vec<_>>() {
+        draft.change(id, |it: &mut Volume| it.failure = None);
+    }
 }
 
 /// The volumes without a record that a service claims, and that are on no device.
@@ -165,48 +208,136 @@ pub fn unknown_volumes(state: &State, service: &Service) -> Vec<String> {
     new.map(|it| it.name).collect()
 }
 
-/// Makes nodes that already have a new volume of a service its owners. `copies` has those nodes by the volumes' names.
-pub fn adopt_volumes(draft: &mut Draft, service: Id, copies: &BTreeMap<String, Vec<Id>>) {
+/// A node's directory with the name of a volume that has no record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FoundCopy {
+    pub node: Id,
+    /// Whether it is known to have no data.
+    pub is_empty: bool,
+    /// Its size and age, for people.
+    pub details: String,
+}
+
+/// Makes nodes that already have a new volume of a service its owners. `copies` are by the volumes' names.
+///
+/// # Errors
+/// When copies have data, and the service's constraints do not leave exactly one of them.
+pub fn adopt_volumes(
+    draft: &mut Draft,
+    service: Id,
+    copies: &BTreeMap<String, Vec<FoundCopy>>,
+) -> Result<(), CommandError> {
     let service = draft.get::<Service>(service).filter(|_| !copies.is_empty());
     let Some(service) = service.cloned() else {
-        return;
+        return Ok(());
     };
     let claimants = volumes::claimants(draft);
-    let writes = claim::writes_any(&service);
-    let tasks = draft.tasks_of(service.id).filter(|it| it.is_wanted());
-    let present: Vec<_> = tasks.filter_map(|it| it.node).collect();
+    let mut owners = Vec::new();
     for name in unknown_volumes(draft, &service) {
-        let copies = copies.get(&name).map_or(&[][..], Vec::as_slice);
-        // The node of a task that has written it prevails. A reader can run wherever there is a copy.
+        // The node of a task that has written it prevails.
         let is_written = claimants
             .get(&name)
             .is_some_and(|it| !volumes::last_writers(draft, it).is_empty());
-        if is_written || !writes && copies.len() > 1 {
-            continue;
+        let copies = copies.get(&name).filter(|_| !is_written);
+        if let Some(owner) = pick(draft, &service, &name, copies.map_or(&[], Vec::as_slice))? {
+            owners.push((name, owner));
         }
-        let nodes = copies.iter().filter_map(|it| draft.get::<Node>(*it));
-        let nodes = nodes.filter(|it| meets(it, &service.spec.task.placement.constraints));
-        if let Some(owner) = nodes.map(|it| it.id).min_by_key(|it| !present.contains(it)) {
-            volumes::create(draft, &name, Some(owner), VolumeFiles::Adopted);
+    }
+    for (name, owner) in owners {
+        volumes::create(draft, &name, Some(owner), VolumeFiles::Adopted);
+    }
+    Ok(())
+}
+
+/// The node of the only copy that comes into question.
+fn pick(
+    state: &State,
+    service: &Service,
+    name: &str,
+    copies: &[FoundCopy],
+) -> Result<Option<Id>, VolumeRefusal> {
+    let constraints = &service.spec.task.placement.constraints;
+    let fits = |it: &&FoundCopy| {
+        state
+            .get::<Node>(it.node)
+            .is_some_and(|it| meets(it, constraints))
+    };
+    let with_data: Vec<_> = copies.iter().filter(|it| !it.is_empty).collect();
+    let fitting: Vec<_> = with_data.iter().copied().filter(fits).collect();
+    match (&with_data[..], &fitting[..]) {
+        // A reader can run wherever there is a copy.
+        _ if copies.len() > 1 && with_data.len() != 1 && !claim::writes_any(service) => Ok(None),
+        ([], _) => Ok(copies.iter().find(fits).map(|it| it.node)),
+        (_, [only]) => Ok(Some(only.node)),
+        (_, []) if !claim::writes_any(service) => Ok(None),
+        _ => {
+            let describe = |it: &&FoundCopy| {
+                let remark = if fits(it) {
+                    ""
+                } else {
+                    ", excluded by the constraints"
+                };
+                format!("{}: {}{remark}", state.node_name(it.node), it.details)
+            };
+            let (name, copies) = (name.to_owned(), with_data.iter().map(describe).collect());
+            Err(VolumeRefusal::Copies { name, copies })
         }
     }
 }
 
+/// Gives a volume whose owner is down to the node that has its valid copy: the same machine has joined again.
+fn take_back(draft: &mut Draft, node: Id, name: &str, copy: Id) {
+    let is_lost = |it: &&Arc<Volume>| {
+        it.moving.is_none()
+            && it
+                .owner
+                .is_some_and(|owner| owner != node && draft.is_down(owner))
+    };
+    let volume = draft.named::<Volume>(name).filter(is_lost);
+    let Some(volume) = volume.filter(|it| it.contender.is_none()).cloned() else {
+        return;
+    };
+    if volume.copy != copy {
+        return draft.change(volume.id, |it: &mut Volume| it.contender = Some(node));
+    }
+    for task in volume.users.keys() {
+        give_up(
+            draft,
+            *task,
+            format!("the node of volume {name} has joined again"),
+        );
+    }
+    draft.change(volume.id, |it: &mut Volume| {
+        (it.owner, it.files) = (Some(node), VolumeFiles::Marked)
+    });
+}
+
 /// Takes a node's report. One that is late, or not that node's to make, changes nothing.
 pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
+    if let VolumeEvent::Found(name) = &report.event {
+        return take_back(draft, node, name, report.copy);
+    }
     let Some(volume) = draft.get::<Volume>(report.volume).cloned() else {
         return;
     };
     let (id, is_current) = (volume.id, volume.copy == report.copy);
     let is_owner = is_current && volume.owner == Some(node);
+    let is_only_user = !volume.users.is_empty() && volume.users.values().all(|it| it.node == node);
     let moving = volume.moving.as_ref();
     let pulled = moving.filter(|it| it.id == report.copy && it.to == node);
     let state = pulled.map(|it| it.state);
-    let step = |draft: &mut Draft, state, progress| {
+    let step = |draft: &mut Draft, state, mut progress: Option<MoveProgress>| {
+        // A session has the newest format of its two ends.
+        if let Some(it) = progress
+            .as_mut()
+            .filter(|_| draft.format() < VOLUME_CHECKS_SINCE)
+        {
+            (it.copied_files, it.total_files) = (0, 0);
+        }
         draft.change(id, |it: &mut Volume| {
             if let Some(moving) = &mut it.moving {
                 moving.state = state;
-                moving.progress = Option::unwrap_or(progress, moving.progress);
+                moving.progress = progress.unwrap_or(moving.progress);
             }
         });
     };
@@ -224,6 +355,9 @@ pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
             } else {
                 volumes::set_owner(draft, id, is_removed.then_some(node));
             }
+        }
+        VolumeEvent::Local if volume.owner.is_none() && is_only_user => {
+            volumes::set_owner(draft, id, Some(node))
         }
         VolumeEvent::Copying(progress) if state == Some(MoveState::Copying) => {
             step(draft, MoveState::Copying, Some(*progress));
@@ -246,7 +380,9 @@ pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
         | VolumeEvent::Copying(_)
         | VolumeEvent::Copied(_)
         | VolumeEvent::Verified
-        | VolumeEvent::Failed(_) => {}
+        | VolumeEvent::Failed(_)
+        | VolumeEvent::Local
+        | VolumeEvent::Found(_) => {}
     }
 }
 
@@ -263,8 +399,9 @@ pub(super) fn check_removal(state: &State, node: Id) -> Result<(), VolumeRefusal
 
 /// Refuses a misspelt scope, which would tie a task to a node without a word.
 pub(super) fn check_scope(spec: &ServiceSpec) -> Result<(), VolumeRefusal> {
-    let wrong = claim::scopes(&spec.task)
-        .flatten()
-        .find(|it| *it != NODE_SCOPE.1);
+    let mut stated = claim::scopes(&spec.task)
+        .chain([spec.labels.get(ScopeLabel::NAME)])
+        .flatten();
+    let wrong = stated.find(|it| !["node", "shared"].contains(&it.as_str()));
     wrong.map_or(Ok(()), |it| Err(VolumeRefusal::Scope(it.clone())))
 }

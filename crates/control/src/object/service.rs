@@ -25,6 +25,12 @@ pub struct Service {
     pub update: Option<Update>,
     /// Number of times that a job was started.
     pub iteration: u64,
+    /// The paths at which its tasks have had volumes without a name.
+    #[serde(default)]
+    pub unnamed_volumes: Vec<String>,
+    /// The service whose unnamed volumes it has: a deploy or a rollback has created it again.
+    #[serde(default)]
+    pub predecessor: Option<Id>,
 }
 
 impl Service {
@@ -40,7 +46,15 @@ impl Service {
             endpoint: Endpoint::default(),
             update: None,
             iteration: 0,
+            unnamed_volumes: Vec::new(),
+            predecessor: None,
         }
+    }
+
+    /// The identifier in the names of its unnamed volumes.
+    #[must_use]
+    pub fn volume_holder(&self) -> Id {
+        self.predecessor.unwrap_or(self.id)
     }
 }
 

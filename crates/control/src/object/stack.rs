@@ -1,10 +1,13 @@
 //! The part of a stack that its objects do not show.
 
+use std::collections::BTreeMap;
+
 use model::Id;
 use model::spec::{Labels, ServiceSpec};
 use serde::{Deserialize, Serialize};
 
-use super::{Config, Meta, Network, Secret};
+use super::{Config, Meta, Network, Secret, Service};
+use crate::Time;
 
 /// The label with the name of an object's stack, as `docker stack` sets it.
 pub const STACK_LABEL: &str = model::spec::STACK_LABEL;
@@ -15,7 +18,7 @@ pub fn stack_of(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
 }
 
-/// The history of a stack. It exists only while the stack has services.
+/// The history of a stack. It exists only while the stack has services, or a deploy holds it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StackHistory {
     pub id: Id,
@@ -26,6 +29,51 @@ pub struct StackHistory {
     pub previous: Option<Revision>,
     /// Whether a deploy has begun and not finished. A further one keeps `previous`.
     pub is_deploying: bool,
+    /// The deploy or rollback that alone may change the stack.
+    #[serde(default)]
+    pub hold: Option<StackHold>,
+    /// Services that other clients have changed since `previous` was saved, which is then more than one release old.
+    #[serde(default)]
+    pub changed_by_others: Vec<String>,
+    /// The volumes of each service of the last deploy that has several: they have to get one owner.
+    #[serde(default)]
+    pub volume_groups: Vec<Vec<String>>,
+    /// Whether a rollback has begun and not finished. A further one waits for it, and does not undo it.
+    #[serde(default)]
+    pub is_rolling_back: bool,
+}
+
+impl StackHistory {
+    pub(crate) fn new(id: Id, name: &str) -> Self {
+        Self {
+            id,
+            meta: Meta::default(),
+            name: name.to_owned(),
+            previous: None,
+            is_deploying: false,
+            hold: None,
+            changed_by_others: Vec::new(),
+            volume_groups: Vec::new(),
+            is_rolling_back: false,
+        }
+    }
+
+    /// The hold that keeps other deploys out at this time.
+    #[must_use]
+    pub fn held_at(&self, now: Time) -> Option<&StackHold> {
+        self.hold.as_ref().filter(|it| it.until > now)
+    }
+}
+
+/// A lease on a stack, which its client renews.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackHold {
+    /// Chosen by the client, which names it in each step.
+    pub id: Id,
+    /// The client, for people: `ann@laptop, process 4711`.
+    pub holder: String,
+    pub since: Time,
+    pub until: Time,
 }
 
 /// The objects of a stack at one moment.
@@ -36,4 +84,24 @@ pub struct Revision {
     pub networks: Vec<Network>,
     pub secrets: Vec<Secret>,
     pub configs: Vec<Config>,
+    /// For each service with unnamed volumes, by its name.
+    #[serde(default)]
+    pub unnamed_volumes: BTreeMap<String, UnnamedVolumes>,
+    /// The services that had run once, as jobs do.
+    #[serde(default)]
+    pub completed: Vec<String>,
+}
+
+/// The unnamed volumes of a service, for one that takes its place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnnamedVolumes {
+    pub holder: Id,
+    pub paths: Vec<String>,
+}
+
+impl UnnamedVolumes {
+    pub(crate) fn of(service: &Service) -> Option<Self> {
+        let (holder, paths) = (service.volume_holder(), service.unnamed_volumes.clone());
+        (!paths.is_empty()).then_some(Self { holder, paths })
+    }
 }

@@ -132,11 +132,16 @@ pub struct TaskStatus {
     pub exit: Option<i32>,
     /// Identifier of the process while it runs.
     pub pid: Option<u32>,
+    /// In a node's report: for [`super::Service::unnamed_volumes`]. Only the node knows those that the image declares.
+    #[serde(default)]
+    pub unnamed_volumes: Vec<String>,
 }
 
 impl TaskStatus {
     /// The message of a running task that its node stops on its own: it is unhealthy, or the host powers off.
     pub const STOPPING: &str = "stopping";
+    /// The message of a task that has made way for new files of its volume. It is replaced whatever its restart policy is.
+    pub const IMPORTING: &str = "stopped for an import";
 }
 
 /// States of a task in order: it never goes back. The numbers are Swarm's.

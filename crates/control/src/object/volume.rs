@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use model::Id;
+use model::spec::Process;
 use serde::{Deserialize, Serialize};
 
 use super::Meta;
@@ -27,9 +28,22 @@ pub struct Volume {
     pub moving: Option<Move>,
     /// Of the last move, if it has failed.
     pub failure: Option<MoveFailure>,
+    /// From the end of a move until its tasks have started.
+    #[serde(default)]
+    pub arrival: Option<Arrival>,
+    /// A node that has shown another valid copy while the owner was down. After a restore that may be the newer one.
+    #[serde(default)]
+    pub contender: Option<Id>,
 }
 
 impl Volume {
+    /// Whether a task has failed to start on the node to which it has moved.
+    #[must_use]
+    pub fn has_failed_here(&self) -> bool {
+        let targets = self.failure.iter().flat_map(|it| &it.targets);
+        targets.copied().any(|it| Some(it) == self.owner)
+    }
+
     /// Whether a node has to know of the volume.
     #[must_use]
     pub fn concerns(&self, node: Id) -> bool {
@@ -69,6 +83,19 @@ pub struct Move {
     pub source: IpAddr,
     pub state: MoveState,
     pub progress: MoveProgress,
+    /// The tasks for the target, which prepares them before any task stops.
+    #[serde(default)]
+    pub processes: Vec<Process>,
+    /// Whether it undoes a move after which a task has not started.
+    #[serde(default)]
+    pub is_return: bool,
+}
+
+/// A finished move that is undone if a task fails to start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arrival {
+    pub from: Id,
+    pub progress: MoveProgress,
 }
 
 /// States of a move in order.
@@ -92,6 +119,10 @@ pub struct MoveProgress {
     pub total_bytes: u64,
     /// Estimated duration of [`MoveState::Verifying`].
     pub pause_ms: u64,
+    #[serde(default)]
+    pub copied_files: u64,
+    #[serde(default)]
+    pub total_files: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +131,9 @@ pub struct MoveFailure {
     pub time: Time,
     /// Failed moves in a row.
     pub count: u32,
+    /// The nodes to which moves have failed since the last delay.
+    #[serde(default)]
+    pub targets: Vec<Id>,
 }
 
 /// A node's report about a volume. The node repeats it until its assignment shows the effect.
@@ -115,7 +149,7 @@ pub struct VolumeReport {
 pub enum VolumeEvent {
     /// The volume is a directory of the owner, which has stored the copy's identifier.
     Marked,
-    /// The node mounts a device as this volume.
+    /// The node mounts a device as this volume that other nodes can mount, too.
     Mounted,
     /// A user has removed the volume from the node.
     Removed,
@@ -124,4 +158,8 @@ pub enum VolumeEvent {
     Verified,
     /// The move has failed for this reason.
     Failed(String),
+    /// The device that the node mounts as this volume is its own.
+    Local,
+    /// The node has this copy of the volume with this name, and is not its owner. It does not know the volume's identifier.
+    Found(String),
 }

@@ -18,7 +18,7 @@ pub(super) fn decide_replicated(
 ) {
     let tasks: Vec<_> = draft.tasks_of(service.id).cloned().collect();
     let outdated = tasks.iter().filter(|it| is_outdated(service, it));
-    outdated.for_each(|task| dismiss(draft, task));
+    outdated.for_each(|task| end_run(draft, task));
     let tasks = tasks.into_iter();
     let tasks: Vec<_> = tasks
         .filter(|it| it.iteration == service.iteration)
@@ -50,12 +50,23 @@ pub(super) fn decide_global(draft: &mut Draft, service: &Service, nodes: &BTreeS
             continue;
         };
         let outdated = tasks.iter().filter(|it| is_outdated(service, it));
-        outdated.for_each(|task| dismiss(draft, task));
+        outdated.for_each(|task| end_run(draft, task));
         tasks.retain(|it| it.iteration == service.iteration);
         if !is_filled(service, &tasks) && takes_task(&node, service) {
             let task = new.task(draft, slot);
             draft.put(task);
         }
+    }
+}
+
+/// Stops a task of an earlier run. One that has started stays listed, with its log.
+fn end_run(draft: &mut Draft, task: &Task) {
+    if task.status.state < TaskState::Starting {
+        dismiss(draft, task);
+    } else if task.is_wanted() {
+        draft.change(task.id, |task: &mut Task| {
+            task.desired = TaskState::Shutdown
+        });
     }
 }
 

@@ -9,7 +9,8 @@ use model::spec::MAX_REPLICAS;
 
 use super::{NewTasks, dismiss, is_filled, room};
 use crate::draft::Draft;
-use crate::object::{Service, Slot, Task, TaskState};
+use crate::object::{Service, Slot, Task, TaskState, Volume};
+use crate::volumes::claim::{self, Claim};
 
 pub(super) fn decide(draft: &mut Draft, service: &Service, replicas: u64) {
     // Releases before 0.8.0 have stored any number.
@@ -20,7 +21,12 @@ pub(super) fn decide(draft: &mut Draft, service: &Service, replicas: u64) {
     let slots = tasks.chunk_by(|one, next| one.slot == next.slot);
     let slots: Vec<_> = slots.filter(|slot| is_filled(service, slot)).collect();
     if slots.len() > replicas {
-        let surplus = surplus(draft, &slots, replicas).into_iter().flatten();
+        let surplus = if claim::has_any(service) {
+            surplus_with_volumes(draft, &slots, replicas)
+        } else {
+            surplus(draft, &slots, replicas)
+        };
+        let surplus = surplus.into_iter().flatten();
         surplus.for_each(|task| dismiss(draft, task));
         return;
     }
@@ -31,6 +37,32 @@ pub(super) fn decide(draft: &mut Draft, service: &Service, replicas: u64) {
         let task = new.task(draft, slot);
         draft.put(task);
     }
+}
+
+/// The highest slots, since a slot's number may name its volume. Of replicas with one volume, that on the owner stays.
+fn surplus_with_volumes<'a>(
+    draft: &Draft,
+    slots: &[&'a [Arc<Task>]],
+    replicas: usize,
+) -> Vec<&'a [Arc<Task>]> {
+    let names = |slot: &[Arc<Task>]| claim::claims(draft, &slot[0]);
+    let is_at_home = |task: &Arc<Task>| {
+        let owner = |it: &Claim| draft.named::<Volume>(&it.name)?.owner;
+        runs(task)
+            && claim::claims(draft, task)
+                .iter()
+                .any(|it| owner(it) == task.node)
+    };
+    let mut slots = slots.to_vec();
+    if slots.len() > 1 && names(slots[0]) == names(slots[1]) {
+        slots.sort_by_key(|slot| {
+            (
+                !slot.iter().any(is_at_home),
+                !slot.iter().any(|it| runs(it)),
+            )
+        });
+    }
+    slots.split_off(replicas)
 }
 
 /// The surplus slots. Slots without a node come first, then those on the nodes with most tasks of the service, then

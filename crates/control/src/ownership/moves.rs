@@ -1,4 +1,4 @@
-//! Moves of volumes, by a command or off a drained node.
+//! Moves of volumes, by a command or by [`super::evacuation`].
 //!
 //! ```text
 //! Copying ─► Copied ─► Stopping ─► Verifying ─► Verified ─► the target is the owner
@@ -6,32 +6,39 @@
 //! ```
 //!
 //! Until the last step the owner's files are untouched. A failure only ends the move, and the tasks go on there.
+//! After the last step, [`super::arrivals`] waits for them to start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::Id;
-use model::spec::Availability;
+use model::spec::Process;
 
 use super::all;
 use crate::draft::Draft;
 use crate::object::{
-    Move, MoveFailure, MoveProgress, MoveState, Node, NodeState, Service, Task, TaskState, Volume,
+    Arrival, Move, MoveFailure, MoveProgress, MoveState, Node, Service, Task, TaskState, Volume,
     is_wanted,
 };
 use crate::orchestrator::NewTasks;
 use crate::scheduler::node_for_all;
 use crate::state::State;
+use crate::template::Facts;
 use crate::time::Time;
-use crate::volumes::{claim, claimants};
+use crate::volumes::{VOLUME_CHECKS_SINCE, claim, claimants};
 
-/// Delay before a drain tries again. It doubles with each failure, up to about an hour.
-const RETRY: Duration = Duration::from_secs(60);
-const MAX_DOUBLINGS: u32 = 6;
+/// Time for [`MoveState::Verifying`], besides that for the files.
+const PAUSE_MARGIN: Duration = Duration::from_secs(60);
+/// That is so many times the estimate, and at least the time of a slow disk.
+const PAUSE_FACTOR: u64 = 3;
+const SLOWEST_BYTES_PER_MS: u64 = 20_000;
 
-/// Takes the steps that are possible; returns the time of the next attempt for a drained node.
-pub(super) fn decide(draft: &mut Draft) -> Option<Time> {
+/// The times at which the moves that have stopped their tasks fail. A new leader grants them anew.
+pub(super) type Pauses = BTreeMap<Id, Time>;
+
+/// Takes the steps that are possible; returns the end of the next pause.
+pub(super) fn decide(draft: &mut Draft, pauses: &mut Pauses) -> Option<Time> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for volume in draft.all::<Volume>() {
         if let Some(moving) = &volume.moving {
@@ -39,11 +46,38 @@ pub(super) fn decide(draft: &mut Draft) -> Option<Time> {
             group.push(volume.clone());
         }
     }
-    for (moving, group) in groups {
-        advance(draft, moving, &group);
+    let before = std::mem::take(pauses);
+    for ((id, to), group) in groups {
+        advance(draft, (id, to), &group);
+        let moves = group
+            .iter()
+            .filter_map(|it| draft.get::<Volume>(it.id)?.moving.as_ref());
+        if moves.clone().map(|it| it.state).min() != Some(MoveState::Verifying) {
+            continue;
+        }
+        let limit = pause_limit(moves.map(|it| it.progress));
+        let deadline = before
+            .get(&id)
+            .copied()
+            .unwrap_or(draft.time().after(limit));
+        if deadline > draft.time() {
+            pauses.insert(id, deadline);
+        } else {
+            let reason = format!("the last pass has not ended within {} s", limit.as_secs());
+            end(draft, id, Some(&reason));
+        }
     }
-    let ids: Vec<_> = all(draft).iter().map(|it| it.id).collect();
-    ids.into_iter().filter_map(|it| evacuate(draft, it)).min()
+    pauses.values().min().copied()
+}
+
+fn pause_limit(group: impl Iterator<Item = MoveProgress>) -> Duration {
+    let of_files = |it: MoveProgress| {
+        it.pause_ms
+            .saturating_mul(PAUSE_FACTOR)
+            .max(it.total_bytes / SLOWEST_BYTES_PER_MS)
+    };
+    let millis = group.map(of_files).fold(0, u64::saturating_add);
+    PAUSE_MARGIN.saturating_add(Duration::from_millis(millis))
 }
 
 fn advance(draft: &mut Draft, (id, to): (Id, Id), group: &[Arc<Volume>]) {
@@ -65,15 +99,7 @@ fn advance(draft: &mut Draft, (id, to): (Id, Id), group: &[Arc<Volume>]) {
         Some(MoveState::Copied) if !users.iter().any(is_job) => MoveState::Stopping,
         Some(MoveState::Stopping) if users.is_empty() => MoveState::Verifying,
         Some(MoveState::Stopping) => return replace(draft, &users),
-        Some(MoveState::Verified) => {
-            for volume in group {
-                draft.change(volume.id, |it: &mut Volume| {
-                    (it.owner, it.copy, it.moving) = (Some(to), id, None);
-                    it.failure = None;
-                });
-            }
-            return;
-        }
+        Some(MoveState::Verified) => return hand_over(draft, group),
         _ => return,
     };
     replace(draft, &users);
@@ -84,7 +110,30 @@ fn advance(draft: &mut Draft, (id, to): (Id, Id), group: &[Arc<Volume>]) {
     }
 }
 
-fn users(state: &State, group: &[Arc<Volume>]) -> Vec<Arc<Task>> {
+/// Makes the target the owner.
+fn hand_over(draft: &mut Draft, group: &[Arc<Volume>]) {
+    let sources: BTreeSet<_> = group.iter().filter_map(|it| it.owner).collect();
+    let can_return = draft.format() >= VOLUME_CHECKS_SINCE && sources.len() == 1;
+    let from = sources.first().copied().filter(|_| can_return);
+    for volume in group {
+        draft.change(volume.id, |it: &mut Volume| {
+            let Some(moving) = it.moving.take() else {
+                return;
+            };
+            (it.owner, it.copy, it.contender) = (Some(moving.to), moving.id, None);
+            let progress = moving.progress;
+            it.arrival = from
+                .filter(|_| !moving.is_return)
+                .map(|from| Arrival { from, progress });
+            // Failures count on until tasks run, or a drain would try without a delay.
+            if it.arrival.is_none() && !moving.is_return {
+                it.failure = None;
+            }
+        });
+    }
+}
+
+pub(super) fn users(state: &State, group: &[Arc<Volume>]) -> Vec<Arc<Task>> {
     let ids: BTreeSet<_> = group.iter().flat_map(|it| it.users.keys()).collect();
     let tasks = ids.into_iter().filter_map(|id| state.get::<Task>(*id));
     tasks.cloned().collect()
@@ -109,56 +158,47 @@ pub(super) fn replace(draft: &mut Draft, tasks: &[Arc<Task>]) {
 pub(crate) fn end(draft: &mut Draft, id: Id, reason: Option<&str>) {
     for volume in all(draft) {
         if let Some(moving) = volume.moving.as_ref().filter(|it| it.id == id) {
-            let to = draft.node_name(moving.to);
-            let reason = reason.unwrap_or("cancelled");
-            fail(draft, volume.id, format!("not moved to {to}: {reason}"));
+            let target = reason.map(|_| moving.to);
+            let (to, reason) = (draft.node_name(moving.to), reason.unwrap_or("cancelled"));
+            fail(
+                draft,
+                volume.id,
+                target,
+                format!("not moved to {to}: {reason}"),
+            );
+            if moving.is_return && target.is_some() {
+                let (from, progress) = (moving.to, moving.progress);
+                draft.change(volume.id, |it: &mut Volume| {
+                    it.arrival = Some(Arrival { from, progress })
+                });
+            }
         }
     }
 }
 
-fn fail(draft: &mut Draft, volume: Id, reason: String) {
+pub(super) fn fail(draft: &mut Draft, volume: Id, target: Option<Id>, reason: String) {
     let time = draft.time();
+    let target = target.filter(|_| draft.format() >= VOLUME_CHECKS_SINCE);
     draft.change(volume, |it: &mut Volume| {
-        let count = it.failure.as_ref().map_or(0, |it| it.count);
+        let (count, mut targets) = it
+            .failure
+            .take()
+            .map(|it| (it.count, it.targets))
+            .unwrap_or_default();
+        match target {
+            Some(node) if targets.contains(&node) => {}
+            Some(node) => targets.push(node),
+            None => targets.clear(),
+        }
         it.moving = None;
+        let count = count.saturating_add(1);
         it.failure = Some(MoveFailure {
             reason,
             time,
-            count: count.saturating_add(1),
+            count,
+            targets,
         });
     });
-}
-
-/// Moves a volume that is in use off its drained owner; returns the time of the next attempt.
-fn evacuate(draft: &mut Draft, id: Id) -> Option<Time> {
-    const NO_NODE: &str = "not moved: no suitable node";
-    let volume = draft.get::<Volume>(id)?.clone();
-    let owner = draft.get::<Node>(volume.owner?)?;
-    let is_drained =
-        owner.spec.availability == Availability::Drain && owner.status.state == NodeState::Ready;
-    let is_used = |id: &Id| draft.get::<Task>(*id).is_some_and(|it| is_wanted(it));
-    if !is_drained || volume.moving.is_some() || !volume.users.keys().any(is_used) {
-        return None;
-    }
-    let failure = volume.failure.as_ref();
-    let lacked_node = failure.is_some_and(|it| it.reason.starts_with(NO_NODE));
-    let due = failure.filter(|_| !lacked_node).map(|it| {
-        let doublings = it.count.saturating_sub(1).min(MAX_DOUBLINGS);
-        it.time.after(RETRY * 2_u32.pow(doublings))
-    });
-    if due.is_some_and(|it| it > draft.time()) {
-        return due;
-    }
-    let group = group(draft, &volume);
-    if group.iter().any(|it| it.moving.is_some()) {
-        return None;
-    }
-    match target(draft, &group, None) {
-        Ok(to) => begin(draft, &group, to),
-        Err(_) if lacked_node => {}
-        Err(reason) => fail(draft, id, format!("{NO_NODE} ({reason})")),
-    }
-    None
 }
 
 /// A volume with all that share a task with it, or with one of those.
@@ -181,14 +221,15 @@ pub(crate) fn group(state: &State, volume: &Arc<Volume>) -> Vec<Arc<Volume>> {
     group
 }
 
-/// The node for the users of these volumes: `wanted`, or the best one. The error says why none fits.
+/// The best of the allowed nodes for the users of these volumes. The error says why none fits.
 pub(crate) fn target(
     state: &State,
     group: &[Arc<Volume>],
-    wanted: Option<Id>,
+    is_allowed: impl Fn(Id) -> bool,
 ) -> Result<Id, String> {
     let mut tasks = successors(state, group);
-    tasks.retain(|it| it.node != wanted);
+    // A task that is on the target already takes no more room there.
+    tasks.retain(|it| !it.node.is_some_and(&is_allowed));
     let mut arriving = BTreeMap::new();
     for volume in state.all::<Volume>() {
         if let Some(moving) = &volume.moving {
@@ -199,13 +240,13 @@ pub(crate) fn target(
     node_for_all(
         state,
         &tasks,
-        wanted,
+        is_allowed,
         &Vec::from_iter(arriving.into_values()),
     )
 }
 
 /// The tasks that are to run with these volumes, as the present specs of their services would have them.
-fn successors(state: &State, group: &[Arc<Volume>]) -> Vec<Task> {
+pub(super) fn successors(state: &State, group: &[Arc<Volume>]) -> Vec<Task> {
     let is_member = |claim: &claim::Claim| group.iter().any(|it| it.name == claim.name);
     let services = state.all::<Service>().filter(|it| claim::has_any(it));
     let mut all = Vec::new();
@@ -225,7 +266,7 @@ fn successors(state: &State, group: &[Arc<Volume>]) -> Vec<Task> {
 }
 
 pub(crate) fn begin(draft: &mut Draft, group: &[Arc<Volume>], to: Id) {
-    let id = draft.new_id();
+    let (id, processes) = (draft.new_id(), processes(draft, group, to));
     for volume in group {
         let owner = volume.owner.and_then(|it| draft.get::<Node>(it));
         let moving = owner.filter(|it| it.id != to).map(|owner| Move {
@@ -234,7 +275,36 @@ pub(crate) fn begin(draft: &mut Draft, group: &[Arc<Volume>], to: Id) {
             source: owner.status.address,
             state: MoveState::Copying,
             progress: MoveProgress::default(),
+            processes: processes.clone(),
+            is_return: false,
         });
-        draft.change(volume.id, |it: &mut Volume| it.moving = moving);
+        draft.change(volume.id, |it: &mut Volume| {
+            (it.moving, it.arrival) = (moving, None)
+        });
     }
+}
+
+/// The processes of the volumes' tasks as they would be on a node, without their variables.
+fn processes(state: &State, group: &[Arc<Volume>], node: Id) -> Vec<Process> {
+    let on_node = |task: &Task| {
+        let node = state
+            .get::<Node>(node)
+            .filter(|_| state.format() >= VOLUME_CHECKS_SINCE)?;
+        let service = state.get::<Service>(task.service)?;
+        let process = Facts {
+            task,
+            service,
+            node,
+        }
+        .fill_process(&task.spec.process)
+        .ok()?;
+        Some(Process {
+            environment: Vec::new(),
+            ..process
+        })
+    };
+    successors(state, group)
+        .iter()
+        .filter_map(on_node)
+        .collect()
 }

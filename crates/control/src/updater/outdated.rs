@@ -26,7 +26,16 @@ pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
     };
     let node = task.node.and_then(|node| state.get::<Node>(node));
     let may_stay = node.is_some_and(|node| meets(node, &wanted.placement.constraints));
-    differ(&moved, wanted) || !may_stay
+    // It leaves with its volume.
+    differ(&moved, wanted) || !may_stay && !state.is_pinned(task.id)
+}
+
+/// Whether a task runs on a node that its service's constraints exclude, until its volume has moved.
+#[must_use]
+pub fn awaits_move(state: &State, service: &Service, task: &Task) -> bool {
+    let node = task.node.and_then(|node| state.get::<Node>(node));
+    node.is_some_and(|it| !meets(it, &service.spec.task.placement.constraints))
+        && state.is_pinned(task.id)
 }
 
 /// Whether tasks by these specs differ. Another login for the registry changes nothing for a task that has its image, nor do other

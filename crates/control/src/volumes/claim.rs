@@ -1,22 +1,126 @@
 //! The mounts of a task that tie it to a volume.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::spec::{MAX_REPLICAS, Mode, ServiceSpec, Source, TaskSpec, is_volume_name};
+use model::spec::{
+    Labels, MAX_REPLICAS, Mode, Mount, ServiceSpec, Source, TaskSpec, is_volume_name,
+};
 
+use super::unnamed;
 use crate::object::{Service, Slot, Task};
 use crate::state::State;
 use crate::template;
 
-/// Label of a volume that each node has for itself, with its value.
-pub(crate) const NODE_SCOPE: (&str, &str) = ("netd.scope", "node");
+/// The label `netd.scope` of a volume, which says where its files are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScopeLabel {
+    /// Each node has its own.
+    Node,
+    /// They are on a device that all nodes see alike.
+    Shared,
+}
+
+impl ScopeLabel {
+    pub const NAME: &str = "netd.scope";
+
+    /// `None` without the label, or for an unknown value.
+    #[must_use]
+    pub fn of(labels: &Labels) -> Option<Self> {
+        match labels.get(Self::NAME)?.as_str() {
+            "node" => Some(Self::Node),
+            "shared" => Some(Self::Shared),
+            _ => None,
+        }
+    }
+}
+
+/// Types of mount(8) whose files are not on one node.
+const NETWORK_FILE_SYSTEMS: [&str; 14] = [
+    "9p",
+    "beegfs",
+    "ceph",
+    "cifs",
+    "davfs",
+    "fuse.glusterfs",
+    "fuse.sshfs",
+    "gfs2",
+    "glusterfs",
+    "lustre",
+    "nfs",
+    "nfs4",
+    "ocfs2",
+    "smb3",
+];
+
+/// Whether a volume's options and labels show that every node sees the same files. For a bind only the node can tell.
+#[must_use]
+pub fn is_shared_device(options: &BTreeMap<String, String>, labels: &Labels) -> bool {
+    let is_network = |it: &String| NETWORK_FILE_SYSTEMS.contains(&it.as_str());
+    options.get("type").is_some_and(is_network)
+        || !options.is_empty() && ScopeLabel::of(labels) == Some(ScopeLabel::Shared)
+}
+
+/// A mount of a named volume whose files matter.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DataMount<'a> {
+    /// A template.
+    pub(crate) name: &'a str,
+    pub(crate) writes: bool,
+    pub(crate) options: &'a BTreeMap<String, String>,
+    pub(crate) labels: &'a Labels,
+}
+
+pub(crate) fn mounts(task: &TaskSpec) -> impl Iterator<Item = &Mount> {
+    task.process.container.iter().flat_map(|it| &it.mounts)
+}
+
+/// The named volumes of a task, but for caches.
+pub(crate) fn data_mounts(task: &TaskSpec) -> impl Iterator<Item = DataMount<'_>> {
+    mounts(task).filter_map(|mount| {
+        let Source::Volume {
+            name,
+            options,
+            labels,
+            ..
+        } = &mount.source
+        else {
+            return None;
+        };
+        let is_scratch = ScopeLabel::of(labels) == Some(ScopeLabel::Node)
+            || options.get("type").is_some_and(|it| it == "tmpfs");
+        let name = name.as_deref().filter(|_| !is_scratch)?;
+        let writes = !mount.is_read_only;
+        Some(DataMount {
+            name,
+            writes,
+            options,
+            labels,
+        })
+    })
+}
+
+impl DataMount<'_> {
+    /// The volume's name in a slot; `None` if it depends on the task or its node.
+    pub(crate) fn name_in(&self, service: &Service, slot: Slot) -> Option<String> {
+        template::fill_for_slot(self.name, service, slot).filter(|it| is_volume_name(it))
+    }
+
+    pub(crate) fn is_by_slot(&self, service: &Service) -> bool {
+        self.name_in(service, Slot::Number(1)) != self.name_in(service, Slot::Number(2))
+    }
+
+    /// Whether no other task of the service has the volume at the same time.
+    pub(crate) fn is_claimed(&self, service: &Service) -> bool {
+        !service.spec.mode.is_global() && (is_single(&service.spec) || self.is_by_slot(service))
+    }
+}
 
 /// A named volume that no other task of the service has at the same time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Claim {
     pub(crate) name: String,
     pub(crate) writes: bool,
-    /// Whether the mount has options: the files are then on a device.
+    /// Whether the files are on a device that any node may mount.
     pub(crate) is_device: bool,
 }
 
@@ -29,44 +133,31 @@ pub(crate) fn claims(state: &State, task: &Task) -> Vec<Claim> {
 /// The claims of a service's task in a slot.
 pub(crate) fn of(service: &Service, task: &TaskSpec, slot: Slot) -> Vec<Claim> {
     let mut all = Vec::<Claim>::new();
-    for mount in task.process.container.iter().flat_map(|it| &it.mounts) {
-        let Source::Volume {
-            name: Some(name),
-            options,
-            labels,
-            ..
-        } = &mount.source
-        else {
+    for mount in data_mounts(task).filter(|it| it.is_claimed(service)) {
+        let Some(name) = mount.name_in(service, slot) else {
             continue;
         };
-        let is_scratch = labels
-            .get(NODE_SCOPE.0)
-            .is_some_and(|it| it == NODE_SCOPE.1)
-            || options.get("type").is_some_and(|it| it == "tmpfs");
-        let fill = |slot| template::fill_for_slot(name, service, slot);
-        let is_by_slot = fill(Slot::Number(1)) != fill(Slot::Number(2));
-        let is_own = !service.spec.mode.is_global() && (is_by_slot || is_single(&service.spec));
-        let Some(name) = fill(slot).filter(|it| is_own && !is_scratch && is_volume_name(it)) else {
-            continue;
-        };
-        let writes = !mount.is_read_only;
         match all.iter_mut().find(|it| it.name == name) {
-            Some(same) => same.writes |= writes,
+            Some(same) => same.writes |= mount.writes,
             None => all.push(Claim {
                 name,
-                writes,
-                is_device: !options.is_empty(),
+                writes: mount.writes,
+                is_device: is_shared_device(mount.options, mount.labels),
             }),
         }
     }
+    all.extend(unnamed::claimed(service, task).map(|name| Claim {
+        name,
+        writes: true,
+        is_device: false,
+    }));
     all
 }
 
-/// The value of [`NODE_SCOPE`] for each volume of a task.
+/// The value of [`ScopeLabel`] for each volume of a task.
 pub(crate) fn scopes(task: &TaskSpec) -> impl Iterator<Item = Option<&String>> {
-    let mounts = task.process.container.iter().flat_map(|it| &it.mounts);
-    mounts.map(|mount| match &mount.source {
-        Source::Volume { labels, .. } => labels.get(NODE_SCOPE.0),
+    mounts(task).map(|mount| match &mount.source {
+        Source::Volume { labels, .. } => labels.get(ScopeLabel::NAME),
         Source::Bind { .. } | Source::Memory { .. } => None,
     })
 }
@@ -82,7 +173,7 @@ const fn is_single(spec: &ServiceSpec) -> bool {
     )
 }
 
-fn first(service: &Service) -> Vec<Claim> {
+pub(crate) fn first(service: &Service) -> Vec<Claim> {
     of(service, &service.spec.task, Slot::Number(1))
 }
 

@@ -1,6 +1,7 @@
 //! What a service is to be.
 
 mod check;
+mod compose;
 mod discovery;
 mod steering;
 

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use bytes::Bytes;
 use model::Id;
 use model::spec::is_volume_name;
-use runtime::{Hold, Running, Staging, VolumeError};
+use runtime::{Hold, Running, Staging, ThawGuard, VolumeError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
@@ -78,6 +78,7 @@ impl Tar {
 struct Paused {
     container: Entry,
     note: PathBuf,
+    _guard: ThawGuard,
 }
 
 impl Drop for Paused {
@@ -154,7 +155,11 @@ impl Import {
         let hold = hold.await?;
         let mut stopped = containers.stop_users(name).await?;
         let (staging, own) = (self.staging.clone(), name.clone());
-        let replacing = containers.blocking(move |it| it.0.volumes.replace(&own, &staging));
+        let replacing = containers.blocking(move |it| {
+            // The owner may have lost its marker with the files.
+            it.0.volumes
+                .replace(&own, &staging, it.owned_volume(&own).map(|it| it.copy))
+        });
         let replaced = replacing.await;
         // One may have been starting.
         stopped.extend(containers.stop_users(name).await?);
@@ -182,6 +187,7 @@ impl Containers {
     /// Pauses the containers of a volume, and begins to read it.
     pub async fn export_volume(&self, name: String) -> Result<Export, VolumeError> {
         let own = name.clone();
+        self.check_owned_volume(&name).await?;
         let (volume, hold) = self
             .blocking(move |it| Ok((it.0.volumes.find(&own)?, it.0.volumes.hold(&own)?)))
             .await?;
@@ -190,11 +196,17 @@ impl Containers {
         }
         let users = self.running_users(&name).await?;
         let notes = self.0.directory.with_file_name(PAUSED);
-        let pause = move |(container, _): (Entry, Running)| {
+        let pause = move |(container, process): (Entry, Running)| {
             let note = notes.join(container.id());
             let noted = fs::create_dir_all(&notes).and_then(|()| fs::write(&note, ""));
             noted.map_err(to("pause a container"))?;
-            let paused = Paused { container, note };
+            let paused = Paused {
+                container,
+                note,
+                _guard: process
+                    .thaw_without_netd()
+                    .map_err(to("pause a container"))?,
+            };
             let frozen = paused.container.set_paused(true);
             frozen.map(|_| paused).map_err(to("pause a container"))
         };
@@ -269,6 +281,7 @@ impl Containers {
     async fn stop_users(&self, name: &str) -> Result<Vec<String>, VolumeError> {
         let mut stopped = Vec::new();
         for (container, _) in self.running_users(name).await? {
+            container.note_import();
             let stopping = container.stop(Stop::default()).await;
             stopping.map_err(to("stop a container"))?;
             stopped.push(container.id());

@@ -18,6 +18,7 @@ use super::{Container, ContainerError, Containers, OpenFiles};
 use crate::description;
 use crate::images::blocking;
 use crate::lifecycle::Stop;
+use crate::worker::Interruption;
 
 /// Default grace period when a user stops the container of a task.
 const TASK_GRACE: Duration = Duration::from_secs(10);
@@ -230,6 +231,10 @@ impl Entry {
                 .and_then(|it| it.parse().ok());
             let signal = stop.signal.or(own).unwrap_or(Signal::TERM);
             if before.state.is_active() {
+                self.containers
+                    .0
+                    .assigned
+                    .note_interruption(self.id, Interruption::Client);
                 self.containers.0.events.kill(before.clone(), signal);
             }
             if stop.signal.is_none() && stop.grace.is_none() {
@@ -254,6 +259,16 @@ impl Entry {
         self.describe()
     }
 
+    /// Has a task that is about to be stopped replaced, whatever its restart policy is.
+    pub(super) fn note_import(&self) {
+        if self.standalone.is_none() {
+            self.containers
+                .0
+                .assigned
+                .note_interruption(self.id, Interruption::Import);
+        }
+    }
+
     /// Sends it a signal. After SIGKILL its restart policy does not apply.
     pub async fn signal(&self, signal: Signal) -> Result<api::Container, ContainerError> {
         let (before, running) = (self.describe()?, self.process()?);
@@ -263,6 +278,12 @@ impl Entry {
                 return self.describe();
             }
             Some(_) | None => self.containers.0.events.kill(before.clone(), signal),
+        }
+        if self.standalone.is_none() && signal == Signal::TERM {
+            self.containers
+                .0
+                .assigned
+                .note_interruption(self.id, Interruption::Client);
         }
         running.signal(signal).await?;
         Ok(before)

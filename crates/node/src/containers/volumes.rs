@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::ContainerSpec;
 use api::cluster::MountKind;
+use model::spec::{Process, Resources};
 use runtime::{Volume, VolumeError, VolumeSettings, Volumes};
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::{Containers, lock};
 use crate::host::random;
+use crate::images::Reservation;
 use crate::worker::{self, Assigned};
 
 /// IDs of containers and tasks, by the names of their volumes.
@@ -73,6 +75,43 @@ impl Containers {
             Ok(volume)
         })
         .await
+    }
+
+    /// The record of a volume that this node owns.
+    pub(super) fn owned_volume(&self, name: &str) -> Option<control::Volume> {
+        let assignment = self.0.assigned.get();
+        let node = assignment.all::<control::Node>().next()?.id;
+        let mut all = assignment.all::<control::Volume>();
+        all.find(|it| it.name == name && it.owner == Some(node))
+            .map(|it| (**it).clone())
+    }
+
+    /// Makes sure that a volume is the valid copy, if this node owns it.
+    pub async fn check_owned_volume(&self, name: &str) -> Result<(), VolumeError> {
+        match self.owned_volume(name) {
+            Some(volume) => {
+                self.blocking(move |it| worker::open_owned(&it.0.volumes, &volume))
+                    .await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Fetches the image of a task that is to come with its volume, and checks that it can run here.
+    pub(crate) async fn prepare_for(
+        &self,
+        process: &Process,
+    ) -> anyhow::Result<Option<Reservation>> {
+        let Some(container) = &process.container else {
+            return Ok(None);
+        };
+        let (root, reservation) = self.0.images.prepare(container).await?;
+        let (executor, process) = (
+            self.0.executor.clone(),
+            runtime::with_image(process.clone(), &root.defaults),
+        );
+        spawn_blocking(move || executor.check(&process, &Resources::default())).await??;
+        Ok(Some(reservation))
     }
 
     /// Removes the anonymous volumes of a container that was removed at its end, unless another one has them.

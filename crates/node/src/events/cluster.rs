@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use api::{Event, Timestamp};
 use control::{
-    Node, NodeState, Object, Reachability, Service, State, Stored as _, Task, UpdateState,
+    MoveFailure, Node, NodeState, Object, Reachability, Service, State, Stored as _, Task,
+    UpdateState, Volume,
 };
 use model::spec::Mode;
 use raft::{Manager, StateEvent};
@@ -89,11 +90,34 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
     let mut detail = "";
     match object {
         Object::Cluster(_)
-        | Object::Volume(_)
         | Object::ApiToken(_)
         | Object::StackHistory(_)
         | Object::Edge(_)
         | Object::NodeContainers(_) => return None,
+        Object::Volume(now) => {
+            let before = before
+                .and_then(Volume::unwrap)
+                .filter(|_| after.is_some())?;
+            let owners =
+                [before, now].map(|it| it.owner.map(|it| state.node_name(it)).unwrap_or_default());
+            changed(
+                &mut event.attributes,
+                "owner",
+                (owners[0].as_str(), owners[1].as_str()),
+            );
+            let is_new = |it: &&MoveFailure| {
+                before
+                    .failure
+                    .as_ref()
+                    .is_none_or(|before| before.count != it.count)
+            };
+            match now.failure.as_ref().filter(is_new) {
+                Some(failure) => (detail, event.is_warning) = (&failure.reason, true),
+                None if event.attributes.is_empty() => return None,
+                None => {}
+            }
+            event.node.clone_from(&owners[1]);
+        }
         Object::Service(now) => {
             let before = before.and_then(Service::unwrap);
             service(before, now, &mut event.attributes);

@@ -132,7 +132,7 @@ impl<S: Steps> Driver<S> {
                 self.check = None;
                 self.interruptible.shutdown().await;
             }
-            Effect::Signal(signal) => process(steps).signal(signal).await?,
+            Effect::Signal(signal) => process(steps).signal_end(signal).await?,
             Effect::Report(status) => steps.report(status).await,
         }
         Ok(())

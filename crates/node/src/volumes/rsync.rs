@@ -3,14 +3,16 @@
 //! The sender is a daemon, since only that changes its root: a container that swaps a directory for a symbolic link
 //! during the pass cannot make it read files of the host.
 
+use std::ffi::OsStr;
 use std::io::Write as _;
 use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::{fs, io};
 
 use anyhow::{Context as _, Result, ensure};
-use rpc::{Pass, Tunnel};
+use rpc::Tunnel;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::process::Command;
@@ -36,6 +38,49 @@ const CONNECT: &str = "exec 4<&0; cat <&4 >&3 & cat <&3; kill $! 2>/dev/null";
 /// Exit codes for files that have changed or vanished during a pass.
 const INCOMPLETE: [i32; 2] = [23, 24];
 
+/// How a pass finds the files that differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Comparison {
+    /// By sizes and times, while tasks change them.
+    Running,
+    /// By content: a write through mmap(2) may change neither size nor times.
+    Content,
+    /// By sizes and times, once the content is equal.
+    Attributes,
+}
+
+/// How far a pass is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Progress {
+    pub(super) bytes: u64,
+    pub(super) files: u64,
+    /// It grows while rsync lists directories.
+    pub(super) known_files: u64,
+}
+
+impl Progress {
+    /// Takes a line of `--info=progress2`: `4096 3% 1.2MB/s 0:00:01 (xfr#2, to-chk=5/8)`. Within a file it has no counts.
+    fn after(self, line: &str) -> Option<Self> {
+        let bytes = line.split_whitespace().next()?.parse().ok()?;
+        let counts = || {
+            let (left, all) = line
+                .split_once("-chk=")?
+                .1
+                .split_once(')')?
+                .0
+                .split_once('/')?;
+            let all: u64 = all.parse().ok()?;
+            Some((all.saturating_sub(left.parse().ok()?), all))
+        };
+        let (files, known_files) = counts().unwrap_or((self.files, self.known_files));
+        Some(Self {
+            bytes,
+            files,
+            known_files,
+        })
+    }
+}
+
 /// Makes sure that rsync is installed.
 pub(super) async fn check() -> Result<()> {
     let version = Command::new("rsync").arg("--version").output().await;
@@ -43,7 +88,7 @@ pub(super) async fn check() -> Result<()> {
 }
 
 /// A socket for this process, and its other end for a child.
-fn pair() -> io::Result<(UnixStream, OwnedFd)> {
+pub(super) fn pair() -> io::Result<(UnixStream, OwnedFd)> {
     let (near, far) = std::os::unix::net::UnixStream::pair()?;
     near.set_nonblocking(true)?;
     Ok((UnixStream::from_std(near)?, far.into()))
@@ -76,13 +121,13 @@ pub(super) async fn send(directory: &Path, socket: &Path, tunnel: Tunnel) -> Res
     Ok(tunnel.join(near).await?)
 }
 
-/// Makes a directory equal to the one that is served; `show` gets the bytes so far.
+/// Makes a directory equal to the one that is served, but for the paths `left_out`; `show` gets its progress.
 pub(super) async fn fetch(
     directory: &Path,
     tunnel: Tunnel,
-    pass: Pass,
-    show: impl Fn(u64),
-) -> Result<()> {
+    (comparison, left_out): (Comparison, &[Vec<u8>]),
+    show: impl Fn(Progress),
+) -> Result<Progress> {
     check().await?;
     let (near, far) = pair()?;
     let mut command = Command::new("sh");
@@ -97,8 +142,10 @@ pub(super) async fn fetch(
         ])
         .args(["--numeric-ids", "--delete", "--modify-window=-1"])
         .args(["--info=progress2", "--no-human-readable"]);
-    if pass == Pass::Last {
-        // A write through mmap(2) may change neither size nor times.
+    for path in left_out {
+        command.arg(OsStr::from_bytes(&[b"--exclude=/", &path[..]].concat()));
+    }
+    if comparison == Comparison::Content {
         command.args(["--checksum", "--inplace"]);
     }
     let mut child = command
@@ -126,23 +173,45 @@ pub(super) async fn fetch(
     };
     let showing = async {
         let mut lines = BufReader::new(output).split(b'\r');
+        let mut progress = Progress::default();
         while let Ok(Some(line)) = lines.next_segment().await {
-            let line = String::from_utf8_lossy(&line);
-            let bytes = line.split_whitespace().next();
-            bytes
-                .and_then(|it| it.parse().ok())
-                .into_iter()
-                .for_each(&show);
+            progress = progress
+                .after(&String::from_utf8_lossy(&line))
+                .unwrap_or(progress);
+            show(progress);
         }
+        progress
     };
-    let ((status, broken), (), errors) = tokio::join!(running, showing, read_tail(errors));
+    let ((status, broken), progress, errors) = tokio::join!(running, showing, read_tail(errors));
     let status = status?;
     let is_incomplete = status.code().is_some_and(|it| INCOMPLETE.contains(&it));
     let broken = broken.map(|it| format!("the connection with the owner: {it}; "));
     ensure!(
-        status.success() || is_incomplete && pass != Pass::Last,
+        status.success() || is_incomplete && comparison == Comparison::Running,
         "{}{errors}",
         broken.unwrap_or_default()
     );
-    Ok(())
+    Ok(progress)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_has_bytes_and_files() {
+        let first = Progress::default()
+            .after("  4096   3%  1.20MB/s  0:00:01 (xfr#2, ir-chk=5/8)")
+            .unwrap();
+        assert_eq!((first.bytes, first.files, first.known_files), (4096, 3, 8));
+        let within = first.after("  8192   6%  1.20MB/s  0:00:01  ").unwrap();
+        assert_eq!(
+            within,
+            Progress {
+                bytes: 8192,
+                ..first
+            }
+        );
+        assert_eq!(first.after(""), None);
+    }
 }

@@ -7,12 +7,12 @@ use anyhow::{Context as _, Result, ensure};
 use control::{Move, MoveState};
 use model::Id;
 use rpc::{Pass, VolumeClient, VolumeOffer, VolumeRequest};
-use runtime::{CopyState, Hold, VolumeError};
+use runtime::{CopyState, Hold, Measure, VolumeError};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::{Context, rsync};
+use super::{Context, rsync, sparse};
 use crate::worker::open_owned;
 
 /// Time by which the target's assignment may be ahead of this node's.
@@ -31,8 +31,10 @@ pub(super) async fn serve(context: Context, tcp: TcpStream) {
         let tunnel = client.answer(&answer).await?;
         let directory = offered?.map(|(_, directory)| directory);
         let sending = async {
-            if let Some(directory) = directory {
-                rsync::send(&directory, &context.socket, tunnel).await?;
+            match directory {
+                Some(it) if request.pass == Pass::Sparse => sparse::send(it, tunnel).await?,
+                Some(it) => rsync::send(&it, &context.socket, tunnel).await?,
+                None => {}
             }
             if hold.is_some() {
                 std::future::pending::<()>().await;
@@ -80,23 +82,24 @@ async fn offer(
         if !found.settings.options.is_empty() {
             return Err(VolumeError::Mount(found.name));
         }
-        let mut offer = VolumeOffer {
-            labels: found.settings.labels,
-            ..VolumeOffer::default()
+        let measure = match request.pass {
+            Pass::First | Pass::Last => store.measure(&found.name),
+            Pass::Further | Pass::Sparse => Measure::default(),
         };
-        match request.pass {
-            Pass::First => (offer.total_bytes, offer.allocated_bytes) = store.measure(&found.name),
-            Pass::Further => {}
-            Pass::Last => {
-                if let Err(error) = store.mark(&found.name, volume.copy, CopyState::Sent) {
-                    warn!(
-                        volume = found.name,
-                        error = model::chain(&error),
-                        "the old copy will keep its name"
-                    );
-                }
-            }
+        if is_last && let Err(error) = store.mark(&found.name, volume.copy, CopyState::Sent) {
+            let error = model::chain(&error);
+            warn!(
+                volume = found.name,
+                error, "the old copy will keep its name"
+            );
         }
+        let offer = VolumeOffer {
+            total_bytes: measure.total_bytes,
+            // The target checks its room by this, which it knows only for the first pass.
+            allocated_bytes: if is_last { 0 } else { measure.allocated_bytes },
+            labels: found.settings.labels,
+            sparse: measure.sparse,
+        };
         Ok(Some((offer, found.directory)))
     });
     let offer = offer.await?;

@@ -13,12 +13,18 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{Context, REPEAT, rsync};
+use super::rsync::{self, Comparison, Progress};
+use super::{Context, REPEAT, sparse};
 
 /// Time for the owner to open its port.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// After a longer pass there is another one while the tasks run, if passes get much shorter.
 const LONG_PASS: Duration = Duration::from_secs(10);
+
+/// Interval at which a copy is written to disk during a pass, so that little is left for its end.
+const WRITE_BACK: Duration = Duration::from_millis(250);
+
+const VANISHED: &str = "the volume has vanished from its owner";
 
 struct Pull {
     context: Context,
@@ -79,18 +85,29 @@ impl Pull {
         checking.await.context("on the target")?;
         let checked = self.context.check_unused(&self.volume).await;
         checked.context("on the target")?;
+        let mut images = Vec::new();
         if self.moving.state == MoveState::Copying {
+            for process in &self.moving.processes {
+                let prepared = self.context.containers.prepare_for(process).await;
+                images.push(prepared.context("a task cannot run on the target")?);
+            }
             let progress = self.copy(&staging).await?;
             self.report(VolumeEvent::Copied(progress));
         }
         let has_stopped = |it: Option<&Move>| it.is_some_and(|it| it.state >= MoveState::Verifying);
         let stopped = self.context.until(self.volume.id, has_stopped).await;
         stopped.context("the node has left the cluster")?;
-        let Some((_, tunnel)) = self.open(Pass::Last).await? else {
+        let Some((offer, tunnel)) = self.open(Pass::Last).await? else {
             return Ok(());
         };
-        let copy = self.moving.id;
-        rsync::fetch(&staging.data(), tunnel, Pass::Last, |_| {}).await?;
+        let (copy, data) = (self.moving.id, staging.data());
+        rsync::fetch(&data, tunnel, (Comparison::Content, &offer.sparse), |_| {}).await?;
+        if !offer.sparse.is_empty() {
+            let is_complete = self.fetch_sparse(&staging, &offer.sparse, |_| {}).await?;
+            ensure!(is_complete, "a file has vanished during the last pass");
+            let (_, tunnel) = self.open(Pass::Further).await?.context(VANISHED)?;
+            rsync::fetch(&data, tunnel, (Comparison::Attributes, &[]), |_| {}).await?;
+        }
         let checked = self.context.check_unused(&self.volume).await;
         checked.context("on the target")?;
         self.context.disk(move |_| staging.complete(copy)).await?;
@@ -100,44 +117,81 @@ impl Pull {
 
     /// The passes while tasks run.
     async fn copy(&self, staging: &Staging) -> Result<MoveProgress> {
-        let mut progress = MoveProgress::default();
-        let (mut pass, mut last) = (Pass::First, Duration::MAX);
-        while let Some((offer, tunnel)) = self.open(pass).await? {
+        let Some((offer, tunnel)) = self.open(Pass::First).await? else {
+            return Ok(MoveProgress::default());
+        };
+        let begin = Instant::now();
+        let estimate = |done| estimate(done, offer.total_bytes, begin.elapsed());
+        let show = |done| {
+            self.event
+                .send_replace(Some(VolumeEvent::Copying(estimate(done))));
+        };
+        show(Progress::default());
+        let done = self.pass(staging, tunnel, &offer.sparse, show).await?;
+        let progress = estimate(Progress {
+            bytes: offer.total_bytes,
+            ..done
+        });
+        let (mut took, mut last) = (begin.elapsed(), Duration::MAX);
+        while took >= LONG_PASS && took <= last / 2 {
             let begin = Instant::now();
-            let total_bytes = offer.total_bytes;
-            // Verifying reads all files, as the first pass does.
-            let estimate = |copied_bytes: u64| {
-                let whole = begin.elapsed().as_millis() * u128::from(total_bytes);
-                let is_early = copied_bytes < total_bytes / 20;
-                let pause_ms = whole
-                    .checked_div(copied_bytes.into())
-                    .filter(|_| !is_early)
-                    .unwrap_or(0);
-                MoveProgress {
-                    copied_bytes: copied_bytes.min(total_bytes),
-                    total_bytes,
-                    pause_ms: pause_ms.try_into().unwrap_or(u64::MAX),
-                }
-            };
-            let show = |bytes| {
-                if pass == Pass::First {
-                    let event = VolumeEvent::Copying(estimate(bytes));
-                    self.event.send_replace(Some(event));
-                }
-            };
-            show(0);
-            rsync::fetch(&staging.data(), tunnel, pass, show).await?;
-            if pass == Pass::First {
-                progress = estimate(total_bytes);
-            }
-            let (took, staging) = (begin.elapsed(), staging.clone());
-            self.context.disk(move |_| staging.sync()).await?;
-            if took < LONG_PASS || took > last / 2 {
-                break;
-            }
-            (pass, last) = (Pass::Further, took);
+            let (_, tunnel) = self.open(Pass::Further).await?.context(VANISHED)?;
+            self.pass(staging, tunnel, &offer.sparse, |_| {}).await?;
+            (took, last) = (begin.elapsed(), took);
         }
         Ok(progress)
+    }
+
+    /// One of them. The files are on disk when it returns.
+    async fn pass(
+        &self,
+        staging: &Staging,
+        tunnel: Tunnel,
+        sparse: &[Vec<u8>],
+        show: impl Fn(Progress),
+    ) -> Result<Progress> {
+        let sync = async || {
+            let staging = staging.clone();
+            self.context.disk(move |_| staging.sync()).await
+        };
+        let copying = async {
+            let (data, comparison) = (staging.data(), (Comparison::Running, sparse));
+            let done = rsync::fetch(&data, tunnel, comparison, &show).await?;
+            let show = |more| {
+                show(Progress {
+                    bytes: done.bytes + more,
+                    ..done
+                })
+            };
+            self.fetch_sparse(staging, sparse, show).await?;
+            anyhow::Ok(done)
+        };
+        let syncing = async {
+            loop {
+                sleep(WRITE_BACK).await;
+                if let Err(error) = sync().await {
+                    return Err(error.into());
+                }
+            }
+        };
+        let done = tokio::select! { done = copying => done, failed = syncing => failed }?;
+        sync().await?;
+        Ok(done)
+    }
+
+    /// Returns whether all of these files exist.
+    async fn fetch_sparse(
+        &self,
+        staging: &Staging,
+        paths: &[Vec<u8>],
+        show: impl Fn(u64),
+    ) -> Result<bool> {
+        if paths.is_empty() {
+            return Ok(true);
+        }
+        let (_, tunnel) = self.open(Pass::Sparse).await?.context(VANISHED)?;
+        let fetching = sparse::fetch(staging.data(), paths.to_vec(), tunnel, show);
+        fetching.await.context("copy a sparse file")
     }
 
     /// Connects with the owner and prepares the directory; `None` if there are no files yet.
@@ -155,8 +209,8 @@ impl Pull {
             staging.create(&VolumeSettings::default())?;
             match pass {
                 Pass::First => staging.room_bytes(),
-                Pass::Further => Ok(0),
-                Pass::Last => staging.break_links().map(|()| 0),
+                Pass::Further | Pass::Sparse => Ok(u64::MAX),
+                Pass::Last => staging.break_links().map(|()| u64::MAX),
             }
         };
         let room = self.context.disk(prepare).await?;
@@ -187,5 +241,21 @@ impl Pull {
         let create = move |store: &Volumes| store.incoming((volume, moving)).create(&settings);
         self.context.disk(create).await?;
         Ok(Some((offer, tunnel)))
+    }
+}
+
+/// Verifying reads all files, as the first pass does.
+fn estimate(done: Progress, total_bytes: u64, elapsed: Duration) -> MoveProgress {
+    let whole = elapsed.as_millis() * u128::from(total_bytes);
+    let pause_ms = whole.checked_div(done.bytes.into());
+    let pause_ms = pause_ms
+        .filter(|_| done.bytes >= total_bytes / 20)
+        .unwrap_or(0);
+    MoveProgress {
+        copied_bytes: done.bytes.min(total_bytes),
+        total_bytes,
+        pause_ms: pause_ms.try_into().unwrap_or(u64::MAX),
+        copied_files: done.files,
+        total_files: done.known_files,
     }
 }

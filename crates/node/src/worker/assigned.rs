@@ -21,6 +21,13 @@ use crate::host::lock;
 use crate::spec::{timestamp, wire_task};
 use api_sockets::ApiSockets;
 
+/// The reason for which netd stops a task without its managers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interruption {
+    Client,
+    Import,
+}
+
 /// The managers' assignment for this node. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Assigned {
@@ -29,6 +36,8 @@ pub struct Assigned {
     supervision: Arc<RwLock<()>>,
     shutdown: watch::Sender<bool>,
     api_sockets: Arc<ApiSockets>,
+    /// Tasks that netd stops for a client or an import, not for managers.
+    interrupted: Arc<Mutex<BTreeMap<Id, Interruption>>>,
 }
 
 impl Assigned {
@@ -39,6 +48,7 @@ impl Assigned {
             supervision: Arc::default(),
             shutdown: watch::Sender::default(),
             api_sockets: Arc::new(ApiSockets::open(state)),
+            interrupted: Arc::default(),
         }
     }
 
@@ -82,6 +92,15 @@ impl Assigned {
     /// Becomes `true` when the host is about to power off. Tasks then stop, and no others start, whatever is assigned.
     pub fn shutdown(&self) -> watch::Receiver<bool> {
         self.shutdown.subscribe()
+    }
+
+    /// Keeps the exit of a task from counting as its success.
+    pub(crate) fn note_interruption(&self, task: Id, reason: Interruption) {
+        lock(&self.interrupted).entry(task).or_insert(reason);
+    }
+
+    pub(super) fn take_interruption(&self, task: Id) -> Option<Interruption> {
+        lock(&self.interrupted).remove(&task)
     }
 
     pub(crate) fn begin_shutdown(&self) {

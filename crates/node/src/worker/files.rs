@@ -12,7 +12,7 @@ use control::{
 };
 use dataplane::Namespace;
 use model::Id;
-use model::spec::{Container, DataFile, Mount, Process, Source};
+use model::spec::{Container, DataFile, Mount, Process, ServiceSpec, Source};
 use runtime::{File, Keeping, NoSignal, Signal, TaskFiles, VolumeError, Volumes};
 
 use etc::{host_files, hostname_file, hosts_file, resolver};
@@ -243,6 +243,42 @@ pub(super) fn add_hosts(files: &mut TaskFiles, assignment: &Assignment, node: Ip
         addresses = Namespace::at(namespace).outbound_addresses();
         addresses.truncate(1);
     }
+    let mut process = process.clone();
+    if let Some(container) = &mut process.container {
+        container
+            .hosts
+            .extend(own_names(assignment, files.id).unwrap_or_default());
+    }
     // A config of the service may take its place.
-    files.files.insert(0, hosts_file(process, &addresses, node));
+    files
+        .files
+        .insert(0, hosts_file(&process, &addresses, node));
+}
+
+/// The names of a Compose service, for its only task. Its VIP has no backend until a health check has passed, which may dial it.
+fn own_names(assignment: &Assignment, task: Id) -> Option<Vec<(String, IpAddr)>> {
+    let task = assignment.get::<Task>(task)?;
+    let spec = &assignment.get::<Service>(task.service)?.spec;
+    let is_only = !spec.mode.is_global() && spec.mode.tasks_at_a_time(0) == 1;
+    let mut names = Vec::new();
+    for used in task
+        .spec
+        .networks
+        .iter()
+        .filter(|_| is_only && spec.labels.contains_key(ServiceSpec::COMPOSE))
+    {
+        let attachment = task
+            .attachments
+            .iter()
+            .find(|it| it.network == used.network)?;
+        for name in used
+            .aliases
+            .iter()
+            .map(ToString::to_string)
+            .chain([spec.name.to_string()])
+        {
+            names.extend(attachment.addresses.iter().map(|it| (name.clone(), *it)));
+        }
+    }
+    Some(names)
 }

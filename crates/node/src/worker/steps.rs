@@ -5,17 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use control::{Slot, Task, TaskState, TaskStatus};
+use control::{Service, Slot, Task, TaskState, TaskStatus};
 use model::{BackendState, Id, spec};
-use runtime::{Condition, Executor, Exit, Root, Running, TaskFiles};
+use runtime::{Condition, Executor, Exit, MountedVolume, Root, Running, TaskFiles};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use super::Host;
 use super::files::etc::node_address;
 use super::files::{Unfit, add_hosts, open_volumes};
+use super::{Host, Interruption, dependencies, unnamed};
 use crate::description;
 use crate::events::HEALTH_CHECK;
 use crate::host::lock;
@@ -50,6 +50,8 @@ pub(super) struct TaskSteps {
     pub(super) endpoints: Vec<String>,
     /// The result of the health check that has ended it, from before the clean-up.
     pub(super) last_check: Mutex<Option<String>>,
+    /// The paths of its unnamed volumes, from its launch or adoption.
+    pub(super) unnamed_volumes: Mutex<Vec<String>>,
     pub(super) statuses: mpsc::Sender<(Id, TaskStatus)>,
 }
 
@@ -111,10 +113,19 @@ impl Steps for TaskSteps {
         Ok(Some((root, Some(reservation))))
     }
 
-    async fn launch(&self, root: Option<Root>) -> Result<Running> {
+    async fn launch(&self, mut root: Option<Root>) -> Result<Running> {
         let mut files = lock(&self.files)
             .take()
             .context("a task starts only once")??;
+        if let Some((task, service)) = self.task.as_ref().zip(self.service()) {
+            dependencies::wait(self.host.agent.clone(), &service.spec).await;
+            *lock(&self.unnamed_volumes) = unnamed::name(
+                &mut files.process,
+                root.as_mut(),
+                (&service, task),
+                &self.claimed(),
+            );
+        }
         let (volumes, assignment) = (self.host.volumes.clone(), self.host.assigned.get());
         let is_alive = |task| self.host.namespace(task).path().exists();
         crate::generic::grant(&mut files, (&self.host.executor, &assignment), is_alive)?;
@@ -174,23 +185,37 @@ impl Steps for TaskSteps {
             Status::Preparing => status(TaskState::Preparing, "preparing"),
             Status::Ready => status(TaskState::Ready, "prepared"),
             Status::Starting => status(TaskState::Starting, "starting"),
-            Status::Launched | Status::Adopted => return self.store_description(),
+            Status::Launched => return self.store_description(),
+            Status::Adopted => {
+                let passed = self
+                    .service()
+                    .map(|it| unnamed::of_adopted(&self.mounted(), &it, self.id));
+                *lock(&self.unnamed_volumes) = passed.unwrap_or_default();
+                return self.store_description();
+            }
             Status::Running { problem } => TaskStatus {
                 error: problem.unwrap_or_default(),
                 ..self.serve()
             },
             Status::Cleaning(end) => {
                 *lock(&self.last_check) = self.failed_check(&end);
+                self.rescue_volumes().await;
                 return self.before_cleanup(ended(end).error).await;
             }
             // Only after the clean-up: its addresses are free then.
             Status::Ended(end) => {
-                let status = ended(end);
+                let status = self.unless_interrupted(ended(end));
+                self.tidy_volumes(status.state == TaskState::Failed).await;
                 let message = lock(&self.last_check).take().unwrap_or(status.message);
                 TaskStatus { message, ..status }
             }
             Status::Health(Condition::Unhealthy) => stopping(),
             Status::Health(_) | Status::Signalled(_) | Status::Restarting(_) => return,
+        };
+        let unnamed_volumes = lock(&self.unnamed_volumes).clone();
+        let status = TaskStatus {
+            unnamed_volumes,
+            ..status
         };
         if self.task.is_some() {
             // The receiver is gone during shutdown.
@@ -200,6 +225,61 @@ impl Steps for TaskSteps {
 }
 
 impl TaskSteps {
+    fn service(&self) -> Option<Arc<Service>> {
+        self.host
+            .assigned
+            .get()
+            .get(self.task.as_ref()?.service)
+            .cloned()
+    }
+
+    fn claimed(&self) -> Vec<String> {
+        unnamed::claimed(&self.host.assigned.get(), self.id)
+    }
+
+    fn mounted(&self) -> Vec<MountedVolume> {
+        let running = self.host.executor.running(self.id);
+        self.host.volumes.mounted_in(running.directory())
+    }
+
+    /// A task that netd has stopped has not completed its work.
+    fn unless_interrupted(&self, end: TaskStatus) -> TaskStatus {
+        let condition = self.task.as_ref().map(|it| it.spec.restart.condition);
+        // With other policies the state decides nothing, and is that of Swarm.
+        let would_stay = end.state == TaskState::Complete
+            && condition == Some(spec::RestartCondition::OnFailure);
+        match self.host.assigned.take_interruption(self.id) {
+            Some(Interruption::Import) => status(TaskState::Shutdown, TaskStatus::IMPORTING),
+            Some(Interruption::Client) if would_stay => {
+                status(TaskState::Shutdown, "stopped on its node")
+            }
+            Some(Interruption::Client) | None => end,
+        }
+    }
+
+    async fn tidy_volumes(&self, has_failed: bool) {
+        if lock(&self.unnamed_volumes).is_empty() {
+            return;
+        }
+        let (host, id) = (self.host.clone(), self.id);
+        let tidying =
+            spawn_blocking(move || unnamed::tidy(&host.volumes, &host.executor, id, has_failed));
+        if let Ok(Err(error)) = tidying.await {
+            warn!(task = %id, error = model::chain(&error), "an unnamed volume is left");
+        }
+    }
+
+    async fn rescue_volumes(&self) {
+        let (volumes, mounted) = (self.host.volumes.clone(), self.mounted());
+        let (service, id, claimed) = (self.service(), self.id, self.claimed());
+        let rescuing = spawn_blocking(move || {
+            unnamed::rescue(&volumes, &mounted, (service.as_deref(), id), &claimed)
+        });
+        if let Ok(Err(error)) = rescuing.await {
+            warn!(task = %id, error = model::chain(&error), "an unnamed volume is lost");
+        }
+    }
+
     /// Emits the events that a standalone container has at this point.
     fn emit(&self, progress: &Status) {
         let (events, running) = (&self.host.events, self.host.executor.running(self.id));

@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::path::{Component, Path};
 
 use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat2};
 use rustix::io::Errno;
@@ -46,6 +46,21 @@ fn open_beneath(data: &Path, subpath: &str) -> io::Result<File> {
         }
     }
     Err(Errno::AGAIN.into())
+}
+
+/// Creates a directory in a volume, and those above it, without following links. Returns whether it is new; [`pin`] reports
+/// what is wrong.
+pub(super) fn create(volume: &Path, path: &str) -> bool {
+    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let (mut parent, mut is_new) = (open(volume, flags, Mode::empty()), false);
+    for part in Path::new(path).components() {
+        let (Ok(directory), Component::Normal(name)) = (&parent, part) else {
+            return false;
+        };
+        is_new = rustix::fs::mkdirat(directory, name, Mode::from_raw_mode(0o755)).is_ok();
+        parent = rustix::fs::openat(directory, name, flags | OFlags::NOFOLLOW, Mode::empty());
+    }
+    is_new
 }
 
 #[cfg(test)]

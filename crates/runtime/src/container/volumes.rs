@@ -40,6 +40,7 @@ pub(super) fn mounts(
         let target = resolve(tree, &mount.target)?;
         let access = if mount.is_read_only { "ro" } else { "rw" };
         let place = directory.join(format!("volume-{number}"));
+        let in_image = root.join(target.strip_prefix("/").unwrap_or(&target));
         let (source, propagation) = match &mount.source {
             Source::Memory { size, mode } => {
                 all.push(tmpfs::mount(
@@ -65,11 +66,7 @@ pub(super) fn mounts(
                     }
                     None => place,
                 };
-                create(
-                    &source,
-                    (mount, is_new),
-                    &root.join(target.strip_prefix("/").unwrap_or(&target)),
-                )?;
+                create(&source, (mount, is_new), &in_image)?;
                 (source, None)
             }
         };
@@ -86,7 +83,11 @@ pub(super) fn mounts(
             json!({"destination": target, "type": "bind", "source": source, "options": options});
         if let Some(path) = &mount.subpath {
             let point = pinned(number);
-            subpath::pin(&source, path, &point)?;
+            pin_part(
+                (&source, path),
+                &point,
+                Some(&*in_image).filter(|_| mount.creates_source),
+            )?;
             entry[stored::VOLUME_KEY] = json!(source);
             entry["source"] = json!(point);
         }
@@ -129,6 +130,20 @@ pub(super) fn mounts(
         all.push(bind(&source, &target, &["rw", "rprivate"]));
     }
     Ok(all)
+}
+
+/// Mounts a part of a volume at `point`. With a `pattern`, a missing directory is created, with its owner and permissions.
+fn pin_part(
+    (volume, path): (&Path, &str),
+    point: &Path,
+    pattern: Option<&Path>,
+) -> Result<(), BadContainer> {
+    let pattern = pattern.filter(|_| subpath::create(volume, path));
+    subpath::pin(volume, path, point)?;
+    match pattern.filter(|it| it.is_dir()) {
+        Some(it) => take_attributes(it, point).map_err(to("create a directory in a volume")),
+        None => Ok(()),
+    }
 }
 
 /// Makes submounts read-only, too: `mount_setattr(2)` in runc 1.1 and crun 1.4.
@@ -238,6 +253,9 @@ fn create(
         } else if name.is_some() {
             // As in Docker: those of a volume that exists count, and a new container fills one without files.
             options = stored::read(place)?.options;
+            if !mount.is_read_only {
+                stored::note_writer(place)?;
+            }
             if is_new && !is_empty && options.is_empty() && in_image.is_dir() && !has_files(place)?
             {
                 fill_existing(in_image, &new, place)?;

@@ -15,13 +15,19 @@ use mounts::{is_mounted, remove_tree};
 use serde::{Deserialize, Serialize};
 use walkdir::WalkDir;
 
-use super::{DATA, VolumeError, VolumeSettings, Volumes, exists, lock, to, write};
+use super::{DATA, VolumeError, VolumeSettings, Volumes, exists, lock, read, to, write};
 
 const MARKER: &str = "copy.json";
+/// Between the name of a volume and the number of a replaced copy.
+const OLD: &str = ".old-";
+/// Beside files that a move has left behind, and that their new owner has, too.
+const MOVED: &str = "moved";
 /// Copies that moves are making, each under its volume's and its own identifier.
 const INCOMING: &str = ".incoming";
 /// Archives that are being extracted.
 const IMPORT: &str = ".import";
+/// Most bytes in the paths of [`Measure::sparse`], which have to fit into a command line. rsync copies further files.
+const MAX_LISTED: usize = 128 << 10;
 /// How long the start of a container waits for a [`Hold`]. That of a move ends with the news that starts the task.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -120,7 +126,7 @@ impl Staging {
         let system = rustix::fs::statvfs(&self.0).map_err(io::Error::from);
         let system = system.map_err(to("read the free space"))?;
         let free = system.f_bavail.saturating_mul(system.f_frsize);
-        Ok(free.saturating_add(measure(&self.data()).1))
+        Ok(free.saturating_add(measure(&self.data()).allocated_bytes))
     }
 
     /// Leaves each file one name. A pass that writes in place would otherwise change files whose link the source has
@@ -172,16 +178,49 @@ impl Staging {
     }
 }
 
-/// Length of all files below a directory, and the bytes that they take.
-fn measure(directory: &Path) -> (u64, u64) {
-    let mut linked = BTreeSet::new();
-    let entries = WalkDir::new(directory).into_iter();
-    let files = entries.filter_map(|it| it.ok()?.metadata().ok());
-    let files = files.filter(|it| it.is_dir() || it.nlink() == 1 || linked.insert(it.ino()));
-    files.fold((0, 0), |(total, allocated): (u64, u64), it| {
-        let length = if it.is_dir() { 0 } else { it.len() };
-        (total.saturating_add(length), allocated + it.blocks() * 512)
-    })
+/// The files below a directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Measure {
+    /// Bytes that a copy has to read.
+    pub total_bytes: u64,
+    pub allocated_bytes: u64,
+    /// The relative paths of those for [`super::fetch_sparse`].
+    pub sparse: Vec<Vec<u8>>,
+}
+
+fn measure(directory: &Path) -> Measure {
+    let (mut all, mut linked, mut listed) = (Measure::default(), BTreeSet::new(), 0);
+    for entry in WalkDir::new(directory).into_iter().flatten() {
+        let metadata = entry.metadata().ok();
+        let Some(it) =
+            metadata.filter(|it| it.is_dir() || it.nlink() == 1 || linked.insert(it.ino()))
+        else {
+            continue;
+        };
+        let path = entry.path().strip_prefix(directory).unwrap_or(entry.path());
+        let (name, allocated) = (path.as_os_str().as_encoded_bytes(), it.blocks() * 512);
+        let mut length = if it.is_dir() { 0 } else { it.len() };
+        if super::sparse::is_sparse(path, &it) && listed + name.len() <= MAX_LISTED {
+            all.sparse.push(name.to_vec());
+            (length, listed) = (allocated, listed + name.len());
+        }
+        all.total_bytes = all.total_bytes.saturating_add(length);
+        all.allocated_bytes += allocated;
+    }
+    all
+}
+
+/// Keeps a later move from removing an old copy that a container is going to write.
+pub(crate) fn note_writer(data: &Path) -> io::Result<()> {
+    match fs::remove_file(data.with_file_name(MOVED)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Whether the operator has mounted a file system on `data`. netd mounts a volume's device only while that is in use.
+fn has_disk(data: &Path) -> io::Result<bool> {
+    Ok(read(data)?.options.is_empty() && is_mounted(data)?)
 }
 
 fn read_marker(own: &Path) -> Option<Marker> {
@@ -199,7 +238,7 @@ fn write_marker(own: &Path, copy: Id, state: CopyState) -> Result<(), VolumeErro
         let marker = MarkerFile {
             copy: copy.to_string(),
             state,
-            is_mount: is_mounted(&own.join(DATA))?,
+            is_mount: has_disk(&own.join(DATA))?,
         };
         let new = own.join(MARKER).with_extension("new");
         let mut file = File::create(&new)?;
@@ -250,9 +289,9 @@ impl Volumes {
         write_marker(&self.0.join(name), copy, state)
     }
 
-    /// Length of a volume's files, and the bytes that they take.
+    /// Walks through a volume's files.
     #[must_use]
-    pub fn measure(&self, name: &str) -> (u64, u64) {
+    pub fn measure(&self, name: &str) -> Measure {
         measure(&self.0.join(name).join(DATA))
     }
 
@@ -300,7 +339,13 @@ impl Volumes {
         if is_marked && !marker.is_some_and(is_there) {
             return Err(VolumeError::Missing(name.to_owned()));
         }
-        Ok(())
+        match marker.filter(|it| !it.is_mount && it.state == CopyState::Valid) {
+            // From now on, the files beneath the disk are outdated.
+            Some(marker) if has_disk(&data).unwrap_or(false) => {
+                self.mark(name, marker.copy, marker.state)
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Refuses a volume whose directory cannot be replaced.
@@ -322,10 +367,11 @@ impl Volumes {
     ///
     /// # Errors
     /// When the host refuses.
-    pub fn replace(&self, name: &str, by: &Staging) -> Result<(), VolumeError> {
+    pub fn replace(&self, name: &str, by: &Staging, copy: Option<Id>) -> Result<(), VolumeError> {
         let _guard = lock(&self.0.join(name).join(DATA));
-        if let Some(marker) = self.marker(name).filter(|it| it.state == CopyState::Valid) {
-            write_marker(&by.0, marker.copy, marker.state)?;
+        let marker = self.marker(name).filter(|it| it.state == CopyState::Valid);
+        if let Some(copy) = copy.or(marker.map(|it| it.copy)) {
+            write_marker(&by.0, copy, CopyState::Valid)?;
         }
         self.install(name, by)
     }
@@ -341,12 +387,43 @@ impl Volumes {
             .marker(name)
             .is_some_and(|it| it.state == CopyState::Sent);
         let disowned = if is_sent && self.check_replaceable(name).is_ok() {
-            self.set_aside(name)
+            let flagged = File::create(own.join(MOVED));
+            flagged.and_then(|_| self.set_aside(name))
         } else {
             // The directory stays if it has anything else.
             remove_marker(&own).map(|()| drop(fs::remove_dir(&own)))
         };
         disowned.map_err(to("set the volume aside"))
+    }
+
+    /// The copies that moves have left behind, but for the newest one of each volume.
+    #[must_use]
+    pub fn outdated_copies(&self) -> Vec<String> {
+        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        let moved = |entry: fs::DirEntry| {
+            let time = fs::metadata(entry.path().join(MOVED))
+                .ok()?
+                .modified()
+                .ok()?;
+            let name = entry.file_name().into_string().ok()?;
+            Some((name.rsplit_once(OLD)?.0.to_owned(), time, name))
+        };
+        let all: BTreeSet<_> = entries.filter_map(moved).collect();
+        let pairs = all.iter().zip(all.iter().skip(1));
+        pairs
+            .filter(|(one, next)| one.0 == next.0)
+            .map(|((.., name), _)| name.clone())
+            .collect()
+    }
+
+    /// Whether a move has left files of this volume behind.
+    #[must_use]
+    pub fn has_moved_away(&self, name: &str) -> bool {
+        let mut entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        let prefix = format!("{name}{OLD}");
+        entries.any(|it| {
+            it.file_name().to_string_lossy().starts_with(&prefix) && it.path().join(MOVED).exists()
+        })
     }
 
     fn install(&self, name: &str, from: &Staging) -> Result<(), VolumeError> {
@@ -366,7 +443,7 @@ impl Volumes {
         }
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let stem = &name[..name.len().min(240)];
-        let mut names = (now.as_secs()..).map(|it| format!("{stem}.old-{:06x}", it & 0xff_ffff));
+        let mut names = (now.as_secs()..).map(|it| format!("{stem}{OLD}{:06x}", it & 0xff_ffff));
         let free = names.find(|it| !self.0.join(it).exists());
         let old = free.ok_or(ErrorKind::AlreadyExists)?;
         fs::rename(own, self.0.join(&old))?;

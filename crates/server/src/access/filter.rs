@@ -25,7 +25,7 @@ unfiltered! {
     Endpoint, Feed<BuildEvent>, Feed<Catalog>, Feed<LogEvent>, Feed<PullEvent>, FileChange, FileStat, Finding, Flow, Host,
     ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, PolicyRule, PolicySuggestion, Port, ProbeSent, Process,
     ProcessTable, Pruned, Reference, Sighting, Stack, Streams, Token, TokenSecret, Trace, UnlockKey, Usage, Vip,
-    VolumeOwner, Watched,
+    VolumeOwner, Watched, StackHold,
 }
 
 impl<T: Filter> Filter for Vec<T> {
@@ -43,6 +43,12 @@ impl Filter for Data {
 impl Filter for StackReport {
     fn filter(&mut self, _: AccessRole) {
         self.changes.iter_mut().for_each(|it| it.fields.clear());
+    }
+}
+
+impl Filter for StackHistory {
+    fn filter(&mut self, role: AccessRole) {
+        self.rollback.iter_mut().for_each(|it| it.filter(role));
     }
 }
 

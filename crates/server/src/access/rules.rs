@@ -28,11 +28,11 @@ pub(super) const RULES: Rules = rules! {
         doctor flows drops node_denials denials policy_rules suggest_policy dns dns_counts trace members convergence
         node_traffic traffic addresses blocks cluster_trace
         history node_history node_metrics task_usage service_usage overview node_work task_container
-        service_logs task_logs list_data data volume_size cluster_volumes volume_owner
+        service_logs task_logs list_data data volume_size cluster_volumes volume_owner volume_claims check_volume stack_history
         container_logs container_size wait_for_container processes usage;
     // `updates` limits the last two.
     Operate:
-        scale roll_back roll_back_stack restart_container drain ready update_service update_node;
+        scale roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node;
     // `process_table` runs ps(1) as root, and a plan shows the data of configs.
     Admin:
         watch send collect rotate_key leave
@@ -52,4 +52,4 @@ pub(super) const RULES: Rules = rules! {
 };
 
 /// The operations that every node of the cluster may ask of a manager.
-pub(super) const OF_NODES: [&str; 2] = ["catalog", "check_token"];
+pub(super) const OF_NODES: [&str; 3] = ["catalog", "check_token", "volume_claims"];

@@ -21,6 +21,8 @@ fn example<T: DeserializeOwned>() -> T {
         r#"{"Name":"x"}"#,
         r#"{"Address":"192.0.2.50"}"#,
         r#"{"Prefixes":[]}"#,
+        r#"{"Renew":"x"}"#,
+        r#"{"Names":[]}"#,
         r#"{"Key":"x","Secret":"x","Replicas":1}"#,
         r#"{"Registry":"x","Login":{"User":"x","Password":"x"}}"#,
     ];
@@ -102,13 +104,16 @@ async fn each_role_has_its_operations_and_no_others() {
     let details = "doctor flows drops dns dns_counts trace members convergence service_logs task_logs list_data data \
         node_denials denials policy_rules suggest_policy node_traffic traffic addresses blocks \
         cluster_trace history node_history node_metrics task_usage service_usage overview node_work task_container \
-        volume_size cluster_volumes volume_owner container_logs container_size wait_for_container processes usage";
-    let changes =
-        "scale roll_back roll_back_stack restart_container drain ready update_service update_node";
+        volume_size cluster_volumes volume_owner check_volume stack_history container_logs container_size wait_for_container processes usage";
+    let changes = "volume_claims scale roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
     for (grant, refused, passed) in [
         (Grant::Role(Discover), &[secrets, details][..], ""),
-        (Grant::NodeWithTask, &[secrets, details], "check_token"),
-        (Grant::Role(Read), &[secrets], ""),
+        (
+            Grant::NodeWithTask,
+            &[secrets, details],
+            "check_token volume_claims",
+        ),
+        (Grant::Role(Read), &[secrets], "volume_claims"),
         (Grant::Role(Operate), &[secrets], changes),
     ] {
         let expected = [names(refused), names(&[passed])];
@@ -117,7 +122,7 @@ async fn each_role_has_its_operations_and_no_others() {
 }
 
 #[tokio::test]
-async fn admin_has_all_operations_and_a_node_has_two() {
+async fn admin_has_all_operations_and_a_node_has_three() {
     let passed = async |grant: Grant| {
         let api = grant.restrict(Arc::new(Client::new("/nowhere/netd.sock")));
         let all = call_all(&*api).await.into_iter();
@@ -126,5 +131,8 @@ async fn admin_has_all_operations_and_a_node_has_two() {
         (passed, refused.len())
     };
     assert_eq!(passed(Grant::Role(Admin)).await.1, 0);
-    assert_eq!(passed(Grant::Node).await.0, names(&["catalog check_token"]));
+    assert_eq!(
+        passed(Grant::Node).await.0,
+        names(&["catalog check_token volume_claims"])
+    );
 }

@@ -123,6 +123,7 @@ fn node(state: &control::State, node: &control::Node, members: &LogMembers) -> N
         node.status.message.clone(),
         what.rejections().to_owned(),
         problem,
+        super::volume::stuck_on(state, node.id).join("; "),
     ]
     .into_iter();
     let messages: Vec<_> = messages.filter(|it| !it.is_empty()).collect();

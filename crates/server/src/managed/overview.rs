@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{NodeSummary, NodeWork, Overview, ServiceSummary};
-use control::{Node, Service, State, Task, TaskState, Time, Volume, stack_of};
+use control::{Node, Service, State, Task, TaskState, Time, Volume, VolumeUsers, stack_of};
 use model::spec::Mode;
 use tokio::time::timeout;
 
@@ -40,10 +40,21 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<Overview, Refusal> {
 pub(crate) async fn node_work(agent: &ThisNode, name: &str) -> Result<NodeWork, Refusal> {
     let state = agent.manager()?.latest().await?;
     let node = state.find::<Node>(name)?.id;
-    let owned = state.all::<Volume>().filter(|it| it.owner == Some(node));
+    // One that has moved may return until its tasks have started.
+    let returns = |it: &Volume| {
+        it.arrival.is_some_and(|it| it.from == node)
+            || it
+                .moving
+                .as_ref()
+                .is_some_and(|it| it.is_return && it.to == node)
+    };
+    let owned = state
+        .all::<Volume>()
+        .filter(|it| it.owner == Some(node) || returns(it));
+    let users = VolumeUsers::of(&state);
     let owned = owned.map(|it| api::Volume {
         name: it.name.clone(),
-        ownership: volume::ownership(&state, &it.name).ok(),
+        ownership: volume::ownership(&state, &users, &it.name).ok(),
         ..api::Volume::default()
     });
     Ok(NodeWork {

@@ -1,16 +1,15 @@
 use api::Accepted;
-use api::cluster::{
-    Change, Reference, Scale, Service, ServicePort, ServiceSpec, ServiceVip, UpdateStatus,
-};
+use api::cluster::{Change, Scale, Service, ServicePort, ServiceSpec, ServiceVip, UpdateStatus};
 use control::command::{self, Rollback};
-use control::{State, TaskState, UpdateState};
+use control::{Draft, State, TaskState, UpdateState};
 use formats::Format;
 use images::Name;
+use model::Id;
 use model::spec::{Capabilities, Container, Mode};
 
 use super::spec::{self, Same as _};
-use super::volume;
-use super::{BadSpec, own_ports, reference, timestamp};
+use super::volume::existing;
+use super::{BadSpec, own_ports, timestamp};
 use crate::Handle;
 use crate::ThisNode;
 use crate::refusal::Refusal;
@@ -148,18 +147,50 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     let mut wanted = accept(agent, &state, stated)?;
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
-    let copies = volume::copies(agent, &manager.state(), &wanted).await;
+    let existing = existing::find(agent, &manager.state(), &[&wanted]).await;
     let creating = manager.command(|draft| {
+        let before = State::clone(draft);
+        command::check_successor(draft, &wanted)?;
         let id = command::create_service(draft, wanted.clone())?;
-        command::adopt_volumes(draft, id, &copies);
-        Ok(id)
+        command::adopt_volumes(draft, id, &existing.copies)?;
+        Ok(conclude(draft, &before, id))
     });
-    let id = creating.await?;
+    let mut accepted = creating.await?;
     let of_labels = command::label_warnings(&manager.state(), &wanted, &[]);
-    Ok(Accepted {
+    accepted.warnings.extend(
+        warning
+            .into_iter()
+            .chain(of_labels)
+            .chain(existing.warnings)
+            .chain(existing.other_options),
+    );
+    Ok(accepted)
+}
+
+/// Ends a command that has created or changed a service since `before`.
+fn conclude(draft: &mut Draft, before: &State, id: Id) -> Accepted {
+    command::note_other_client(draft, before);
+    let service = draft.get::<control::Service>(id);
+    Accepted {
         id: id.to_string(),
-        warnings: warning.into_iter().chain(of_labels).collect(),
-    })
+        warnings: service
+            .map(|it| {
+                let has_mounts = it
+                    .spec
+                    .task
+                    .process
+                    .container
+                    .as_ref()
+                    .is_some_and(|it| !it.mounts.is_empty());
+                let obstacles = has_mounts.then(|| command::obstacles(draft, &it.spec));
+                [
+                    command::volume_warnings(before, &it.spec, &[]),
+                    obstacles.unwrap_or_default(),
+                ]
+                .concat()
+            })
+            .unwrap_or_default(),
+    }
 }
 
 pub(crate) async fn update(
@@ -185,27 +216,33 @@ pub(crate) async fn update(
         wanted.task.process.capabilities = changed;
     }
     keep_login(&mut wanted, &found.spec);
+    wanted.keep_tie(&found.spec);
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
-    let copies = volume::copies(agent, &state, &wanted).await;
+    let existing = existing::find(agent, &state, &[&wanted]).await;
     let updating = manager.command(|draft| {
-        let (version, spec) = (change.version, wanted.clone());
+        let (before, version, spec) = (State::clone(draft), change.version, wanted.clone());
+        command::check_obstacles(draft, &spec)?;
         command::update_service(draft, id, version, spec, Rollback::None)?;
-        command::adopt_volumes(draft, id, &copies);
-        Ok(())
+        command::adopt_volumes(draft, id, &existing.copies)?;
+        Ok(conclude(draft, &before, id))
     });
-    updating.await?;
+    let mut accepted = updating.await?;
     let of_labels = command::label_warnings(&state, &wanted, &[]);
-    Ok(Accepted {
-        id: id.to_string(),
-        warnings: warning.into_iter().chain(of_labels).collect(),
-    })
+    accepted.warnings.extend(
+        warning
+            .into_iter()
+            .chain(of_labels)
+            .chain(existing.warnings)
+            .chain(existing.other_options),
+    );
+    Ok(accepted)
 }
 
 pub(crate) async fn scale(
     agent: &ThisNode,
     name: &str,
     scale: &Scale,
-) -> Result<Reference, Refusal> {
+) -> Result<Accepted, Refusal> {
     let (manager, replicas) = (agent.manager()?, scale.replicas);
     let state = manager.latest().await?;
     let found = state.find::<control::Service>(name)?;
@@ -220,24 +257,42 @@ pub(crate) async fn scale(
             return Err(Refusal::Unusable(text.to_owned()));
         }
     };
+    let scaled = model::spec::ServiceSpec {
+        mode,
+        ..found.spec.clone()
+    };
+    let existing = existing::find(agent, &state, &[&scaled]).await;
     let scaling = manager.command(|draft| {
         let now = draft.find::<control::Service>(&found.id.to_string())?;
         let mut spec = now.spec.clone();
         spec.mode = mode;
-        command::update_service(draft, now.id, now.meta.version, spec, Rollback::None)
+        let before = State::clone(draft);
+        command::update_service(draft, now.id, now.meta.version, spec, Rollback::None)?;
+        command::adopt_volumes(draft, now.id, &existing.copies)?;
+        Ok(conclude(draft, &before, now.id))
     });
-    scaling.await?;
-    Ok(reference(found.id))
+    let mut accepted = scaling.await?;
+    accepted.warnings.extend(existing.warnings);
+    Ok(accepted)
 }
 
-pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Reference, Refusal> {
+pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Accepted, Refusal> {
     let manager = agent.manager()?;
     let going_back = manager.command(|draft| {
-        let id = draft.find::<control::Service>(name)?.id;
+        let (before, id) = (
+            State::clone(draft),
+            draft.find::<control::Service>(name)?.id,
+        );
+        if let Some(previous) = before
+            .get::<control::Service>(id)
+            .and_then(|it| it.previous.as_ref())
+        {
+            command::check_obstacles(draft, previous)?;
+        }
         command::roll_back_service(draft, id)?;
-        Ok(id)
+        Ok(conclude(draft, &before, id))
     });
-    Ok(reference(going_back.await?))
+    Ok(going_back.await?)
 }
 
 /// The numbers of a service's tasks that run, and that are to run.
@@ -277,6 +332,7 @@ fn service(state: &State, service: &control::Service) -> Service {
         running,
         desired,
         completed: completed.count() as u64,
+        failed: service.spec.mode.is_job() && command::has_job_failed(state, service),
         iteration: service.iteration,
         spec: spec::wire_service(state, &service.spec),
         previous_spec: previous.map(|spec| spec::wire_service(state, spec)),

@@ -1,5 +1,6 @@
 //! Stacks. `control` decides their changes; this module translates specs and reports, and looks up images.
 
+mod hold;
 mod images;
 mod report;
 mod wanted;
@@ -9,22 +10,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Stack, StackReport, StackStep};
-use control::command::{self, CommandError, DeployStep, StackRefusal, StackRemarks, stack_members};
+use control::command::{
+    self, CommandError, DeployStep, RollbackScope, StackRefusal, StackRemarks, stack_members,
+};
 use control::{
     Draft, Network, Node, NodeState, Revision, Service, StackHistory, State, Task, TaskState,
     stack_of,
 };
 use formats::{EncodeError, Unknown};
-use model::Id;
-use model::spec::ServiceSpec;
 use raft::{Manager, NotDone};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{service, volume};
+use super::volume::existing::{self, Existing};
+use super::{service, timestamp};
 use crate::ThisNode;
 use crate::refusal::Refusal;
+pub(crate) use hold::hold;
 use images::Lookups;
+use report::Values;
 
 /// Time that tasks get to end besides their grace period, for their drain and clean-up.
 const STOP_MARGIN: Duration = Duration::from_secs(60);
@@ -45,12 +48,15 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Stack>, Refusal> {
             running: 0,
             desired: 0,
             can_roll_back: history.is_some_and(|it| it.previous.is_some()),
+            failed_jobs: Vec::new(),
         });
         stack.services.push(member.spec.name.to_string());
         if !member.spec.mode.is_job() {
             let (running, desired) = service::task_counts(&state, member);
             stack.running += running;
             stack.desired += desired;
+        } else if command::has_job_failed(&state, member) {
+            stack.failed_jobs.push(member.spec.name.to_string());
         }
     }
     stacks.values_mut().for_each(|it| it.services.sort());
@@ -76,14 +82,21 @@ pub(crate) async fn plan(
                 .for_each(|it| draft.remove::<Task>(it.id));
         }
     }
-    let deploying = command::deploy_stack(&mut draft, name, &wanted, &deploy_step(step));
-    warnings.extend(deploying.map_err(NotDone::from)?);
-    let changes = report::changes(&state, &draft, name);
+    let existing = existing(agent, &state, &wanted, step).await?;
+    warnings.extend(deploy(&mut draft, name, (&wanted, step), &existing).map_err(NotDone::from)?);
+    let changes = report::changes(&state, &draft, name, Values::of(step.show_values));
+    let concerned = wanted
+        .services
+        .iter()
+        .filter(|it| step.services.iter().any(|name| name == it.name.as_str()));
+    let failures = concerned
+        .flat_map(|it| command::obstacles(&draft, it))
+        .collect();
     check_format(draft).map_err(NotDone::from)?;
     Ok(StackReport {
         changes,
         warnings,
-        failures: Vec::new(),
+        failures,
     })
 }
 
@@ -108,17 +121,12 @@ pub(crate) async fn apply(
     let state = manager.latest().await?;
     let mut wanted = wanted::revision(agent, &state, name, step).await?;
     let warnings = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
-    let step = deploy_step(step);
-    let copies = volume_copies(agent, &state, &wanted, &step).await;
+    let existing = existing(agent, &state, &wanted, step).await?;
+    let hold = step.hold.as_deref().map(hold::id).transpose()?;
     let deploying = change(&manager, name, |draft| {
-        let warnings = command::deploy_stack(draft, name, &wanted, &step)?;
-        for (service, copies) in &copies {
-            if let Some(id) = draft.named::<Service>(service).map(|it| it.id) {
-                command::adopt_volumes(draft, id, copies);
-            }
-        }
+        command::check_hold(draft, name, hold)?;
         Ok(StackRemarks {
-            warnings,
+            warnings: deploy(draft, name, (&wanted, step), &existing)?,
             failures: Vec::new(),
         })
     });
@@ -127,49 +135,98 @@ pub(crate) async fn apply(
     Ok(report)
 }
 
-fn deploy_step(step: &StackStep) -> DeployStep {
-    DeployStep {
+/// Takes a step, and returns warnings.
+fn deploy(
+    draft: &mut Draft,
+    name: &str,
+    (wanted, step): (&Revision, &StackStep),
+    existing: &Existing,
+) -> Result<Vec<String>, CommandError> {
+    let step = DeployStep {
         services: step.services.iter().cloned().collect(),
         rerun: step.rerun.iter().cloned().collect(),
         prune: step.prune,
         finish: step.finish,
+    };
+    let warnings = command::deploy_stack(draft, name, wanted, &step)?;
+    for service in &step.services {
+        if let Some(id) = draft.named::<Service>(service).map(|it| it.id) {
+            command::adopt_volumes(draft, id, &existing.copies)?;
+        }
     }
+    Ok([warnings, existing.warnings.clone()].concat())
 }
 
-/// For each service of the step with new mounts, the nodes that have its volumes already.
-async fn volume_copies(
+/// The volumes that nodes have for the services of a step. Options that would have no effect are refused.
+async fn existing(
     agent: &ThisNode,
     state: &State,
     wanted: &Revision,
-    step: &DeployStep,
-) -> Vec<(String, BTreeMap<String, Vec<Id>>)> {
-    fn mounts(spec: &ServiceSpec) -> &[model::spec::Mount] {
-        let container = spec.task.process.container.as_ref();
-        container.map_or(&[], |it| &it.mounts)
+    step: &StackStep,
+) -> Result<Existing, Refusal> {
+    let specs = wanted
+        .services
+        .iter()
+        .filter(|it| step.services.iter().any(|name| name == it.name.as_str()));
+    let existing = existing::find(agent, state, &specs.collect::<Vec<_>>()).await;
+    if existing.other_options.is_empty() {
+        Ok(existing)
+    } else {
+        Err(Refusal::Busy(existing.other_options.join("; ")))
     }
-    let mut asking = JoinSet::new();
-    for spec in &wanted.services {
-        let name = spec.name.to_string();
-        let now = state.named::<Service>(&name).map(|it| mounts(&it.spec));
-        if step.services.contains(&name) && now.unwrap_or_default() != mounts(spec) {
-            let (node, state, spec) = (agent.clone(), state.clone(), spec.clone());
-            let copies = async move { (name, volume::copies(&node, &state, &spec).await) };
-            asking.spawn_on(copies, &agent.runtime);
-        }
-    }
-    asking.join_all().await
 }
 
-pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<StackReport, Refusal> {
+pub(crate) async fn history(
+    agent: &ThisNode,
+    name: &str,
+    values: bool,
+) -> Result<api::StackHistory, Refusal> {
+    let manager = agent.manager()?;
+    let state = manager.latest().await?;
+    let history = state.named::<StackHistory>(name);
+    let hold = history.and_then(|it| it.held_at(manager.now()));
+    if hold.is_none() && stack_members::<Service>(&state, name).is_empty() {
+        return Err(not_found(name));
+    }
+    let mut draft = Draft::new(&state, manager.now(), fastrand::u128(..));
+    let rollback = command::roll_back_stack(&mut draft, name, RollbackScope::Any).ok();
+    Ok(api::StackHistory {
+        name: name.to_owned(),
+        holder: hold.map(|it| it.holder.clone()),
+        held_since: hold.map(|it| timestamp(it.since)),
+        is_unfinished: history.is_some_and(|it| it.is_deploying || it.is_rolling_back),
+        changed_by_others: history
+            .map(|it| it.changed_by_others.clone())
+            .unwrap_or_default(),
+        rollback: rollback.map(|StackRemarks { warnings, failures }| StackReport {
+            changes: report::changes(&state, &draft, name, Values::of(values)),
+            warnings,
+            failures,
+        }),
+    })
+}
+
+pub(crate) async fn roll_back(
+    agent: &ThisNode,
+    name: &str,
+    hold: Option<String>,
+    force: bool,
+) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
     if stack_members::<Service>(&manager.latest().await?, name).is_empty() {
         return Err(not_found(name));
     }
-    match change(&manager, name, |draft| {
-        command::roll_back_stack(draft, name)
-    })
-    .await
-    {
+    let hold = hold.as_deref().map(hold::id).transpose()?;
+    let scope = if force {
+        RollbackScope::Any
+    } else {
+        RollbackScope::OneRelease
+    };
+    let rolling_back = change(&manager, name, |draft| {
+        command::check_hold(draft, name, hold)?;
+        command::roll_back_stack(draft, name, scope)
+    });
+    match rolling_back.await {
         Err(NotDone::Refused(error @ CommandError::Stack(StackRefusal::NoRevision(_)))) => {
             Err(Refusal::Busy(error.to_string()))
         }
@@ -180,12 +237,14 @@ pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<StackRepor
 pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
     let before = manager.latest().await?;
-    if report::changes(&before, &State::default(), name).is_empty() {
+    if report::changes(&before, &State::default(), name, Values::Hidden).is_empty() {
         return Err(not_found(name));
     }
     let removing = change(&manager, name, |draft| {
-        command::remove_stack_services(draft, name);
-        Ok(StackRemarks::default())
+        Ok(StackRemarks {
+            warnings: command::remove_stack_services(draft, name),
+            failures: Vec::new(),
+        })
     });
     let mut report = removing.await?;
     report
@@ -273,7 +332,7 @@ async fn change(
     let changing = manager.command(|draft| {
         let before = State::clone(draft);
         let StackRemarks { warnings, failures } = command(draft)?;
-        let changes = report::changes(&before, draft, name);
+        let changes = report::changes(&before, draft, name, Values::Hidden);
         Ok(StackReport {
             changes,
             warnings,

@@ -133,7 +133,10 @@ fn task(state: &State, task: &control::Task) -> Task {
         image: container.map_or_else(String::new, |it| it.image.clone()),
         up_to_date: state
             .get::<control::Service>(task.service)
-            .is_some_and(|service| !control::is_outdated(state, service, task)),
+            .is_some_and(|service| {
+                !control::is_outdated(state, service, task)
+                    && !control::awaits_move(state, service, task)
+            }),
         iteration: task.iteration,
         spec: differs.then(|| {
             Box::new(spec::wire_task(&task.spec, |id| {

@@ -1,14 +1,14 @@
 //! Volumes of all nodes, and their owners.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+pub(super) mod existing;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::cluster::Reference;
-use api::{Archive, Client, ClientError, NodeApi as _, VolumeMove, VolumeOwner};
-use control::{MoveState, Node, NodeState, Service, State, Volume, command};
+use api::{Archive, Client, ClientError, NodeApi as _, VolumeMove, VolumeNames, VolumeOwner};
+use control::{MoveProgress, MoveState, Node, NodeState, State, Volume, VolumeUsers, command};
 use model::Id;
-use model::spec::ServiceSpec;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -36,24 +36,25 @@ pub(crate) fn refused(state: &State, node: Id) -> impl Fn(ClientError) -> Refusa
     }
 }
 
-/// The volumes of the nodes that answer.
+/// The volumes of the nodes that answer, with the sizes of those that are to be measured.
 async fn ask_all(
     agent: &ThisNode,
     state: &State,
-    measures: bool,
+    limit: Duration,
+    measures: impl Fn(&str) -> bool + Clone + Send + Sync + 'static,
 ) -> BTreeMap<Id, Vec<api::Volume>> {
     let mut asked = JoinSet::new();
     for node in state
         .all::<Node>()
         .filter(|it| it.status.state != NodeState::Down)
     {
-        let (id, client) = (node.id, client(agent, node.id));
+        let (id, client, measures) = (node.id, client(agent, node.id), measures.clone());
         asked.spawn(async move {
-            let mut all = timeout(ANSWER_TIMEOUT, client.volumes()).await.ok()?.ok()?;
+            let mut all = timeout(limit, client.volumes()).await.ok()?.ok()?;
             let end = Instant::now() + ANSWER_TIMEOUT;
             for volume in all
                 .iter_mut()
-                .filter(|it| measures && it.options.is_empty())
+                .filter(|it| measures(&it.name) && it.options.is_empty())
             {
                 let Ok(size) = timeout_at(end, client.volume_size(&volume.name)).await else {
                     break;
@@ -66,45 +67,10 @@ async fn ask_all(
     asked.join_all().await.into_iter().flatten().collect()
 }
 
-/// The nodes that already have the volumes which a service is the first to claim.
-pub(super) async fn copies(
-    agent: &ThisNode,
-    state: &State,
-    spec: &ServiceSpec,
-) -> BTreeMap<String, Vec<Id>> {
-    let mut copies = BTreeMap::<_, Vec<_>>::new();
-    if spec
-        .task
-        .process
-        .container
-        .as_ref()
-        .is_none_or(|it| it.mounts.is_empty())
-    {
-        return copies;
-    }
-    let names = command::unknown_volumes(state, &Service::new(Id::new(0), spec.clone()));
-    let names = BTreeSet::from_iter(names);
-    if names.is_empty() {
-        return copies;
-    }
-    let all = ask_all(agent, state, false).await.into_iter();
-    let mut all: Vec<_> = all
-        .flat_map(|(node, all)| all.into_iter().map(move |it| (node, it)))
-        .collect();
-    // A task that moved without its volume has left the older copy behind.
-    all.sort_by_key(|(_, it)| std::cmp::Reverse(it.created_at.map(|it| it.0)));
-    for (node, volume) in all {
-        if names.contains(&volume.name) && volume.options.is_empty() {
-            copies.entry(volume.name).or_default().push(node);
-        }
-    }
-    copies
-}
-
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<api::Volume>, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let mut nodes = ask_all(agent, &state, true).await;
+    let mut nodes = ask_all(agent, &state, ANSWER_TIMEOUT, |_| true).await;
     let state = manager.state();
     for volume in state.all::<Volume>() {
         let Some(owner) = volume.owner else { continue };
@@ -118,10 +84,12 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<api::Volume>, Refusal> 
         }
     }
     let mut all = Vec::new();
+    let users = VolumeUsers::of(&state);
     for (node, volumes) in nodes {
         all.extend(volumes.into_iter().map(|it| api::Volume {
             node: Some(state.node_name(node)),
-            ownership: ownership(&state, &it.name).ok(),
+            ownership:
+                Some(claim(&state, &users, &it.name)).filter(|it| *it != VolumeOwner::default()),
             ..it
         }));
     }
@@ -129,36 +97,90 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<api::Volume>, Refusal> 
     Ok(all)
 }
 
-pub(super) fn ownership(state: &State, name: &str) -> Result<VolumeOwner, Refusal> {
+pub(super) fn ownership(
+    state: &State,
+    users: &VolumeUsers<'_>,
+    name: &str,
+) -> Result<VolumeOwner, Refusal> {
     let volume = state.named::<Volume>(name);
     let Some((volume, owner)) = volume.and_then(|it| Some((it, it.owner?))) else {
         let (noun, name) = ("owner of volume", name.to_owned());
         return Err(Refusal::NotFound { noun, name });
     };
-    let moving = volume.moving.as_ref().map(|it| VolumeMove {
-        to: state.node_name(it.to),
-        state: match it.state {
+    let on_its_way = |to, phase: &str, progress: MoveProgress| VolumeMove {
+        to: state.node_name(to),
+        state: phase.to_owned(),
+        copied_bytes: progress.copied_bytes,
+        total_bytes: progress.total_bytes,
+        copied_files: progress.copied_files,
+        total_files: progress.total_files,
+        expected_pause_seconds: progress.pause_ms.div_ceil(1000),
+    };
+    let moving = volume.moving.as_ref().map(|it| {
+        let phase = match it.state {
             MoveState::Copying | MoveState::Copied => "copying",
             MoveState::Stopping => "stopping",
             MoveState::Verifying | MoveState::Verified => "verifying",
-        }
-        .to_owned(),
-        copied_bytes: it.progress.copied_bytes,
-        total_bytes: it.progress.total_bytes,
-        expected_pause_seconds: it.progress.pause_ms.div_ceil(1000),
+        };
+        on_its_way(it.to, phase, it.progress)
     });
-    let failure = volume.failure.as_ref().filter(|_| moving.is_none());
+    let moving = moving.or_else(|| {
+        volume
+            .arrival
+            .filter(|_| !volume.has_failed_here())
+            .map(|_| on_its_way(owner, "starting", MoveProgress::default()))
+    });
+    let is_returning = volume.moving.as_ref().is_some_and(|it| it.is_return);
+    let failure = volume
+        .failure
+        .as_ref()
+        .filter(|_| moving.is_none() || is_returning);
     Ok(VolumeOwner {
         owner: state.node_name(owner),
-        services: volume.services.clone(),
+        owner_id: owner.to_string(),
+        services: users.naming(name),
         error: failure.map(|it| it.reason.clone()),
         moving,
     })
 }
 
+/// As [`ownership`], also for a name without an owner.
+fn claim(state: &State, users: &VolumeUsers<'_>, name: &str) -> VolumeOwner {
+    ownership(state, users, name).unwrap_or_else(|_| VolumeOwner {
+        services: users.naming(name),
+        ..VolumeOwner::default()
+    })
+}
+
+pub(crate) async fn claims(
+    agent: &ThisNode,
+    names: &VolumeNames,
+) -> Result<Vec<VolumeOwner>, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    let users = VolumeUsers::of(&state);
+    Ok(names
+        .names
+        .iter()
+        .map(|it| claim(&state, &users, it))
+        .collect())
+}
+
+/// The reasons why volumes stay on a node that they have to leave.
+pub(crate) fn stuck_on(state: &State, node: Id) -> Vec<String> {
+    let owned = state
+        .all::<Volume>()
+        .filter(|it| it.owner == Some(node) && it.moving.is_none());
+    let stuck = owned
+        .filter_map(|it| Some((it, it.failure.as_ref()?)))
+        .filter(|(it, _)| state.has_to_leave(it));
+    stuck
+        .map(|(it, failure)| format!("volume {} cannot leave: {}", it.name, failure.reason))
+        .collect()
+}
+
 pub(crate) async fn owner(agent: &ThisNode, name: &str) -> Result<VolumeOwner, Refusal> {
     let state = agent.manager()?.latest().await?;
-    ownership(&state, name)
+    ownership(&state, &VolumeUsers::of(&state), name)
 }
 
 pub(crate) async fn move_to(
@@ -168,9 +190,9 @@ pub(crate) async fn move_to(
 ) -> Result<VolumeOwner, Refusal> {
     let manager = agent.manager()?;
     let moving = manager.command(|draft| {
-        let to = draft.find::<Node>(node)?.id;
+        let to = find_node(draft, node)?;
         command::move_volume(draft, name, to)?;
-        Ok(ownership(draft, name))
+        Ok(ownership(draft, &VolumeUsers::of(draft), name))
     });
     moving.await?
 }
@@ -183,10 +205,7 @@ pub(crate) async fn recover(
 ) -> Result<Reference, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let node = node
-        .map(|it| state.find::<Node>(&it))
-        .transpose()?
-        .map(|it| it.id);
+    let node = node.map(|it| find_node(&state, &it)).transpose()?;
     if let Some(node) = node {
         match client(agent, node).volume(name).await {
             Err(error) if error.status() != Some(404) => return Err(refused(&state, node)(error)),
@@ -216,7 +235,7 @@ pub(crate) async fn remove(
 ) -> Result<api::Volume, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let node = state.find::<Node>(node)?.id;
+    let node = find_node(&state, node)?;
     let removed = client(agent, node).remove_volume(name).await;
     let removed = removed.map_err(refused(&state, node))?;
     let is_owned = || {
@@ -233,11 +252,22 @@ pub(crate) async fn remove(
     Ok(removed)
 }
 
+/// Of the nodes with a name, the one that is up: the machine has joined again.
+fn find_node(state: &State, name: &str) -> Result<Id, control::FindError> {
+    let up = state
+        .all::<Node>()
+        .filter(|it| it.description.hostname == name && it.status.state != NodeState::Down);
+    match up.collect::<Vec<_>>()[..] {
+        [only] => Ok(only.id),
+        _ => Ok(state.find::<Node>(name)?.id),
+    }
+}
+
 /// The named node, else the volume's owner; `None` for this node.
 fn place(state: &State, name: &str, node: Option<&str>) -> Result<Option<Id>, Refusal> {
-    let named: Option<Arc<Node>> = node.map(|it| state.find(it)).transpose()?;
+    let named = node.map(|it| find_node(state, it)).transpose()?;
     let owner = || state.named::<Volume>(name)?.owner;
-    Ok(named.map(|it| it.id).or_else(owner))
+    Ok(named.or_else(owner))
 }
 
 pub(crate) async fn export(
@@ -276,8 +306,8 @@ pub(crate) async fn import(
     }
     let imported = client(agent, node).import_volume(name, archive).await;
     let imported = imported.map_err(refused(&state, node))?;
-    if before.is_some() {
-        // The owner may have lost its marker with the files.
+    if before.is_some() && state.format() < control::VOLUME_CHECKS_SINCE {
+        // The owner may have lost its marker with the files, and a release before 0.10.0 does not write it anew.
         let renewing = manager.command(|draft| match owned(draft) {
             Some(_) => command::recover_volume(draft, name, Some(node)).map(|_| true),
             None => Ok(false),

@@ -90,6 +90,8 @@ networks: {n: {external: true}}' >more.yaml
 
 const PARTS: &str = r#"
     echo 'services: {far: {image: "web:1", deploy: {placement: {constraints: [node.hostname==far]}}}}' >more.yaml
+    not netctl stack deploy s far -f compose.yaml -f - <more.yaml 2>err; has 'no node meets the constraints of s_far' <err
+    echo 'services: {far: {image: "web:1", deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}, stop_signal: SIGKILL}}' >more.yaml
     not netctl stack deploy s far -f compose.yaml -f - --timeout 2s <more.yaml 2>err
     has 'not done after 2s' <err; has 'no suitable node' <err
 

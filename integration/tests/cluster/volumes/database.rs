@@ -76,7 +76,10 @@ fn disturb(lab: &mut Lab, client: &Client) -> Result<()> {
     let second = if first == "n2" { "n3" } else { "n2" };
     client.check(lab, &first).context("at the start")?;
 
-    netctl(lab, &format!("node update --availability drain {first}"))?;
+    netctl(
+        lab,
+        &format!("node update --detach --availability drain {first}"),
+    )?;
     client.check(lab, second).context("after a drain")?;
     netctl(lab, &format!("node update --availability active {first}"))?;
 

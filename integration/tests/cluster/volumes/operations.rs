@@ -24,6 +24,7 @@ fn last_good_copy_stays_through_moves_archives_and_recovery() -> Result<()> {
     second_move_is_refused_and_the_first_is_cancelled(&lab).context("two moves")?;
     full_disk_fails_a_move(&lab).context("full disk")?;
     move_keeps_attributes_and_silent_changes(&lab).context("move")?;
+    task_thaws_when_netd_dies_during_an_export(&mut lab).context("killed export")?;
     bad_archives_change_nothing(&lab).context("bad archives")?;
     wiped_volume_is_restored_from_an_archive(&lab).context("wiped volume")?;
     node_that_is_down_keeps_its_volumes_until_recovery(&mut lab).context("lost node")?;
@@ -45,12 +46,42 @@ fn second_move_is_refused_and_the_first_is_cancelled(lab: &Lab) -> Result<()> {
 fn full_disk_fails_a_move(lab: &Lab) -> Result<()> {
     let _disk = lab.mount_disk("n1", &["-t", "tmpfs", "-o", "size=1m", "small"])?;
     refused(lab, "volume move data n1", "space")?;
+    netctl(lab, "node update --availability pause n3")?;
+    refused(
+        lab,
+        "node update --availability drain n2",
+        "volume data of data stays on n2",
+    )?;
+    let shown = "netctl node ls --no-trunc | grep -q 'volume data cannot leave'
+        netctl doctor | grep -q 'volume data cannot leave'
+        netctl node update --availability active n2 n3";
+    run_in(lab, shown)?;
     writes_on(lab, "data", "n2")
+}
+
+/// The reader takes nothing, so the export keeps the task paused.
+fn task_thaws_when_netd_dies_during_an_export(lab: &mut Lab) -> Result<()> {
+    let export = "mkfifo pipe; (netctl volume export data >pipe &) >/dev/null 2>&1; exec 3<pipe
+        is_paused() { netctl --socket n3.sock container ls --tasks | grep -qi paused; }; soon is_paused
+        (sleep 20 <&3 & echo $! >reader) >/dev/null 2>&1";
+    run_in(lab, export)?;
+    lab.kill("n3")?;
+    let rows = || fs::read(lab.file("gate/data.rows")).unwrap_or_default();
+    let before = rows();
+    wait::until(LIMIT, "the task writes without netd", || rows() != before)?;
+    run_in(lab, "kill $(cat reader) || true")?;
+    lab.start("n3")?;
+    writes_on(lab, "data", "n3")
 }
 
 fn move_keeps_attributes_and_silent_changes(lab: &Lab) -> Result<()> {
     let source = lab.volume_files("n2", "data").join("tree");
     let held = HeldMove::start(lab, "data", "n3")?;
+    // A paused task gets its stop signal, too.
+    run_in(
+        lab,
+        "export DOCKER_HOST=unix://$PWD/n2.sock; docker pause $(docker ps -q)",
+    )?;
     held.finish_copying(lab)?;
     tree::change_silently(&source)?;
     let expected = tree::describe(&source)?;
@@ -117,7 +148,7 @@ fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<(
     fs::create_dir(lab.file("storage"))?;
     let share = format!(
         "--image web:1 --mount source=share,target=/data,volume-opt=type=none,volume-opt=o=bind,\
-         volume-opt=device={} --constraint node.hostname",
+         volume-opt=device={},volume-label=netd.scope=shared --constraint node.hostname",
         lab.file("storage").display()
     );
     create_service(lab, "share", &format!("{share}==n2"), WRITER)?;

@@ -31,9 +31,10 @@ pub(super) fn create(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Changes the content of a file, but neither its size nor its modification time.
+/// Changes the content of files, but neither their sizes nor their modification times.
 pub(super) fn change_silently(root: &Path) -> Result<()> {
-    let script = r#"cd "$0/private" && echo after. 1<>page && touch -d @1000000000 page"#;
+    let script = r#"set -e; cd "$0"; echo after. 1<>private/page; echo start 1<>sparse
+        touch -d @1000000000 private/page sparse"#;
     command::run("sh", &["-c", script, &root.to_string_lossy()]).map(drop)
 }
 
@@ -49,7 +50,9 @@ pub(super) fn describe(root: &Path) -> Result<Vec<String>> {
             fs::read_link(&path)?.display().to_string()
         } else if metadata.len() > 1 << 20 {
             let has_holes = metadata.blocks() * 512 < metadata.len() / 2;
-            format!("{} bytes, holes: {has_holes}", metadata.len())
+            let bytes = fs::read(&path)?;
+            let ends = [&bytes[..8], &bytes[bytes.len() - 8..]];
+            format!("{} bytes, holes: {has_holes}, {ends:?}", bytes.len())
         } else if metadata.is_file() {
             format!("{} links, {}", metadata.nlink(), fs::read_to_string(&path)?)
         } else {

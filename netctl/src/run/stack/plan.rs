@@ -2,40 +2,49 @@
 
 use std::collections::BTreeSet;
 
-use api::{Client, NodeApi as _, StackChange, StackObject, StackStep};
-use compose::{Condition, Dependency, Externals, Pull, Service};
+use api::{Client, NodeApi as _, StackObject, StackReport, StackStep};
+use compose::{Condition, DataDirectories, Dependency, Externals, Project, Pull, Service, Site};
 
 use super::console::Console;
 use super::snapshot::Snapshot;
 use super::source;
-use crate::args::stack::Wanted;
+use crate::args::stack::{DataDirs, Wanted};
 use crate::failure::Failure;
 use crate::run::service::add_login;
+
+/// The label with the services that a node has to reach before it starts a task.
+const DEPENDS_ON: &str = "netd.depends-on";
+/// The label with the fixed addresses of a task.
+const ADDRESSES: &str = "netd.addresses";
 
 pub(super) struct Plan {
     /// The whole deploy as one step.
     pub(super) step: StackStep,
+    /// Whether the last deploy has not finished.
+    is_repeated: bool,
     /// The selected services, each after its dependencies.
     pub(super) services: Vec<Service>,
 }
 
 impl Plan {
-    /// Reads the files and the present state of their stack.
+    /// Reads the present state of a project's stack, on which the meaning of its files depends.
     pub(super) async fn load(
         client: &Client,
+        project: &Project,
         wanted: &Wanted,
         console: &mut Console<'_>,
     ) -> Result<(Self, Snapshot), Failure> {
-        let project = source::load(&wanted.source, &wanted.services)?;
-        console.outcome.name.clone_from(&project.name);
-        let mut deployment = project.deployment(&source::Disk)?;
+        let before = Snapshot::read(client, &project.name).await?;
+        let mut deployment = project.deployment(
+            &source::Disk,
+            &site(client, (project, wanted), &before).await?,
+        )?;
         for warning in &deployment.warnings {
             console.warn(warning.to_string());
         }
         if wanted.with_registry_auth {
             deployment.spec.services.iter_mut().for_each(add_login);
         }
-        let before = Snapshot::read(client, &project.name).await?;
         let name = &project.name;
         let is_service = deployment.services.iter().any(|it| it.key == *name);
         let is_stated = wanted.source.name.is_some() && wanted.services.is_empty();
@@ -50,15 +59,56 @@ impl Plan {
         let pulled = services
             .iter()
             .filter(|it| wanted.pull || it.pull == Pull::Always);
+        let history = client.stack_history(name, false).await;
+        let is_repeated = history.is_ok_and(|it| it.is_unfinished);
         let step = StackStep {
             spec: deployment.spec,
             services: services.iter().map(|it| it.name.clone()).collect(),
             resolve: pulled.map(|it| it.name.clone()).collect(),
-            rerun: Vec::new(),
             prune: wanted.prune,
-            finish: true,
+            // Some services of a release that has failed do not make it one to return to.
+            finish: !is_repeated || wanted.services.is_empty(),
+            ..StackStep::default()
         };
-        Ok((Self { step, services }, before))
+        Ok((
+            Self {
+                step,
+                services,
+                is_repeated,
+            },
+            before,
+        ))
+    }
+
+    /// Names the deploy's hold in its steps. A cluster with holds also knows the labels of dependencies and addresses.
+    pub(super) fn hold(&mut self, hold: Option<String>) -> Result<(), Failure> {
+        let mut specs = self.step.spec.services.iter();
+        if let Some(fixed) =
+            specs.find(|it| hold.is_none() && it.task.labels.contains_key(ADDRESSES))
+        {
+            let name = &fixed.name;
+            return Err(Failure::Over(format!(
+                "the fixed address of {name} needs every node of the cluster to run a newer release of netd"
+            )));
+        }
+        for service in self.services.iter().filter(|_| hold.is_some()) {
+            let running = service
+                .dependencies
+                .iter()
+                .filter(|it| it.condition != Condition::Completed);
+            let names: Vec<_> = running.map(|it| it.service.as_str()).collect();
+            let spec = self
+                .step
+                .spec
+                .services
+                .iter_mut()
+                .find(|it| it.name == service.name);
+            if let Some(spec) = spec.filter(|_| !names.is_empty()) {
+                spec.labels.insert(DEPENDS_ON.to_owned(), names.join(","));
+            }
+        }
+        self.step.hold = hold;
+        Ok(())
     }
 
     /// Has managers check the step, and adds the services that run again. Returns all changes.
@@ -67,26 +117,47 @@ impl Plan {
         client: &Client,
         before: &Snapshot,
         console: &mut Console<'_>,
-    ) -> Result<Vec<StackChange>, Failure> {
+    ) -> Result<StackReport, Failure> {
         self.resolve_alike();
         let report = client.plan_stack(&console.outcome.name, &self.step).await?;
-        for warning in report.warnings {
-            console.warn(warning);
+        for warning in &report.warnings {
+            console.warn(warning.clone());
         }
         let changed = report
             .changes
             .iter()
             .filter(|it| it.kind == StackObject::Service);
         let changed = changed.map(|it| it.name.as_str()).collect();
-        self.step.rerun = reruns(&self.services, &changed, |name| before.is_stuck(name));
+        let is_due = |name: &str| {
+            before.is_stuck(name) || self.is_repeated && self.has_missed_restart(name, before)
+        };
+        self.step.rerun = reruns(&self.services, &changed, is_due);
         self.step.rerun.retain(|it| self.step.services.contains(it));
         if !self.step.rerun.is_empty() {
-            return Ok(client
-                .plan_stack(&console.outcome.name, &self.step)
-                .await?
-                .changes);
+            return Ok(client.plan_stack(&console.outcome.name, &self.step).await?);
         }
-        Ok(report.changes)
+        Ok(report)
+    }
+
+    /// Whether a service is to restart with a dependency, and an earlier attempt has changed only that.
+    fn has_missed_restart(&self, name: &str, before: &Snapshot) -> bool {
+        let started = |name: &str| {
+            before
+                .services
+                .get(name)?
+                .1
+                .iter()
+                .map(|it| it.created)
+                .max()
+        };
+        let dependencies = self
+            .services
+            .iter()
+            .filter(|it| it.name == name)
+            .flat_map(|it| &it.dependencies);
+        dependencies
+            .filter(|it| it.restarts)
+            .any(|it| started(&it.service) > started(name))
     }
 
     /// Has all services follow a tag that is looked up for one of them, such as a migration with the image that `app` builds.
@@ -108,6 +179,41 @@ impl Plan {
         let alike = images.filter(|(_, image)| tags.contains(image));
         step.resolve = alike.map(|(name, _)| name.clone()).collect();
     }
+}
+
+async fn site(
+    client: &Client,
+    (project, wanted): (&Project, &Wanted),
+    before: &Snapshot,
+) -> Result<Site, Failure> {
+    let nodes = client.nodes().await?;
+    let mut site = Site {
+        is_only_node: nodes.len() == 1 && client.is_local(),
+        data_directories: wanted.data_dirs.map(|it| match it {
+            DataDirs::Node => DataDirectories::Node,
+            DataDirs::Volume => DataDirectories::Volume,
+        }),
+        services: before
+            .services
+            .iter()
+            .map(|(name, (it, _))| (name.clone(), it.spec.clone()))
+            .collect(),
+        ..Site::default()
+    };
+    site.node = match &nodes[..] {
+        [only] => only.name.clone(),
+        _ => client.host().await?.node,
+    };
+    if project.has_written_binds() {
+        site.volumes.extend(
+            client
+                .cluster_volumes()
+                .await?
+                .into_iter()
+                .map(|it| it.name),
+        );
+    }
+    Ok(site)
 }
 
 /// The named services, the jobs that they wait for, and dependencies that the cluster lacks. All without names.

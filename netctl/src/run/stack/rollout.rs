@@ -85,17 +85,24 @@ impl<'a, 'b> Rollout<'a, 'b> {
 
     pub(super) fn of_rollback(
         client: &'a Client,
+        hold: Option<String>,
         before: &Snapshot,
         now: &Snapshot,
         console: &'a mut Console<'b>,
     ) -> Self {
         let mut rollout = Self::new(client, console);
+        (rollout.step.hold, rollout.step.finish) = (hold, true);
         for (name, (service, _)) in &now.services {
             // The failed run of a job is a usual reason for a rollback, and does not hinder it.
             let is_same_run = before
                 .service(name)
                 .is_some_and(|it| it.iteration == service.iteration);
-            if !(is_job(service) && is_same_run) {
+            let is_left = before
+                .service(name)
+                .is_some_and(|it| it.spec == service.spec)
+                && before.is_stuck(name)
+                && service.spec.task.restart.condition != api::cluster::RestartCondition::Any;
+            if !(is_job(service) && is_same_run || is_left) {
                 rollout.judges.insert(name.clone(), before.judge(name));
             }
         }
@@ -139,6 +146,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             if !ready.is_empty() {
                 self.apply(ready).await?;
             } else if self.pending.is_empty() && self.unsettled().next().is_none() {
+                self.check_unchanged().await?;
                 break;
             } else {
                 let states = self.statuses.values().filter(|it| is_open(it));
@@ -214,6 +222,8 @@ impl<'a, 'b> Rollout<'a, 'b> {
             services,
             prune: self.step.prune,
             finish: false,
+            hold: self.step.hold.clone(),
+            show_values: false,
         };
         let report = self
             .client
@@ -235,11 +245,50 @@ impl<'a, 'b> Rollout<'a, 'b> {
         Ok(())
     }
 
+    /// Fails if the services that have converged are not those of the files: a hold does not keep out other clients than netctl.
+    async fn check_unchanged(&self) -> Result<(), Failure> {
+        if self.console.outcome.changes.is_empty() || self.step.services.is_empty() {
+            return Ok(());
+        }
+        let has_converged = |name: &&String| {
+            self.statuses
+                .get(*name)
+                .is_some_and(|it| it.failure().is_none())
+        };
+        let step = StackStep {
+            spec: self.step.spec.clone(),
+            services: self
+                .step
+                .services
+                .iter()
+                .filter(has_converged)
+                .cloned()
+                .collect(),
+            ..StackStep::default()
+        };
+        let report = self
+            .client
+            .plan_stack(&self.console.outcome.name, &step)
+            .await?;
+        match report
+            .changes
+            .iter()
+            .find(|it| it.kind == StackObject::Service)
+        {
+            Some(change) => Err(Failure::Over(format!(
+                "another client has changed service {} during the deploy",
+                change.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
     async fn finish(&mut self) -> Result<(), Failure> {
         let step = StackStep {
             spec: std::mem::take(&mut self.step.spec),
             prune: self.step.prune,
-            finish: true,
+            finish: self.step.finish,
+            hold: self.step.hold.clone(),
             ..StackStep::default()
         };
         let report = self

@@ -16,7 +16,7 @@ async fn an_order_is_answered_with_what_it_was_about() {
             "fresh\n",
         ),
         (
-            "node update n1 --availability drain --label-add a=b",
+            "node update n1 --detach --availability drain --label-add a=b",
             "n1\n",
         ),
         ("node demote n1", "n1\n"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::Id;
 use model::spec::{NetworkSpec, ServiceSpec};
 
-use super::{DeployStep, Transition, about, stack_members};
+use super::{DeployStep, Direction, StackRefusal, Transition, about, stack_members};
 use crate::command::{CommandError, create_network, encrypt_network, remove_network};
 use crate::object::{Network, Service, Task};
 use crate::state::State;
@@ -59,6 +59,9 @@ impl Transition<'_> {
             ));
         }
         spec.check()?;
+        if wanted.internal && !now.spec.internal && self.direction == Direction::Deploy {
+            return Err(StackRefusal::NotInternal.into());
+        }
         let fixed = fixed_differences(now, wanted).join(", ");
         if !fixed.is_empty() {
             self.warn(format!("network {name} exists, and these settings of it are not changed: {fixed}; give it another name, or remove the stack first"));

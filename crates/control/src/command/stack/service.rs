@@ -9,13 +9,13 @@ use model::{Id, Port, Protocol};
 
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
 use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
-use crate::object::{Config, Kind, Secret, Service, Task, TaskState};
+use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes};
 use crate::state::State;
-use crate::volumes::{VOLUMES_SINCE, claim};
+use crate::volumes::{VOLUMES_SINCE, claim, unnamed};
 
 impl<'a> Transition<'a> {
     /// The stack's services that the wanted revision lacks.
-    fn surplus(&self) -> Vec<Arc<Service>> {
+    pub(super) fn surplus(&self) -> Vec<Arc<Service>> {
         let mut all = stack_members::<Service>(&self.draft, self.name);
         let wanted = &self.wanted.services;
         all.retain(|it| wanted.iter().all(|spec| spec.name != it.spec.name));
@@ -26,6 +26,7 @@ impl<'a> Transition<'a> {
         for service in self.surplus() {
             self.draft.remove::<Service>(service.id);
             self.is_revised = true;
+            left_behind(&service).for_each(|it| self.warn(it));
         }
     }
 
@@ -115,6 +116,12 @@ impl<'a> Transition<'a> {
             now if self.direction == Direction::Rollback && spec.mode.is_job() => {
                 self.restore_job(now.as_deref(), spec)
             }
+            _ if self.wanted.completed.iter().any(|it| it == name) => {
+                self.warn(format!(
+                    "service {name} had completed, and is not restored, since that would run it again"
+                ));
+                Ok(())
+            }
             now => self.put(now.as_deref(), spec),
         };
         outcome.map_err(about_name(Kind::Service, name))
@@ -135,6 +142,10 @@ impl<'a> Transition<'a> {
         if let Some((container, login)) = spec.task.process.container.as_mut().zip(login(wanted)) {
             container.login = Some(login.clone());
         }
+        spec.labels.remove(ServiceSpec::DEPENDS_ON);
+        let dependencies = wanted.labels.get_key_value(ServiceSpec::DEPENDS_ON);
+        spec.labels
+            .extend(dependencies.map(|(name, value)| (name.clone(), value.clone())));
         let is_job = spec.mode.is_job();
         let is_due =
             step.rerun.contains(spec.name.as_str()) || is_job && has_failed(&self.draft, now);
@@ -159,7 +170,8 @@ impl<'a> Transition<'a> {
     fn put(&mut self, now: Option<&Service>, mut spec: ServiceSpec) -> Result<(), CommandError> {
         self.is_revised = true;
         let Some(now) = now else {
-            return create_service(&mut self.draft, spec).map(drop);
+            let earlier = self.wanted.unnamed_volumes.get(spec.name.as_str());
+            return self.create(spec, earlier.cloned());
         };
         if discriminant(&now.spec.mode) != discriminant(&spec.mode) {
             let name = &spec.name;
@@ -167,7 +179,7 @@ impl<'a> Transition<'a> {
                 "service {name} gets another mode, so it is removed and created again"
             ));
             self.draft.remove::<Service>(now.id);
-            return create_service(&mut self.draft, spec).map(drop);
+            return self.create(spec, UnnamedVolumes::of(now));
         }
         spec.task.force = now.spec.task.force;
         let rollback = match self.direction {
@@ -181,6 +193,21 @@ impl<'a> Transition<'a> {
             }
         };
         update_service(&mut self.draft, now.id, now.meta.version, spec, rollback)
+    }
+
+    /// Creates a service that takes the place of an earlier one with this name.
+    fn create(
+        &mut self,
+        spec: ServiceSpec,
+        earlier: Option<UnnamedVolumes>,
+    ) -> Result<(), CommandError> {
+        let id = create_service(&mut self.draft, spec)?;
+        if let Some(UnnamedVolumes { holder, paths }) = earlier {
+            self.draft.change(id, |it: &mut Service| {
+                (it.predecessor, it.unnamed_volumes) = (Some(holder), paths)
+            });
+        }
+        Ok(())
     }
 
     /// Restores the spec of a job only if that does not run it: an old migration may damage newer data.
@@ -241,20 +268,42 @@ impl<'a> Transition<'a> {
     }
 }
 
+/// A warning for each unnamed volume of a service that is removed.
+pub(super) fn left_behind(service: &Service) -> impl Iterator<Item = String> {
+    unnamed::claimed(service, &service.spec.task).map(|volume| {
+        format!(
+            "volume {volume} of the removed service {} stays, and no new service gets its files",
+            service.spec.name
+        )
+    })
+}
+
 /// Whether a task runs, or is going to.
 pub(super) fn is_live(task: &Task) -> bool {
     task.is_wanted() && !task.status.state.has_ended()
 }
 
 /// The tasks of a job's last run, by slot.
-fn last_run(state: &State, job: &Service) -> Vec<Arc<Task>> {
+pub(super) fn last_run(state: &State, job: &Service) -> Vec<Arc<Task>> {
     let tasks = state.tasks_of(job.id);
     let tasks = tasks.filter(|it| it.iteration == job.iteration && it.desired != TaskState::Remove);
     tasks.cloned().collect()
 }
 
+/// Whether a service that is no server has run once, as a job does.
+pub(super) fn is_done(state: &State, service: &Service) -> bool {
+    let (tasks, spec) = (|| state.tasks_of(service.id), &service.spec);
+    let last = tasks().max_by_key(|it| it.age());
+    !spec.mode.is_job()
+        && spec.endpoint.ports.is_empty()
+        && spec.task.restart.condition != RestartCondition::Any
+        && last.is_some_and(|it| it.status.state == TaskState::Complete)
+        && !tasks().any(|it| is_live(it))
+}
+
 /// Whether a slot of a job has used up its attempts in the last run.
-fn has_failed(state: &State, job: &Service) -> bool {
+#[must_use]
+pub fn has_failed(state: &State, job: &Service) -> bool {
     let tasks = last_run(state, job);
     let is_in_vain = |task: &Arc<Task>| !is_live(task) && task.status.state != TaskState::Complete;
     let mut slots = tasks.chunk_by(|one, next| one.slot == next.slot);
@@ -263,9 +312,18 @@ fn has_failed(state: &State, job: &Service) -> bool {
 
 /// Whether two specs are equal in all that a stack's files can state.
 fn is_same(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    // Docker's clients add the platforms of the image.
+    let adds_platforms = |by_docker: &ServiceSpec, by_file: &ServiceSpec| {
+        !by_docker.docker.is_empty() && by_file.task.placement.platforms.is_empty()
+    };
     let stated = |spec: &ServiceSpec| {
         let mut spec = spec.clone();
+        if adds_platforms(one, other) {
+            spec.task.placement.platforms.clear();
+        }
         spec.docker.clear();
+        // It matters only to tasks that start.
+        spec.labels.remove(ServiceSpec::DEPENDS_ON);
         spec.task.force = 0;
         if let Some(container) = &mut spec.task.process.container {
             container.login = None;
@@ -273,6 +331,13 @@ fn is_same(one: &ServiceSpec, other: &ServiceSpec) -> bool {
         spec
     };
     stated(one) == stated(other)
+}
+
+/// Whether two specs differ in no more than labels and the number of replicas.
+pub(super) fn runs_same(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let mut like_old = new.clone();
+    (like_old.mode, like_old.labels) = (old.mode, old.labels.clone());
+    is_same(old, &like_old) || is_same(&like_old, old)
 }
 
 fn login(spec: &ServiceSpec) -> Option<&RegistryLogin> {

@@ -1,3 +1,5 @@
+mod others;
+
 use std::time::Duration;
 
 use model::HostNetworks;
@@ -7,7 +9,7 @@ use model::spec::{
 
 use super::*;
 use crate::testing::{World, node, port, service};
-use crate::{API_LABEL, STACK_LABEL, Task, TaskState};
+use crate::{API_LABEL, Meta, STACK_LABEL, Task, TaskState};
 
 const SHOP: &str = "shop";
 
@@ -222,18 +224,20 @@ fn settings_that_stay_are_warned_of() {
     deploy(&mut world, &first);
     let mut second = shop("a");
     let network = &mut second.networks[0].spec;
-    (network.internal, network.attachable) = (true, true);
+    (network.mtu, network.attachable) = (Some(1300), true);
     let warnings = deploy(&mut world, &second);
     assert!(
         warnings[0].starts_with("service old is not in the files"),
         "{warnings:?}"
     );
     assert!(
-        warnings[1].contains("are not changed: internal;"),
+        warnings[1].contains("are not changed: MTU;"),
         "{warnings:?}"
     );
     let spec = &world.state.named::<Network>("back").unwrap().spec;
-    assert!(spec.attachable && !spec.internal);
+    assert!(spec.attachable && spec.mtu.is_none());
+    second.networks[0].spec.internal = true;
+    world.refusal(|it| deploy_stack(it, SHOP, &second, &whole(&second)));
 }
 
 #[test]
@@ -243,7 +247,7 @@ fn the_history_goes_with_the_last_service() {
     deploy(&mut world, &shop("b"));
     let id = web(&world).id;
     world.decide(|draft| draft.remove::<Service>(id));
-    let (_, text) = world.refusal(|draft| roll_back_stack(draft, SHOP));
+    let (_, text) = world.refusal(|draft| roll_back_stack(draft, SHOP, RollbackScope::OneRelease));
     assert_eq!(text, "stack shop has no previous revision");
     converge(&mut world, TaskState::Complete);
     assert_eq!(world.state.all::<StackHistory>().count(), 0);
@@ -294,7 +298,9 @@ fn a_rollback_stops_a_job_that_runs_or_retries() {
         world.lead();
         assert!(world.state.all::<Task>().any(|it| it.is_wanted()));
         let known = world.state.tasks.clone();
-        let remarks = world.ask(|draft| roll_back_stack(draft, SHOP)).unwrap();
+        let remarks = world
+            .ask(|draft| roll_back_stack(draft, SHOP, RollbackScope::OneRelease))
+            .unwrap();
         converge(&mut world, TaskState::Shutdown);
         let is_old = |task: &Arc<Task>| !task.is_wanted() && known.keys().any(|id| *id == task.id);
         assert!(world.state.all::<Task>().all(is_old), "{end:?} {total}");
@@ -477,7 +483,7 @@ fn shop(password: &str) -> Revision {
         services: vec![web],
         networks: vec![network],
         secrets: vec![Secret { id, meta, spec }],
-        configs: Vec::new(),
+        ..Revision::default()
     }
 }
 
@@ -525,7 +531,9 @@ fn deploy(world: &mut World, wanted: &Revision) -> Vec<String> {
 
 /// Returns the failures.
 fn roll_back(world: &mut World) -> Vec<String> {
-    let remarks = world.ask(|draft| roll_back_stack(draft, SHOP)).unwrap();
+    let remarks = world
+        .ask(|draft| roll_back_stack(draft, SHOP, RollbackScope::OneRelease))
+        .unwrap();
     converge(world, TaskState::Complete);
     assert_eq!(step(world, &Revision::default(), &finish()), [""; 0]);
     remarks.failures

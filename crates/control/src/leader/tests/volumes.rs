@@ -1,11 +1,14 @@
 //! Owners, fences and moves of volumes.
 
-use model::spec::{Availability, Container, Mode, Mount, Source, UpdateOrder};
+mod safety;
+
+use model::spec::{Availability, Mode, Source, UpdateOrder};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::command::{Removal, Rollback};
+use crate::testing::with_volumes;
 use crate::{MoveProgress, MoveState, Service, Volume, VolumeEvent, VolumeFiles, VolumeReport};
 
 const N1: Id = Id::new(1);
@@ -13,28 +16,15 @@ const N2: Id = Id::new(2);
 const SECOND: Duration = Duration::from_secs(1);
 
 fn database(name: &str, volumes: &[&str]) -> ServiceSpec {
-    let mount = |name: &&str| Mount {
-        target: format!("/{}", name.len()),
-        is_read_only: false,
-        source: Source::Volume {
-            name: Some((*name).to_owned()),
-            options: BTreeMap::new(),
-            is_empty: false,
-            labels: BTreeMap::new(),
-        },
-        subpath: None,
-        recursion: None,
-        tmpfs_options: Vec::new(),
-        creates_source: false,
-    };
-    let mut spec = spec(name, 1);
-    spec.task.restart.delay = Duration::ZERO;
-    spec.task.process.container = Some(Box::new(Container {
-        image: "db".to_owned(),
-        mounts: volumes.iter().map(mount).collect(),
-        ..Container::default()
-    }));
-    spec
+    with_volumes(name, 1, volumes)
+}
+
+fn found(node: Id, is_empty: bool) -> command::FoundCopy {
+    command::FoundCopy {
+        node,
+        is_empty,
+        details: "3 bytes".to_owned(),
+    }
 }
 
 /// Gives all mounts an option, or else a label.
@@ -44,7 +34,7 @@ fn with(mut spec: ServiceSpec, (name, value): (&str, &str)) -> ServiceSpec {
             options, labels, ..
         } = &mut mount.source
         {
-            let all = if name == "device" { options } else { labels };
+            let all = if name == "type" { options } else { labels };
             all.insert(name.to_owned(), value.to_owned());
         }
     }
@@ -193,7 +183,7 @@ fn a_drain_moves_all_volumes_of_a_task_and_the_services_that_share_them() {
 }
 
 #[test]
-fn a_failed_move_leaves_the_task_on_the_drained_node_and_is_repeated() {
+fn a_failed_move_tries_another_node_and_is_repeated_later() {
     let mut lab = lab();
     let db = lab.start(database("db", &["data"]));
     lab.set(N1, Availability::Drain);
@@ -201,10 +191,15 @@ fn a_failed_move_leaves_the_task_on_the_drained_node_and_is_repeated() {
     lab.pass(SECOND);
     assert_eq!(lab.reason(db), "volume data is moving to n2 (data)");
     lab.report("data", VolumeEvent::Failed("disk full".to_owned()));
-    lab.pass(50 * SECOND);
+    lab.report("data", VolumeEvent::Failed("disk full".to_owned()));
+    lab.pass(110 * SECOND);
     assert_eq!(lab.nodes(db), [N1]);
-    let failure = lab.volume("data").failure.clone().unwrap();
-    assert_eq!(failure.reason, "not moved to n2: disk full");
+    let volume = lab.volume("data");
+    assert_eq!(volume.moving, None);
+    assert_eq!(
+        volume.failure.as_ref().unwrap().reason,
+        "not moved to n3: disk full"
+    );
     lab.pass(11 * SECOND);
     lab.finish_moves();
     assert_eq!(lab.nodes(db), [N2]);
@@ -224,7 +219,7 @@ fn a_second_move_is_refused_and_one_to_the_owner_cancels() {
 #[test]
 fn a_writer_on_a_device_waits_for_that_of_a_removed_service() {
     let mut lab = lab();
-    let shared = || with(database("db", &["data"]), ("device", ":/export"));
+    let shared = || with(database("db", &["data"]), ("type", "nfs"));
     let first = lab.start(shared());
     lab.silence(N1);
     lab.command(|it| command::remove_service(it, first).unwrap());
@@ -303,10 +298,10 @@ fn a_reader_adopts_the_only_copy_for_the_writer_that_follows() {
     let mut lab = lab();
     let mut reader = database("backup", &["data"]);
     reader.task.process.container.as_mut().unwrap().mounts[0].is_read_only = true;
-    let copies = [("data".to_owned(), vec![N2])].into();
+    let copies = [("data".to_owned(), vec![found(N2, false)])].into();
     let backup = lab.command(|draft| {
         let id = command::create_service(draft, reader).unwrap();
-        command::adopt_volumes(draft, id, &copies);
+        command::adopt_volumes(draft, id, &copies).unwrap();
         id
     });
     let db = lab.start(database("db", &["data"]));
@@ -369,7 +364,7 @@ proptest! {
     ) {
         let mut spec = database("db", &["data"]);
         spec.update.order = UpdateOrder::StartFirst;
-        let spec = if is_device { with(spec, ("device", ":/export")) } else { spec };
+        let spec = if is_device { with(spec, ("type", "nfs")) } else { spec };
         let (mut lab, mut data) = (lab(), None);
         lab.start(spec.clone());
         for (kind, node, steps) in script {

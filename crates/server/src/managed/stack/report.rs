@@ -1,6 +1,6 @@
 //! The differences of a stack between two states, as clients see them: without contents of secrets and configs, or logins.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::{FieldChange, StackAction, StackChange, StackObject};
@@ -10,8 +10,31 @@ use serde_json::{Value, json};
 
 use crate::managed::spec;
 
+/// Whether a report has the values of variables: pipelines log it, and env files have passwords.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Values {
+    Hidden,
+    Shown,
+}
+
+impl Values {
+    pub(super) const fn of(are_shown: bool) -> Self {
+        if are_shown { Self::Shown } else { Self::Hidden }
+    }
+}
+
+/// The place of a task's variables.
+const VARIABLES: &str = "Task.Environment";
+/// The fields by which entries of lists are matched: mounts and files, networks, ports.
+const KEYS: [&str; 3] = ["Target", "Network", "Source"];
+
 /// The changed objects of a stack.
-pub(super) fn changes(before: &State, after: &State, stack: &str) -> Vec<StackChange> {
+pub(super) fn changes(
+    before: &State,
+    after: &State,
+    stack: &str,
+    values: Values,
+) -> Vec<StackChange> {
     let states = (before, after);
     let all = [
         of_kind::<Network>(states, stack, StackObject::Network, network),
@@ -19,7 +42,17 @@ pub(super) fn changes(before: &State, after: &State, stack: &str) -> Vec<StackCh
         of_kind::<Config>(states, stack, StackObject::Config, labels),
         of_kind::<Service>(states, stack, StackObject::Service, service),
     ];
-    all.concat()
+    let mut all = all.concat();
+    let fields = all.iter_mut().flat_map(|it| &mut it.fields);
+    for field in fields.filter(|it| values == Values::Hidden && it.path.starts_with(VARIABLES)) {
+        for value in [&mut field.old, &mut field.new]
+            .into_iter()
+            .filter(|it| !it.is_null())
+        {
+            *value = "(hidden)".into();
+        }
+    }
+    all
 }
 
 /// Removals come first. `view` returns the fields of an object that are compared.
@@ -69,9 +102,19 @@ fn newest_version<'a, T: StackMember>(all: &'a [Arc<T>], of: &T) -> Option<&'a A
     versions.max_by_key(|it| it.meta().created)
 }
 
-/// Lists the leaves that differ. A list is one leaf.
+/// Lists the leaves that differ. A list is one leaf, unless its entries have keys.
 fn compare(path: &str, old: &Value, new: &Value, fields: &mut Vec<FieldChange>) {
     if old == new {
+        return;
+    }
+    if let Some((old, new)) = entries(path, old)
+        .zip(entries(path, new))
+        .filter(|(old, new)| old != new)
+    {
+        for key in BTreeSet::from_iter(old.keys().chain(new.keys())) {
+            let [old, new] = [&old, &new].map(|it| it.get(key).unwrap_or(&Value::Null));
+            compare(&format!("{path}[{key}]"), old, new, fields);
+        }
         return;
     }
     let Some((old_fields, new_fields)) = old.as_object().zip(new.as_object()) else {
@@ -92,9 +135,45 @@ fn compare(path: &str, old: &Value, new: &Value, fields: &mut Vec<FieldChange>) 
     }
 }
 
+/// The entries of a list by their keys, if each has one of its own.
+fn entries(path: &str, list: &Value) -> Option<BTreeMap<String, Value>> {
+    let entry = |item: &Value| {
+        if path == VARIABLES {
+            let text = item.as_str()?;
+            let (name, value) = text.split_once('=').unwrap_or((text, ""));
+            return Some((name.to_owned(), value.into()));
+        }
+        let key = KEYS.iter().map(|it| &item[it]).find(|it| !it.is_null())?;
+        let key = key.as_str().map_or_else(|| key.to_string(), str::to_owned);
+        let mut fields = item.as_object()?.clone();
+        fields.retain(|_, it| is_stated(it));
+        if let Some(mode) = fields.get_mut("Mode").filter(|it| it.is_u64()) {
+            *mode = format!("{:04o}", mode.as_u64()?).into();
+        }
+        Some((key, fields.into()))
+    };
+    let list = list.as_array()?;
+    let entries: BTreeMap<_, _> = list.iter().map(entry).collect::<Option<_>>()?;
+    Some(entries).filter(|it| it.len() == list.len())
+}
+
+/// Whether a field of an entry differs from its usual default.
+fn is_stated(value: &Value) -> bool {
+    ![
+        Value::Null,
+        json!(false),
+        json!(0),
+        json!(""),
+        json!([]),
+        json!({}),
+    ]
+    .contains(value)
+}
+
 fn service(state: &State, service: &Service) -> Value {
     let mut spec = spec::wire_service(state, &service.spec);
     spec.docker = None;
+    spec.labels.remove(model::spec::ServiceSpec::DEPENDS_ON);
     let mut view = json!(spec);
     view["Iteration"] = service.iteration.into();
     view

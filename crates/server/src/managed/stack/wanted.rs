@@ -87,12 +87,17 @@ fn about<E: Display>(noun: &str, name: &str) -> impl FnOnce(E) -> Refusal {
     move |error| Refusal::Unusable(format!("{noun} {name}: {error}"))
 }
 
-/// Refuses a step that contradicts itself.
-fn check(name: &str, step: &StackStep) -> Result<(), Refusal> {
-    let stack = &step.spec;
+pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     if name.trim().is_empty() || name.contains(char::is_control) {
         return Err(Refusal::Unusable(format!("{name:?} is no name of a stack")));
     }
+    Ok(())
+}
+
+/// Refuses a step that contradicts itself.
+fn check(name: &str, step: &StackStep) -> Result<(), Refusal> {
+    let stack = &step.spec;
+    check_name(name)?;
     let services = unique("service", stack.services.iter().map(|it| &it.name))?;
     unique("network", stack.networks.iter().map(|it| &it.name))?;
     for (noun, all) in [("secret", &stack.secrets), ("config", &stack.configs)] {

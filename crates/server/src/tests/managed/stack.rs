@@ -20,7 +20,12 @@ async fn a_stack_is_planned_deployed_rotated_and_rolled_back() {
     assert_eq!(client.stacks().await.unwrap(), []);
     assert_eq!(client.apply_stack("shop", &first).await.unwrap(), plan);
     assert_eq!(
-        status(&client.roll_back_stack("shop").await.unwrap_err()),
+        status(
+            &client
+                .roll_back_stack("shop", None, false)
+                .await
+                .unwrap_err()
+        ),
         409
     );
 
@@ -39,14 +44,11 @@ async fn a_stack_is_planned_deployed_rotated_and_rolled_back() {
     let [field] = &report.changes[1].fields[..] else {
         panic!("{report:?}");
     };
-    assert_eq!(field.path, "Task.Secrets");
-    assert_eq!(
-        (&field.new[0]["Source"], &field.new[0]["Target"]),
-        (&"key.v2".into(), &"key".into())
-    );
+    assert_eq!(field.path, "Task.Secrets[key].Source");
+    assert_eq!(field.new, "key.v2");
     assert!(client.stacks().await.unwrap()[0].can_roll_back);
 
-    let report = client.roll_back_stack("shop").await.unwrap();
+    let report = client.roll_back_stack("shop", None, false).await.unwrap();
     assert_eq!(summary(&report), ["rotate key", "update web"]);
     assert_eq!(
         client.plan_stack("shop", &first).await.unwrap(),

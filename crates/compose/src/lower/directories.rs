@@ -1,0 +1,221 @@
+//! Relative binds that hold data: a directory of one node, or a volume.
+
+use std::path::{Path, PathBuf};
+
+use api::cluster::{Mount, MountKind, ServiceSpec, TaskSpec};
+
+use super::Lowering;
+use super::binds::is_for_data;
+use super::mounts::is_pinned;
+use super::template::escape;
+use crate::files::FileKind;
+use crate::problem::{Cause, Result};
+use crate::site::DataDirectories;
+use crate::tree::{Node, Value};
+
+/// The label by which managers keep a service with its directories when another client deploys its file.
+pub(super) const DATA_DIRS_LABEL: &str = "netd.data-dirs";
+const PIN: &str = "node.hostname==";
+
+impl Lowering<'_> {
+    /// Completes the mount of a relative bind; returns false if it shows no data, and its files are to be sent.
+    pub(super) fn keep_data(
+        &mut self,
+        item: &Node,
+        service: &str,
+        mount: &mut Mount,
+        task: &mut TaskSpec,
+    ) -> Result<bool> {
+        let source = Path::new(item["source"].as_str());
+        let related = self.data_around(source);
+        let top = related
+            .iter()
+            .filter(|it| source.starts_with(it))
+            .min_by_key(|it| it.as_os_str().len());
+        let is_bound = self.deployed_binds().any(|(_, it)| {
+            let path = Path::new(it.source.as_deref().unwrap_or_default());
+            path == source || !it.read_only && related.iter().any(|it| it == path)
+        });
+        let with_volume = related.iter().find(|it| self.has_volume(it));
+        let kept = is_bound
+            .then_some(DataDirectories::Node)
+            .or(with_volume.map(|_| DataDirectories::Volume));
+        let is_sent = self
+            .site
+            .services
+            .get(service)
+            .is_some_and(|it| has_copy(it, &mount.target));
+        let is_tied = self.site.is_only_node || self.tie().is_some();
+        let implied = (is_tied && !is_sent).then_some(DataDirectories::Node);
+        let chosen = match self.site.data_directories {
+            // Also what is too large to be sent.
+            Some(DataDirectories::Node) => Some(DataDirectories::Node),
+            _ if related.is_empty() => kept,
+            stated => stated.or(kept).or(implied),
+        };
+        match (chosen, top) {
+            (None, _) => return Ok(false),
+            (Some(DataDirectories::Node), _) => {
+                if !is_bound && top.is_some() {
+                    self.check_directory(item, &mount.target)?;
+                }
+                mount.source = Some(escape(item["source"].as_str()));
+                mount.create_source =
+                    !related.is_empty() && !item["bind"]["create_host_path"].is_false();
+                mount.propagation = item["bind"]["propagation"].stated();
+                mount.bind_recursive = item["bind"]["recursive"].as_str().parse().ok();
+                self.pin(item, task)?;
+            }
+            (Some(DataDirectories::Volume), Some(top))
+                if with_volume.is_none_or(|it| it == top) =>
+            {
+                let volume = self.data_name(top);
+                self.check_volume(item, top, &volume)?;
+                let below = source.strip_prefix(top).ok().and_then(Path::to_str);
+                mount.subpath = below.filter(|it| !it.is_empty()).map(escape);
+                mount.create_source = mount.subpath.is_some();
+                (mount.kind, mount.source) = (MountKind::Volume, Some(volume));
+                mount.volume_labels = self.labels(&Node::default());
+            }
+            (Some(DataDirectories::Volume), _) => {
+                let path = self.reader.shown(source).display().to_string();
+                return Err(item.problem(Cause::AboveVolume { path }));
+            }
+        }
+        Ok(true)
+    }
+
+    /// The directories and files at, above and below `source` in which some service keeps data.
+    fn data_around(&self, source: &Path) -> Vec<PathBuf> {
+        let items = self.root["services"]
+            .entries()
+            .flat_map(|(_, it)| it["volumes"].items());
+        let written = items.filter(|it| {
+            matches!(it["source"].value, Value::Local(_)) && !it["read_only"].is_true()
+        });
+        let path = |it: &Node| PathBuf::from(it["source"].as_str());
+        let around =
+            written.filter(|it| source.starts_with(path(it)) || path(it).starts_with(source));
+        around.filter(|it| self.holds_data(it)).map(path).collect()
+    }
+
+    /// The binds of the deployed services that are tied to the project's directory, or to a node by their file.
+    fn deployed_binds(&self) -> impl Iterator<Item = (&ServiceSpec, &Mount)> {
+        let tied = self.site.services.values().filter(|it| is_pinned(&it.task));
+        let all = tied.flat_map(|service| mounts(service).map(move |it| (service, it)));
+        all.filter(|(_, it)| it.kind == MountKind::Bind)
+    }
+
+    fn has_volume(&self, directory: &Path) -> bool {
+        let name = self.data_name(directory);
+        let mut deployed = self.site.services.values().flat_map(mounts);
+        self.site.volumes.contains(&name) || deployed.any(|it| it.source.as_ref() == Some(&name))
+    }
+
+    /// The constraint for the node on which the stack has its directories. A later deploy may come from another manager.
+    fn tie(&self) -> Option<&String> {
+        let tied = self
+            .site
+            .services
+            .values()
+            .filter(|it| it.labels.contains_key(DATA_DIRS_LABEL));
+        tied.flat_map(|it| &it.task.placement.constraints)
+            .find(|it| it.replace(' ', "").starts_with(PIN))
+    }
+
+    fn pin(&self, item: &Node, task: &mut TaskSpec) -> Result<()> {
+        let is_same = |one: &String, other: &String| {
+            one.replace(' ', "")
+                .eq_ignore_ascii_case(&other.replace(' ', ""))
+        };
+        match self.tie() {
+            tie if !is_pinned(task) => {
+                let own = || format!("{PIN}{}", self.site.node);
+                task.placement
+                    .constraints
+                    .push(tie.cloned().unwrap_or_else(own));
+            }
+            Some(tie) if !task.placement.constraints.iter().any(|it| is_same(it, tie)) => {
+                let (path, tie) = (item["source"].as_str().to_owned(), tie.clone());
+                return Err(item.problem(Cause::OtherNode { path, tie }));
+            }
+            Some(_) | None => {}
+        }
+        Ok(())
+    }
+
+    /// Refuses an empty directory in place of one that the files no longer have.
+    fn check_directory(&self, item: &Node, target: &str) -> Result<()> {
+        let is_lost = |source: &&String| self.data_around(Path::new(source)).is_empty();
+        let same = self
+            .deployed_binds()
+            .filter(|(_, it)| it.target == target && !it.read_only);
+        let earlier = same.filter_map(|(_, it)| it.source.as_ref()).find(is_lost);
+        let path = item["source"].as_str().to_owned();
+        match earlier
+            .filter(|_| self.site.data_directories.is_none() && !self.has_files(Path::new(&path)))
+        {
+            Some(earlier) => Err(item.problem(Cause::OtherDirectory {
+                path,
+                earlier: earlier.clone(),
+            })),
+            None => Ok(()),
+        }
+    }
+
+    /// A file with content is a configuration, unless its name says otherwise.
+    fn holds_data(&self, item: &Node) -> bool {
+        let (files, source) = (self.reader.files, Path::new(item["source"].as_str()));
+        !files
+            .metadata(source)
+            .is_ok_and(|it| it.kind == FileKind::File)
+            || files.read(source, 1).is_ok_and(|it| it.is_empty())
+            || is_for_data(source, item["target"].as_str(), false)
+    }
+
+    fn has_files(&self, directory: &Path) -> bool {
+        match self.reader.files.list(directory) {
+            Ok(names) => names
+                .iter()
+                .any(|it| !it.to_string_lossy().starts_with(".git")),
+            Err(error) => error.kind() != std::io::ErrorKind::NotFound,
+        }
+    }
+
+    fn check_volume(&self, item: &Node, top: &Path, volume: &str) -> Result<()> {
+        let files = self.reader.files;
+        if files
+            .metadata(top)
+            .is_ok_and(|it| it.kind != FileKind::Directory)
+        {
+            return Err(self.refusal(
+                item,
+                "it is writable (no :ro), and only a directory can become a volume",
+            ));
+        }
+        if self.has_files(top) && !self.has_volume(top) {
+            let (path, volume) = (
+                self.reader.shown(top).display().to_string(),
+                volume.to_owned(),
+            );
+            return Err(item.problem(Cause::NotImported { path, volume }));
+        }
+        Ok(())
+    }
+}
+
+fn mounts(service: &ServiceSpec) -> impl Iterator<Item = &Mount> {
+    service.task.container.iter().flat_map(|it| &it.mounts)
+}
+
+pub(super) fn mount_at<'a>(service: &'a ServiceSpec, target: &str) -> Option<&'a Mount> {
+    mounts(service).find(|it| it.target == target)
+}
+
+/// Whether a deployed service has the files of a bind as configs or secrets.
+fn has_copy(service: &ServiceSpec, target: &str) -> bool {
+    let files = service.task.configs.iter().chain(&service.task.secrets);
+    files
+        .filter_map(|it| it.target.as_ref())
+        .any(|it| Path::new(it).starts_with(target))
+}

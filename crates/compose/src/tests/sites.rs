@@ -1,0 +1,139 @@
+//! Meanings that depend on the cluster, and on what is deployed there.
+
+use api::cluster::{MountKind, RestartCondition, ServiceSpec};
+
+use super::{files, project, service};
+use crate::{DataDirectories, Site};
+
+fn site(is_only_node: bool, data_directories: Option<DataDirectories>) -> Site {
+    Site {
+        node: "n1".to_owned(),
+        is_only_node,
+        data_directories,
+        ..Site::default()
+    }
+}
+
+fn lower(text: &str, site: &Site) -> Result<ServiceSpec, String> {
+    let deployment = project(text).unwrap().deployment(&files(text), site);
+    Ok(deployment
+        .map_err(|it| it.to_string())?
+        .spec
+        .services
+        .remove(0))
+}
+
+/// The kind and source of the first mount, and the constraints.
+fn place(spec: &ServiceSpec) -> (MountKind, &str, &[String]) {
+    let mount = &spec.task.container.as_ref().unwrap().mounts[0];
+    (
+        mount.kind,
+        mount.source.as_deref().unwrap(),
+        &spec.task.placement.constraints,
+    )
+}
+
+#[test]
+fn a_data_directory_stays_on_the_only_node_when_others_join() {
+    let text = service("volumes: ['./data:/data']");
+    let first = lower(&text, &site(true, None)).unwrap();
+    let (kind, source, constraints) = place(&first);
+    assert_eq!(
+        (kind, constraints),
+        (MountKind::Bind, &["node.hostname==n1".to_owned()][..])
+    );
+    assert!(source.starts_with('/') && source.ends_with("/data"));
+    let mut later = site(false, None);
+    assert!(
+        lower(&text, &later)
+            .unwrap_err()
+            .contains("--data-dirs node")
+    );
+    later.node = "n2".to_owned();
+    later.services.insert(first.name.clone(), first.clone());
+    assert_eq!(lower(&text, &later).unwrap(), first);
+}
+
+#[test]
+fn another_checkout_does_not_give_a_service_an_empty_directory() {
+    let mut site = site(true, None);
+    let first = lower(&service("volumes: ['../old/data:/data']"), &site).unwrap();
+    site.services.insert(first.name.clone(), first);
+    let refusal = lower(&service("volumes: ['./data:/data']"), &site).unwrap_err();
+    assert!(refusal.contains("has its data in"), "{refusal}");
+}
+
+#[test]
+fn a_directory_with_files_becomes_a_volume_once_they_are_imported() {
+    let text = service("volumes: ['./data:/data']");
+    let mut site = site(false, Some(DataDirectories::Volume));
+    let spec = lower(&text, &site).unwrap();
+    let (kind, volume, constraints) = place(&spec);
+    assert_eq!((kind, constraints), (MountKind::Volume, &[][..]));
+    let text = text + "#> data/rows\n1\n";
+    assert!(
+        lower(&text, &site)
+            .unwrap_err()
+            .contains(&format!("volume import {volume}"))
+    );
+    site.volumes.insert(volume.to_owned());
+    assert_eq!(lower(&text, &site).unwrap(), spec);
+}
+
+#[test]
+fn only_new_services_of_a_file_for_compose_are_done_after_an_exit_with_0() {
+    let condition = |keys, site: &Site| lower(&service(keys), site).unwrap().task.restart.condition;
+    let mut site = Site::default();
+    assert_eq!(condition("init: true", &site), RestartCondition::OnFailure);
+    assert_eq!(condition("restart: always", &site), RestartCondition::Any);
+    let for_swarm = lower(&service("deploy: {replicas: 1}"), &site).unwrap();
+    assert_eq!(for_swarm.task.restart.condition, RestartCondition::Any);
+    site.services.insert(for_swarm.name.clone(), for_swarm);
+    assert_eq!(condition("init: true", &site), RestartCondition::Any);
+}
+
+#[test]
+fn a_read_only_source_is_not_created() {
+    let creates = |bind| {
+        let spec = lower(&service(&format!("volumes: ['{bind}']")), &Site::default()).unwrap();
+        spec.task.container.unwrap().mounts[0].create_source
+    };
+    assert!(creates("/srv/app:/app") && !creates("/srv/app.conf:/app.conf:ro"));
+}
+
+#[test]
+fn fixed_addresses_are_left_out_of_the_range_of_their_network() {
+    let text = service("networks: {n: {ipv4_address: 10.5.0.200, ipv6_address: 'fd00::9'}}")
+        + "networks: {n: {enable_ipv6: true, ipam: {config: [{subnet: 10.5.0.0/24}, {subnet: 'fd00::/64'}]}}}\n";
+    let spec = super::deploy(&text).unwrap().spec;
+    assert_eq!(
+        spec.services[0].task.labels["netd.addresses"],
+        "10.5.0.200,fd00::9"
+    );
+    assert_eq!(
+        spec.networks[0].subnets[0].range.unwrap().to_string(),
+        "10.5.0.0/25"
+    );
+}
+
+#[test]
+fn a_directory_keeps_its_place_under_another_name_and_for_readers() {
+    let mut site = site(false, Some(DataDirectories::Node));
+    let first = lower(&service("volumes: ['./data/db:/data']"), &site).unwrap();
+    (site.node, site.data_directories) = ("n2".to_owned(), None);
+    site.services.insert("shop_old".to_owned(), first.clone());
+    let writer = "  b: {image: x, volumes: ['./data/db:/other']}\n#> data/README\nx\n";
+    let reader = lower(&(service("volumes: ['./data:/all:ro']") + writer), &site).unwrap();
+    assert_eq!(
+        (place(&reader).0, place(&reader).2),
+        (MountKind::Bind, place(&first).2)
+    );
+    let elsewhere = service(
+        "volumes: ['./data/db:/data'], deploy: {placement: {constraints: [node.hostname==n3]}}",
+    );
+    assert!(
+        lower(&elsewhere, &site)
+            .unwrap_err()
+            .contains("on another node")
+    );
+}

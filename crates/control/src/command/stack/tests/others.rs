@@ -1,0 +1,200 @@
+//! Deploys beside other clients, and beside services that the files have lost.
+
+use super::*;
+use crate::command::{Rollback, update_service};
+use crate::testing::with_volumes;
+
+fn newest() -> World {
+    let mut world = world();
+    world.decide(|draft| draft.raise(Format::NEWEST));
+    world
+}
+
+fn change_web(world: &mut World, change: impl FnOnce(&mut ServiceSpec)) {
+    let (web, before) = (web(world), world.state.clone());
+    let mut spec = web.spec.clone();
+    change(&mut spec);
+    world.decide(|draft| {
+        update_service(draft, web.id, web.meta.version, spec, Rollback::None).unwrap();
+        note_other_client(draft, &before);
+    });
+}
+
+#[test]
+fn a_rollback_does_not_skip_the_release_of_another_client() {
+    let mut world = newest();
+    deploy(&mut world, &shop("a"));
+    deploy(&mut world, &shop("b"));
+    change_web(&mut world, |it| it.mode = Mode::Replicated { replicas: 2 });
+    assert_eq!(roll_back(&mut world), [""; 0]);
+    change_web(&mut world, |it| {
+        it.task.process.hostname = Some("third".to_owned())
+    });
+    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
+    assert!(text.starts_with("another client has changed web"), "{text}");
+    world
+        .ask(|it| roll_back_stack(it, SHOP, RollbackScope::Any))
+        .unwrap();
+    assert_eq!(web(&world).spec.task.process.hostname, None);
+}
+
+#[test]
+fn a_renamed_writer_needs_a_prune() {
+    let named = |name| Revision {
+        services: vec![ServiceSpec {
+            labels: labels(),
+            ..with_volumes(name, 1, &["data"])
+        }],
+        ..Revision::default()
+    };
+    let (mut world, renamed) = (newest(), named("postgres"));
+    deploy(&mut world, &named("db"));
+    let (_, text) = world.refusal(|it| deploy_stack(it, SHOP, &renamed, &whole(&renamed)));
+    assert!(
+        text.contains("would write volume data beside postgres"),
+        "{text}"
+    );
+    let pruning = DeployStep {
+        prune: true,
+        ..whole(&renamed)
+    };
+    assert_eq!(step(&mut world, &renamed, &pruning), [""; 0]);
+}
+
+fn revision(services: Vec<ServiceSpec>) -> Revision {
+    let own = |spec| ServiceSpec {
+        labels: labels(),
+        ..spec
+    };
+    Revision {
+        services: services.into_iter().map(own).collect(),
+        ..Revision::default()
+    }
+}
+
+#[test]
+fn docker_cannot_create_a_renamed_writer_beside_the_old_one() {
+    let mut world = newest();
+    deploy(
+        &mut world,
+        &revision(vec![with_volumes("db", 1, &["data"])]),
+    );
+    let mut new = revision(vec![with_volumes("postgres", 1, &["data"])])
+        .services
+        .remove(0);
+    new.docker = "{}".into();
+    let (_, text) = world.refusal(|it| check_successor(it, &new));
+    assert!(text.contains("would write volume data beside db"), "{text}");
+    new.task.process.command = vec!["backup".to_owned()];
+    world.ask(|it| check_successor(it, &new)).unwrap();
+}
+
+#[test]
+fn a_pruned_service_serves_until_its_successor_is_applied() {
+    let mut world = newest();
+    deploy(&mut world, &revision(vec![spec("old")]));
+    let mut job = spec("migrate");
+    job.mode = Mode::ReplicatedJob {
+        concurrent: 1,
+        total: 1,
+    };
+    let wanted = revision(vec![job, spec("new")]);
+    for (service, has_old) in [("migrate", true), ("new", false)] {
+        step(
+            &mut world,
+            &wanted,
+            &DeployStep {
+                prune: true,
+                ..only(service)
+            },
+        );
+        assert_eq!(world.state.named::<Service>("old").is_some(), has_old);
+    }
+}
+
+#[test]
+fn a_rollback_gives_a_pruned_service_its_unnamed_volumes_again() {
+    let mut world = newest();
+    deploy(&mut world, &revision(vec![spec("web")]));
+    let first = web(&world).id;
+    world.decide(|it| {
+        it.change(first, |it: &mut Service| {
+            it.unnamed_volumes.push("/data".to_owned())
+        })
+    });
+    let renamed = revision(vec![spec("front")]);
+    let warnings = step(
+        &mut world,
+        &renamed,
+        &DeployStep {
+            prune: true,
+            ..whole(&renamed)
+        },
+    );
+    assert!(
+        warnings[0].contains("of the removed service web stays"),
+        "{warnings:?}"
+    );
+    roll_back(&mut world);
+    assert_eq!(web(&world).volume_holder(), first);
+    assert_eq!(web(&world).unnamed_volumes, ["/data"]);
+}
+
+fn release(name: &str) -> Revision {
+    let mut web = spec("web");
+    web.task.process.hostname = Some(name.to_owned());
+    revision(vec![web])
+}
+
+fn running_release(world: &World) -> String {
+    web(world).spec.task.process.hostname.clone().unwrap()
+}
+
+#[test]
+fn the_fix_of_another_client_is_the_release_to_return_to() {
+    let mut world = newest();
+    deploy(&mut world, &release("first"));
+    step(&mut world, &release("failed"), &only("web"));
+    change_web(&mut world, |it| {
+        it.task.process.hostname = Some("fix".to_owned())
+    });
+    deploy(&mut world, &release("last"));
+    roll_back(&mut world);
+    assert_eq!(running_release(&world), "fix");
+}
+
+#[test]
+fn a_repeated_rollback_goes_on_with_one_that_has_not_finished() {
+    let mut world = newest();
+    deploy(&mut world, &release("good"));
+    deploy(&mut world, &release("bad"));
+    world
+        .ask(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease))
+        .unwrap();
+    roll_back(&mut world);
+    assert_eq!(running_release(&world), "good");
+    roll_back(&mut world);
+    assert_eq!(running_release(&world), "bad");
+}
+
+#[test]
+fn a_rollback_does_not_run_a_seed_again() {
+    let mut world = newest();
+    let mut seed = spec("seed");
+    seed.task.restart.condition = RestartCondition::OnFailure;
+    deploy(&mut world, &revision(vec![spec("web"), seed]));
+    let seed = world.state.named::<Service>("seed").unwrap().id;
+    let task = world.wanted(seed)[0].id;
+    world.decide(|it| it.change(task, |it: &mut Task| it.status.state = TaskState::Complete));
+    let without = revision(vec![spec("web")]);
+    step(
+        &mut world,
+        &without,
+        &DeployStep {
+            prune: true,
+            ..whole(&without)
+        },
+    );
+    roll_back(&mut world);
+    assert!(world.state.named::<Service>("seed").is_none());
+}

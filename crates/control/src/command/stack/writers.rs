@@ -1,0 +1,116 @@
+//! Keeps a renamed service from writing beside its predecessor.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::spec::ServiceSpec;
+
+use super::service::{is_live, last_run};
+use super::{DeployStep, StackRefusal, Transition, stack_members};
+use crate::command::volume::{has_tasks, is_twin, rivals, shared_data};
+use crate::command::{CommandError, volume_warnings};
+use crate::draft::Draft;
+use crate::object::{Service, stack_of};
+use crate::state::State;
+use crate::time::Time;
+use crate::volumes::claim::mounts;
+
+/// Most time between the requests of one `docker stack deploy`.
+const GAP: Duration = Duration::from_secs(5);
+
+/// Refuses a new service of `docker stack deploy` that seems to be another one under a new name. That client does not
+/// say which services its file has, and shows no warnings for new ones.
+///
+/// # Errors
+/// When both would write the same data.
+pub fn check_successor(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandError> {
+    let stack = stack_of(&spec.labels)
+        .filter(|_| !spec.docker.is_empty() && mounts(&spec.task).next().is_some());
+    let members = stack
+        .map(|it| stack_members::<Service>(draft, it))
+        .unwrap_or_default();
+    let times: BTreeSet<_> = members
+        .iter()
+        .flat_map(|it| [it.meta.created, it.meta.updated])
+        .collect();
+    let step_back = |begin: Time, time: &Time| {
+        if begin.since(*time) <= GAP {
+            *time
+        } else {
+            begin
+        }
+    };
+    let begin = times.iter().rev().fold(draft.time(), step_back);
+    for old in members {
+        let is_earlier = old.spec.docker.is_empty() || old.meta.updated < begin;
+        if is_earlier
+            && is_twin(spec, &old.spec)
+            && let Some(data) = common_data(draft, spec, &old)
+        {
+            let (old, new) = (old.spec.name.to_string(), spec.name.to_string());
+            return Err(StackRefusal::Twin { old, new, data }.into());
+        }
+    }
+    Ok(())
+}
+
+/// The data that a spec is new to write beside a service that runs.
+fn common_data(state: &State, spec: &ServiceSpec, old: &Service) -> Option<String> {
+    let is_done = old.spec.mode.is_job() && !last_run(state, old).iter().any(|it| is_live(it));
+    if is_done || !has_tasks(&old.spec) {
+        return None;
+    }
+    let volume = rivals(state, spec).find(|(it, _)| it.id == old.id);
+    volume
+        .map(|(_, it)| it)
+        .or_else(|| shared_data(state, spec, old))
+}
+
+impl<'a> Transition<'a> {
+    pub(super) fn listed(&self, step: &DeployStep) -> Vec<&'a ServiceSpec> {
+        let all = self.wanted.services.iter();
+        all.filter(|it| step.services.contains(it.name.as_str()))
+            .collect()
+    }
+
+    /// Whether a step may need the place of the services that the files have lost. Until then they serve, also if a
+    /// migration fails.
+    pub(super) fn needs_room(&self, step: &DeployStep) -> bool {
+        let surplus = self.surplus();
+        let takes_over = |spec: &ServiceSpec| match self.draft.named::<Service>(spec.name.as_str())
+        {
+            _ if surplus
+                .iter()
+                .any(|it| common_data(&self.draft, spec, it).is_some()) =>
+            {
+                true
+            }
+            _ if spec.mode.is_job() && spec.endpoint.ports.is_empty() => false,
+            Some(now) => {
+                let (now, task) = (&now.spec, &spec.task);
+                (&now.endpoint.ports, now.mode, &now.task.resources)
+                    != (&spec.endpoint.ports, spec.mode, &task.resources)
+                    || now.task.fixed_addresses() != task.fixed_addresses()
+            }
+            None => true,
+        };
+        step.finish || self.listed(step).into_iter().any(takes_over)
+    }
+
+    /// Refuses a service that would write the data of one that the files no longer have, and warns of the volumes of others.
+    pub(super) fn check_writers(&mut self, step: &DeployStep) -> Result<(), StackRefusal> {
+        let surplus = self.surplus();
+        for spec in self.listed(step) {
+            for old in &surplus {
+                if let Some(data) = common_data(&self.draft, spec, old) {
+                    let (old, new) = (old.spec.name.to_string(), spec.name.to_string());
+                    return Err(StackRefusal::SecondWriter { old, new, data });
+                }
+            }
+            for warning in volume_warnings(&self.draft, spec, &self.wanted.services) {
+                self.warn(warning);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,229 @@
+//! Moves that fail or stall, copies in doubt, and second writers.
+
+use model::spec::Constraint;
+
+use super::*;
+
+const N3: Id = Id::new(3);
+
+fn on(node: &str) -> Vec<Constraint> {
+    vec![format!("node.hostname=={node}").parse().unwrap()]
+}
+
+#[test]
+fn a_last_pass_that_stalls_ends_and_the_task_runs_again() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.command(|it| command::move_volume(it, "data", N2).unwrap());
+    lab.transfer();
+    lab.pass(55 * SECOND);
+    assert_eq!(lab.nodes(db), []);
+    lab.pass(10 * SECOND);
+    assert_eq!(lab.nodes(db), [N1]);
+    let reason = lab.volume("data").failure.clone().unwrap().reason;
+    assert_eq!(
+        reason,
+        "not moved to n2: the last pass has not ended within 60 s"
+    );
+}
+
+#[test]
+fn a_volume_returns_when_its_task_does_not_start_on_the_target() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.command(|it| command::move_volume(it, "data", N2).unwrap());
+    assert_eq!(
+        lab.volume("data").moving.as_ref().unwrap().processes.len(),
+        1
+    );
+    lab.transfer();
+    lab.pass(SECOND);
+    lab.transfer();
+    let reject = |lab: &mut Lab| {
+        let task = lab
+            .state
+            .tasks_of(db)
+            .find(|it| it.node == Some(N2) && it.is_wanted());
+        let status = TaskStatus {
+            state: TaskState::Rejected,
+            error: "no such device".to_owned(),
+            ..TaskStatus::default()
+        };
+        lab.leader.handle_status(N2, task.unwrap().id, status);
+        lab.decide();
+    };
+    reject(&mut lab);
+    let reason = lab.volume("data").failure.clone().unwrap().reason;
+    assert_eq!(reason, "a task has not started on n2: no such device");
+    // The first return fails, and the next task on the target does, too.
+    lab.report("data", VolumeEvent::Failed("disk full".to_owned()));
+    reject(&mut lab);
+    lab.finish_moves();
+    assert_eq!(lab.nodes(db), [N1]);
+}
+
+#[test]
+fn a_constraint_that_excludes_the_owner_moves_the_volume_while_its_task_runs() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.edit(db, |it| it.task.placement.constraints = on("n3"));
+    lab.pass(5 * SECOND);
+    assert_eq!(lab.nodes(db), [N1]);
+    lab.finish_moves();
+    assert_eq!(lab.nodes(db), [N3]);
+}
+
+#[test]
+fn slots_with_volumes_end_from_the_highest() {
+    let mut lab = lab();
+    let db = lab.start(with_volumes("db", 5, &["s{{.Task.Slot}}"]));
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 3 });
+    lab.set(N2, Availability::Drain);
+    lab.finish_moves();
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 2 });
+    lab.pass(SECOND);
+    let slots = BTreeSet::from_iter(lab.running(db).iter().map(|it| it.slot.to_string()));
+    assert_eq!(Vec::from_iter(slots), ["1", "2"]);
+}
+
+#[test]
+fn of_several_copies_only_the_one_with_data_is_adopted() {
+    let adopt = |copies: Vec<_>| {
+        let (mut lab, copies) = (lab(), [("data".to_owned(), copies)].into());
+        let adopted = lab.command(|draft| {
+            let id = command::create_service(draft, database("db", &["data"]))?;
+            command::adopt_volumes(draft, id, &copies)
+        });
+        adopted.map(|()| lab.volume("data").owner)
+    };
+    assert_eq!(
+        adopt(vec![found(N1, true), found(N2, false)]).unwrap(),
+        Some(N2)
+    );
+    let refusal = adopt(vec![found(N2, false), found(N3, false)]).unwrap_err();
+    assert!(refusal.to_string().contains("(n2: 3 bytes; n3: 3 bytes)"));
+}
+
+#[test]
+fn volumes_that_a_service_joins_get_one_owner() {
+    let mut lab = lab();
+    lab.start(with_volumes("backup", 0, &["data", "uploads"]));
+    lab.start(database("db", &["data"]));
+    lab.start(database("files", &["uploads"]));
+    assert_eq!(lab.volume("data").owner, lab.volume("uploads").owner);
+}
+
+#[test]
+fn a_second_writer_is_warned_of_unless_a_label_states_it() {
+    let mut lab = lab();
+    lab.start(database("db", &["data"]));
+    let warnings = |spec| command::volume_warnings(&lab.state, &spec, &[]);
+    let second = database("second", &["data"]);
+    assert!(
+        warnings(second.clone())[0].starts_with("services second and db both write volume data")
+    );
+    assert_eq!(warnings(with(second, ("netd.writers", "many"))), [""; 0]);
+}
+
+#[test]
+fn a_new_run_of_a_job_starts_when_the_old_one_has_ended() {
+    let mut lab = lab();
+    let mut job = spec("migrate", 1);
+    job.mode = Mode::ReplicatedJob {
+        concurrent: 1,
+        total: 1,
+    };
+    let job = lab.start(job);
+    lab.edit(job, |it| it.task.process.hostname = Some("next".to_owned()));
+    lab.decide();
+    assert_eq!(lab.reason(job), "the previous run of the job is ending");
+    lab.pass(SECOND);
+    assert_eq!(lab.running(job).len(), 1);
+    assert_eq!(
+        lab.state.tasks_of(job).count(),
+        2,
+        "the first run keeps its log"
+    );
+}
+
+#[test]
+fn each_change_that_leaves_an_unnamed_volume_behind_is_warned_of() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &[]));
+    lab.command(|it| crate::volumes::unnamed::note(it, db, &["/4".to_owned()]));
+    let warnings = |change: fn(&mut ServiceSpec)| {
+        let mut spec = database("db", &[]);
+        change(&mut spec);
+        command::volume_warnings(&lab.state, &spec, &[]).join("; ")
+    };
+    assert_eq!(warnings(|it| it.task.force += 1), "");
+    for text in [
+        warnings(|it| drop(it.labels.insert("netd.scope".to_owned(), "node".to_owned()))),
+        warnings(|it| it.mode = Mode::Replicated { replicas: 2 }),
+        warnings(|it| *it = database("db", &["data"])),
+    ] {
+        assert!(
+            text.starts_with("new tasks of db start without volume db_4_"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn the_progress_of_a_move_has_no_files_before_the_upgrade_is_complete() {
+    let mut lab = Lab::new(3);
+    lab.command(|draft| draft.raise(crate::VOLUMES_SINCE));
+    lab.start(database("db", &["data"]));
+    lab.command(|it| command::move_volume(it, "data", N2).unwrap());
+    let progress = MoveProgress {
+        total_files: 7,
+        ..MoveProgress::default()
+    };
+    lab.report("data", VolumeEvent::Copying(progress));
+    assert_eq!(
+        lab.volume("data").moving.as_ref().unwrap().progress,
+        MoveProgress::default()
+    );
+}
+
+#[test]
+fn a_move_is_undone_when_its_task_crashes_at_once() {
+    let mut lab = lab();
+    let mut spec = database("db", &["data"]);
+    spec.update.monitor = 5 * SECOND;
+    let db = lab.start(spec);
+    lab.command(|it| command::move_volume(it, "data", N2).unwrap());
+    lab.finish_moves();
+    let status = TaskStatus {
+        state: TaskState::Failed,
+        ..TaskStatus::default()
+    };
+    lab.leader.handle_status(N2, lab.running(db)[0].id, status);
+    lab.decide();
+    lab.finish_moves();
+    assert_eq!(lab.nodes(db), [N1]);
+}
+
+#[test]
+fn a_node_gets_its_volume_back_unless_another_has_a_valid_copy() {
+    for has_contender in [false, true] {
+        let mut lab = lab();
+        lab.start(database("db", &["data"]));
+        lab.silence(N1);
+        lab.pass(20 * SECOND);
+        let copy = lab.volume("data").copy;
+        let found = [(N3, Id::new(77)), (N2, copy)];
+        for (node, copy) in found.into_iter().skip(usize::from(!has_contender)) {
+            let report = VolumeReport {
+                volume: copy,
+                copy,
+                event: VolumeEvent::Found("data".to_owned()),
+            };
+            lab.command(|it| command::report_volume(it, node, &report));
+        }
+        assert_eq!(
+            lab.volume("data").owner,
+            Some(if has_contender { N1 } else { N2 })
+        );
+    }
+}

@@ -1,0 +1,74 @@
+//! Volumes without a name: those that an image declares, and mounts without a source.
+//!
+//! Where they pass from task to task, they get a name from the service and the path, and have an owner like others.
+
+use model::Id;
+use model::spec::{Mode, ServiceSpec, Source, TaskSpec};
+
+use super::VOLUME_CHECKS_SINCE;
+use super::claim::{ScopeLabel, mounts};
+use crate::draft::Draft;
+use crate::object::Service;
+
+/// Most paths of one service, and the longest one.
+const MAX_PATHS: usize = 256;
+const MAX_PATH: usize = 4096;
+/// Length of the readable part of a name.
+const MAX_STEM: usize = 200;
+
+/// Whether each task of a service gets the unnamed volumes of the one before.
+#[must_use]
+pub fn passes_on(spec: &ServiceSpec) -> bool {
+    matches!(spec.mode, Mode::Replicated { replicas: 0 | 1 })
+        && ScopeLabel::of(&spec.labels) != Some(ScopeLabel::Node)
+}
+
+/// The name of the volume at `path` that belongs to the service or task `holder`: `db_var-lib-mysql_1f2e3d4c`.
+#[must_use]
+pub fn unnamed_volume(service: &str, holder: Id, path: &str) -> String {
+    // FNV-1a, which unlike the standard library's hash is the same in every release.
+    let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    let hash = format!("{holder}{path}").bytes().fold(0x811c_9dc5, step);
+    let path = path
+        .trim_matches('/')
+        .replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+    let mut stem = format!("{service}_{path}");
+    stem.truncate(MAX_STEM);
+    format!("{stem}_{hash:08x}")
+}
+
+/// The names of all that tasks of a service have passed on.
+pub(super) fn all(service: &Service) -> impl Iterator<Item = String> {
+    let paths = service.unnamed_volumes.iter();
+    paths.map(|path| unnamed_volume(service.spec.name.as_str(), service.volume_holder(), path))
+}
+
+/// Those of them that a task gets: another mount at the same path takes a volume's place.
+pub(crate) fn claimed(service: &Service, task: &TaskSpec) -> impl Iterator<Item = String> {
+    let is_replaced = |path: &str| {
+        let mut same = mounts(task).filter(|it| it.target.trim_end_matches('/') == path);
+        same.any(|it| !matches!(it.source, Source::Volume { name: None, .. }))
+    };
+    let volumes = service.unnamed_volumes.iter().zip(all(service));
+    let kept = volumes.filter(move |(path, _)| passes_on(&service.spec) && !is_replaced(path));
+    kept.map(|(_, name)| name)
+}
+
+/// Notes the paths that a node reports for a task of the service, once the format has them. Returns whether any is new.
+pub(crate) fn note(draft: &mut Draft, service: Id, paths: &[String]) -> bool {
+    let Some(known) = draft.get::<Service>(service).map(|it| &it.unnamed_volumes) else {
+        return false;
+    };
+    let new = paths
+        .iter()
+        .filter(|it| it.len() <= MAX_PATH && !known.contains(it));
+    let new: Vec<_> = new
+        .take(MAX_PATHS.saturating_sub(known.len()))
+        .cloned()
+        .collect();
+    let has_new = !new.is_empty();
+    if has_new && draft.format() >= VOLUME_CHECKS_SINCE {
+        draft.change(service, |it: &mut Service| it.unnamed_volumes.extend(new));
+    }
+    has_new
+}

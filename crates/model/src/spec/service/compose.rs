@@ -1,0 +1,60 @@
+//! Labels for what Compose files state, and Swarm's specs lack.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::{ServiceSpec, TaskSpec};
+use crate::spec::{Constraint, Source};
+
+impl ServiceSpec {
+    /// The container's label with [`TaskSpec::fixed_addresses`].
+    pub const ADDRESSES: &str = "netd.addresses";
+    /// The label of a service whose file was written for Compose: its only task resolves the service's names to itself.
+    pub const COMPOSE: &str = "netd.compose";
+    /// The label of a service whose last constraint ties it to the node with its directories.
+    pub const DATA_DIRS: &str = "netd.data-dirs";
+    /// The label with [`Self::dependencies`].
+    pub const DEPENDS_ON: &str = "netd.depends-on";
+
+    /// Keeps the tie of `before` to its directories, if this spec is from a client that knows nothing of it.
+    pub fn keep_tie(&mut self, before: &Self) {
+        let binds = |spec: &Self| {
+            let mounts = spec.task.process.container.iter().flat_map(|it| &it.mounts);
+            let paths = mounts.filter_map(|it| match &it.source {
+                Source::Bind { path, .. } => Some(path.clone()),
+                Source::Volume { .. } | Source::Memory { .. } => None,
+            });
+            paths.collect::<BTreeSet<_>>()
+        };
+        let is_tie = |it: &&Constraint| it.key == "node.hostname";
+        let tie = before.task.placement.constraints.iter().rfind(is_tie);
+        if let Some((label, tie)) = before.labels.get(Self::DATA_DIRS).zip(tie)
+            && !self.labels.contains_key(Self::DATA_DIRS)
+            && !binds(self).is_disjoint(&binds(before))
+            && !self.task.placement.constraints.iter().any(|it| is_tie(&it))
+        {
+            self.labels
+                .insert(Self::DATA_DIRS.to_owned(), label.clone());
+            self.task.placement.constraints.push(tie.clone());
+        }
+    }
+
+    /// The services that a node is given a moment to reach before it starts a task of this one.
+    pub fn dependencies(&self) -> impl Iterator<Item = &str> {
+        let label = self.labels.get(Self::DEPENDS_ON);
+        label
+            .into_iter()
+            .flat_map(|it| it.split(','))
+            .map(str::trim)
+    }
+}
+
+impl TaskSpec {
+    /// The addresses that the task has in the networks that contain them; `None` if the label is invalid.
+    #[must_use]
+    pub fn fixed_addresses(&self) -> Option<Vec<IpAddr>> {
+        let label = self.process.labels.get(ServiceSpec::ADDRESSES);
+        let all = label.into_iter().flat_map(|it| it.split(','));
+        all.map(|it| it.trim().parse().ok()).collect()
+    }
+}

@@ -1,0 +1,254 @@
+//! Gives names to a task's volumes that have none, so that they outlive it.
+//!
+//! Those of a service with one task at a time pass on to the next task. Any other task has its own, which stay if it has
+//! written to them.
+
+use std::collections::BTreeMap;
+use std::path::{Component, Path};
+use std::time::Duration;
+
+use control::{Assignment, Service, Task, Volume, passes_on, unnamed_volume};
+use model::Id;
+use model::spec::{Mount, Process, Source};
+use runtime::{Executor, MountedVolume, Root, VolumeError, VolumeSettings, Volumes};
+
+/// Labels of a task's own volume: the task, and the service, slot and path.
+const TASK: &str = "netd.task";
+const PLACE: &str = "netd.place";
+/// Tasks that fail within [`CRASH`] leave no more volumes than this for each place on a node.
+const KEPT: usize = 5;
+const CRASH: Duration = Duration::from_secs(60);
+/// Directories whose files no program expects to last. Spring Boot's images declare `/tmp`.
+const DISPOSABLE: [&str; 10] = [
+    "/dev",
+    "/proc",
+    "/run",
+    "/sys",
+    "/tmp",
+    "/var/cache",
+    "/var/lock",
+    "/var/log",
+    "/var/run",
+    "/var/tmp",
+];
+
+/// The volumes that no other task of its service has beside a task.
+pub(super) fn claimed(assignment: &Assignment, task: Id) -> Vec<String> {
+    let used = assignment
+        .all::<Volume>()
+        .filter(|it| it.users.contains_key(&task));
+    used.map(|it| it.name.clone()).collect()
+}
+
+/// Names the volumes of a task, and takes those that it names out of the image's. Returns their paths.
+pub(super) fn name(
+    process: &mut Process,
+    root: Option<&mut Root>,
+    (service, task): (&Service, &Task),
+    claimed: &[String],
+) -> Vec<String> {
+    let Some(container) = &mut process.container else {
+        return Vec::new();
+    };
+    let (mounts, is_passed) = (&mut container.mounts, passes_on(&service.spec));
+    if let Some(declared) = root.and_then(|it| it.defaults.volumes.as_mut()) {
+        for (path, _) in declared.extract_if(.., |path, _| holds_data(path)) {
+            let path = path.trim_end_matches('/');
+            let above = mounts
+                .iter()
+                .filter(|it| Path::new(path).starts_with(&it.target));
+            let nearest = above.max_by_key(|it| it.target.len());
+            let is_stated = nearest.is_some_and(|it| Path::new(&it.target) == Path::new(path));
+            // The usual slip with databases: the user means the named volume to have the data.
+            let outer = nearest
+                .filter(|it| written(it).is_some_and(|it| is_passed || claimed.contains(it)));
+            // Files that the service has there already stay in sight.
+            let outer =
+                outer.filter(|_| !is_passed || service.unnamed_volumes.iter().all(|it| it != path));
+            let mount = outer.map_or_else(|| unnamed(path), |it| part_of(it, path));
+            mounts.extend((!is_stated).then_some(mount));
+        }
+    }
+    let mut paths = Vec::new();
+    for mount in mounts
+        .iter_mut()
+        .filter(|it| !it.is_read_only && holds_data(&it.target))
+    {
+        let Source::Volume {
+            name: name @ None,
+            options,
+            labels,
+            ..
+        } = &mut mount.source
+        else {
+            continue;
+        };
+        if !options.is_empty() {
+            continue;
+        }
+        let path = mount.target.trim_end_matches('/');
+        let holder = if is_passed {
+            service.volume_holder()
+        } else {
+            task.id
+        };
+        *name = Some(unnamed_volume(service.spec.name.as_str(), holder, path));
+        labels.insert(api::Volume::ANONYMOUS.to_owned(), String::new());
+        paths.push(path.to_owned());
+        if !is_passed {
+            labels.insert(TASK.to_owned(), task.id.to_string());
+            labels.insert(
+                PLACE.to_owned(),
+                format!("{}.{}:{path}", service.id, task.slot),
+            );
+        }
+    }
+    paths
+}
+
+/// The paths of an adopted task's unnamed volumes.
+pub(super) fn of_adopted(mounted: &[MountedVolume], service: &Service, task: Id) -> Vec<String> {
+    let is_unnamed = |it: &&MountedVolume| match &it.name {
+        Some(name) => [service.volume_holder(), task]
+            .iter()
+            .any(|holder| *name == unnamed_volume(service.spec.name.as_str(), *holder, &it.target)),
+        None => holds_data(&it.target) && outer(mounted, it).is_none(),
+    };
+    mounted
+        .iter()
+        .filter(is_unnamed)
+        .map(|it| it.target.clone())
+        .collect()
+}
+
+/// The named volume in which another one is mounted.
+fn outer<'a>(all: &'a [MountedVolume], inner: &MountedVolume) -> Option<&'a MountedVolume> {
+    let above = all
+        .iter()
+        .filter(|it| it.name.is_some() && Path::new(&inner.target).starts_with(&it.target));
+    above.max_by_key(|it| it.target.len())
+}
+
+/// Puts the unnamed volumes of an ended task that a release before 0.10.0 has started where the next task looks for
+/// them, or else into volumes of its own. This blocks.
+pub(super) fn rescue(
+    volumes: &Volumes,
+    mounted: &[MountedVolume],
+    (service, task): (Option<&Service>, Id),
+    claimed: &[String],
+) -> Result<(), VolumeError> {
+    let settings = VolumeSettings {
+        labels: [(api::Volume::ANONYMOUS.to_owned(), String::new())].into(),
+        ..VolumeSettings::default()
+    };
+    let stem = service.map_or("task", |it| it.spec.name.as_str());
+    for own in mounted
+        .iter()
+        .filter(|it| it.name.is_none() && holds_data(&it.target))
+    {
+        let keep =
+            |holder| volumes.rescue(own, &unnamed_volume(stem, holder, &own.target), &settings);
+        let passing = service.filter(|it| passes_on(&it.spec));
+        let is_joined = |it: &&MountedVolume| {
+            passing.is_some() || it.name.iter().any(|it| claimed.contains(it))
+        };
+        let is_passed = match (outer(mounted, own).filter(is_joined), passing) {
+            (Some(outer), _) => Volumes::rescue_into(own, outer).unwrap_or(false),
+            (None, Some(service)) => keep(service.volume_holder())?,
+            (None, None) => false,
+        };
+        if !is_passed {
+            keep(task)?;
+        }
+    }
+    Ok(())
+}
+
+/// The runtime decides about odd paths, which an image may use to cover the runtime's own.
+fn holds_data(path: &str) -> bool {
+    let path = Path::new(path);
+    let mut parts = path.components();
+    parts.next() == Some(Component::RootDir)
+        && parts.clone().next().is_some()
+        && parts.all(|it| matches!(it, Component::Normal(_)))
+        && !DISPOSABLE.iter().any(|it| path.starts_with(it))
+}
+
+/// The name of the volume that a mount writes.
+fn written(mount: &Mount) -> Option<&String> {
+    match &mount.source {
+        Source::Volume { name, .. } => name.as_ref().filter(|_| !mount.is_read_only),
+        Source::Bind { .. } | Source::Memory { .. } => None,
+    }
+}
+
+/// Mounts the directory of a volume that is at `path` anyway, so that it exists.
+fn part_of(outer: &Mount, path: &str) -> Mount {
+    let below = Path::new(path).strip_prefix(&outer.target);
+    let subpath = Path::new(outer.subpath.as_deref().unwrap_or_default());
+    Mount {
+        target: path.to_owned(),
+        subpath: below
+            .ok()
+            .map(|it| subpath.join(it).to_string_lossy().into_owned()),
+        creates_source: true,
+        ..outer.clone()
+    }
+}
+
+fn unnamed(path: &str) -> Mount {
+    Mount {
+        target: path.to_owned(),
+        subpath: None,
+        recursion: None,
+        tmpfs_options: Vec::new(),
+        creates_source: false,
+        is_read_only: false,
+        source: Source::Volume {
+            name: None,
+            options: BTreeMap::new(),
+            is_empty: false,
+            labels: BTreeMap::new(),
+        },
+    }
+}
+
+/// Removes the volumes of an ended task that it has not written, and those of a crash that has many before it. This blocks.
+pub(super) fn tidy(
+    volumes: &Volumes,
+    executor: &Executor,
+    task: Id,
+    has_failed: bool,
+) -> Result<(), VolumeError> {
+    let (all, task) = (volumes.list()?, task.to_string());
+    for own in all
+        .iter()
+        .filter(|it| it.settings.labels.get(TASK) == Some(&task))
+    {
+        let is_young = own
+            .created
+            .and_then(|it| it.elapsed().ok())
+            .is_some_and(|it| it < CRASH);
+        let same = all
+            .iter()
+            .filter(|it| it.settings.labels.get(PLACE) == own.settings.labels.get(PLACE));
+        if has_failed && is_young && same.count() > KEPT || !volumes.is_written(&own.name) {
+            let users = || {
+                let users = executor
+                    .volume_users()
+                    .unwrap_or_default()
+                    .remove(&own.name);
+                Ok(users
+                    .into_iter()
+                    .flatten()
+                    .map(|it| it.to_string())
+                    .collect())
+            };
+            match volumes.remove(&own.name, users) {
+                Err(VolumeError::InUse { .. } | VolumeError::NotFound(_)) => {}
+                removed => removed?,
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,128 @@
+//! Waits until drained nodes are empty.
+
+use std::time::{Duration, Instant};
+
+use api::cluster::{Availability, Task};
+use api::{Client, ClientError, NodeApi as _, NodeWork};
+use tokio::time::sleep;
+
+use super::line::Line;
+use super::progress::SILENCE;
+use crate::failure::Failure;
+use crate::judge::has_ended;
+use crate::noun::volume::progress;
+use crate::output::plain;
+
+const POLL: Duration = Duration::from_millis(100);
+/// Time for which a drain has to be stuck: after a failed move, managers try another node.
+const STUCK: Duration = Duration::from_secs(2);
+
+/// The tasks and volumes that keep a node from being empty.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Rest {
+    /// A line for each thing that is under way.
+    moving: Vec<String>,
+    /// A line for each volume that stays.
+    stuck: Vec<String>,
+}
+
+/// Shows the progress until no task is left on these nodes.
+///
+/// # Errors
+/// With what is left, when that cannot move.
+pub(super) async fn follow(client: &Client, nodes: &[String]) -> Result<(), Failure> {
+    let mut line = Line::default();
+    let (mut answered, mut progressed) = (Instant::now(), Instant::now());
+    let result = loop {
+        match look(client, nodes).await {
+            Ok(rest) if rest == Rest::default() => break Ok(()),
+            Ok(rest) if rest.moving.is_empty() && progressed.elapsed() > STUCK => {
+                let list = rest.stuck.join("\n  ");
+                break Err(Failure::Over(format!(
+                    "the drain is stuck, and managers try again later:\n  {list}"
+                )));
+            }
+            Ok(rest) => {
+                answered = Instant::now();
+                if !rest.moving.is_empty() {
+                    progressed = answered;
+                    line.show(&plain(&rest.moving.join(" | ")));
+                }
+            }
+            Err(error) if answered.elapsed() > SILENCE || error.status() == Some(404) => {
+                break Err(error.into());
+            }
+            Err(_) => {}
+        }
+        sleep(POLL).await;
+    };
+    line.clear();
+    result
+}
+
+async fn look(client: &Client, nodes: &[String]) -> Result<Rest, ClientError> {
+    let mut rest = Rest::default();
+    for name in nodes {
+        let node = client.node(name).await?;
+        let work = client.node_work(&node.id).await?;
+        if node.spec.availability != Availability::Drain {
+            rest.stuck
+                .push(format!("node {} is not drained any more", node.name));
+        } else if node.state == "down" {
+            let used = work.volumes.iter().filter(|it| {
+                it.ownership
+                    .as_ref()
+                    .is_some_and(|it| !it.services.is_empty())
+            });
+            rest.stuck.extend(
+                used.map(|it| format!("volume {} is on {}, which is down", it.name, node.name)),
+            );
+        } else {
+            rest.add(&node.name, &work);
+        }
+    }
+    Ok(rest)
+}
+
+impl Rest {
+    fn add(&mut self, node: &str, work: &NodeWork) {
+        let mut left: Vec<&Task> = work
+            .tasks
+            .iter()
+            .filter(|it| !it.service.is_empty() && !has_ended(it))
+            .collect();
+        for volume in &work.volumes {
+            let Some(ownership) = &volume.ownership else {
+                continue;
+            };
+            let is_user = |task: &&Task| ownership.services.contains(&task.service);
+            match (&ownership.moving, &ownership.error) {
+                (Some(moving), _) => {
+                    self.moving
+                        .push(format!("{}: {}", volume.name, progress(moving)))
+                }
+                (None, Some(error)) if ownership.owner != node => {
+                    self.stuck.push(format!(
+                        "volume {} is on {}: {error}",
+                        volume.name, ownership.owner
+                    ));
+                }
+                (None, Some(error))
+                    if work.tasks.iter().any(|it| !has_ended(it) && is_user(&it)) =>
+                {
+                    let services = ownership.services.join(", ");
+                    self.stuck.push(format!(
+                        "volume {} of {services} stays on {node}: {error}",
+                        volume.name
+                    ));
+                }
+                (None, _) => continue,
+            }
+            left.retain(|it| !is_user(it));
+        }
+        if !left.is_empty() {
+            self.moving
+                .push(format!("{node}: tasks left: {}", left.len()));
+        }
+    }
+}
