@@ -8,6 +8,7 @@ mod agent;
 pub mod foreign;
 mod network;
 mod node;
+pub mod operators;
 mod propagation;
 mod script;
 mod truth;

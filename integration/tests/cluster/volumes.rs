@@ -6,6 +6,7 @@
 mod database;
 mod interruptions;
 mod operations;
+mod sequences;
 mod tree;
 
 use std::collections::BTreeSet;

@@ -16,7 +16,8 @@ pub(super) const ERROR_STACKS: &str = "RUST_LIB_BACKTRACE";
 
 /// The package with the simulations, and their test programs. They are built with cargo's profile `test`, which
 /// optimises; all others with `dev`.
-pub(crate) const SIMULATIONS: (&str, [&str; 2]) = ("netd-tests", ["gossip", "managers"]);
+pub(crate) const SIMULATIONS: (&str, [&str; 3]) =
+    ("netd-tests", ["gossip", "managers", "operators"]);
 
 /// One test program.
 #[derive(Clone, Debug, PartialEq, Eq)]
