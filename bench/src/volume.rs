@@ -1,7 +1,8 @@
-//! A volume of 1 GB moves between two nodes: the whole time, the task's pause, and the memory.
+//! A volume moves between two nodes: the whole time, the task's pause, and the memory.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -17,6 +18,8 @@ use super::{Effort, progress};
 use crate::labs;
 
 const NAME: &str = "volume-move";
+/// The directory in the volume with the [`Content`].
+const FILLED: &str = "files";
 const FILES: usize = 1_000;
 const FILE_BYTES: u64 = 1_000_000;
 /// Directory on a disk: `/run` and `/tmp` are often in memory.
@@ -27,6 +30,17 @@ const SAMPLING: Duration = Duration::from_millis(100);
 /// Notes the machine's uptime when it starts and when it gets its stop signal.
 const TASK: &str = "note() { cut -d ' ' -f 1 /proc/uptime >>/data/times; }; \
                     trap 'note; exit' TERM; note; sleep 1d & wait";
+
+/// The files of the volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Content {
+    /// 1 GB in [`FILES`] files, of which 1 % changes during the move.
+    Large,
+    /// 100,000 files of 1 kB.
+    SmallFiles,
+    /// One file of 10 GB, with 100 MB of data.
+    Sparse,
+}
 
 /// Figures of one round, in seconds and MB.
 #[derive(Debug)]
@@ -43,7 +57,6 @@ struct Round {
 }
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
-    progress("volume-move: 1 GB moves between two nodes, while 1 % of it changes");
     let place = tempfile::TempDir::with_prefix_in("netd-bench-", DISK)?;
     let lab = Lab::started(Spec::new(&Spec::unique_name("volume"), 2).with_managers(1))?;
     let archive = lab.file("image.tar");
@@ -55,24 +68,30 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
         disks.push(lab.mount_disk(&node, &["--bind", &directory.to_string_lossy()])?);
         lab.netctl(&node, &["image", "load", &archive.to_string_lossy()])?;
     }
-    let create = "service create --name db --mount source=data,target=/data --update-monitor 100ms \
+    let service = "service create --name db --mount source=data,target=/data --update-monitor 100ms \
                   --image bench:1 sh -c";
-    lab.netctl("n1", &create.split(' ').chain([TASK]).collect::<Vec<_>>())?;
-    fill(&lab.volume_files(&lab.owner("data")?, "data"), 1)?;
-    let mut rounds = Vec::new();
-    for number in 1..=effort.rounds {
-        let round = round(&lab, &place.path().join("copy"))?;
-        progress(&format!("  round {number}: {round:.2?}"));
-        rounds.push(round);
+    lab.netctl("n1", &service.split(' ').chain([TASK]).collect::<Vec<_>>())?;
+    let mut all = Vec::new();
+    for content in [Content::Large, Content::SmallFiles, Content::Sparse] {
+        progress(&format!("volume-move: {content:?}"));
+        let files = lab.volume_files(&lab.owner("data")?, "data");
+        create(content, &files.join(FILLED))?;
+        let mut rounds = Vec::new();
+        for number in 1..=effort.rounds {
+            let round = round(&lab, content, &place.path().join("copy"))?;
+            progress(&format!("  round {number}: {round:.2?}"));
+            rounds.push(round);
+        }
+        all.extend(rows(content, &rounds)?);
     }
     drop(disks);
     labs::retire(lab);
-    rows(&rounds)
+    Ok(all)
 }
 
-fn rows(rounds: &[Round]) -> Result<Vec<Row>> {
+fn rows(content: Content, rounds: &[Round]) -> Result<Vec<Row>> {
     let ms = |figure: fn(&Round) -> f64| rounds.iter().map(|it| figure(it) * 1e3).collect();
-    let row = |variant, ours, peer, theirs| {
+    let row = |variant, ours: fn(&Round) -> f64, peer, theirs: fn(&Round) -> f64| {
         let (ours, theirs): (Vec<_>, Vec<_>) = (ms(ours), ms(theirs));
         compared((NAME, variant), &ours, (peer, &theirs))
     };
@@ -80,14 +99,22 @@ fn rows(rounds: &[Round]) -> Result<Vec<Row>> {
         let most = rounds.iter().map(figure).fold(0.0, f64::max);
         Row::absolute(NAME, variant, most, "MB")
     };
-    Ok(vec![
-        row("total", |it| it.total, "rsync", |it| it.rsync)?,
+    let synced = |variant| {
         row(
-            "total-synced",
+            variant,
             |it| it.total,
             "rsync-sync",
             |it| it.rsync + it.sync,
-        )?,
+        )
+    };
+    match content {
+        Content::Large => {}
+        Content::SmallFiles => return Ok(vec![synced("small-files")?]),
+        Content::Sparse => return Ok(vec![synced("sparse")?]),
+    }
+    Ok(vec![
+        row("total", |it| it.total, "rsync", |it| it.rsync)?,
+        synced("total-synced")?,
         row(
             "pause",
             |it| it.pause,
@@ -100,17 +127,24 @@ fn rows(rounds: &[Round]) -> Result<Vec<Row>> {
 }
 
 /// Measures the peers, then moves the volume to the other node. `copy` is rsync's destination.
-fn round(lab: &Lab, copy: &Path) -> Result<Round> {
+fn round(lab: &Lab, content: Content, copy: &Path) -> Result<Round> {
     let source = lab.owner("data")?;
     let target = if source == "n1" { "n2" } else { "n1" };
-    let files = lab.volume_files(&source, "data");
+    let files = lab.volume_files(&source, "data").join(FILLED);
     let notes = times(lab, &source).len();
     lab.netctl("n1", &["service", "update", "--force", "db"])?;
     let start = gap(lab, &source, notes)?;
     // The first read fills the page cache, for all that follows.
-    read_all(&files)?;
+    let read = || {
+        if content == Content::Sparse {
+            Ok(())
+        } else {
+            read_all(&files)
+        }
+    };
+    read()?;
     sync(&files)?;
-    let read = timed(|| read_all(&files))?;
+    let read = timed(read)?;
     let rsync = rsync(lab, (&source, target), copy)?;
     let synced = timed(|| sync(copy))?;
     fs::remove_dir_all(copy)?;
@@ -128,8 +162,10 @@ fn round(lab: &Lab, copy: &Path) -> Result<Round> {
                     .map(drop)
             })
         });
-        thread::sleep(Duration::from_secs_f64(rsync / 2.0));
-        fill(&files, 100)?;
+        if content == Content::Large {
+            thread::sleep(Duration::from_secs_f64(rsync / 2.0));
+            fill(&files, 100)?;
+        }
         let mut memory = 0.0_f64;
         while !moving.is_finished() {
             memory = memory.max(rsync_memory(lab, &source)?);
@@ -137,7 +173,10 @@ fn round(lab: &Lab, copy: &Path) -> Result<Round> {
             thread::sleep(SAMPLING);
         }
         let total = moving.join().map_err(|_| anyhow!("a panic"))??;
-        ensure!(memory > 0.0, "no rsync was seen");
+        ensure!(
+            memory > 0.0 || content != Content::Large,
+            "no rsync was seen"
+        );
         Ok((total, memory))
     })?;
     let pause = gap(lab, target, notes + 2)?;
@@ -152,6 +191,30 @@ fn round(lab: &Lab, copy: &Path) -> Result<Round> {
         netd_memory: daemons.iter().filter_map(peak_memory).fold(0.0, f64::max),
         rsync_memory,
     })
+}
+
+/// Replaces the files of a directory.
+fn create(content: Content, files: &Path) -> Result<()> {
+    if files.exists() {
+        fs::remove_dir_all(files)?;
+    }
+    fs::create_dir(files)?;
+    let mut random = vec![0; 1_000_000];
+    File::open("/dev/urandom")?.read_exact(&mut random)?;
+    match content {
+        Content::Large => fill(files, 1)?,
+        Content::SmallFiles => {
+            for (number, bytes) in (0..100_000).zip(random.chunks(1_000).cycle()) {
+                fs::write(files.join(format!("file-{number}")), bytes)?;
+            }
+        }
+        Content::Sparse => {
+            let file = File::create(files.join("disk"))?;
+            file.set_len(10_000_000_000)?;
+            (0..100).try_for_each(|it| file.write_all_at(&random, it * 100_000_000))?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes random data to one in `step` of the volume's files.
@@ -177,7 +240,7 @@ fn sync(directory: &Path) -> Result<()> {
     rustix::fs::syncfs(File::open(directory)?).context("write to the disk")
 }
 
-/// Seconds that `rsync -a` takes on the target, from a daemon on the source.
+/// Seconds that `rsync -aS` takes on the target, from a daemon on the source.
 fn rsync(lab: &Lab, (source, target): (&str, &str), copy: &Path) -> Result<f64> {
     let (settings, address) = (lab.file("rsyncd.conf"), lab.vtep(source)?);
     let files = lab.volume_files(source, "data");
@@ -191,7 +254,7 @@ fn rsync(lab: &Lab, (source, target): (&str, &str), copy: &Path) -> Result<f64> 
     let run = |words: &[&str]| command::run_inside(&lab.namespace(target), "rsync", words);
     let url = format!("rsync://{address}/");
     let took = wait::until(TIMEOUT, "rsync listens", || run(&[&url]).is_ok()).and_then(|()| {
-        timed(|| run(&["-a", &format!("{url}data/"), &copy.to_string_lossy()]).map(drop))
+        timed(|| run(&["-aS", &format!("{url}data/"), &copy.to_string_lossy()]).map(drop))
     });
     daemon.kill();
     took
