@@ -65,6 +65,8 @@ impl Toolchain {
             .env_remove("RUSTUP_TOOLCHAIN")
             .env_remove("RUSTFLAGS")
             .env_remove("CARGO_ENCODED_RUSTFLAGS")
+            // It gives other machine code, with more stack than Linux 6.1 allows.
+            .env_remove("CARGO_INCREMENTAL")
             .env_remove("CARGO_TARGET_DIR")
             .env_remove("CARGO_BUILD_TARGET_DIR");
         cargo
