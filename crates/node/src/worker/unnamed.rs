@@ -1,6 +1,6 @@
 //! Gives names to a task's volumes that have none, so that they outlive it.
 //!
-//! Those of a service with one task at a time pass on to the next task. Any other task has its own, which stay if it has
+//! Those of a service with one replica pass on to the next task. Any other task has its own, which stay if it has
 //! written to them.
 
 use std::collections::BTreeMap;
