@@ -8,6 +8,15 @@ use crate::cluster::{DataSpec, NetworkSpec, ServiceSpec};
 /// The label with the name of an object's stack, as `docker stack` sets it.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
+/// The label of a task with its fixed addresses.
+pub const ADDRESSES_LABEL: &str = model::spec::ServiceSpec::ADDRESSES;
+/// The label of a service whose file was written for Compose.
+pub const COMPOSE_LABEL: &str = model::spec::ServiceSpec::COMPOSE;
+/// The label of a service that is tied to the node with its directories.
+pub const DATA_DIRS_LABEL: &str = model::spec::ServiceSpec::DATA_DIRS;
+/// The label with the services that a node has to reach before it starts a task.
+pub const DEPENDS_ON_LABEL: &str = model::spec::ServiceSpec::DEPENDS_ON;
+
 /// All objects of a stack, with their names in the cluster and with [`STACK_LABEL`]. External objects are not listed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields, default)]
@@ -161,6 +170,17 @@ pub struct FieldChange {
     pub old: serde_json::Value,
     /// Its value afterwards.
     pub new: serde_json::Value,
+}
+
+impl FieldChange {
+    /// Leaves only the fact that the field is added, changed or removed.
+    pub fn hide(&mut self) {
+        for value in [&mut self.old, &mut self.new] {
+            if !value.is_null() {
+                *value = "(hidden)".into();
+            }
+        }
+    }
 }
 
 /// A stack in the cluster, whichever client has deployed it.

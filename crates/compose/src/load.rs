@@ -106,6 +106,7 @@ fn read(reader: &mut Reader<'_>, options: &Options) -> Result<Project> {
         name,
         warnings: Vec::new(),
         root,
+        values: std::mem::take(&mut reader.values).into_iter().collect(),
         directory,
         working_directory: options.directory.clone(),
     })

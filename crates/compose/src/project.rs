@@ -16,6 +16,8 @@ pub struct Project {
     /// Warnings of loading.
     pub warnings: Vec<Warning>,
     pub(crate) root: Node,
+    /// The values of the variables that were interpolated.
+    pub(crate) values: Vec<String>,
     /// The directory of the first file.
     pub(crate) directory: PathBuf,
     pub(crate) working_directory: PathBuf,
@@ -29,6 +31,14 @@ impl Project {
             .entries()
             .flat_map(|(_, it)| it["volumes"].items());
         mounts.any(|it| matches!(it["source"].value, Value::Local(_)) && !it["read_only"].is_true())
+    }
+
+    /// Whether a text has the value of an interpolated variable that is long enough to be a password.
+    #[must_use]
+    pub fn shows_variable(&self, text: &str) -> bool {
+        self.values
+            .iter()
+            .any(|it| it.len() >= 4 && *it != self.name && text.contains(it))
     }
 
     /// The project in the form of `docker compose config --format json`. Dollar signs in values are doubled.

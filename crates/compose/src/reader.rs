@@ -28,6 +28,8 @@ pub(crate) struct Reader<'a> {
     budget: usize,
     warnings: BTreeSet<Warning>,
     problems: Vec<Problem>,
+    /// The values of the variables that were interpolated.
+    pub(crate) values: BTreeSet<String>,
 }
 
 impl<'a> Reader<'a> {
@@ -38,6 +40,7 @@ impl<'a> Reader<'a> {
             budget: BUDGET_BYTES,
             warnings: BTreeSet::new(),
             problems: Vec::new(),
+            values: BTreeSet::new(),
         }
     }
 

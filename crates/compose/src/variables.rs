@@ -90,6 +90,7 @@ fn expand(reader: &mut Reader<'_>, text: &str, origin: Origin<'_>, depth: usize)
         }
         let value = find(layers, name);
         reader.spend(at, value.map_or(0, str::len))?;
+        reader.values.extend(value.map(str::to_owned));
         let (value, operator) = match operation.strip_prefix(':') {
             Some(operator) => (value.filter(|it| !it.is_empty()), operator),
             None => (value, operation),

@@ -51,8 +51,8 @@ pub use stack::{
 pub use standalone::report_containers;
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 pub use volume::{
-    FoundCopy, VolumeRefusal, adopt_volumes, check_obstacles, forget_volume, move_volume,
-    obstacles, recover_volume, report_volume, unknown_volumes, volume_warnings,
+    FoundCopy, MANY_WRITERS, VolumeRefusal, adopt_volumes, check_obstacles, forget_volume,
+    move_volume, obstacles, recover_volume, report_volume, unknown_volumes, volume_warnings,
 };
 
 use model::spec::ServiceSpec;

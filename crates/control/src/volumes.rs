@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use formats::Format;
 use model::Id;
+use model::spec::ServiceSpec;
 
 use self::claim::{Claim, claims};
 use crate::draft::Draft;
@@ -242,6 +243,22 @@ impl State {
     /// Whether a task uses a volume that has an owner.
     pub(crate) fn is_pinned(&self, task: Id) -> bool {
         self.volumes_of(task).any(|it| it.owner.is_some())
+    }
+
+    pub(crate) fn volume_owner(&self, name: &str) -> Option<Id> {
+        self.named::<Volume>(name)?.owner
+    }
+
+    /// The service with the name in a spec, as it would be with that spec.
+    pub(crate) fn service_with(&self, spec: &ServiceSpec) -> Service {
+        let spec = spec.clone();
+        match self.named::<Service>(spec.name.as_str()) {
+            Some(now) => Service {
+                spec,
+                ..Service::clone(now)
+            },
+            None => Service::new(Id::new(0), spec),
+        }
     }
 
     /// The host name of a node, for messages.

@@ -275,6 +275,10 @@ impl Images {
         let state = manager.map(|it| it.state()).unwrap_or_default();
         let services = state.all::<control::Service>();
         let specs = services.flat_map(|it| [&it.spec].into_iter().chain(it.previous.as_deref()));
+        let revisions = state
+            .all::<control::StackHistory>()
+            .filter_map(|it| it.previous.as_ref());
+        let specs = specs.chain(revisions.flat_map(|it| &it.services));
         let containers = specs.filter_map(|it| it.task.process.container.as_ref());
         containers
             .filter_map(|it| it.image.parse::<Name>().ok()?.digest())

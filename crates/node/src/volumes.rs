@@ -85,21 +85,24 @@ impl Context {
         self.containers.blocking(work).await
     }
 
-    /// Refuses a volume that containers have which managers will not stop.
+    /// Refuses a volume that containers have which managers will neither stop nor replace.
     async fn check_unused(&self, volume: &Volume) -> anyhow::Result<()> {
         let mut others = Vec::new();
         // The worker may not have taken the assignment yet.
         for _ in 0..20 {
-            let known = self.assignments.borrow().get::<Volume>(volume.id).cloned();
-            let is_user = |id: &String| {
-                let user = known.as_ref().zip(id.parse().ok());
-                user.is_some_and(|(it, id)| it.users.contains_key(&id))
+            let assignment = self.assignments.borrow().clone();
+            let is_managed = |id: Id| {
+                let known = assignment.get::<Volume>(volume.id);
+                known.is_some_and(|it| it.users.contains_key(&id))
+                    || assignment
+                        .get::<Task>(id)
+                        .is_some_and(|it| only_reads(it, &volume.name))
             };
             others = match self.containers.volume(volume.name.clone()).await {
                 Err(VolumeError::NotFound(_)) => Vec::new(),
                 found => found?.1,
             };
-            others.retain(|it| !is_user(it));
+            others.retain(|it| !it.parse().is_ok_and(is_managed));
             if others.is_empty() {
                 return Ok(());
             }
@@ -108,6 +111,15 @@ impl Context {
         let (name, others) = (&volume.name, others.join(", "));
         anyhow::bail!("other containers have a volume {name} there: {others}")
     }
+}
+
+fn only_reads(task: &Task, volume: &str) -> bool {
+    let container = task.spec.process.container.iter();
+    let mounts = container.flat_map(|it| &it.mounts);
+    let mut own = mounts
+        .filter(|it| it.volume_name() == Some(volume))
+        .peekable();
+    own.peek().is_some() && own.all(|it| it.is_read_only)
 }
 
 /// Keeps the node's volumes as its assignment says.

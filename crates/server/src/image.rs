@@ -477,14 +477,13 @@ pub(crate) async fn remove(agent: &Handle, name: &str, force: bool) -> Result<Pr
 pub(crate) async fn prune(agent: &Handle, all: bool) -> Result<Pruned, Refusal> {
     let (store, images) = (agent.images.store()?, agent.images.clone());
     let removing = blocking(move || {
-        let used = images.used()?;
+        // A rollback may need an image that no registry has.
+        let kept = &images.used()? | &images.of_services();
         if !all {
-            // A rollback may need an image that no registry has.
-            let kept = &used | &images.of_services();
             return untag_dangling(&store, |it| !kept.contains(it));
         }
         let all = store.list()?.into_iter();
-        let mut unused = all.filter(|(_, image)| !used.contains(&image.digest));
+        let mut unused = all.filter(|(_, image)| !kept.contains(&image.digest));
         unused.try_for_each(|(name, _)| store.untag(&name))
     });
     removing.await?;

@@ -68,6 +68,11 @@ pub(crate) async fn create(
     }
     let (container, mut warnings) = agent.containers.create(spec.clone()).await?;
     warnings.extend(of_volumes);
+    let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);
+    let written = mounts
+        .filter(|it| !it.read_only)
+        .filter_map(|it| it.source.as_ref());
+    warnings.extend(written.filter_map(|it| crate::volume::second_writer(agent, it)));
     if spec.task.labels.contains_key(control::API_LABEL) {
         let label = control::API_LABEL;
         warnings.push(format!(

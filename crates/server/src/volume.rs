@@ -151,6 +151,31 @@ pub(crate) async fn check_copies(
     Ok(warnings)
 }
 
+/// A warning if a container would write a volume beside a task of this node.
+pub(crate) fn second_writer(agent: &Handle, name: &str) -> Option<String> {
+    let assignment = agent.containers.assigned().get();
+    let volume = assignment
+        .all::<control::Volume>()
+        .find(|it| it.name == name)?;
+    let (task, _) = volume.users.iter().find(|(_, it)| it.writes)?;
+    let service = assignment.get::<control::Task>(*task)?.service;
+    let service = &assignment.get::<control::Service>(service)?.spec.name;
+    let labels = agent
+        .containers
+        .volume_store()
+        .find(name)
+        .ok()?
+        .settings
+        .labels;
+    let (label, many) = control::command::MANY_WRITERS;
+    let is_stated = labels.get(label).is_some_and(|it| it == many);
+    (!is_stated).then(|| {
+        format!(
+            "service {service} writes volume {name}, too: mount it read-only, or stop the service"
+        )
+    })
+}
+
 pub(crate) async fn show(agent: &Handle, name: &str) -> Result<api::Volume, Refusal> {
     Ok(describe(agent.containers.volume(name.to_owned()).await?))
 }
@@ -184,7 +209,7 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<api::Volume, 
         .await
         .of(agent, 0, name);
     let removed = match agent.containers.remove_volume(name.to_owned()).await {
-        Err(VolumeError::NotFound(_)) if forget(agent, name).await => api::Volume {
+        Err(VolumeError::NotFound(_)) if forget(agent, name).await? => api::Volume {
             name: name.to_owned(),
             ..api::Volume::default()
         },
@@ -205,16 +230,16 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<api::Volume, 
 }
 
 /// On a manager, forgets a volume whose owner was removed from the cluster; returns whether it has done so.
-async fn forget(agent: &ThisNode, name: &str) -> bool {
+async fn forget(agent: &ThisNode, name: &str) -> Result<bool, Refusal> {
     let manager = agent
         .manager()
         .ok()
         .filter(|it| it.state().named::<control::Volume>(name).is_some());
     let Some(manager) = manager else {
-        return false;
+        return Ok(false);
     };
     let forgetting = manager.command(|draft| Ok(control::command::forget_volume(draft, name)));
-    forgetting.await.unwrap_or(false)
+    Ok(forgetting.await?)
 }
 
 /// A manager that passes a request on has picked this node on purpose.

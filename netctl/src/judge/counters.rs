@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use api::Timestamp;
 use api::cluster::{Mode, RestartCondition, Service, Task};
 
-use super::state::{has_failed, is_job, is_paused, update_state};
+use super::state::{has_failed, is_job, is_paused, shortfall, update_state};
 use super::{Convergence, Status};
 
 /// Failed tasks after which netctl stops waiting. The first ones may fail because a service they need is not ready.
@@ -55,6 +55,7 @@ impl Counters {
         let is_replacing = matches!(update_state(service), "updating" | "rollback_started");
         let is_ready = done >= wanted && !is_replacing;
 
+        let warning = shortfall(service, tasks);
         let tasks = tasks.iter().filter(|it| it.service == *name);
         let newest = tasks.clone().max_by_key(|it| it.since);
         let hindered = tasks.filter(|it| !it.error.is_empty() && it.since >= service.updated);
@@ -77,7 +78,7 @@ impl Counters {
         Status {
             convergence: Convergence::new(failure, is_ready),
             text,
-            warning: None,
+            warning,
             culprit: culprit.cloned(),
             is_started: is_ready,
             is_ready,

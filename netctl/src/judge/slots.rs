@@ -11,7 +11,7 @@ use api::cluster::{Mode, RestartCondition, Service, Task};
 
 use super::state::{
     describe, has_crashed, has_ended, has_failed, is_current, is_job, is_paused, is_wanted,
-    update_state,
+    shortfall, update_state,
 };
 use super::{Convergence, Status};
 
@@ -141,7 +141,7 @@ impl Slots {
         Status {
             convergence: Convergence::new(failure, is_ready && !counts.has_young && !is_watched),
             text,
-            warning: no_node,
+            warning: no_node.or_else(|| shortfall(service, tasks)),
             culprit,
             is_started: is_ready || is_known && started + succeeded >= least,
             is_ready,

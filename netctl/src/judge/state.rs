@@ -18,6 +18,16 @@ pub(crate) fn describe(task: &Task) -> String {
     format!("{}{place} {state}{colon}{}", task.name, task.error)
 }
 
+/// A warning if a task of the present specification runs without a limit or a volume.
+pub(super) fn shortfall(service: &Service, tasks: &[Task]) -> Option<String> {
+    let mut running = tasks
+        .iter()
+        .filter(|it| is_current(service, it) && it.state == "running");
+    let task = running
+        .find(|it| it.service == service.name && it.message.starts_with(Task::STARTED_WITHOUT))?;
+    Some(format!("{} has {}", task.name, task.message))
+}
+
 pub(crate) const fn is_job(service: &Service) -> bool {
     matches!(
         service.spec.mode,

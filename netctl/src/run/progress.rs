@@ -7,6 +7,7 @@ use api::{Client, ClientError, NodeApi as _};
 use tokio::time::{self, Instant};
 
 use super::line::Line;
+use super::print::warn;
 use crate::args::managed::Detach;
 use crate::failure::Failure;
 use crate::judge::{Convergence, Goal, Judge};
@@ -50,13 +51,14 @@ async fn converge(client: &Client, name: &str, goal: Goal) -> Result<(), Failure
     // The judge compares only its own times, so they can be monotonic.
     let now = || SystemTime::UNIX_EPOCH + begin.elapsed();
     let (mut judge, mut line) = (Judge::of_service(goal, now()), Line::default());
-    let (mut heard, mut since) = (begin, begin);
+    let (mut heard, mut since, mut warning) = (begin, begin, None);
     while since.elapsed() < STEADY {
         match look(client, name).await {
             Ok((service, tasks)) => {
                 heard = Instant::now();
                 let status = judge.observe(&service, &tasks, now());
                 line.show(&status.text);
+                warning = status.warning;
                 match status.convergence {
                     Convergence::Reached => {}
                     Convergence::Pending => since = Instant::now(),
@@ -72,6 +74,7 @@ async fn converge(client: &Client, name: &str, goal: Goal) -> Result<(), Failure
         time::sleep(PAUSE).await;
     }
     line.end();
+    warn(warning.as_slice());
     Ok(())
 }
 

@@ -15,7 +15,7 @@ mod source;
 use std::io::Write;
 
 use api::cluster::{Service, Task};
-use api::{Client, NodeApi as _, STACK_LABEL};
+use api::{Client, FieldChange, NodeApi as _, STACK_LABEL};
 
 use self::build::Builds;
 use self::console::Console;
@@ -230,8 +230,28 @@ async fn diff(
     }
     let mut outcome = console.outcome;
     outcome.changes = changes;
+    let fields = outcome.changes.iter_mut().flat_map(|it| &mut it.fields);
+    for field in fields.filter(|it| !show_values && may_show_password(&project, it)) {
+        field.hide();
+    }
     single(&outcome, format, describe_plan, &mut out)?;
     Ok(!outcome.changes.is_empty())
+}
+
+/// Whether a variable is part of free text. Images, ports and paths are no secrets.
+fn may_show_password(project: &compose::Project, field: &FieldChange) -> bool {
+    let is_text = ["Command", "Entrypoint", "Health", "Labels"]
+        .iter()
+        .any(|it| field.path.contains(it));
+    let mut texts = field
+        .new
+        .as_array()
+        .map_or(std::slice::from_ref(&field.new), Vec::as_slice)
+        .iter();
+    is_text
+        && texts.any(|it| {
+            project.shows_variable(&it.as_str().map_or_else(|| it.to_string(), str::to_owned))
+        })
 }
 
 async fn remove(

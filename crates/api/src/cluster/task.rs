@@ -78,6 +78,11 @@ pub struct Task {
     pub host_ports: Vec<ServicePort>,
 }
 
+impl Task {
+    /// The beginning of the message of a task that runs with less than its service has asked for.
+    pub const STARTED_WITHOUT: &str = "started without ";
+}
+
 /// A task's place on a network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

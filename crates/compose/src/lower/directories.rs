@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use api::DATA_DIRS_LABEL;
 use api::cluster::{Mount, MountKind, ServiceSpec, TaskSpec};
 
 use super::Lowering;
@@ -13,8 +14,6 @@ use crate::problem::{Cause, Result};
 use crate::site::DataDirectories;
 use crate::tree::{Node, Value};
 
-/// The label by which managers keep a service with its directories when another client deploys its file.
-pub(super) const DATA_DIRS_LABEL: &str = "netd.data-dirs";
 const PIN: &str = "node.hostname==";
 
 impl Lowering<'_> {

@@ -7,8 +7,8 @@ use api::cluster::{
     EndpointMode, Mode, Placement, Resources, Restart, RestartCondition, ServiceSpec, TaskSpec,
     UpdatePolicy,
 };
+use api::{ADDRESSES_LABEL, COMPOSE_LABEL, DATA_DIRS_LABEL};
 
-use super::directories::DATA_DIRS_LABEL;
 use super::{Lowering, check_name};
 use crate::complete::references;
 use crate::deployment::{Condition, Dependency, Pull, Service};
@@ -17,9 +17,6 @@ use crate::tree::Node;
 
 /// The label in which `docker stack` keeps the image as the file names it.
 const IMAGE_LABEL: &str = "com.docker.stack.image";
-/// The label by which a task resolves the names of its service to itself, and the one with its fixed addresses.
-const COMPOSE_LABEL: &str = "netd.compose";
-const ADDRESSES_LABEL: &str = "netd.addresses";
 /// Restarts of an awaited job that states no limit: it must not go on after its deploy has failed.
 const JOB_ATTEMPTS: u64 = 3;
 const COMPLETED: &str = "service_completed_successfully";

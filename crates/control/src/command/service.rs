@@ -16,6 +16,7 @@ use super::{CommandError, check_releases, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Network, Secret, Service, Stored, Update, UpdateState};
 use crate::template;
+use crate::volumes::unnamed;
 
 pub use addresses::BadAddress;
 
@@ -76,6 +77,7 @@ pub fn update_service(
         ended: None,
         message: "manually requested rollback".to_owned(),
     });
+    unnamed::follow_update(draft, &before, &spec);
     draft.change(id, |service: &mut Service| {
         service.update = update;
         service.iteration += u64::from(spec.mode.is_job());

@@ -1,6 +1,8 @@
 //! Owners of volumes.
 
-mod remarks;
+mod obstacles;
+mod warnings;
+mod writers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +22,10 @@ use crate::state::{FindError, Refusal, State};
 use crate::volumes::claim::{self, ScopeLabel};
 use crate::volumes::{self, VOLUME_CHECKS_SINCE, VOLUMES_SINCE};
 
-pub use remarks::{check_obstacles, obstacles, volume_warnings};
-pub(super) use remarks::{has_tasks, is_twin, rivals, shared_data};
+pub use obstacles::{check_obstacles, obstacles};
+pub use warnings::volume_warnings;
+pub use writers::MANY_WRITERS;
+pub(super) use writers::{has_tasks, is_twin, rivals, shared_data};
 
 /// Maximum length of a node's reason in bytes; the rest is cut off.
 const MAX_REASON: usize = 1024;

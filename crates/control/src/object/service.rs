@@ -28,9 +28,12 @@ pub struct Service {
     /// The paths at which its tasks have had volumes without a name.
     #[serde(default)]
     pub unnamed_volumes: Vec<String>,
-    /// The service whose unnamed volumes it has: a deploy or a rollback has created it again.
+    /// The holder of the unnamed volumes that it has taken over: an earlier service with its name, or its last replica.
     #[serde(default)]
     pub predecessor: Option<Id>,
+    /// The last generation whose tasks have got its unnamed volumes, before it stopped passing them on.
+    #[serde(default)]
+    pub passed_until: u64,
 }
 
 impl Service {
@@ -48,6 +51,7 @@ impl Service {
             iteration: 0,
             unnamed_volumes: Vec::new(),
             predecessor: None,
+            passed_until: 0,
         }
     }
 

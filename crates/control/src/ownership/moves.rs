@@ -115,6 +115,7 @@ fn hand_over(draft: &mut Draft, group: &[Arc<Volume>]) {
     let sources: BTreeSet<_> = group.iter().filter_map(|it| it.owner).collect();
     let can_return = draft.format() >= VOLUME_CHECKS_SINCE && sources.len() == 1;
     let from = sources.first().copied().filter(|_| can_return);
+    replace(draft, &readers(draft, group));
     for volume in group {
         draft.change(volume.id, |it: &mut Volume| {
             let Some(moving) = it.moving.take() else {
@@ -131,6 +132,21 @@ fn hand_over(draft: &mut Draft, group: &[Arc<Volume>]) {
             }
         });
     }
+}
+
+/// The tasks that have a copy at either end of a move without a claim, such as those of a global service. They would go
+/// on reading files that are set aside.
+fn readers(state: &State, group: &[Arc<Volume>]) -> Vec<Arc<Task>> {
+    let ends = |it: &Arc<Volume>| [it.owner, it.moving.as_ref().map(|it| it.to)];
+    let nodes: BTreeSet<_> = group.iter().flat_map(ends).flatten().collect();
+    let reads = |task: &&Arc<Task>| {
+        let service = state.get::<Service>(task.service);
+        service.is_some_and(|it| !it.spec.mode.is_job())
+            && claim::data_mounts(&task.spec)
+                .any(|mount| group.iter().any(|it| it.name == mount.name))
+    };
+    let tasks = nodes.into_iter().flat_map(|it| state.tasks_on(it));
+    tasks.filter(reads).cloned().collect()
 }
 
 pub(super) fn users(state: &State, group: &[Arc<Volume>]) -> Vec<Arc<Task>> {
@@ -208,13 +224,20 @@ pub(crate) fn group(state: &State, volume: &Arc<Volume>) -> Vec<Arc<Volume>> {
     let mut next = 0;
     while let Some(member) = group.get(next).cloned() {
         let tasks = claimants.get(&member.name).into_iter().flatten();
-        for (task, _) in tasks.filter(|(it, _)| is_wanted(it)) {
-            for claim in claim::claims(state, task) {
-                let other = state.named::<Volume>(&claim.name);
-                let is_new = |it: &&Arc<Volume>| group.iter().all(|known| known.id != it.id);
-                let other = other.filter(|it| it.owner.is_some()).filter(is_new);
-                group.extend(other.cloned());
-            }
+        let tasks = tasks.filter(|(it, _)| is_wanted(it));
+        let of_tasks = tasks.map(|(it, _)| claim::claims(state, it));
+        // Also those without a task just now.
+        let services = member
+            .services
+            .iter()
+            .filter_map(|it| state.named::<Service>(it));
+        let of_services = services.map(|it| claim::first(it));
+        let of_services = of_services.filter(|all| all.iter().any(|it| it.name == member.name));
+        for claim in of_tasks.chain(of_services).flatten() {
+            let other = state.named::<Volume>(&claim.name);
+            let is_new = |it: &&Arc<Volume>| group.iter().all(|known| known.id != it.id);
+            let other = other.filter(|it| it.owner.is_some()).filter(is_new);
+            group.extend(other.cloned());
         }
         next += 1;
     }

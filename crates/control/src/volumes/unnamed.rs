@@ -2,13 +2,16 @@
 //!
 //! Where they pass from task to task, they get a name from the service and the path, and have an owner like others.
 
+use std::sync::Arc;
+
 use model::Id;
 use model::spec::{Mode, ServiceSpec, Source, TaskSpec};
 
 use super::VOLUME_CHECKS_SINCE;
 use super::claim::{ScopeLabel, mounts};
 use crate::draft::Draft;
-use crate::object::Service;
+use crate::object::{Service, Task, TaskState};
+use crate::state::State;
 
 /// Most paths of one service, and the longest one.
 const MAX_PATHS: usize = 256;
@@ -52,6 +55,55 @@ pub(crate) fn claimed(service: &Service, task: &TaskSpec) -> impl Iterator<Item 
     let volumes = service.unnamed_volumes.iter().zip(all(service));
     let kept = volumes.filter(move |(path, _)| passes_on(&service.spec) && !is_replaced(path));
     kept.map(|(_, name)| name)
+}
+
+/// The part of such a name that is the same for all holders.
+pub(super) fn stem(name: &str) -> &str {
+    name.rsplit_once('_').map_or(name, |(stem, _)| stem)
+}
+
+/// The running task whose files a service keeps when a spec has it pass them on again: the one that still has the
+/// service's own volumes, or else the first.
+pub(crate) fn survivor<'a>(
+    state: &'a State,
+    before: &Service,
+    spec: &ServiceSpec,
+) -> Option<&'a Arc<Task>> {
+    let is_gathered = !passes_on(&before.spec)
+        && passes_on(spec)
+        && spec.mode == Mode::Replicated { replicas: 1 }
+        && !before.unnamed_volumes.is_empty();
+    let tasks = state.tasks_of(before.id);
+    let running = tasks.filter(|it| {
+        is_gathered
+            && it.is_wanted()
+            && it.status.state == TaskState::Running
+            && !state.is_stranded(it)
+    });
+    running.min_by_key(|it| it.generation > before.passed_until)
+}
+
+/// Follows a change of a service's spec, so that its next task gets the files that the present one has.
+pub(crate) fn follow_update(draft: &mut Draft, before: &Service, spec: &ServiceSpec) {
+    if passes_on(&before.spec) && !passes_on(spec) && !before.unnamed_volumes.is_empty() {
+        draft.change(before.id, |it: &mut Service| {
+            it.passed_until = before.generation
+        });
+    }
+    let Some(survivor) = survivor(draft, before, spec).cloned() else {
+        return;
+    };
+    let others = draft
+        .tasks_of(before.id)
+        .filter(|it| it.slot != survivor.slot);
+    for id in others.map(|it| it.id).collect::<Vec<_>>() {
+        draft.change(id, |it: &mut Task| it.desired = TaskState::Remove);
+    }
+    if survivor.generation > before.passed_until {
+        draft.change(before.id, |it: &mut Service| {
+            it.predecessor = Some(survivor.id)
+        });
+    }
 }
 
 /// Notes the paths that a node reports for a task of the service, once the format has them. Returns whether any is new.

@@ -122,6 +122,36 @@ pub struct Mount {
     pub creates_source: bool,
 }
 
+impl Mount {
+    /// A writable volume without a name, as an image declares one.
+    #[must_use]
+    pub fn unnamed_volume(target: &str) -> Self {
+        Self {
+            target: target.to_owned(),
+            is_read_only: false,
+            source: Source::Volume {
+                name: None,
+                options: BTreeMap::new(),
+                is_empty: false,
+                labels: BTreeMap::new(),
+            },
+            subpath: None,
+            recursion: None,
+            tmpfs_options: Vec::new(),
+            creates_source: false,
+        }
+    }
+
+    /// The name of its volume, which may be a template.
+    #[must_use]
+    pub fn volume_name(&self) -> Option<&str> {
+        match &self.source {
+            Source::Volume { name, .. } => name.as_deref(),
+            Source::Bind { .. } | Source::Memory { .. } => None,
+        }
+    }
+}
+
 /// Docker's `bind-recursive`, other than its default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Recursion {

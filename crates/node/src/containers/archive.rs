@@ -125,6 +125,7 @@ pub struct Import {
     tar: Tar,
     /// Number of zeros at the end so far.
     zeros: usize,
+    has_entry: bool,
     is_read: bool,
 }
 
@@ -132,6 +133,7 @@ impl Import {
     /// Takes the next part. A failure of tar shows at the end.
     pub async fn write(&mut self, part: &[u8]) {
         let zeros = part.iter().rev().take_while(|it| **it == 0).count();
+        self.has_entry |= zeros < part.len();
         let before = if zeros == part.len() { self.zeros } else { 0 };
         self.zeros = before.saturating_add(zeros);
         if let Some(input) = self.tar.child.stdin.as_mut().filter(|_| self.is_read) {
@@ -145,6 +147,9 @@ impl Import {
         // tar takes an archive that is cut off between two files.
         if self.zeros < TRAILER {
             return Err(VolumeError::Archive("it is truncated".to_owned()));
+        }
+        if !self.has_entry {
+            return Err(VolumeError::Archive("it has only zeros".to_owned()));
         }
         let (containers, name) = (&self.containers, &self.name);
         let (staging, own) = (self.staging.clone(), name.clone());
@@ -242,6 +247,7 @@ impl Containers {
             tar: Tar::start(&staging.data(), &["--extract", "--same-permissions"])?,
             staging,
             zeros: 0,
+            has_entry: false,
             is_read: true,
         })
     }

@@ -50,7 +50,11 @@ pub(crate) trait Steps: Send + Sync + 'static {
     fn drain(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
-    /// The second half of [`Step::Clean`], after the process.
+    /// The first part of [`Step::Clean`]. Until it succeeds, the process's directory stays.
+    fn keep_files(&self) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+    /// The last part of [`Step::Clean`], after the process.
     fn remove_network(&self) -> impl Future<Output = Result<()>> + Send;
     fn restart(&self) -> Restart {
         Restart::default()
@@ -237,6 +241,7 @@ async fn exit(running: &Running) -> Result<Input> {
 
 async fn clean(steps: &impl Steps) -> Result<()> {
     if let Some(running) = steps.executor().find(steps.id()) {
+        steps.keep_files().await?;
         running.remove().await?;
     }
     steps.remove_network().await

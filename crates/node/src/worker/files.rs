@@ -151,10 +151,15 @@ pub(super) fn open_volumes(
     assignment: &Assignment,
     (task, container): (Id, Option<&Container>),
 ) -> Result<(), VolumeError> {
-    for volume in assignment
-        .all::<Volume>()
-        .filter(|it| it.users.contains_key(&task))
-    {
+    let node = assignment.get::<Task>(task).and_then(|it| it.node);
+    // A task without a claim, too, gets the copy that has just arrived.
+    let is_mounted = |volume: &Volume| {
+        let mut mounts = container.iter().flat_map(|it| &it.mounts);
+        volume.owner.is_some_and(|it| Some(it) == node)
+            && mounts.any(|it| it.volume_name() == Some(&volume.name))
+    };
+    let all = assignment.all::<Volume>();
+    for volume in all.filter(|it| it.users.contains_key(&task) || is_mounted(it)) {
         let names_device = |mount: &Mount| matches!(&mount.source, Source::Volume { name: Some(name), options, .. } if *name == volume.name && !options.is_empty());
         if volume.owner.is_some() {
             open_owned(volumes, volume)?;

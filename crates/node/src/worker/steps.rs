@@ -174,6 +174,15 @@ impl Steps for TaskSteps {
         sleep(MAX_REST.min(begin.elapsed() * ROUND_TRIPS)).await;
     }
 
+    async fn keep_files(&self) -> Result<()> {
+        let (volumes, mounted) = (self.host.volumes.clone(), self.mounted());
+        let (service, id, claimed) = (self.service(), self.id, self.claimed());
+        let rescuing = spawn_blocking(move || {
+            unnamed::rescue(&volumes, &mounted, (service.as_deref(), id), &claimed)
+        });
+        Ok(rescuing.await??)
+    }
+
     async fn remove_network(&self) -> Result<()> {
         Ok(self.host.namespace(self.id).remove()?)
     }
@@ -199,7 +208,6 @@ impl Steps for TaskSteps {
             },
             Status::Cleaning(end) => {
                 *lock(&self.last_check) = self.failed_check(&end);
-                self.rescue_volumes().await;
                 return self.before_cleanup(ended(end).error).await;
             }
             // Only after the clean-up: its addresses are free then.
@@ -266,17 +274,6 @@ impl TaskSteps {
             spawn_blocking(move || unnamed::tidy(&host.volumes, &host.executor, id, has_failed));
         if let Ok(Err(error)) = tidying.await {
             warn!(task = %id, error = model::chain(&error), "an unnamed volume is left");
-        }
-    }
-
-    async fn rescue_volumes(&self) {
-        let (volumes, mounted) = (self.host.volumes.clone(), self.mounted());
-        let (service, id, claimed) = (self.service(), self.id, self.claimed());
-        let rescuing = spawn_blocking(move || {
-            unnamed::rescue(&volumes, &mounted, (service.as_deref(), id), &claimed)
-        });
-        if let Ok(Err(error)) = rescuing.await {
-            warn!(task = %id, error = model::chain(&error), "an unnamed volume is lost");
         }
     }
 
@@ -380,11 +377,22 @@ impl TaskSteps {
             return status(TaskState::Running, "attached");
         };
         let now = running.status().unwrap_or_default();
-        let message = match now.unlimited.join(", ").as_str() {
+        let limits = now
+            .unlimited
+            .iter()
+            .map(|it| format!("its limit of {it}, for which this host has no control group"));
+        let paths = lock(&self.unnamed_volumes).clone();
+        let missed = self
+            .service()
+            .map(|it| unnamed::missed(&self.host.volumes, &it, &self.claimed(), &paths));
+        let volumes = missed.iter().flatten().map(|it| {
+            format!(
+                "volume {it}, whose path is no volume any more: mount it by that name, or remove it"
+            )
+        });
+        let message = match Vec::from_iter(limits.chain(volumes)).join("; ").as_str() {
             "" => "started".to_owned(),
-            what => format!(
-                "started without its limit of {what}: this host has no control group for that"
-            ),
+            lacking => format!("{}{lacking}", api::cluster::Task::STARTED_WITHOUT),
         };
         TaskStatus {
             pid: now.pid.and_then(|pid| pid.try_into().ok()),

@@ -3,7 +3,6 @@
 //! Those of a service with one replica pass on to the next task. Any other task has its own, which stay if it has
 //! written to them.
 
-use std::collections::BTreeMap;
 use std::path::{Component, Path};
 use std::time::Duration;
 
@@ -60,12 +59,13 @@ pub(super) fn name(
             let nearest = above.max_by_key(|it| it.target.len());
             let is_stated = nearest.is_some_and(|it| Path::new(&it.target) == Path::new(path));
             // The usual slip with databases: the user means the named volume to have the data.
-            let outer = nearest
-                .filter(|it| written(it).is_some_and(|it| is_passed || claimed.contains(it)));
+            let is_owned = |name: &str| is_passed || claimed.iter().any(|it| it == name);
+            let outer =
+                nearest.filter(|it| !it.is_read_only && it.volume_name().is_some_and(is_owned));
             // Files that the service has there already stay in sight.
             let outer =
                 outer.filter(|_| !is_passed || service.unnamed_volumes.iter().all(|it| it != path));
-            let mount = outer.map_or_else(|| unnamed(path), |it| part_of(it, path));
+            let mount = outer.map_or_else(|| Mount::unnamed_volume(path), |it| part_of(it, path));
             mounts.extend((!is_stated).then_some(mount));
         }
     }
@@ -104,6 +104,24 @@ pub(super) fn name(
         }
     }
     paths
+}
+
+/// The volumes that pass on to a task, which has volumes at `paths`, and that it lacks: its image declares others.
+pub(super) fn missed(
+    volumes: &Volumes,
+    service: &Service,
+    claimed: &[String],
+    paths: &[String],
+) -> Vec<String> {
+    let lacking = service
+        .unnamed_volumes
+        .iter()
+        .filter(|it| !paths.contains(it));
+    let names =
+        lacking.map(|it| unnamed_volume(service.spec.name.as_str(), service.volume_holder(), it));
+    names
+        .filter(|it| claimed.contains(it) && volumes.find(it).is_ok())
+        .collect()
 }
 
 /// The paths of an adopted task's unnamed volumes.
@@ -174,14 +192,6 @@ fn holds_data(path: &str) -> bool {
         && !DISPOSABLE.iter().any(|it| path.starts_with(it))
 }
 
-/// The name of the volume that a mount writes.
-fn written(mount: &Mount) -> Option<&String> {
-    match &mount.source {
-        Source::Volume { name, .. } => name.as_ref().filter(|_| !mount.is_read_only),
-        Source::Bind { .. } | Source::Memory { .. } => None,
-    }
-}
-
 /// Mounts the directory of a volume that is at `path` anyway, so that it exists.
 fn part_of(outer: &Mount, path: &str) -> Mount {
     let below = Path::new(path).strip_prefix(&outer.target);
@@ -196,23 +206,6 @@ fn part_of(outer: &Mount, path: &str) -> Mount {
     }
 }
 
-fn unnamed(path: &str) -> Mount {
-    Mount {
-        target: path.to_owned(),
-        subpath: None,
-        recursion: None,
-        tmpfs_options: Vec::new(),
-        creates_source: false,
-        is_read_only: false,
-        source: Source::Volume {
-            name: None,
-            options: BTreeMap::new(),
-            is_empty: false,
-            labels: BTreeMap::new(),
-        },
-    }
-}
-
 /// Removes the volumes of an ended task that it has not written, and those of a crash that has many before it. This blocks.
 pub(super) fn tidy(
     volumes: &Volumes,
@@ -224,6 +217,8 @@ pub(super) fn tidy(
     for own in all
         .iter()
         .filter(|it| it.settings.labels.get(TASK) == Some(&task))
+        // Its service has taken it over.
+        .filter(|it| volumes.marker(&it.name).is_none())
     {
         let is_young = own
             .created

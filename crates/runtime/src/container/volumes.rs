@@ -1,6 +1,5 @@
 //! Mounts that a container's settings ask for: volumes, directories of the host, and memory.
 
-use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
@@ -108,23 +107,9 @@ pub(super) fn mounts(
             return Err(BadContainer::Covered(path.clone(), target));
         }
         let source = directory.join(format!("image-volume-{number}"));
-        let mount = Mount {
-            target: path.clone(),
-            subpath: None,
-            recursion: None,
-            tmpfs_options: Vec::new(),
-            creates_source: false,
-            is_read_only: false,
-            source: Source::Volume {
-                name: None,
-                options: BTreeMap::new(),
-                is_empty: false,
-                labels: BTreeMap::new(),
-            },
-        };
         create(
             &source,
-            (&mount, is_new),
+            (&Mount::unnamed_volume(path), is_new),
             &root.join(target.strip_prefix("/").unwrap_or(&target)),
         )?;
         all.push(bind(&source, &target, &["rw", "rprivate"]));

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use mounts::remove_tree;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2, renameat};
 use serde_json::Value;
 
@@ -106,15 +107,73 @@ fn is_empty(directory: &Path) -> bool {
     }
 }
 
-/// Replaces an empty directory, which may be on another disk.
+/// Replaces an empty directory, which may be on another disk. After a failure both are as they were.
 fn move_files(from: &Path, place: &Path) -> Result<bool, VolumeError> {
     if !is_empty(place) {
         return Ok(false);
     }
-    let output = Command::new("mv").arg("-T").args([from, place]).output();
-    let moved = output.and_then(|it| {
-        let errors = || io::Error::other(String::from_utf8_lossy(&it.stderr).trim().to_owned());
-        it.status.success().then_some(true).ok_or_else(errors)
-    });
-    moved.map_err(to("keep the files of an unnamed volume"))
+    let moved = match fs::rename(from, place) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => copy_files(from, place),
+        moved => moved,
+    };
+    moved.map_err(to("keep the files of an unnamed volume"))?;
+    Ok(true)
+}
+
+fn copy_files(from: &Path, place: &Path) -> io::Result<()> {
+    let part = place.with_extension("part");
+    remove_tree(&part)?;
+    let output = Command::new("cp").arg("-aT").args([from, &part]).output()?;
+    if !output.status.success() {
+        remove_tree(&part)?;
+        return Err(io::Error::other(
+            String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        ));
+    }
+    rustix::fs::syncfs(File::open(&part)?)?;
+    fs::rename(part, place)?;
+    remove_tree(from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_stay_with_their_task_until_a_disk_has_room_for_all() {
+        if !rustix::process::geteuid().is_root() {
+            return eprintln!("SKIPPED: needs root");
+        }
+        let state = tempfile::tempdir().unwrap();
+        let (volumes, source) = (Volumes::new(state.path()), state.path().join("volume-0"));
+        let mount = |options: &str| {
+            let mut mount = Command::new("mount");
+            mount
+                .args(["-t", "tmpfs", "-o", options, "disk"])
+                .arg(&volumes.0);
+            assert!(mount.status().unwrap().success());
+        };
+        for directory in [&volumes.0, &source] {
+            fs::create_dir(directory).unwrap();
+        }
+        let rows = vec![7; 200_000];
+        fs::write(source.join("rows"), &rows).unwrap();
+        let own = MountedVolume {
+            target: "/data".to_owned(),
+            name: None,
+            source,
+        };
+        let rescue = || {
+            volumes
+                .rescue(&own, "kept", &VolumeSettings::default())
+                .ok()
+        };
+        mount("size=64k");
+        let when_full = [rescue(), rescue()];
+        mount("remount,size=1m");
+        let (with_room, kept) = (rescue(), fs::read(volumes.0.join("kept/_data/rows")));
+        mounts::detach(&volumes.0).unwrap();
+        assert_eq!((when_full, with_room), ([None; 2], Some(true)));
+        assert_eq!(kept.unwrap(), rows);
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{NodeSummary, NodeWork, Overview, ServiceSummary};
-use control::{Node, Service, State, Task, TaskState, Time, Volume, VolumeUsers, stack_of};
+use control::{Node, Service, State, Task, TaskState, Time, Volume, stack_of};
 use model::spec::Mode;
 use tokio::time::timeout;
 
@@ -51,10 +51,9 @@ pub(crate) async fn node_work(agent: &ThisNode, name: &str) -> Result<NodeWork, 
     let owned = state
         .all::<Volume>()
         .filter(|it| it.owner == Some(node) || returns(it));
-    let users = VolumeUsers::of(&state);
     let owned = owned.map(|it| api::Volume {
         name: it.name.clone(),
-        ownership: volume::ownership(&state, &users, &it.name).ok(),
+        ownership: volume::ownership(&state, it.services.clone(), &it.name).ok(),
         ..api::Volume::default()
     });
     Ok(NodeWork {

@@ -1,5 +1,5 @@
-use api::Accepted;
 use api::cluster::{Change, Scale, Service, ServicePort, ServiceSpec, ServiceVip, UpdateStatus};
+use api::{Accepted, Caller};
 use control::command::{self, Rollback};
 use control::{Draft, State, TaskState, UpdateState};
 use formats::Format;
@@ -148,49 +148,41 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
     let existing = existing::find(agent, &manager.state(), &[&wanted]).await;
+    let caller = Caller::current();
     let creating = manager.command(|draft| {
         let before = State::clone(draft);
-        command::check_successor(draft, &wanted)?;
+        command::check_successor(draft, &wanted, caller.age())?;
         let id = command::create_service(draft, wanted.clone())?;
         command::adopt_volumes(draft, id, &existing.copies)?;
         Ok(conclude(draft, &before, id))
     });
     let mut accepted = creating.await?;
-    let of_labels = command::label_warnings(&manager.state(), &wanted, &[]);
-    accepted.warnings.extend(
-        warning
-            .into_iter()
-            .chain(of_labels)
-            .chain(existing.warnings)
-            .chain(existing.other_options),
-    );
+    accepted.warnings.extend(warning);
+    accepted
+        .warnings
+        .extend(command::label_warnings(&manager.state(), &wanted, &[]));
+    accepted.warnings.extend(existing.into_warnings());
     Ok(accepted)
 }
 
 /// Ends a command that has created or changed a service since `before`.
 fn conclude(draft: &mut Draft, before: &State, id: Id) -> Accepted {
     command::note_other_client(draft, before);
-    let service = draft.get::<control::Service>(id);
-    Accepted {
-        id: id.to_string(),
-        warnings: service
-            .map(|it| {
-                let has_mounts = it
-                    .spec
-                    .task
-                    .process
-                    .container
-                    .as_ref()
-                    .is_some_and(|it| !it.mounts.is_empty());
-                let obstacles = has_mounts.then(|| command::obstacles(draft, &it.spec));
-                [
-                    command::volume_warnings(before, &it.spec, &[]),
-                    obstacles.unwrap_or_default(),
-                ]
-                .concat()
-            })
-            .unwrap_or_default(),
+    let mut warnings = Vec::new();
+    if let Some(control::Service { spec, .. }) = draft.get(id).map(AsRef::as_ref) {
+        warnings = command::volume_warnings(before, spec, &[]);
+        if spec
+            .task
+            .process
+            .container
+            .iter()
+            .any(|it| !it.mounts.is_empty())
+        {
+            warnings.extend(command::obstacles(draft, spec));
+        }
     }
+    let id = id.to_string();
+    Accepted { id, warnings }
 }
 
 pub(crate) async fn update(
@@ -227,14 +219,11 @@ pub(crate) async fn update(
         Ok(conclude(draft, &before, id))
     });
     let mut accepted = updating.await?;
-    let of_labels = command::label_warnings(&state, &wanted, &[]);
-    accepted.warnings.extend(
-        warning
-            .into_iter()
-            .chain(of_labels)
-            .chain(existing.warnings)
-            .chain(existing.other_options),
-    );
+    accepted.warnings.extend(warning);
+    accepted
+        .warnings
+        .extend(command::label_warnings(&state, &wanted, &[]));
+    accepted.warnings.extend(existing.into_warnings());
     Ok(accepted)
 }
 
@@ -272,7 +261,7 @@ pub(crate) async fn scale(
         Ok(conclude(draft, &before, now.id))
     });
     let mut accepted = scaling.await?;
-    accepted.warnings.extend(existing.warnings);
+    accepted.warnings.extend(existing.into_warnings());
     Ok(accepted)
 }
 

@@ -99,7 +99,7 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<api::Volume>, Refusal> 
 
 pub(super) fn ownership(
     state: &State,
-    users: &VolumeUsers<'_>,
+    services: Vec<String>,
     name: &str,
 ) -> Result<VolumeOwner, Refusal> {
     let volume = state.named::<Volume>(name);
@@ -138,7 +138,7 @@ pub(super) fn ownership(
     Ok(VolumeOwner {
         owner: state.node_name(owner),
         owner_id: owner.to_string(),
-        services: users.naming(name),
+        services,
         error: failure.map(|it| it.reason.clone()),
         moving,
     })
@@ -146,7 +146,7 @@ pub(super) fn ownership(
 
 /// As [`ownership`], also for a name without an owner.
 fn claim(state: &State, users: &VolumeUsers<'_>, name: &str) -> VolumeOwner {
-    ownership(state, users, name).unwrap_or_else(|_| VolumeOwner {
+    ownership(state, users.naming(name), name).unwrap_or_else(|_| VolumeOwner {
         services: users.naming(name),
         ..VolumeOwner::default()
     })
@@ -180,7 +180,7 @@ pub(crate) fn stuck_on(state: &State, node: Id) -> Vec<String> {
 
 pub(crate) async fn owner(agent: &ThisNode, name: &str) -> Result<VolumeOwner, Refusal> {
     let state = agent.manager()?.latest().await?;
-    ownership(&state, &VolumeUsers::of(&state), name)
+    ownership(&state, VolumeUsers::of(&state).naming(name), name)
 }
 
 pub(crate) async fn move_to(
@@ -192,7 +192,7 @@ pub(crate) async fn move_to(
     let moving = manager.command(|draft| {
         let to = find_node(draft, node)?;
         command::move_volume(draft, name, to)?;
-        Ok(ownership(draft, &VolumeUsers::of(draft), name))
+        Ok(ownership(draft, VolumeUsers::of(draft).naming(name), name))
     });
     moving.await?
 }

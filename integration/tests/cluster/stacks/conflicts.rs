@@ -19,6 +19,7 @@ services:
     image: web:1
     stop_signal: SIGKILL
     environment: {V: '$V', PASSWORD: 'secret-$V'}
+    labels: {login: '${LOGIN:-none}'}
     depends_on: {migrate: {condition: service_completed_successfully}}
 END
     V=1 $netctl stack deploy s >first 2>&1 & first=$!
@@ -30,7 +31,8 @@ END
     touch gate/go; wait $first; wait $second
     test "$(echo $(cat gate/events))" = 'begin 1 end 1 begin 2 end 2'
 
-    export V=3; netctl stack diff s >plan; has 'Environment[PASSWORD]: changed' <plan; not grep secret plan
+    export V=3; LOGIN=secret-word $netctl stack diff s >plan; has 'login: changed' <plan
+    has 'Environment[PASSWORD]: changed' <plan; not grep secret plan
     netctl stack diff --show-values s | has secret-3
     rm gate/go; $netctl stack deploy s >first 2>&1 & first=$!
     soon grep -q 'begin 3' gate/events; kill -9 $first; touch gate/go
@@ -59,6 +61,18 @@ END
     netctl stack rm s
 "#;
 
+/// Neither `image prune` nor an image without the volume keeps a rollback from finding the rows.
+const OTHER_IMAGE: &str = r#"
+    tar -xOf web.tar layer.tar | netctl image import --change 'VOLUME /data' - db:1
+    release() { echo "services: {db: {image: '$1', command: sh -c 'mkdir -p /data; echo row >>/data/rows; sleep 1d', stop_signal: SIGKILL}}" >compose.yaml; deploy; }
+    release db:1; release web:1; has 'started without volume s_db_data_' <err
+    netctl service scale s_db=0; netctl image prune --all
+    netctl stack rollback s
+    test $(netctl exec $(netctl service ps -q s_db | head -n 1) grep -c row /data/rows) = 2
+    docker run --rm -v $(netctl volume ls -q | grep s_db_data):/data web:1 true 2>&1 | has 'service s_db writes volume'
+    netctl stack rm s
+"#;
+
 #[test]
 fn a_deploy_that_succeeds_has_deployed() -> Result<()> {
     if !can_make_labs() {
@@ -68,5 +82,6 @@ fn a_deploy_that_succeeds_has_deployed() -> Result<()> {
     let lab = node_with("conflicts", &[])?;
     run(&lab, TWO_DEPLOYS).context("two deploys")?;
     run(&lab, FOR_COMPOSE).context("a file for Compose")?;
+    run(&lab, OTHER_IMAGE).context("another image")?;
     lab.down()
 }

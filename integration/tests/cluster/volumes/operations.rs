@@ -23,6 +23,7 @@ fn last_good_copy_stays_through_moves_archives_and_recovery() -> Result<()> {
     tree::create(&lab.volume_files("n2", "data").join("tree"))?;
     second_move_is_refused_and_the_first_is_cancelled(&lab).context("two moves")?;
     full_disk_fails_a_move(&lab).context("full disk")?;
+    volume_leaves_a_full_disk_and_its_reader_follows(&lab).context("full source")?;
     move_keeps_attributes_and_silent_changes(&lab).context("move")?;
     task_thaws_when_netd_dies_during_an_export(&mut lab).context("killed export")?;
     bad_archives_change_nothing(&lab).context("bad archives")?;
@@ -59,9 +60,33 @@ fn full_disk_fails_a_move(lab: &Lab) -> Result<()> {
     writes_on(lab, "data", "n2")
 }
 
-/// The reader takes nothing, so the export keeps the task paused.
+fn volume_leaves_a_full_disk_and_its_reader_follows(lab: &Lab) -> Result<()> {
+    let _disk = lab.mount_disk("n1", &["-t", "tmpfs", "-o", "size=1m", "small"])?;
+    lab.netctl("n1", &["volume", "create", "full"])?;
+    let options = "--stop-signal KILL --image web:1 --mount source=full,target=/data";
+    create_service(lab, "full", options, "exec sleep 1d")?;
+    runs_on(lab, "full", "n1")?;
+    let reader = format!("{options},readonly --mode global --env NODE={{{{.Node.Hostname}}}}");
+    create_service(
+        lab,
+        "reader",
+        &reader,
+        "ls /data >/gate/$NODE.seen; exec sleep 1d",
+    )?;
+    let script = "soon test -e gate/n1.seen -a -e gate/n3.seen
+        not dd if=/dev/zero of=n1/volumes/full/_data/filler bs=4k count=300
+        netctl volume move full n3
+        cmp n3/volumes/full/_data/filler n1/volumes/full*/_data/filler
+        soon grep -q filler gate/n3.seen
+        netctl service rm full reader
+        soon netctl volume rm --node n3 full";
+    run_in(lab, script).map(drop)
+}
+
+/// The reader takes nothing, and the volume is larger than all buffers on the way, so the export keeps the task paused.
 fn task_thaws_when_netd_dies_during_an_export(lab: &mut Lab) -> Result<()> {
-    let export = "mkfifo pipe; (netctl volume export data >pipe &) >/dev/null 2>&1; exec 3<pipe
+    let export = "head -c 48M /dev/zero >n3/volumes/data/_data/large
+        mkfifo pipe; (netctl volume export data >pipe &) >/dev/null 2>&1; exec 3<pipe
         is_paused() { netctl --socket n3.sock container ls --tasks | grep -qi paused; }; soon is_paused
         (sleep 20 <&3 & echo $! >reader) >/dev/null 2>&1";
     run_in(lab, export)?;
@@ -69,7 +94,7 @@ fn task_thaws_when_netd_dies_during_an_export(lab: &mut Lab) -> Result<()> {
     let rows = || fs::read(lab.file("gate/data.rows")).unwrap_or_default();
     let before = rows();
     wait::until(LIMIT, "the task writes without netd", || rows() != before)?;
-    run_in(lab, "kill $(cat reader) || true")?;
+    run_in(lab, "rm n3/volumes/data/_data/large; kill $(cat reader) || true")?;
     lab.start("n3")?;
     writes_on(lab, "data", "n3")
 }
@@ -98,12 +123,13 @@ fn bad_archives_change_nothing(lab: &Lab) -> Result<()> {
         netctl volume export data >good.tar
         tar -tf good.tar | grep -q tree/private/page
         head -c 2000000 good.tar >truncated.tar
+        head -c 10240 /dev/zero >zeros.tar
         mkdir craft; cd craft; echo text >file; ln -s $PWD link
         tar -cf - file | head -c 1024 >../unfinished.tar
         tar -cPf ../parent.tar --transform 's|file|../escaped|' file
         tar -cf ../link.tar --transform 's|^file|link/escaped|' link file";
     run_in(lab, script)?;
-    for archive in ["truncated", "unfinished", "parent", "link"] {
+    for archive in ["truncated", "zeros", "unfinished", "parent", "link"] {
         let file = lab.file(&format!("{archive}.tar"));
         refused(
             lab,

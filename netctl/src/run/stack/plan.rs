@@ -12,11 +12,6 @@ use crate::args::stack::{DataDirs, Wanted};
 use crate::failure::Failure;
 use crate::run::service::add_login;
 
-/// The label with the services that a node has to reach before it starts a task.
-const DEPENDS_ON: &str = "netd.depends-on";
-/// The label with the fixed addresses of a task.
-const ADDRESSES: &str = "netd.addresses";
-
 pub(super) struct Plan {
     /// The whole deploy as one step.
     pub(super) step: StackStep,
@@ -84,7 +79,7 @@ impl Plan {
     pub(super) fn hold(&mut self, hold: Option<String>) -> Result<(), Failure> {
         let mut specs = self.step.spec.services.iter();
         if let Some(fixed) =
-            specs.find(|it| hold.is_none() && it.task.labels.contains_key(ADDRESSES))
+            specs.find(|it| hold.is_none() && it.task.labels.contains_key(api::ADDRESSES_LABEL))
         {
             let name = &fixed.name;
             return Err(Failure::Over(format!(
@@ -104,7 +99,8 @@ impl Plan {
                 .iter_mut()
                 .find(|it| it.name == service.name);
             if let Some(spec) = spec.filter(|_| !names.is_empty()) {
-                spec.labels.insert(DEPENDS_ON.to_owned(), names.join(","));
+                spec.labels
+                    .insert(api::DEPENDS_ON_LABEL.to_owned(), names.join(","));
             }
         }
         self.step.hold = hold;

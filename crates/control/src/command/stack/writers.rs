@@ -19,11 +19,16 @@ use crate::volumes::claim::mounts;
 const GAP: Duration = Duration::from_secs(5);
 
 /// Refuses a new service of `docker stack deploy` that seems to be another one under a new name. That client does not
-/// say which services its file has, and shows no warnings for new ones.
+/// say which services its file has, and shows no warnings for new ones. So a service counts as one of the same file if it
+/// was changed without a gap before this one, and within the `client_age`, where that is known.
 ///
 /// # Errors
 /// When both would write the same data.
-pub fn check_successor(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandError> {
+pub fn check_successor(
+    draft: &Draft,
+    spec: &ServiceSpec,
+    client_age: Option<Duration>,
+) -> Result<(), CommandError> {
     let stack = stack_of(&spec.labels)
         .filter(|_| !spec.docker.is_empty() && mounts(&spec.task).next().is_some());
     let members = stack
@@ -42,7 +47,9 @@ pub fn check_successor(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandE
     };
     let begin = times.iter().rev().fold(draft.time(), step_back);
     for old in members {
-        let is_earlier = old.spec.docker.is_empty() || old.meta.updated < begin;
+        let is_earlier = old.spec.docker.is_empty()
+            || old.meta.updated < begin
+            || client_age.is_some_and(|it| draft.time().since(old.meta.updated) > it);
         if is_earlier
             && is_twin(spec, &old.spec)
             && let Some(data) = common_data(draft, spec, &old)

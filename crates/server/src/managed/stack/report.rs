@@ -44,14 +44,8 @@ pub(super) fn changes(
     ];
     let mut all = all.concat();
     let fields = all.iter_mut().flat_map(|it| &mut it.fields);
-    for field in fields.filter(|it| values == Values::Hidden && it.path.starts_with(VARIABLES)) {
-        for value in [&mut field.old, &mut field.new]
-            .into_iter()
-            .filter(|it| !it.is_null())
-        {
-            *value = "(hidden)".into();
-        }
-    }
+    let variables = fields.filter(|it| values == Values::Hidden && it.path.starts_with(VARIABLES));
+    variables.for_each(FieldChange::hide);
     all
 }
 

@@ -21,8 +21,15 @@ pub(in crate::managed) struct Existing {
     pub(in crate::managed) other_options: Vec<String>,
 }
 
+impl Existing {
+    /// For commands that refuse none of it.
+    pub(in crate::managed) fn into_warnings(self) -> Vec<String> {
+        [self.warnings, self.other_options].concat()
+    }
+}
+
 /// Time for a busy node to list its volumes. Without its answer a task may start on an empty copy.
-const PATIENCE: Duration = Duration::from_secs(10);
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Options = BTreeMap<String, String>;
 
@@ -73,7 +80,10 @@ pub(in crate::managed) async fn find(
         return existing;
     }
     let measured = new.clone();
-    let answers = ask_all(agent, state, PATIENCE, move |name| measured.contains(name)).await;
+    let answers = ask_all(agent, state, LIST_TIMEOUT, move |name| {
+        measured.contains(name)
+    })
+    .await;
     for (node, volume) in answers
         .iter()
         .flat_map(|(node, all)| all.iter().map(move |it| (*node, it)))

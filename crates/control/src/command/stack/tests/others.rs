@@ -1,5 +1,7 @@
 //! Deploys beside other clients, and beside services that the files have lost.
 
+use std::time::Duration;
+
 use super::*;
 use crate::command::{Rollback, update_service};
 use crate::testing::with_volumes;
@@ -83,10 +85,32 @@ fn docker_cannot_create_a_renamed_writer_beside_the_old_one() {
         .services
         .remove(0);
     new.docker = "{}".into();
-    let (_, text) = world.refusal(|it| check_successor(it, &new));
+    let (_, text) = world.refusal(|it| check_successor(it, &new, None));
     assert!(text.contains("would write volume data beside db"), "{text}");
     new.task.process.command = vec!["backup".to_owned()];
-    world.ask(|it| check_successor(it, &new)).unwrap();
+    world.ask(|it| check_successor(it, &new, None)).unwrap();
+}
+
+#[test]
+fn one_docker_process_may_create_two_writers_but_the_next_one_may_not() {
+    let by_docker = |name| ServiceSpec {
+        docker: "{}".into(),
+        labels: labels(),
+        ..with_volumes(name, 1, &["data"])
+    };
+    let mut world = newest();
+    world
+        .ask(|it| crate::command::create_service(it, by_docker("db")))
+        .unwrap();
+    world.wait(Duration::from_secs(2));
+    let check = |seconds| {
+        move |it: &mut Draft| {
+            check_successor(it, &by_docker("pg"), Some(Duration::from_secs(seconds)))
+        }
+    };
+    world.ask(check(3)).unwrap();
+    let (_, text) = world.refusal(check(1));
+    assert!(text.contains("beside db"), "{text}");
 }
 
 #[test]

@@ -227,3 +227,36 @@ fn a_node_gets_its_volume_back_unless_another_has_a_valid_copy() {
         );
     }
 }
+
+#[test]
+fn a_service_that_is_scaled_back_keeps_the_unnamed_volume_of_its_last_task() {
+    for is_updated in [false, true] {
+        let mut lab = lab();
+        let db = lab.start(database("db", &[]));
+        lab.command(|it| crate::volumes::unnamed::note(it, db, &["/data".to_owned()]));
+        lab.pass(SECOND);
+        lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 2 });
+        lab.pass(SECOND);
+        lab.edit(db, |it| it.task.force += u64::from(is_updated));
+        lab.pass(20 * SECOND);
+        lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
+        lab.pass(SECOND);
+        let last = lab.running(db)[0].clone();
+        let name = |holder| crate::unnamed_volume("db", holder, "/data");
+        let volume = lab.volume(&name(if is_updated { last.id } else { db }));
+        assert_eq!(Vec::from_iter(volume.users.keys()), [&last.id]);
+        assert_eq!(volume.owner, last.node);
+        assert_eq!(crate::VolumeUsers::of(&lab.state).naming(&name(db)), ["db"]);
+    }
+}
+
+#[test]
+fn the_volumes_of_a_service_without_tasks_move_together() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data", "log"]));
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 0 });
+    lab.pass(SECOND);
+    lab.command(|it| command::move_volume(it, "data", N2).unwrap());
+    lab.finish_moves();
+    assert_eq!(lab.volume("log").owner, Some(N2));
+}
