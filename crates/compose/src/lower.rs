@@ -48,6 +48,7 @@ impl Project {
             secrets: BTreeMap::new(),
             configs: BTreeMap::new(),
             deployment: Deployment::default(),
+            is_tied: false,
         };
         let result = lowering.run();
         let ((), warnings) = lowering.reader.finish(result)?;
@@ -71,6 +72,8 @@ struct Lowering<'a> {
     secrets: BTreeMap<String, DataSpec>,
     configs: BTreeMap<String, DataSpec>,
     deployment: Deployment,
+    /// Whether the service that is being lowered has a directory of its node.
+    is_tied: bool,
 }
 
 impl Lowering<'_> {

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::{
-    Assignment, Move, Node, Task, Volume, VolumeEvent, VolumeFiles, VolumeReport, is_shared_device,
+    Assignment, Move, Node, Slot, Task, Volume, VolumeEvent, VolumeFiles, VolumeReport,
+    is_shared_device,
 };
 use model::spec::Source;
 use model::{Id, Port};
@@ -113,13 +114,14 @@ impl Context {
     }
 }
 
+/// Whether a task of a global service only reads a volume. A replica might be placed on an empty copy instead.
 fn only_reads(task: &Task, volume: &str) -> bool {
     let container = task.spec.process.container.iter();
     let mounts = container.flat_map(|it| &it.mounts);
     let mut own = mounts
         .filter(|it| it.volume_name() == Some(volume))
         .peekable();
-    own.peek().is_some() && own.all(|it| it.is_read_only)
+    matches!(task.slot, Slot::Node(_)) && own.peek().is_some() && own.all(|it| it.is_read_only)
 }
 
 /// Keeps the node's volumes as its assignment says.

@@ -325,6 +325,7 @@ impl Worker {
             endpoints: Vec::new(),
             last_check: Mutex::default(),
             unnamed_volumes: Mutex::default(),
+            had_volumes: false.into(),
             statuses: self.statuses.clone(),
         }
     }

@@ -79,7 +79,7 @@ fn status(volume: &Volume) -> String {
         .as_ref()
         .map(progress)
         .or(ownership.error.clone());
-    let silent = || is_silent.then(|| "its owner is down, or has lost it".to_owned());
+    let silent = || is_silent.then(|| "its owner does not answer, or has lost it".to_owned());
     status.or_else(silent).unwrap_or_default()
 }
 

@@ -7,6 +7,7 @@ use api::{Client, ClientError, NodeApi as _, NodeWork};
 use tokio::time::sleep;
 
 use super::line::Line;
+use super::print::warn;
 use super::progress::SILENCE;
 use crate::failure::Failure;
 use crate::judge::has_ended;
@@ -18,12 +19,14 @@ const POLL: Duration = Duration::from_millis(100);
 const STUCK: Duration = Duration::from_secs(2);
 
 /// The tasks and volumes that keep a node from being empty.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 struct Rest {
     /// A line for each thing that is under way.
     moving: Vec<String>,
     /// A line for each volume that stays.
     stuck: Vec<String>,
+    /// A line for each volume that stays because its services have no task.
+    idle: Vec<String>,
 }
 
 /// Shows the progress until no task is left on these nodes.
@@ -35,7 +38,7 @@ pub(super) async fn follow(client: &Client, nodes: &[String]) -> Result<(), Fail
     let (mut answered, mut progressed) = (Instant::now(), Instant::now());
     let result = loop {
         match look(client, nodes).await {
-            Ok(rest) if rest == Rest::default() => break Ok(()),
+            Ok(rest) if rest.moving.is_empty() && rest.stuck.is_empty() => break Ok(rest.idle),
             Ok(rest) if rest.moving.is_empty() && progressed.elapsed() > STUCK => {
                 let list = rest.stuck.join("\n  ");
                 break Err(Failure::Over(format!(
@@ -57,7 +60,7 @@ pub(super) async fn follow(client: &Client, nodes: &[String]) -> Result<(), Fail
         sleep(POLL).await;
     };
     line.clear();
-    result
+    result.map(|idle| warn(&idle))
 }
 
 async fn look(client: &Client, nodes: &[String]) -> Result<Rest, ClientError> {
@@ -116,7 +119,13 @@ impl Rest {
                         volume.name
                     ));
                 }
-                (None, _) => continue,
+                (None, _) => {
+                    if ownership.owner == node && !ownership.services.is_empty() {
+                        let (name, services) = (&volume.name, ownership.services.join(", "));
+                        self.idle.push(format!("volume {name} of {services} has no task, and stays on {node}: see `netctl volume move`"));
+                    }
+                    continue;
+                }
             }
             left.retain(|it| !is_user(it));
         }

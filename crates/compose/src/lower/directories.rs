@@ -14,7 +14,7 @@ use crate::problem::{Cause, Result};
 use crate::site::DataDirectories;
 use crate::tree::{Node, Value};
 
-const PIN: &str = "node.hostname==";
+const PINS: [&str; 2] = ["node.hostname==", "node.id=="];
 
 impl Lowering<'_> {
     /// Completes the mount of a relative bind; returns false if it shows no data, and its files are to be sent.
@@ -26,7 +26,14 @@ impl Lowering<'_> {
         task: &mut TaskSpec,
     ) -> Result<bool> {
         let source = Path::new(item["source"].as_str());
-        let related = self.data_around(source);
+        let mut related = self.data_around(source);
+        // Also if the files have lost its writer.
+        related.extend(
+            source
+                .ancestors()
+                .filter(|it| self.has_volume(it))
+                .map(Path::to_owned),
+        );
         let top = related
             .iter()
             .filter(|it| source.starts_with(it))
@@ -44,7 +51,7 @@ impl Lowering<'_> {
             .services
             .get(service)
             .is_some_and(|it| has_copy(it, &mount.target));
-        let is_tied = self.site.is_only_node || self.tie().is_some();
+        let is_tied = self.site.is_only_node || self.tie(|_| true).is_some();
         let implied = (is_tied && !is_sent).then_some(DataDirectories::Node);
         let chosen = match self.site.data_directories {
             // Also what is too large to be sent.
@@ -111,29 +118,31 @@ impl Lowering<'_> {
         self.site.volumes.contains(&name) || deployed.any(|it| it.source.as_ref() == Some(&name))
     }
 
-    /// The constraint for the node on which the stack has its directories. A later deploy may come from another manager.
-    fn tie(&self) -> Option<&String> {
-        let tied = self
-            .site
-            .services
-            .values()
-            .filter(|it| it.labels.contains_key(DATA_DIRS_LABEL));
-        tied.flat_map(|it| &it.task.placement.constraints)
-            .find(|it| it.replace(' ', "").starts_with(PIN))
+    /// The constraint for the node on which the stack has one of these directories. A later deploy may come from another manager.
+    fn tie(&self, is_meant: impl Fn(&Path) -> bool) -> Option<&String> {
+        let tied = self.deployed_binds().filter(|(service, mount)| {
+            service.labels.contains_key(DATA_DIRS_LABEL)
+                && is_meant(Path::new(mount.source.as_deref().unwrap_or_default()))
+        });
+        let mut constraints = tied.flat_map(|(it, _)| &it.task.placement.constraints);
+        constraints.find(|it| PINS.iter().any(|pin| it.replace(' ', "").starts_with(pin)))
     }
 
-    fn pin(&self, item: &Node, task: &mut TaskSpec) -> Result<()> {
+    fn pin(&mut self, item: &Node, task: &mut TaskSpec) -> Result<()> {
+        self.is_tied = true;
+        let source = Path::new(item["source"].as_str());
         let is_same = |one: &String, other: &String| {
             one.replace(' ', "")
                 .eq_ignore_ascii_case(&other.replace(' ', ""))
         };
-        match self.tie() {
+        match self.tie(|it| it.starts_with(source) || source.starts_with(it)) {
             tie if !is_pinned(task) => {
-                let own = || format!("{PIN}{}", self.site.node);
-                task.placement
-                    .constraints
-                    .push(tie.cloned().unwrap_or_else(own));
+                let own = || format!("{}{}", PINS[0], self.site.node);
+                let tie = tie.or_else(|| self.tie(|_| true)).cloned();
+                task.placement.constraints.push(tie.unwrap_or_else(own));
             }
+            // Services of one file may have a directory of this name on a node each.
+            Some(_) if self.is_bound_for(source, task) => {}
             Some(tie) if !task.placement.constraints.iter().any(|it| is_same(it, tie)) => {
                 let (path, tie) = (item["source"].as_str().to_owned(), tie.clone());
                 return Err(item.problem(Cause::OtherNode { path, tie }));
@@ -141,6 +150,14 @@ impl Lowering<'_> {
             Some(_) | None => {}
         }
         Ok(())
+    }
+
+    /// Whether a deployed service has this directory on the node of a task.
+    fn is_bound_for(&self, source: &Path, task: &TaskSpec) -> bool {
+        let mut bound = self
+            .deployed_binds()
+            .filter(|(_, it)| it.source.as_deref().map(Path::new) == Some(source));
+        bound.any(|(it, _)| it.task.placement.constraints == task.placement.constraints)
     }
 
     /// Refuses an empty directory in place of one that the files no longer have.

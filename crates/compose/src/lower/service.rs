@@ -103,8 +103,7 @@ impl Lowering<'_> {
         container.image.clone_from(&image);
         container.mounts = self.mounts((&name, node), mode, &mut task)?;
         task.container = Some(container);
-        let is_tied = task.placement.constraints.len()
-            > node["deploy"]["placement"]["constraints"].items().len();
+        let is_tied = std::mem::take(&mut self.is_tied);
         let mut spec = ServiceSpec {
             name: name.clone(),
             labels: self.labels(&deploy["labels"]),

@@ -137,3 +137,32 @@ fn a_directory_keeps_its_place_under_another_name_and_for_readers() {
             .contains("on another node")
     );
 }
+
+#[test]
+fn a_directory_keeps_its_node_when_the_file_states_that_and_then_drops_it() {
+    let pinned = |node| {
+        service(&format!(
+            "volumes: ['./data:/data'], deploy: {{placement: {{constraints: [node.hostname=={node}]}}}}"
+        ))
+    };
+    let mut site = site(false, Some(DataDirectories::Node));
+    let first = lower(&pinned("n3"), &site).unwrap();
+    site.services.insert(first.name.clone(), first.clone());
+    let free = lower(&service("volumes: ['./data:/data']"), &site).unwrap();
+    assert_eq!(place(&free), place(&first));
+    assert!(
+        lower(&pinned("n2"), &site)
+            .unwrap_err()
+            .contains("on another node")
+    );
+}
+
+#[test]
+fn a_reader_keeps_the_volume_of_a_directory_that_has_lost_its_writer() {
+    let mut site = site(false, Some(DataDirectories::Volume));
+    let writer = lower(&service("volumes: ['./data:/data']"), &site).unwrap();
+    site.services.insert(writer.name.clone(), writer.clone());
+    site.data_directories = None;
+    let reader = lower(&service("volumes: ['./data:/data:ro']"), &site).unwrap();
+    assert_eq!(place(&reader), place(&writer));
+}

@@ -16,7 +16,7 @@ use formats::Format;
 use model::Id;
 use model::spec::{Labels, ServiceSpec};
 
-use super::{CommandError, CommandErrorKind, remove_network};
+use super::{CommandError, CommandErrorKind, obstacles, remove_network};
 use crate::draft::Draft;
 use crate::encoded;
 use crate::object::{
@@ -105,6 +105,11 @@ pub enum StackRefusal {
         services.join(", ")
     )]
     ChangedByOthers { name: String, services: Vec<String> },
+    #[error(
+        "a rollback of stack {name} would stop a service whose earlier release cannot run ({}): correct that, or use --force",
+        reasons.join("; ")
+    )]
+    HarmfulRollback { name: String, reasons: Vec<String> },
     /// Probably a service was renamed.
     #[error(
         "service {old} is not in the files, and would write {data} beside {new}: use --prune to stop it first, or keep it in the files"
@@ -135,6 +140,7 @@ impl StackRefusal {
             | Self::Held { .. }
             | Self::HoldLost(_)
             | Self::ChangedByOthers { .. }
+            | Self::HarmfulRollback { .. }
             | Self::SecondWriter { .. }
             | Self::Twin { .. } => CommandErrorKind::FailedPrecondition,
             Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
@@ -211,7 +217,7 @@ pub fn deploy_stack(
 pub enum RollbackScope {
     /// To the release before the running one.
     OneRelease,
-    /// To the saved revision, also over the changes of other clients.
+    /// To the saved revision, also over the changes of other clients, and if services stop.
     Any,
 }
 
@@ -243,7 +249,11 @@ pub fn roll_back_stack(
         });
     }
     let mut change = Transition::new(draft, name, wanted, Direction::Rollback);
-    change.roll_back();
+    let reasons = change.roll_back();
+    if scope == RollbackScope::OneRelease && !reasons.is_empty() {
+        let name = name.to_owned();
+        return Err(StackRefusal::HarmfulRollback { name, reasons }.into());
+    }
     let replaced = change.snapshot(draft);
     change.save(replaced, Progress::RollingBack);
     *draft = change.draft;
@@ -382,20 +392,47 @@ impl<'a> Transition<'a> {
         Ok(())
     }
 
-    /// An object that cannot be restored does not keep the others from it.
-    fn roll_back(&mut self) {
+    /// An object that cannot be restored does not keep the others from it. Returns the reasons for which a service would
+    /// stop without a successor.
+    fn roll_back(&mut self) -> Vec<String> {
         let step = DeployStep {
             prune: true,
             ..DeployStep::default()
         };
+        let (before, prunes) = (State::clone(&self.draft), !self.surplus().is_empty());
+        let mut reasons = Vec::new();
         self.prune_services();
+        let mut replacing = Vec::new();
         for spec in self.hand_over_ports(self.wanted.services.iter().collect()) {
+            let now = before.named::<Service>(spec.name.as_str());
+            let now = now.filter(|it| self.owns::<Service>(it));
+            let failed = self.remarks.failures.len();
             self.attempt(|it| it.provide_service(spec, &step));
+            if !spec.mode.is_job() && (now.is_some() || prunes) {
+                replacing.push((now, spec));
+                reasons.extend(
+                    self.remarks.failures[failed..]
+                        .iter()
+                        .filter(|_| now.is_none())
+                        .cloned(),
+                );
+            }
+        }
+        for (now, spec) in replacing {
+            let known = now
+                .map(|it| obstacles(&before, &it.spec))
+                .unwrap_or_default();
+            reasons.extend(
+                obstacles(&self.draft, spec)
+                    .into_iter()
+                    .filter(|it| !known.contains(it)),
+            );
         }
         self.attempt(Self::provide_unused_networks);
         self.attempt(Self::provide_unused_data::<Secret>);
         self.attempt(Self::provide_unused_data::<Config>);
         self.sweep(&step);
+        reasons
     }
 
     fn attempt(&mut self, change: impl FnOnce(&mut Self) -> Result<(), CommandError>) {

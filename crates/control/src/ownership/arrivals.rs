@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::Id;
+use model::spec::RestartCondition;
 
 use super::moves;
 use crate::draft::Draft;
@@ -78,15 +79,17 @@ fn watched_until(state: &State, task: &Task) -> Option<Time> {
 }
 
 fn has_failed_to_start(draft: &Draft, task: &Task, from: Id) -> bool {
-    let has_crashed_before = |it: &Arc<Task>| {
-        (it.node, it.status.state) == (Some(from), TaskState::Failed)
-            && draft.time().since(it.status.since) < RECENT
+    let is_endless = draft.get::<Service>(task.service).is_some_and(|it| {
+        !it.spec.mode.is_job() && it.spec.task.restart.condition == RestartCondition::Any
+    });
+    let has_crashed = |it: &Task| {
+        it.status.state == TaskState::Failed || is_endless && it.status.state == TaskState::Complete
     };
-    task.status.state == TaskState::Rejected
-        || task.status.state == TaskState::Failed
-            && !draft
-                .tasks_in(task.service, task.slot)
-                .any(has_crashed_before)
+    let has_crashed_before = |it: &Arc<Task>| {
+        it.node == Some(from) && has_crashed(it) && draft.time().since(it.status.since) < RECENT
+    };
+    let mut slot = draft.tasks_in(task.service, task.slot);
+    task.status.state == TaskState::Rejected || has_crashed(task) && !slot.any(has_crashed_before)
 }
 
 fn give_up(draft: &mut Draft, group: &[Arc<Volume>], arrival: Arrival, task: &Task) {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::Id;
-use model::spec::Process;
+use model::spec::{Mode, Process};
 
 use super::all;
 use crate::draft::Draft;
@@ -134,14 +134,13 @@ fn hand_over(draft: &mut Draft, group: &[Arc<Volume>]) {
     }
 }
 
-/// The tasks that have a copy at either end of a move without a claim, such as those of a global service. They would go
-/// on reading files that are set aside.
+/// The tasks of global services that have a copy at either end of a move. They would go on reading files that are set aside.
 fn readers(state: &State, group: &[Arc<Volume>]) -> Vec<Arc<Task>> {
     let ends = |it: &Arc<Volume>| [it.owner, it.moving.as_ref().map(|it| it.to)];
     let nodes: BTreeSet<_> = group.iter().flat_map(ends).flatten().collect();
     let reads = |task: &&Arc<Task>| {
         let service = state.get::<Service>(task.service);
-        service.is_some_and(|it| !it.spec.mode.is_job())
+        service.is_some_and(|it| it.spec.mode == Mode::Global)
             && claim::data_mounts(&task.spec)
                 .any(|mount| group.iter().any(|it| it.name == mount.name))
     };

@@ -46,15 +46,22 @@ pub(super) fn all(service: &Service) -> impl Iterator<Item = String> {
     paths.map(|path| unnamed_volume(service.spec.name.as_str(), service.volume_holder(), path))
 }
 
-/// Those of them that a task gets: another mount at the same path takes a volume's place.
+/// The names of [`passed`].
 pub(crate) fn claimed(service: &Service, task: &TaskSpec) -> impl Iterator<Item = String> {
+    passed(service, task).map(|(_, name)| name)
+}
+
+/// The paths and names of those that a task gets: another mount at the same path takes a volume's place.
+pub(crate) fn passed<'a>(
+    service: &'a Service,
+    task: &TaskSpec,
+) -> impl Iterator<Item = (&'a String, String)> {
     let is_replaced = |path: &str| {
         let mut same = mounts(task).filter(|it| it.target.trim_end_matches('/') == path);
         same.any(|it| !matches!(it.source, Source::Volume { name: None, .. }))
     };
     let volumes = service.unnamed_volumes.iter().zip(all(service));
-    let kept = volumes.filter(move |(path, _)| passes_on(&service.spec) && !is_replaced(path));
-    kept.map(|(_, name)| name)
+    volumes.filter(move |(path, _)| passes_on(&service.spec) && !is_replaced(path))
 }
 
 /// The part of such a name that is the same for all holders.

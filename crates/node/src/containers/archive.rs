@@ -121,6 +121,8 @@ impl Export {
 pub struct Import {
     containers: Containers,
     name: String,
+    /// The copy that this node has owned at the beginning.
+    copy: Option<Id>,
     staging: Staging,
     tar: Tar,
     /// Number of zeros at the end so far.
@@ -158,6 +160,14 @@ impl Import {
             it.0.volumes.hold(&own)
         });
         let hold = hold.await?;
+        // From here on, the hold keeps a move from taking the old files.
+        let owned = containers.owned_volume(name);
+        if owned.as_ref().is_some_and(|it| it.moving.is_some())
+            || self.copy.is_some() && self.copy != owned.map(|it| it.copy)
+        {
+            let reason = "the volume has begun to move meanwhile: repeat the import";
+            return Err(VolumeError::Archive(reason.to_owned()));
+        }
         let mut stopped = containers.stop_users(name).await?;
         let (staging, own) = (self.staging.clone(), name.clone());
         let replacing = containers.blocking(move |it| {
@@ -242,6 +252,7 @@ impl Containers {
         let staging = staging.await?;
         Ok(Import {
             containers: self.clone(),
+            copy: self.owned_volume(&name).map(|it| it.copy),
             name,
             // Into an empty directory tar follows no symbolic link of the archive, and it refuses `..`.
             tar: Tar::start(&staging.data(), &["--extract", "--same-permissions"])?,

@@ -1,6 +1,7 @@
 //! The steps of a task's life cycle, and its status for managers.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -52,6 +53,8 @@ pub(super) struct TaskSteps {
     pub(super) last_check: Mutex<Option<String>>,
     /// The paths of its unnamed volumes, from its launch or adoption.
     pub(super) unnamed_volumes: Mutex<Vec<String>>,
+    /// Whether it has had any volume, from before the clean-up.
+    pub(super) had_volumes: AtomicBool,
     pub(super) statuses: mpsc::Sender<(Id, TaskStatus)>,
 }
 
@@ -176,6 +179,10 @@ impl Steps for TaskSteps {
 
     async fn keep_files(&self) -> Result<()> {
         let (volumes, mounted) = (self.host.volumes.clone(), self.mounted());
+        if mounted.is_empty() {
+            return Ok(());
+        }
+        self.had_volumes.store(true, Ordering::Relaxed);
         let (service, id, claimed) = (self.service(), self.id, self.claimed());
         let rescuing = spawn_blocking(move || {
             unnamed::rescue(&volumes, &mounted, (service.as_deref(), id), &claimed)
@@ -266,7 +273,7 @@ impl TaskSteps {
     }
 
     async fn tidy_volumes(&self, has_failed: bool) {
-        if lock(&self.unnamed_volumes).is_empty() {
+        if lock(&self.unnamed_volumes).is_empty() && !self.had_volumes.load(Ordering::Relaxed) {
             return;
         }
         let (host, id) = (self.host.clone(), self.id);

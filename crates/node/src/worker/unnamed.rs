@@ -39,7 +39,8 @@ pub(super) fn claimed(assignment: &Assignment, task: Id) -> Vec<String> {
     used.map(|it| it.name.clone()).collect()
 }
 
-/// Names the volumes of a task, and takes those that it names out of the image's. Returns their paths.
+/// Names the volumes of a task, and takes those that it names out of the image's. Returns the paths of those that pass
+/// on, or would with one replica.
 pub(super) fn name(
     process: &mut Process,
     root: Option<&mut Root>,
@@ -50,60 +51,72 @@ pub(super) fn name(
         return Vec::new();
     };
     let (mounts, is_passed) = (&mut container.mounts, passes_on(&service.spec));
-    if let Some(declared) = root.and_then(|it| it.defaults.volumes.as_mut()) {
-        for (path, _) in declared.extract_if(.., |path, _| holds_data(path)) {
-            let path = path.trim_end_matches('/');
-            let above = mounts
-                .iter()
-                .filter(|it| Path::new(path).starts_with(&it.target));
-            let nearest = above.max_by_key(|it| it.target.len());
-            let is_stated = nearest.is_some_and(|it| Path::new(&it.target) == Path::new(path));
-            // The usual slip with databases: the user means the named volume to have the data.
-            let is_owned = |name: &str| is_passed || claimed.iter().any(|it| it == name);
-            let outer =
-                nearest.filter(|it| !it.is_read_only && it.volume_name().is_some_and(is_owned));
-            // Files that the service has there already stay in sight.
-            let outer =
-                outer.filter(|_| !is_passed || service.unnamed_volumes.iter().all(|it| it != path));
-            let mount = outer.map_or_else(|| Mount::unnamed_volume(path), |it| part_of(it, path));
-            mounts.extend((!is_stated).then_some(mount));
-        }
-    }
-    let mut paths = Vec::new();
-    for mount in mounts
+    let stated = mounts
         .iter_mut()
-        .filter(|it| !it.is_read_only && holds_data(&it.target))
-    {
-        let Source::Volume {
-            name: name @ None,
-            options,
-            labels,
-            ..
-        } = &mut mount.source
-        else {
-            continue;
-        };
-        if !options.is_empty() {
+        .filter_map(|it| name_one(it, service, task));
+    let mut paths: Vec<_> = stated.collect();
+    let declared = root.and_then(|it| it.defaults.volumes.as_mut()).into_iter();
+    for (path, _) in declared.flat_map(|all| all.extract_if(.., |path, _| holds_data(path))) {
+        let path = path.trim_end_matches('/');
+        let above = mounts
+            .iter()
+            .filter(|it| Path::new(path).starts_with(&it.target));
+        let nearest = above.max_by_key(|it| it.target.len());
+        if nearest.is_some_and(|it| Path::new(&it.target) == Path::new(path)) {
             continue;
         }
-        let path = mount.target.trim_end_matches('/');
-        let holder = if is_passed {
-            service.volume_holder()
-        } else {
-            task.id
+        let outer = nearest.filter(|it| it.volume_name().is_some());
+        let is_only_writer = |it: &Mount| {
+            is_passed
+                || service.spec.mode.is_global()
+                || paths.contains(&it.target)
+                || claimed.iter().any(|name| Some(&**name) == it.volume_name())
         };
-        *name = Some(unnamed_volume(service.spec.name.as_str(), holder, path));
-        labels.insert(api::Volume::ANONYMOUS.to_owned(), String::new());
-        paths.push(path.to_owned());
-        if !is_passed {
-            labels.insert(TASK.to_owned(), task.id.to_string());
-            labels.insert(
-                PLACE.to_owned(),
-                format!("{}.{}:{path}", service.id, task.slot),
-            );
-        }
+        // Files that the service has there already stay in sight.
+        let is_apart = is_passed && service.unnamed_volumes.iter().any(|it| it == path);
+        let mount = match outer {
+            // The usual slip with databases: the user means the outer volume to have the data.
+            Some(it) if !it.is_read_only && is_only_writer(it) && !is_apart => part_of(it, path),
+            _ => {
+                let mut own = Mount::unnamed_volume(path);
+                let path = name_one(&mut own, service, task);
+                paths.extend(path.filter(|_| is_passed || outer.is_none()));
+                own
+            }
+        };
+        mounts.push(mount);
     }
     paths
+}
+
+/// Names a mount if it is an unnamed volume for data, and returns its path.
+fn name_one(mount: &mut Mount, service: &Service, task: &Task) -> Option<String> {
+    let Source::Volume {
+        name: name @ None,
+        options,
+        labels,
+        ..
+    } = &mut mount.source
+    else {
+        return None;
+    };
+    if mount.is_read_only || !holds_data(&mount.target) || !options.is_empty() {
+        return None;
+    }
+    let path = mount.target.trim_end_matches('/');
+    labels.insert(api::Volume::ANONYMOUS.to_owned(), String::new());
+    let holder = if passes_on(&service.spec) {
+        service.volume_holder()
+    } else {
+        labels.insert(TASK.to_owned(), task.id.to_string());
+        labels.insert(
+            PLACE.to_owned(),
+            format!("{}.{}:{path}", service.id, task.slot),
+        );
+        task.id
+    };
+    *name = Some(unnamed_volume(service.spec.name.as_str(), holder, path));
+    Some(path.to_owned())
 }
 
 /// The volumes that pass on to a task, which has volumes at `paths`, and that it lacks: its image declares others.
@@ -126,11 +139,16 @@ pub(super) fn missed(
 
 /// The paths of an adopted task's unnamed volumes.
 pub(super) fn of_adopted(mounted: &[MountedVolume], service: &Service, task: Id) -> Vec<String> {
-    let is_unnamed = |it: &&MountedVolume| match &it.name {
-        Some(name) => [service.volume_holder(), task]
-            .iter()
-            .any(|holder| *name == unnamed_volume(service.spec.name.as_str(), *holder, &it.target)),
-        None => holds_data(&it.target) && outer(mounted, it).is_none(),
+    let is_unnamed = |it: &&MountedVolume| {
+        let of = |holder| {
+            Some(unnamed_volume(
+                service.spec.name.as_str(),
+                holder,
+                &it.target,
+            ))
+        };
+        let is_own = it.name == of(task) || it.name.is_none() && holds_data(&it.target);
+        it.name == of(service.volume_holder()) || is_own && outer(mounted, it).is_none()
     };
     mounted
         .iter()
@@ -141,9 +159,9 @@ pub(super) fn of_adopted(mounted: &[MountedVolume], service: &Service, task: Id)
 
 /// The named volume in which another one is mounted.
 fn outer<'a>(all: &'a [MountedVolume], inner: &MountedVolume) -> Option<&'a MountedVolume> {
-    let above = all
-        .iter()
-        .filter(|it| it.name.is_some() && Path::new(&inner.target).starts_with(&it.target));
+    let above = all.iter().filter(|it| {
+        *it != inner && it.name.is_some() && Path::new(&inner.target).starts_with(&it.target)
+    });
     above.max_by_key(|it| it.target.len())
 }
 
@@ -168,7 +186,9 @@ pub(super) fn rescue(
             |holder| volumes.rescue(own, &unnamed_volume(stem, holder, &own.target), &settings);
         let passing = service.filter(|it| passes_on(&it.spec));
         let is_joined = |it: &&MountedVolume| {
-            passing.is_some() || it.name.iter().any(|it| claimed.contains(it))
+            passing.is_some()
+                || service.is_some_and(|it| it.spec.mode.is_global())
+                || it.name.iter().any(|it| claimed.contains(it))
         };
         let is_passed = match (outer(mounted, own).filter(is_joined), passing) {
             (Some(outer), _) => Volumes::rescue_into(own, outer).unwrap_or(false),

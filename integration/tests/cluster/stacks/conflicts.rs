@@ -73,6 +73,24 @@ const OTHER_IMAGE: &str = r#"
     netctl stack rm s
 "#;
 
+/// A replica has an inner volume of its own, and the only task has the outer one's directory.
+const INNER_VOLUME: &str = r#"
+    tar -xOf web.tar layer.tar | netctl image import --change 'VOLUME /data' --change 'VOLUME /data/db' - db:2
+    cat >compose.yaml <<'END'
+services:
+  named: &db {image: 'db:2', command: sh -c 'echo row >>/data/db/rows; sleep 1d', stop_signal: SIGKILL, volumes: ['data:/data'], ports: ['8099:80']}
+  unnamed: {<<: *db, volumes: [], ports: []}
+volumes: {data: {}}
+END
+    deploy; netctl service scale s_named=2 s_unnamed=2
+    netctl service update --detach --force --publish-add published=8099,target=80,from=192.0.2.0/24 --replicas 1 s_named
+    netctl service update --detach --force --replicas 1 s_unnamed
+    has_both() { test "$(cat n1/volumes/$1/_data/db/rows | wc -l)" -ge 2; }
+    soon has_both s_data; soon has_both $(netctl volume ls --format '{{.Name}} {{.Owner}}' | awk '/^s_unnamed.* n1/ {print $1}')
+    deploy; netctl service inspect --format json s_named | has 192.0.2.0/24
+    netctl stack rm s
+"#;
+
 #[test]
 fn a_deploy_that_succeeds_has_deployed() -> Result<()> {
     if !can_make_labs() {
@@ -83,5 +101,6 @@ fn a_deploy_that_succeeds_has_deployed() -> Result<()> {
     run(&lab, TWO_DEPLOYS).context("two deploys")?;
     run(&lab, FOR_COMPOSE).context("a file for Compose")?;
     run(&lab, OTHER_IMAGE).context("another image")?;
+    run(&lab, INNER_VOLUME).context("an inner volume")?;
     lab.down()
 }

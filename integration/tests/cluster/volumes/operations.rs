@@ -27,6 +27,7 @@ fn last_good_copy_stays_through_moves_archives_and_recovery() -> Result<()> {
     move_keeps_attributes_and_silent_changes(&lab).context("move")?;
     task_thaws_when_netd_dies_during_an_export(&mut lab).context("killed export")?;
     bad_archives_change_nothing(&lab).context("bad archives")?;
+    import_is_refused_after_a_move(&lab).context("import and move")?;
     wiped_volume_is_restored_from_an_archive(&lab).context("wiped volume")?;
     node_that_is_down_keeps_its_volumes_until_recovery(&mut lab).context("lost node")?;
     lab.down()
@@ -94,7 +95,10 @@ fn task_thaws_when_netd_dies_during_an_export(lab: &mut Lab) -> Result<()> {
     let rows = || fs::read(lab.file("gate/data.rows")).unwrap_or_default();
     let before = rows();
     wait::until(LIMIT, "the task writes without netd", || rows() != before)?;
-    run_in(lab, "rm n3/volumes/data/_data/large; kill $(cat reader) || true")?;
+    run_in(
+        lab,
+        "rm n3/volumes/data/_data/large; kill $(cat reader) || true",
+    )?;
     lab.start("n3")?;
     writes_on(lab, "data", "n3")
 }
@@ -142,6 +146,18 @@ fn bad_archives_change_nothing(lab: &Lab) -> Result<()> {
     writes_on(lab, "data", "n3")?;
     ensure!(runs_on(lab, "data", "n3")? == task, "the task was replaced");
     has_tree(lab, ("n3", "data"), &expected)
+}
+
+fn import_is_refused_after_a_move(lab: &Lab) -> Result<()> {
+    let script = "netctl volume create late
+        netctl service create --name late --replicas 0 --mount src=late,dst=/data --image web:1
+        mkfifo slow; $netctl volume import late <slow >import.log 2>&1 & importing=$!
+        exec 3>slow; head -c 1000000 good.tar >&3
+        has_begun() { ls n1/volumes/.import/*/_data; }; soon has_begun
+        netctl volume move late n2; tail -c +1000001 good.tar >&3; exec 3>&-
+        not wait $importing; grep -q 'repeat the import' import.log
+        netctl service rm late";
+    run_in(lab, script).map(drop)
 }
 
 fn wiped_volume_is_restored_from_an_archive(lab: &Lab) -> Result<()> {

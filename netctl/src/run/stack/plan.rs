@@ -50,19 +50,26 @@ impl Plan {
         }
         check_externals(client, &deployment.externals).await?;
         let exists = |name: &str| before.service(name).is_some();
+        let count = deployment.services.len();
         let services = select(deployment.services, &wanted.services, exists)?;
         let pulled = services
             .iter()
             .filter(|it| wanted.pull || it.pull == Pull::Always);
         let history = client.stack_history(name, false).await;
         let is_repeated = history.is_ok_and(|it| it.is_unfinished);
+        // Some services of a release that has failed do not make it one to return to.
+        let finish = !is_repeated || services.len() == count;
+        if !finish {
+            console.warn(format!(
+                "the last deploy of {name} has not finished: until one of all services has, a rollback restores the release before it"
+            ));
+        }
         let step = StackStep {
             spec: deployment.spec,
             services: services.iter().map(|it| it.name.clone()).collect(),
             resolve: pulled.map(|it| it.name.clone()).collect(),
             prune: wanted.prune,
-            // Some services of a release that has failed do not make it one to return to.
-            finish: !is_repeated || wanted.services.is_empty(),
+            finish,
             ..StackStep::default()
         };
         Ok((

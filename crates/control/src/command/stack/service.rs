@@ -344,7 +344,7 @@ fn login(spec: &ServiceSpec) -> Option<&RegistryLogin> {
     spec.task.process.container.as_ref()?.login.as_ref()
 }
 
-fn ports(spec: &ServiceSpec) -> impl Iterator<Item = (Port, Protocol)> {
+pub(super) fn ports(spec: &ServiceSpec) -> impl Iterator<Item = (Port, Protocol)> {
     let ports = spec.endpoint.ports.iter();
     ports.filter_map(|it| Some((it.published?, it.protocol)))
 }

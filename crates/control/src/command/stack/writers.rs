@@ -1,11 +1,12 @@
 //! Keeps a renamed service from writing beside its predecessor.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::spec::ServiceSpec;
 
-use super::service::{is_live, last_run};
+use super::service::{is_live, last_run, ports};
 use super::{DeployStep, StackRefusal, Transition, stack_members};
 use crate::command::volume::{has_tasks, is_twin, rivals, shared_data};
 use crate::command::{CommandError, volume_warnings};
@@ -84,22 +85,22 @@ impl<'a> Transition<'a> {
     /// migration fails.
     pub(super) fn needs_room(&self, step: &DeployStep) -> bool {
         let surplus = self.surplus();
-        let takes_over = |spec: &ServiceSpec| match self.draft.named::<Service>(spec.name.as_str())
-        {
-            _ if surplus
-                .iter()
-                .any(|it| common_data(&self.draft, spec, it).is_some()) =>
-            {
-                true
-            }
-            _ if spec.mode.is_job() && spec.endpoint.ports.is_empty() => false,
-            Some(now) => {
-                let (now, task) = (&now.spec, &spec.task);
-                (&now.endpoint.ports, now.mode, &now.task.resources)
-                    != (&spec.endpoint.ports, spec.mode, &task.resources)
-                    || now.task.fixed_addresses() != task.fixed_addresses()
-            }
-            None => true,
+        let takes_over = |spec: &ServiceSpec| {
+            let now = self.draft.named::<Service>(spec.name.as_str());
+            let (wanted, task) = (&spec.task.resources, &spec.task);
+            let reserves = wanted.reserve_nano_cpus > 0
+                || wanted.reserve_memory_bytes > 0
+                || !wanted.reserve_generic.is_empty();
+            let grows =
+                now.is_none_or(|it| (it.spec.mode, &it.spec.task.resources) != (spec.mode, wanted));
+            let addresses = task.fixed_addresses().unwrap_or_default();
+            let clashes = |old: &Arc<Service>| {
+                let held = old.spec.task.fixed_addresses().unwrap_or_default();
+                ports(&old.spec).any(|port| ports(spec).any(|it| it == port))
+                    || held.iter().any(|it| addresses.contains(it))
+                    || common_data(&self.draft, spec, old).is_some()
+            };
+            reserves && grows && !spec.mode.is_job() || surplus.iter().any(clashes)
         };
         step.finish || self.listed(step).into_iter().any(takes_over)
     }

@@ -1,6 +1,6 @@
 //! Finds the waits of a spec's tasks that only a person can end.
 
-use model::spec::ServiceSpec;
+use model::spec::{MAX_REPLICAS, ServiceSpec};
 
 use super::VolumeRefusal;
 use super::writers::has_tasks;
@@ -8,90 +8,104 @@ use crate::command::CommandError;
 use crate::object::{Node, Service, Slot, Volume};
 use crate::scheduler::{Room, meets};
 use crate::state::State;
-use crate::volumes::claim::{self, data_mounts};
+use crate::volumes::claim::{self, Claim, DataMount, data_mounts};
 
-/// The reasons for which tasks by this spec would wait until a person acts.
+/// The reasons for which tasks by this spec would wait until a person acts, or stay where its constraints exclude.
 #[must_use]
 pub fn obstacles(state: &State, spec: &ServiceSpec) -> Vec<String> {
-    if spec.mode.tasks_at_a_time(0) == 0 {
+    let slots = spec.mode.tasks_at_a_time(0).min(MAX_REPLICAS);
+    if slots == 0 {
         return Vec::new();
     }
+    let service = state.service_with(spec);
+    let claims = |slot| claim::of(&service, &spec.task, Slot::Number(slot));
+    let mut slots = (1..=slots).map(claims).take_while(|it| !it.is_empty());
+    let of_constraints = of_nodes(state, spec).or_else(|| {
+        claims(1)
+            .iter()
+            .find_map(|it| of_owner(state, &service, it))
+    });
+    let of_places = slots.find_map(|it| of_places(state, spec, &it));
+    of_constraints.into_iter().chain(of_places).collect()
+}
+
+fn of_nodes(state: &State, spec: &ServiceSpec) -> Option<String> {
     let (name, constraints) = (&spec.name, &spec.task.placement.constraints);
-    let mut all = Vec::new();
-    if !state.all::<Node>().any(|it| meets(it, constraints)) {
-        all.push(format!("no node meets the constraints of {name}: see `netctl node ls` and `netctl node update --label-add`"));
-    }
-    if all.is_empty()
-        && !state
-            .all::<Node>()
-            .any(|it| meets(it, constraints) && Room::of(it).has(&spec.task.resources))
-    {
-        all.push(format!(
-            "no node is large enough for the reservations of {name}"
+    let allowed = || state.all::<Node>().filter(|it| meets(it, constraints));
+    if allowed().next().is_none() {
+        return Some(format!(
+            "no node meets the constraints of {name}: see `netctl node ls` and `netctl node update --label-add`"
         ));
     }
-    let service = state.service_with(spec);
-    for device in
-        data_mounts(&spec.task).filter(|it| !it.options.is_empty() && it.is_claimed(&service))
-    {
-        let volume = device
-            .name_in(&service, Slot::Number(1))
-            .unwrap_or_default();
-        let owner = state
-            .volume_owner(&volume)
-            .and_then(|it| state.get::<Node>(it));
-        if let Some(owner) = owner.filter(|it| !meets(it, constraints)) {
-            let owner = &owner.description.hostname;
-            all.push(format!(
-                "volume {volume} is on a device of {owner}, which the constraints of {name} exclude"
-            ));
-        }
+    let fits = allowed().any(|it| Room::of(it).has(&spec.task.resources));
+    (!fits).then(|| format!("no node is large enough for the reservations of {name}"))
+}
+
+/// A volume whose owner the constraints exclude, and that will not move.
+fn of_owner(state: &State, service: &Service, claim: &Claim) -> Option<String> {
+    let (name, constraints) = (&service.spec.name, &service.spec.task.placement.constraints);
+    let record = state.named::<Volume>(&claim.name)?;
+    let owner = state
+        .get::<Node>(record.owner?)
+        .filter(|it| !meets(it, constraints))?;
+    let (volume, node) = (&claim.name, &owner.description.hostname);
+    let is_device = |it: DataMount<'_>| {
+        !it.options.is_empty() && it.name_in(service, Slot::Number(1)).as_ref() == Some(volume)
+    };
+    if data_mounts(&service.spec.task).any(is_device) {
+        return Some(format!(
+            "volume {volume} is on a device of {node}, which the constraints of {name} exclude"
+        ));
     }
-    for volume in claim::first(&service)
+    let others = record.services.iter().filter(|it| *it != name.as_str());
+    let others = others.filter_map(|it| state.named::<Service>(it));
+    let others: Vec<_> = others.filter(|it| has_tasks(&it.spec)).collect();
+    let fits_others = |node: &Node| {
+        others
+            .iter()
+            .all(|it| meets(node, &it.spec.task.placement.constraints))
+    };
+    if !state
+        .all::<Node>()
+        .any(|it| meets(it, constraints) && fits_others(it))
+    {
+        return Some(format!(
+            "no node meets the constraints of {name} and of the other services with volume {volume}"
+        ));
+    }
+    // Only the constraints of a writer move a volume.
+    (!claim::writes_any(service) && fits_others(owner)).then(|| {
+        format!("volume {volume} is on {node}, which the constraints of {name} exclude: see `netctl volume move`")
+    })
+}
+
+/// The volumes of one slot, if no node has them all.
+fn of_places(state: &State, spec: &ServiceSpec, claims: &[Claim]) -> Option<String> {
+    let name = &spec.name;
+    let owned = claims
         .iter()
-        .filter_map(|it| state.named::<Volume>(&it.name))
-        .filter(|it| it.owner.is_some())
-    {
-        let others = volume.services.iter().filter(|it| *it != name.as_str());
-        let others: Vec<_> = others
-            .filter_map(|it| state.named::<Service>(it))
-            .filter(|it| has_tasks(&it.spec))
-            .collect();
-        let fits_all = |node: &Node| {
-            meets(node, constraints)
-                && others
-                    .iter()
-                    .all(|it| meets(node, &it.spec.task.placement.constraints))
-        };
-        if all.is_empty() && !state.all::<Node>().any(|it| fits_all(it)) {
-            all.push(format!(
-                "no node meets the constraints of {name} and of the other services with volume {}",
-                volume.name
-            ));
-        }
-    }
-    let claims = claim::first(&service).into_iter();
-    let owned: Vec<_> = claims
-        .filter_map(|it| Some((state.volume_owner(&it.name)?, it.name)))
-        .collect();
+        .filter_map(|it| Some((state.volume_owner(&it.name)?, &it.name)));
+    let owned: Vec<_> = owned.collect();
     if let Some((_, volume)) = owned
         .iter()
         .find(|(owner, _)| state.get::<Node>(*owner).is_none())
     {
-        all.push(format!(
+        return Some(format!(
             "volume {volume} of {name} is on a removed node: see `netctl volume recover --help`"
         ));
-    } else if owned.iter().any(|(owner, _)| *owner != owned[0].0) {
-        let places: Vec<_> = owned
-            .iter()
-            .map(|(owner, volume)| format!("{volume} on {}", state.node_name(*owner)))
-            .collect();
-        all.push(format!(
-            "the volumes of {name} are on different nodes ({}): see `netctl volume move`",
-            places.join(", ")
-        ));
     }
-    all
+    owned
+        .iter()
+        .any(|(owner, _)| *owner != owned[0].0)
+        .then(|| {
+            let places = owned
+                .iter()
+                .map(|(owner, volume)| format!("{volume} on {}", state.node_name(*owner)));
+            let places = Vec::from_iter(places).join(", ");
+            format!(
+                "the volumes of {name} are on different nodes ({places}): see `netctl volume move`"
+            )
+        })
 }
 
 /// Refuses an update after which a service with an owned volume would wait until a person acts.

@@ -1,117 +1,238 @@
 //! Warnings for a spec whose tasks would not get the files that the service has now.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::PathBuf;
 
 use model::spec::{Mode, Mount, ServiceSpec, Source, UpdateOrder};
 
-use super::writers::{MANY_WRITERS, data_paths, has_tasks, is_cache, rivals};
+use super::writers::{MANY_WRITERS, data_paths, has_tasks, is_cache, is_twin, rivals, shared_data};
 use crate::object::{Node, Service, Slot};
 use crate::scheduler::meets;
 use crate::state::State;
-use crate::volumes::claim::{self, data_mounts, mounts};
+use crate::volumes::claim::{self, Claim, data_mounts, is_shared_device, mounts};
 use crate::volumes::unnamed::{self, passes_on};
 
 /// Warnings for a service that gets this spec. It is meant to share volumes with the services that come `together` with it.
 #[must_use]
 pub fn volume_warnings(state: &State, spec: &ServiceSpec, together: &[ServiceSpec]) -> Vec<String> {
-    let before = state.named::<Service>(spec.name.as_str());
-    if mounts(&spec.task).next().is_none() && before.is_none_or(|it| it.unnamed_volumes.is_empty())
-    {
+    let before = state
+        .named::<Service>(spec.name.as_str())
+        .map(AsRef::as_ref);
+    let has_places = |it: &Service| !places(it).is_empty() || !it.unnamed_volumes.is_empty();
+    if mounts(&spec.task).next().is_none() && !before.is_some_and(has_places) {
         return Vec::new();
     }
     let service = state.service_with(spec);
-    let name = &spec.name;
-    let mut warnings = of_scale(state, before.map(AsRef::as_ref), &service);
-    warnings.extend(
-        before
-            .into_iter()
-            .flat_map(|it| of_unnamed(state, it, &service)),
-    );
-    for (other, volume) in
-        rivals(state, spec).filter(|(it, _)| together.iter().all(|spec| spec.name != it.spec.name))
-    {
-        let (other, (label, many)) = (&other.spec.name, MANY_WRITERS);
-        warnings.push(format!(
-            "services {name} and {other} both write {volume}: remove one of them, or label the volume {label}={many} if that is meant"
-        ));
+    let mut warnings = of_scale(state, before, &service);
+    if let Some(before) = before {
+        warnings.extend(of_places(state, before, &service));
+        warnings.extend(of_order(state, before, &service));
+        warnings.extend(of_unowned(state, before, &service));
     }
-    for old in before
-        .iter()
-        .flat_map(|it| mounts(&it.spec.task))
-        .filter(|it| !it.is_read_only)
-    {
-        let new = mounts(&spec.task).find(|it| it.target == old.target);
-        let is_inner = |it: &&Mount| {
-            it.target != old.target
-                && Path::new(&it.target).starts_with(&old.target)
-                && !it.is_read_only
+    warnings.extend(of_writers(state, spec, together));
+    warnings.extend(of_readers(state, before, &service, together));
+    warnings.extend(of_owners(state, &service));
+    warnings
+}
+
+/// Files that outlast the tasks which have them at a path.
+#[derive(Debug, PartialEq, Eq)]
+struct Place {
+    target: PathBuf,
+    source: String,
+    /// The name of the volume, which may be a template.
+    volume: Option<String>,
+    kind: PlaceKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PlaceKind {
+    Written,
+    ReadOnly,
+    Cache,
+    Unnamed,
+}
+
+fn places(service: &Service) -> Vec<Place> {
+    let stated = |mount: &Mount| {
+        let source = match &mount.source {
+            Source::Volume { name, .. } => {
+                let subpath = mount.subpath.as_ref().map(|it| format!("/{it}"));
+                format!("volume {}{}", name.as_ref()?, subpath.unwrap_or_default())
+            }
+            Source::Bind { path, .. } => {
+                data_paths(&service.spec).find(|it| it == path)?.to_owned()
+            }
+            Source::Memory { .. } => return None,
         };
-        let is_added = |it: &&Mount| {
-            before
-                .is_some_and(|before| mounts(&before.spec.task).all(|old| old.target != it.target))
+        let kind = match mount.is_read_only {
+            true => PlaceKind::ReadOnly,
+            false if is_cache(mount) => PlaceKind::Cache,
+            false => PlaceKind::Written,
         };
-        if let Some((inner, outer)) = mounts(&spec.task)
-            .filter(is_inner)
-            .find(is_added)
-            .zip(new.and_then(place))
-        {
-            warnings.push(format!(
-                "the new mount at {} of {name} covers the files that {outer} has there",
-                inner.target
-            ));
-        }
-        if let Some(volume) = new
-            .filter(|it| is_cache(it) && !is_cache(old))
-            .and_then(place)
-        {
-            warnings.push(format!(
-                "{volume} of {name} gets a copy on each node, and tasks no longer follow its files"
-            ));
-        }
-        if let Some((old, new)) = place(old)
-            .zip(new.and_then(place))
-            .filter(|(old, new)| old != new)
-        {
-            warnings.push(format!(
-                "service {name} gets {new} in place of {old}, whose files stay where they are"
-            ));
+        Some(Place {
+            target: PathBuf::from(&mount.target),
+            source,
+            volume: mount.volume_name().map(str::to_owned),
+            kind,
+        })
+    };
+    let passed = unnamed::passed(service, &service.spec.task).map(|(path, name)| Place {
+        target: path.into(),
+        source: format!("volume {name}"),
+        volume: Some(name),
+        kind: PlaceKind::Unnamed,
+    });
+    mounts(&service.spec.task)
+        .filter_map(stated)
+        .chain(passed)
+        .collect()
+}
+
+/// The files that new tasks lack, or find covered.
+fn of_places(state: &State, before: &Service, service: &Service) -> Vec<String> {
+    let (name, had, gets) = (&service.spec.name, places(before), places(service));
+    let mut warnings = Vec::new();
+    for old in had.iter().filter(|it| it.kind != PlaceKind::Cache) {
+        let source = &old.source;
+        let is_bound =
+            |it: &Mount| matches!(&it.source, Source::Bind { path, .. } if path == source);
+        match gets.iter().find(|it| it.source == *source) {
+            Some(new) if new.kind == PlaceKind::Cache => warnings.push(format!(
+                "{source} of {name} gets a copy on each node, and tasks no longer follow its files"
+            )),
+            None if !mounts(&service.spec.task).any(is_bound) => {
+                let owner = old.volume.as_ref().and_then(|it| state.volume_owner(it));
+                let node = owner
+                    .map(|it| format!(" on {}", state.node_name(it)))
+                    .unwrap_or_default();
+                warnings.push(format!(
+                    "new tasks of {name} start without {source}, whose files stay{node}"
+                ));
+            }
+            Some(_) | None => {}
         }
     }
-    let overlaps = spec.mode == Mode::Replicated { replicas: 1 }
-        && spec.update.order == UpdateOrder::StartFirst
-        && !claim::writes_any(&service)
-        && before.is_some_and(|it| it.spec.task != spec.task);
-    if let Some(path) = data_paths(spec).next().filter(|_| overlaps) {
-        warnings.push(format!("the old and the new task of {name} both write {path}, since its updates are start-first"));
-    }
-    for claim in claim::of_all_slots(&service).iter().filter(|it| it.writes) {
-        let owner = state
-            .volume_owner(&claim.name)
-            .and_then(|it| state.get::<Node>(it));
-        if let Some(owner) = owner.filter(|it| !meets(it, &spec.task.placement.constraints)) {
-            let (volume, owner) = (&claim.name, &owner.description.hostname);
+    let written = || gets.iter().filter(|it| it.kind != PlaceKind::ReadOnly);
+    for (inner, outer) in written().flat_map(|inner| written().map(move |outer| (inner, outer))) {
+        if inner.target == outer.target || !inner.target.starts_with(&outer.target) {
+            continue;
+        }
+        let (path, source) = (inner.target.display(), &outer.source);
+        let is_new = had.iter().all(|it| it.target != inner.target);
+        if is_new && had.contains(outer) {
             warnings.push(format!(
-                "volume {volume} is on {owner}, which the constraints of {name} exclude, and so it moves: see `netctl volume ls`"
+                "the new mount at {path} of {name} covers the files that {source} has there"
+            ));
+        } else if inner.kind == PlaceKind::Unnamed
+            && outer.kind != PlaceKind::Unnamed
+            && !had.contains(outer)
+        {
+            warnings.push(format!(
+                "the files of {name} at {path} stay in {}, and are no part of {source} or of its backups",
+                inner.source
             ));
         }
     }
     warnings
 }
 
-fn place(mount: &Mount) -> Option<String> {
-    match &mount.source {
-        Source::Volume { name, .. } => {
-            let subpath = mount
-                .subpath
-                .as_ref()
-                .map(|it| format!("/{it}"))
-                .unwrap_or_default();
-            name.as_ref().map(|it| format!("volume {it}{subpath}"))
-        }
-        Source::Bind { path, .. } => Some(path.clone()),
-        Source::Memory { .. } => None,
+/// The nodes that constraints make tasks leave, although their files have no owner and stay.
+fn of_unowned(state: &State, before: &Service, service: &Service) -> Option<String> {
+    let (spec, constraints) = (&service.spec, &service.spec.task.placement.constraints);
+    if before.spec.task.placement.constraints == *constraints {
+        return None;
     }
+    let mut volumes = data_mounts(&spec.task).filter(|it| {
+        it.writes && !it.is_claimed(service) && !is_shared_device(it.options, it.labels)
+    });
+    let volume = volumes.next().map(|it| format!("volume {}", it.name));
+    let source = volume.or_else(|| data_paths(spec).next().map(str::to_owned))?;
+    let tasks = state.tasks_of(before.id).filter(|it| it.is_wanted());
+    let nodes = tasks.filter_map(|it| state.get::<Node>(it.node?));
+    let left = nodes.filter(|it| !meets(it, constraints));
+    let left = BTreeSet::from_iter(left.map(|it| it.description.hostname.as_str()));
+    let nodes = Some(Vec::from_iter(left).join(", ")).filter(|it| !it.is_empty())?;
+    Some(format!(
+        "tasks of {} leave {nodes}, and the files of {source} stay there",
+        spec.name
+    ))
+}
+
+fn of_owners(state: &State, service: &Service) -> Vec<String> {
+    let (name, constraints) = (&service.spec.name, &service.spec.task.placement.constraints);
+    let excluded = |claim: Claim| {
+        let owner = state.get::<Node>(state.volume_owner(&claim.name)?)?;
+        (claim.writes && !meets(owner, constraints)).then(|| {
+            let (volume, owner) = (&claim.name, &owner.description.hostname);
+            format!("volume {volume} is on {owner}, which the constraints of {name} exclude, and so it moves: see `netctl volume ls`")
+        })
+    };
+    claim::of_all_slots(service)
+        .into_iter()
+        .filter_map(excluded)
+        .collect()
+}
+
+fn of_writers(state: &State, spec: &ServiceSpec, together: &[ServiceSpec]) -> Vec<String> {
+    let (name, (label, many)) = (&spec.name, MANY_WRITERS);
+    let is_other = |it: &Service| {
+        it.spec.name != *name && together.iter().all(|spec| spec.name != it.spec.name)
+    };
+    let of_volumes = rivals(state, spec).filter(|(it, _)| is_other(it)).map(|(other, volume)| {
+        format!(
+            "services {name} and {} both write {volume}: remove one of them, or label the volume {label}={many} if that is meant",
+            other.spec.name
+        )
+    });
+    // Different programs share a directory of the host on purpose.
+    let others = data_paths(spec)
+        .next()
+        .map(|_| state.all::<Service>())
+        .into_iter()
+        .flatten();
+    let twins = others.filter(|it| is_other(it) && has_tasks(&it.spec) && is_twin(spec, &it.spec));
+    let of_paths = twins.filter_map(|other| {
+        let path = shared_data(state, spec, other)?;
+        Some(format!(
+            "services {name} and {} run the same program, and both write {path}",
+            other.spec.name
+        ))
+    });
+    of_volumes.chain(of_paths).collect()
+}
+
+/// The replicated services that read a volume which this one is new to own. [`of_scale`] warns of those that come later.
+fn of_readers(
+    state: &State,
+    before: Option<&Service>,
+    service: &Service,
+    together: &[ServiceSpec],
+) -> Vec<String> {
+    let had = before.map(claim::first).unwrap_or_default();
+    let mut warnings = Vec::new();
+    for claim in claim::first(service)
+        .iter()
+        .filter(|it| it.writes && !it.is_device && !had.contains(it))
+    {
+        let others = state.all::<Service>().map(|it| &it.spec).chain(together);
+        let readers = others.filter(|it| {
+            it.name != service.spec.name
+                && matches!(it.mode, Mode::Replicated { replicas: 2.. })
+                && data_mounts(&it.task).any(|it| it.name == claim.name && !it.writes)
+        });
+        warnings.extend(
+            BTreeSet::from_iter(readers.map(|it| &it.name))
+                .into_iter()
+                .map(|reader| {
+                    format!(
+                        "tasks of {reader} see the files of volume {} only on the node of {}",
+                        claim.name, service.spec.name
+                    )
+                }),
+        );
+    }
+    warnings
 }
 
 /// The volumes that have one copy for a single task, and will have several; and the reverse.
@@ -156,38 +277,32 @@ fn of_scale(state: &State, before: Option<&Service>, service: &Service) -> Vec<S
     spread.chain(gathered).collect()
 }
 
-/// The unnamed volumes that new tasks will not have.
-fn of_unnamed(state: &State, before: &Service, service: &Service) -> Vec<String> {
-    let (name, paths) = (&service.spec.name, before.unnamed_volumes.join(", "));
-    let passed = |it: &Service| BTreeSet::from_iter(unnamed::claimed(it, &it.spec.task));
-    let (had, gets) = (passed(before), passed(service));
-    let left = had.difference(&gets).map(|volume| {
-        let place = state
-            .volume_owner(volume)
-            .map(|it| format!(" on {}", state.node_name(it)));
-        format!(
-            "new tasks of {name} start without volume {volume}, whose files stay{}",
-            place.unwrap_or_default()
-        )
-    });
-    let mut warnings: Vec<_> = left.collect();
-    if let Some(task) = unnamed::survivor(state, before, &service.spec) {
+/// The files that pass from the present tasks to the next, and the order of the two.
+fn of_order(state: &State, before: &Service, service: &Service) -> Vec<String> {
+    let (spec, name) = (&service.spec, &service.spec.name);
+    let paths = before.unnamed_volumes.join(", ");
+    let gets_unnamed = unnamed::passed(service, &spec.task).next().is_some();
+    let mut warnings = Vec::new();
+    if let Some(task) = unnamed::survivor(state, before, spec) {
         warnings.push(format!(
             "{name} goes on with the files that {name}.{} has in {paths}; other volumes of that path stay: see `netctl volume ls`",
             task.slot
         ));
-    } else if !passes_on(&before.spec) && has_tasks(&before.spec) && !gets.is_empty() {
+    } else if !passes_on(&before.spec) && has_tasks(&before.spec) && gets_unnamed {
         warnings.push(format!(
             "the next task of {name} may start without the files that its tasks have written to {paths}, which stay on their nodes"
         ));
     }
-    if !gets.is_empty()
-        && service.spec.update.order == UpdateOrder::StartFirst
-        && before.spec.task != service.spec.task
-    {
+    if spec.update.order != UpdateOrder::StartFirst || before.spec.task == spec.task {
+        return warnings;
+    }
+    let overlaps = spec.mode == Mode::Replicated { replicas: 1 } && !claim::writes_any(service);
+    if gets_unnamed {
         warnings.push(format!(
             "{name} is updated stop-first, for its volumes at {paths}: label it netd.scope=node if they hold no data"
         ));
+    } else if let Some(path) = data_paths(spec).next().filter(|_| overlaps) {
+        warnings.push(format!("the old and the new task of {name} both write {path}, since its updates are start-first"));
     }
     warnings
 }

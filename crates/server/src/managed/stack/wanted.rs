@@ -7,7 +7,7 @@ use api::StackStep;
 use api::cluster::DataSpec;
 use control::command::VERSION_LABEL;
 use control::{Config, Draft, Meta, Network, Revision, STACK_LABEL, Secret, State, Stored};
-use model::spec::Labels;
+use model::spec::{Labels, PublishSpec, ServiceSpec};
 
 use crate::ThisNode;
 use crate::managed::data::{config_spec, secret_spec};
@@ -67,10 +67,28 @@ pub(super) async fn revision(
         own(&mut spec.labels);
         if let Some(now) = state.named::<control::Service>(&stated.name) {
             service::keep_login(&mut spec, &now.spec);
+            keep_clients(&mut spec, &now.spec);
         }
         revision.services.push(spec);
     }
     Ok(revision)
+}
+
+/// Keeps the lists of allowed clients, which a file cannot state but for the node itself.
+fn keep_clients(spec: &mut ServiceSpec, now: &ServiceSpec) {
+    for port in spec
+        .endpoint
+        .ports
+        .iter_mut()
+        .filter(|it| it.from.is_empty())
+    {
+        let key = |it: &PublishSpec| (it.target, it.protocol);
+        let alike = now.endpoint.ports.iter().filter(|it| key(it) == key(port));
+        let known = alike.max_by_key(|it| (it.published == port.published, !it.from.is_empty()));
+        if let Some(known) = known.filter(|it| it.from.iter().any(|it| !it.ip().is_loopback())) {
+            port.from = known.from.clone();
+        }
+    }
 }
 
 /// Puts an object into the draft in place of the one with its name.

@@ -116,14 +116,15 @@ fn one_docker_process_may_create_two_writers_but_the_next_one_may_not() {
 #[test]
 fn a_pruned_service_serves_until_its_successor_is_applied() {
     let mut world = newest();
-    deploy(&mut world, &revision(vec![spec("old")]));
+    let writer = |name| with_volumes(name, 1, &["data"]);
+    deploy(&mut world, &revision(vec![writer("old")]));
     let mut job = spec("migrate");
     job.mode = Mode::ReplicatedJob {
         concurrent: 1,
         total: 1,
     };
-    let wanted = revision(vec![job, spec("new")]);
-    for (service, has_old) in [("migrate", true), ("new", false)] {
+    let wanted = revision(vec![job, spec("cache"), writer("new")]);
+    for (service, has_old) in [("migrate", true), ("cache", true), ("new", false)] {
         step(
             &mut world,
             &wanted,
@@ -221,4 +222,30 @@ fn a_rollback_does_not_run_a_seed_again() {
     );
     roll_back(&mut world);
     assert!(world.state.named::<Service>("seed").is_none());
+}
+
+#[test]
+fn a_rollback_stops_no_service_whose_earlier_release_cannot_run() {
+    let mut far = spec("web");
+    far.task.placement.constraints = vec!["node.hostname==far".parse().unwrap()];
+    for (first, is_taken) in [(far, false), (spec("old"), true)] {
+        let (mut world, second) = (newest(), revision(vec![spec("web")]));
+        deploy(&mut world, &revision(vec![first]));
+        step(
+            &mut world,
+            &second,
+            &DeployStep {
+                prune: true,
+                ..whole(&second)
+            },
+        );
+        if is_taken {
+            world.put(service(9, "old", 1));
+        }
+        let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
+        assert!(text.contains("would stop a service"), "{text}");
+        world
+            .ask(|it| roll_back_stack(it, SHOP, RollbackScope::Any))
+            .unwrap();
+    }
 }

@@ -187,7 +187,13 @@ fn the_progress_of_a_move_has_no_files_before_the_upgrade_is_complete() {
 }
 
 #[test]
-fn a_move_is_undone_when_its_task_crashes_at_once() {
+fn a_move_is_undone_when_its_task_ends_at_once() {
+    [TaskState::Failed, TaskState::Complete]
+        .into_iter()
+        .for_each(move_is_undone_after);
+}
+
+fn move_is_undone_after(state: TaskState) {
     let mut lab = lab();
     let mut spec = database("db", &["data"]);
     spec.update.monitor = 5 * SECOND;
@@ -195,7 +201,7 @@ fn a_move_is_undone_when_its_task_crashes_at_once() {
     lab.command(|it| command::move_volume(it, "data", N2).unwrap());
     lab.finish_moves();
     let status = TaskStatus {
-        state: TaskState::Failed,
+        state,
         ..TaskStatus::default()
     };
     lab.leader.handle_status(N2, lab.running(db)[0].id, status);
@@ -259,4 +265,84 @@ fn the_volumes_of_a_service_without_tasks_move_together() {
     lab.command(|it| command::move_volume(it, "data", N2).unwrap());
     lab.finish_moves();
     assert_eq!(lab.volume("log").owner, Some(N2));
+}
+
+fn reader(replicas: u64) -> ServiceSpec {
+    let mut spec = with_volumes("web", replicas, &["data"]);
+    spec.task.process.container.as_mut().unwrap().mounts[0].is_read_only = true;
+    spec
+}
+
+fn at(mut spec: ServiceSpec, targets: &[&str]) -> ServiceSpec {
+    let mounts = &mut spec.task.process.container.as_mut().unwrap().mounts;
+    for (mount, target) in mounts.iter_mut().zip(targets) {
+        mount.target = (*target).to_owned();
+    }
+    spec
+}
+
+#[test]
+fn files_that_new_tasks_lack_or_find_covered_are_warned_of() {
+    let (db, one) = (
+        |names| database("db", names),
+        || with_volumes("db", 2, &["data"]),
+    );
+    let pinned = |node| {
+        let mut spec = one();
+        spec.task.placement.constraints = on(node);
+        spec
+    };
+    for (before, unnamed, after, expected) in [
+        (
+            db(&["data"]),
+            None,
+            db(&[]),
+            "start without volume data, whose files stay on n1",
+        ),
+        (
+            db(&[]),
+            Some("/d"),
+            at(db(&["new"]), &["/d/db"]),
+            "covers the files that volume db_d_",
+        ),
+        (
+            db(&[]),
+            Some("/d/db"),
+            at(db(&["new"]), &["/d"]),
+            "are no part of volume new",
+        ),
+        (
+            pinned("n1"),
+            None,
+            pinned("n2"),
+            "leave n1, and the files of volume data stay",
+        ),
+        (
+            reader(2),
+            None,
+            db(&["data"]),
+            "web see the files of volume data only on the node of db",
+        ),
+    ] {
+        let mut lab = lab();
+        let (id, paths) = (
+            lab.start(before.clone()),
+            Vec::from_iter(unnamed.map(str::to_owned)),
+        );
+        lab.command(|it| crate::volumes::unnamed::note(it, id, &paths));
+        assert_eq!(command::volume_warnings(&lab.state, &before, &[]), [""; 0]);
+        let warnings = command::volume_warnings(&lab.state, &after, &[]).join("; ");
+        assert!(warnings.contains(expected), "{warnings}");
+    }
+}
+
+#[test]
+fn a_reader_cannot_exclude_the_owner_of_its_volume() {
+    let mut lab = lab();
+    lab.start(database("db", &["data"]));
+    let mut web = reader(1);
+    lab.start(web.clone());
+    web.task.placement.constraints = on("n2");
+    let refusal = command::check_obstacles(&lab.state, &web).unwrap_err();
+    assert!(refusal.to_string().contains("constraints of web exclude"));
 }
