@@ -52,7 +52,8 @@ pub use standalone::report_containers;
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 pub use volume::{
     FoundCopy, MANY_WRITERS, VolumeRefusal, adopt_volumes, check_obstacles, forget_volume,
-    move_volume, obstacles, recover_volume, report_volume, unknown_volumes, volume_warnings,
+    move_volume, obstacles, own_imported, recover_volume, report_volume, unknown_volumes,
+    volume_warnings,
 };
 
 use model::spec::ServiceSpec;

@@ -49,19 +49,16 @@ impl Ownership {
                 .iter()
                 .any(|it| claiming.contains(it) || has_claims(it))
         });
-        if is_outdated {
-            adopt(draft);
-            let services = draft.all::<Service>().filter(|it| claim::has_any(it));
-            self.claiming = Some(services.map(|it| it.id).collect());
-        }
-        let mut changed = draft.changed(Kind::Volume).into_iter();
         let is_new = |id| {
             draft
                 .get::<Volume>(id)
                 .is_some_and(|it| it.services.is_empty())
         };
-        if is_outdated || changed.any(is_new) {
+        if is_outdated || draft.changed(Kind::Volume).into_iter().any(is_new) {
+            adopt(draft);
             note_services(draft);
+            let services = draft.all::<Service>().filter(|it| claim::has_any(it));
+            self.claiming = Some(services.map(|it| it.id).collect());
         }
         // Before the users that have failed to start are released.
         let arrival = arrivals::decide(draft);
@@ -104,8 +101,8 @@ fn note_services(draft: &mut Draft) {
 }
 
 /// Records the volumes of tasks that were placed without a claim: before the upgrade, or as one of several replicas.
-/// Services that write copies on different nodes get no record, and each stays where it is. A last replica that is not
-/// on the recorded owner is replaced.
+/// Services that write copies on different nodes get no record, and each stays where it is. A last replica or a
+/// reader that is not on the recorded owner is replaced.
 fn adopt(draft: &mut Draft) {
     let claimants = claimants(draft);
     for volume in all(draft) {
@@ -137,7 +134,16 @@ fn adopt(draft: &mut Draft) {
                 let is_misplaced = |it: &&Arc<Task>| {
                     is_placed(it) && volume.owner.is_some_and(|owner| it.node != Some(owner))
                 };
-                let misplaced: Vec<_> = writers.into_iter().filter(is_misplaced).cloned().collect();
+                let readers = tasks
+                    .iter()
+                    .filter(|(_, it)| !it.writes)
+                    .map(|(task, _)| task);
+                let misplaced: Vec<_> = writers
+                    .into_iter()
+                    .chain(readers)
+                    .filter(is_misplaced)
+                    .cloned()
+                    .collect();
                 moves::replace(draft, &misplaced);
             }
             None => {}

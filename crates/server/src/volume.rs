@@ -278,6 +278,15 @@ pub(crate) async fn import(
     mut archive: Archive,
 ) -> Result<api::Volume, Refusal> {
     check_unless_routed(agent, name).await?;
+    let assignment = agent.containers.assigned().get();
+    let is_used = assignment
+        .all::<control::Volume>()
+        .any(|it| it.name == name && !it.users.is_empty());
+    if is_used && matches!(claims(agent, vec![name.to_owned()]).await, Claims::Unknown) {
+        return Err(Refusal::Busy(format!(
+            "no manager answers, so the tasks of volume {name} would not start again after an import"
+        )));
+    }
     let mut import = agent.containers.import_volume(name.to_owned()).await?;
     while let Some(frame) = archive.frame().await {
         let frame = frame.map_err(|error| VolumeError::Archive(error.to_string()))?;

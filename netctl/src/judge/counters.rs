@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use api::Timestamp;
 use api::cluster::{Mode, RestartCondition, Service, Task};
 
-use super::state::{has_failed, is_job, is_paused, shortfall, update_state};
+use super::state::{behind, has_failed, held_back, is_job, is_paused, shortfall, update_state};
 use super::{Convergence, Status};
 
 /// Failed tasks after which netctl stops waiting. The first ones may fail because a service they need is not ready.
@@ -27,6 +27,7 @@ pub(super) struct Counters {
     rollback: Option<String>,
     /// The last time at which the newest task had not ended for good.
     last_alive: Timestamp,
+    was_held: bool,
 }
 
 impl Counters {
@@ -36,6 +37,7 @@ impl Counters {
             last_error: None,
             rollback: None,
             last_alive: Timestamp(now),
+            was_held: false,
         }
     }
 
@@ -53,7 +55,14 @@ impl Counters {
             Mode::GlobalJob => (service.completed, service.completed + service.desired),
         };
         let is_replacing = matches!(update_state(service), "updating" | "rollback_started");
+        let own = || tasks.iter().filter(|it| it.service == *name);
+        // Its volume moves first.
+        let is_leaving =
+            matches!(service.spec.mode, Mode::Replicated { .. }) && behind(own()).is_some();
+        let is_replacing = is_replacing || is_leaving;
         let is_ready = done >= wanted && !is_replacing;
+        let held = held_back(service, tasks);
+        let was_held = std::mem::replace(&mut self.was_held, held.is_some());
 
         let warning = shortfall(service, tasks);
         let tasks = tasks.iter().filter(|it| it.service == *name);
@@ -68,6 +77,7 @@ impl Counters {
         let failure = self.rolled_back(service).filter(|_| is_submitted);
         let failure = failure
             .or_else(|| paused(service))
+            .or(held.filter(|_| was_held))
             .or_else(|| self.keeps_failing(name, wanted, error.as_deref()))
             .or_else(|| self.ended_for_good(service, newest, now));
         let mut text = format!("{name}: {done} of {wanted} tasks");

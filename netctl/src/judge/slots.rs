@@ -10,8 +10,8 @@ use api::Timestamp;
 use api::cluster::{Mode, RestartCondition, Service, Task};
 
 use super::state::{
-    describe, has_crashed, has_ended, has_failed, is_current, is_job, is_paused, is_wanted,
-    shortfall, update_state,
+    behind, describe, has_crashed, has_ended, has_failed, held_back, is_current, is_job, is_paused,
+    is_wanted, shortfall, update_state,
 };
 use super::{Convergence, Status};
 
@@ -35,6 +35,7 @@ pub(super) struct Slots {
     crashes: BTreeMap<String, BTreeSet<String>>,
     first_look: Option<SystemTime>,
     was_paused: bool,
+    was_held: bool,
     /// Service and tasks come from two requests, so their counts may differ in one look.
     was_stranded: bool,
 }
@@ -135,13 +136,23 @@ impl Slots {
             _ if was_stranded && self.was_stranded => text.push_str("; the node of a task is down"),
             _ => {}
         }
+        let outdated = behind(tasks).filter(|_| is_ready && !is_job(service));
+        let left_out = outdated.map(|it| {
+            format!(
+                "{name} keeps an earlier release on {}, which is paused or down",
+                it.node
+            )
+        });
         let least = if is_job(service) { 1 } else { wanted };
         let failure = self.failure(service, &slots, is_submitted, is_ready);
+        let held = held_back(service, tasks);
+        let was_held = std::mem::replace(&mut self.was_held, held.is_some());
+        let failure = failure.or(held.filter(|_| was_held));
         let failure = failure.or_else(|| no_node.clone().filter(|_| is_job(service)));
         Status {
             convergence: Convergence::new(failure, is_ready && !counts.has_young && !is_watched),
             text,
-            warning: no_node.or_else(|| shortfall(service, tasks)),
+            warning: no_node.or(left_out).or_else(|| shortfall(service, tasks)),
             culprit,
             is_started: is_ready || is_known && started + succeeded >= least,
             is_ready,

@@ -28,6 +28,24 @@ pub(super) fn shortfall(service: &Service, tasks: &[Task]) -> Option<String> {
     Some(format!("{} has {}", task.name, task.message))
 }
 
+/// A task that runs on, and does not match its service.
+pub(super) fn behind<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Option<&'a Task> {
+    tasks
+        .into_iter()
+        .find(|it| is_wanted(it) && it.state == "running" && !it.up_to_date)
+}
+
+/// The reason why such a task is not replaced, as when its volume cannot move. The next look may find that it is.
+pub(super) fn held_back(service: &Service, tasks: &[Task]) -> Option<String> {
+    let is_updated = matches!(update_state(service), "updating" | "rollback_started");
+    behind(
+        tasks
+            .iter()
+            .filter(|it| it.service == service.name && !it.error.is_empty() && !is_updated),
+    )
+    .map(describe)
+}
+
 pub(crate) const fn is_job(service: &Service) -> bool {
     matches!(
         service.spec.mode,

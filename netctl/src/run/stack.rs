@@ -180,9 +180,10 @@ async fn roll_back(
     let failures = report.failures.clone();
     console.record(report);
     let now = Snapshot::read(client, &name).await?;
-    let result = Rollout::of_rollback(client, hold, &before, &now, console)
-        .run(now, waiting)
-        .await;
+    let mut rollout = Rollout::of_rollback(client, hold, &before, &now, console);
+    // Or its repetition would undo it.
+    rollout.finish_if(failures.is_empty());
+    let result = rollout.run(now, waiting).await;
     if !failures.is_empty() {
         let list = failures.join("\n  ");
         let rest = result

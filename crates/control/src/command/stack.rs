@@ -106,10 +106,10 @@ pub enum StackRefusal {
     )]
     ChangedByOthers { name: String, services: Vec<String> },
     #[error(
-        "a rollback of stack {name} would stop a service whose earlier release cannot run ({}): correct that, or use --force",
+        "the previous release of stack {name} cannot run ({}): correct that, or restore the rest with --force",
         reasons.join("; ")
     )]
-    HarmfulRollback { name: String, reasons: Vec<String> },
+    PartialRollback { name: String, reasons: Vec<String> },
     /// Probably a service was renamed.
     #[error(
         "service {old} is not in the files, and would write {data} beside {new}: use --prune to stop it first, or keep it in the files"
@@ -140,7 +140,7 @@ impl StackRefusal {
             | Self::Held { .. }
             | Self::HoldLost(_)
             | Self::ChangedByOthers { .. }
-            | Self::HarmfulRollback { .. }
+            | Self::PartialRollback { .. }
             | Self::SecondWriter { .. }
             | Self::Twin { .. } => CommandErrorKind::FailedPrecondition,
             Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
@@ -217,7 +217,7 @@ pub fn deploy_stack(
 pub enum RollbackScope {
     /// To the release before the running one.
     OneRelease,
-    /// To the saved revision, also over the changes of other clients, and if services stop.
+    /// To the saved revision, also over the changes of other clients, and in part.
     Any,
 }
 
@@ -252,7 +252,7 @@ pub fn roll_back_stack(
     let reasons = change.roll_back();
     if scope == RollbackScope::OneRelease && !reasons.is_empty() {
         let name = name.to_owned();
-        return Err(StackRefusal::HarmfulRollback { name, reasons }.into());
+        return Err(StackRefusal::PartialRollback { name, reasons }.into());
     }
     let replaced = change.snapshot(draft);
     change.save(replaced, Progress::RollingBack);
@@ -392,33 +392,24 @@ impl<'a> Transition<'a> {
         Ok(())
     }
 
-    /// An object that cannot be restored does not keep the others from it. Returns the reasons for which a service would
-    /// stop without a successor.
+    /// An object that cannot be restored does not keep the others from it. Returns the reasons for which services of
+    /// that release would not run.
     fn roll_back(&mut self) -> Vec<String> {
         let step = DeployStep {
             prune: true,
             ..DeployStep::default()
         };
-        let (before, prunes) = (State::clone(&self.draft), !self.surplus().is_empty());
-        let mut reasons = Vec::new();
+        let (before, mut reasons) = (State::clone(&self.draft), Vec::new());
         self.prune_services();
-        let mut replacing = Vec::new();
         for spec in self.hand_over_ports(self.wanted.services.iter().collect()) {
-            let now = before.named::<Service>(spec.name.as_str());
-            let now = now.filter(|it| self.owns::<Service>(it));
             let failed = self.remarks.failures.len();
             self.attempt(|it| it.provide_service(spec, &step));
-            if !spec.mode.is_job() && (now.is_some() || prunes) {
-                replacing.push((now, spec));
-                reasons.extend(
-                    self.remarks.failures[failed..]
-                        .iter()
-                        .filter(|_| now.is_none())
-                        .cloned(),
-                );
+            if !spec.mode.is_job() {
+                reasons.extend_from_slice(&self.remarks.failures[failed..]);
             }
         }
-        for (now, spec) in replacing {
+        for spec in self.wanted.services.iter().filter(|it| !it.mode.is_job()) {
+            let now = before.named::<Service>(spec.name.as_str());
             let known = now
                 .map(|it| obstacles(&before, &it.spec))
                 .unwrap_or_default();

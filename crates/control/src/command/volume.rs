@@ -14,7 +14,7 @@ use super::CommandError;
 use crate::draft::Draft;
 use crate::object::{
     MoveProgress, MoveState, Node, Service, Task, TaskState, Volume, VolumeEvent, VolumeFiles,
-    VolumeReport,
+    VolumeReport, is_placed,
 };
 use crate::ownership::moves;
 use crate::scheduler::meets;
@@ -117,6 +117,9 @@ pub fn move_volume(draft: &mut Draft, name: &str, to: Id) -> Result<Id, CommandE
             node: draft.node_name(to),
             reason,
         })?;
+        for member in &group {
+            draft.change(member.id, |it: &mut Volume| it.failure = None);
+        }
         moves::begin(draft, &group, to);
     }
     Ok(volume.id)
@@ -188,6 +191,20 @@ pub fn forget_volume(draft: &mut Draft, name: &str) -> bool {
     };
     let lost = draft.named::<Volume>(name).filter(is_lost).map(|it| it.id);
     lost.inspect(|id| draft.remove::<Volume>(*id)).is_some()
+}
+
+/// Makes the node that has imported a volume its owner, if a service is going to write it and has no task with it yet.
+pub fn own_imported(draft: &mut Draft, name: &str, node: Id) {
+    let is_awaited = |it: &Arc<Service>| {
+        claim::writes_any(it) && unknown_volumes(draft, it).iter().any(|it| it == name)
+    };
+    let tasks = volumes::claimants(draft).remove(name).unwrap_or_default();
+    let is_written = tasks
+        .iter()
+        .any(|(task, claim)| claim.writes && is_placed(task));
+    if !is_written && draft.all::<Service>().any(is_awaited) {
+        volumes::create(draft, name, Some(node), VolumeFiles::Adopted);
+    }
 }
 
 /// Has the volumes of a node try their moves at once.

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::Id;
-use model::spec::{Source, TaskSpec};
+use model::spec::{Mode, Source, TaskSpec};
 
-use crate::object::{Service, Slot, Task, is_placed, stack_of};
+use crate::object::{Node, Service, Slot, Task, TaskState, is_placed, stack_of};
 use crate::state::State;
 use crate::volumes::claim::mounts;
 
-/// The tasks that are ending, as far as one decision has asked. Those on a node that is down are not waited for.
+/// The tasks that are ending, as far as one decision has asked. On a node that is down, only a stack's single job is waited for.
 #[derive(Debug, Default)]
 pub(super) struct Predecessors {
     /// The slots of a job's earlier runs.
@@ -37,7 +37,25 @@ impl Predecessors {
                 return Some("the previous run of the job is ending");
             }
         }
+        let shares_path = |it: &Task| {
+            written_paths(&it.spec).any(|path| written_paths(&task.spec).any(|own| own == path))
+        };
+        let mut own = state.tasks_of(service.id);
+        if service.spec.mode == (Mode::Replicated { replicas: 1 })
+            && own.any(|it| it.desired == TaskState::Remove && runs(it) && shares_path(it))
+        {
+            return Some("a task that was scaled away still writes its directory");
+        }
         let stack = stack_of(&task.spec.process.labels)?;
+        // A time-out is no proof that a migration has ended.
+        let may_run = |it: &Arc<Task>| {
+            is_placed(it) && it.node.is_some_and(|it| state.get::<Node>(it).is_some())
+        };
+        if matches!(service.spec.mode, Mode::ReplicatedJob { total: 1, .. })
+            && state.tasks_of(service.id).any(may_run)
+        {
+            return Some("the job may still run: if its node is off, see `netctl node rm`");
+        }
         if !service.spec.mode.is_job() && written_paths(&task.spec).next().is_none() {
             return None;
         }
@@ -53,8 +71,7 @@ impl Predecessors {
             all
         });
         let removed = removed.get(stack)?;
-        let mut written = removed.iter().flat_map(|it| written_paths(&it.spec));
-        if written.any(|path| written_paths(&task.spec).any(|own| own == path)) {
+        if removed.iter().any(|it| shares_path(it)) {
             return Some("a task of a removed service still writes its directory");
         }
         service

@@ -7,7 +7,7 @@ use std::time::Duration;
 use model::Id;
 use model::spec::{Availability, UpdateOrder};
 
-use super::outdated::is_outdated;
+use super::outdated::{awaits_move, is_outdated};
 use crate::draft::Draft;
 use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, UpdateState};
 use crate::time::Time;
@@ -72,6 +72,11 @@ impl SlotUpdate {
             let may_run = TaskState::Assigned..=TaskState::Running;
             may_run.contains(&task.status.state) && !task.node.is_none_or(is_down)
         };
+        // The move replaces the task, or fails while that still runs.
+        let is_leaving = wanted.iter().any(|task| {
+            awaits_move(draft, service, task)
+                && draft.volumes_of(task.id).any(|it| draft.has_to_leave(it))
+        });
         let (mut surplus, mut right): (Vec<_>, Vec<_>) = wanted
             .into_iter()
             .partition(|task| is_outdated(draft, service, task));
@@ -95,7 +100,7 @@ impl SlotUpdate {
             stops_first: stops_first(service),
             is_finished,
             takes_task: match slot {
-                Slot::Number(_) | Slot::Attachment | Slot::Container => true,
+                Slot::Number(_) | Slot::Attachment | Slot::Container => !is_leaving,
                 Slot::Node(node) => draft.get(node).is_some_and(|node| takes_task(node)),
             },
         }

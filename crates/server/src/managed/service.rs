@@ -267,21 +267,21 @@ pub(crate) async fn scale(
 
 pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Accepted, Refusal> {
     let manager = agent.manager()?;
+    let state = manager.latest().await?;
+    let found = state.find::<control::Service>(name)?;
+    let existing = existing::find(agent, &state, &Vec::from_iter(found.previous.as_deref())).await;
     let going_back = manager.command(|draft| {
-        let (before, id) = (
-            State::clone(draft),
-            draft.find::<control::Service>(name)?.id,
-        );
-        if let Some(previous) = before
-            .get::<control::Service>(id)
-            .and_then(|it| it.previous.as_ref())
-        {
+        let (before, now) = (State::clone(draft), draft.find::<control::Service>(name)?);
+        if let Some(previous) = &now.previous {
             command::check_obstacles(draft, previous)?;
         }
-        command::roll_back_service(draft, id)?;
-        Ok(conclude(draft, &before, id))
+        command::roll_back_service(draft, now.id)?;
+        command::adopt_volumes(draft, now.id, &existing.copies)?;
+        Ok(conclude(draft, &before, now.id))
     });
-    Ok(going_back.await?)
+    let mut accepted = going_back.await?;
+    accepted.warnings.extend(existing.into_warnings());
+    Ok(accepted)
 }
 
 /// The numbers of a service's tasks that run, and that are to run.

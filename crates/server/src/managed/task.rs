@@ -112,7 +112,11 @@ fn task(state: &State, task: &control::Task) -> Task {
         state: status.state.as_str().to_owned(),
         since: timestamp(status.since),
         message: status.message.clone(),
-        error: status.error.clone(),
+        error: state
+            .get::<control::Service>(task.service)
+            .filter(|it| task.is_wanted() && control::awaits_move(state, it, task))
+            .and_then(|_| super::volume::held_back(state, task.id))
+            .unwrap_or_else(|| task.status.error.clone()),
         exit: status.exit,
         pid: status.pid,
         command: task.spec.process.command.clone(),

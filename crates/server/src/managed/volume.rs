@@ -178,6 +178,25 @@ pub(crate) fn stuck_on(state: &State, node: Id) -> Vec<String> {
         .collect()
 }
 
+/// The reason why a task stays on a node that its constraints exclude.
+pub(super) fn held_back(state: &State, task: Id) -> Option<String> {
+    let mut volumes = state
+        .all::<Volume>()
+        .filter(|it| it.users.contains_key(&task));
+    volumes.find_map(|it| {
+        let reason = match &it.failure {
+            _ if it.moving.is_some() || it.arrival.is_some() => return None,
+            Some(failure) => &failure.reason,
+            None if state.has_to_leave(it) => return None,
+            None => "see `netctl volume move`",
+        };
+        Some(format!(
+            "volume {} keeps it on a node that its constraints exclude: {reason}",
+            it.name
+        ))
+    })
+}
+
 pub(crate) async fn owner(agent: &ThisNode, name: &str) -> Result<VolumeOwner, Refusal> {
     let state = agent.manager()?.latest().await?;
     ownership(&state, VolumeUsers::of(&state).naming(name), name)
@@ -291,8 +310,21 @@ pub(crate) async fn import(
 ) -> Result<api::Volume, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
+    let own = async |node| {
+        let owning = manager.command(|draft| {
+            command::own_imported(draft, name, node);
+            Ok(())
+        });
+        owning.await
+    };
     let Some(node) = place(&state, name, node.as_deref())? else {
-        return crate::volume::import(agent, name, archive).await;
+        let imported = crate::volume::import(agent, name, archive).await?;
+        let assignment = agent.containers.assigned().get();
+        let this = assignment.all::<Node>().next().map(|it| it.id);
+        if let Some(node) = this {
+            own(node).await?;
+        }
+        return Ok(imported);
     };
     let owned = |state: &State| {
         state
@@ -306,7 +338,9 @@ pub(crate) async fn import(
     }
     let imported = client(agent, node).import_volume(name, archive).await;
     let imported = imported.map_err(refused(&state, node))?;
-    if before.is_some() && state.format() < control::VOLUME_CHECKS_SINCE {
+    if before.is_none() {
+        own(node).await?;
+    } else if state.format() < control::VOLUME_CHECKS_SINCE {
         // The owner may have lost its marker with the files, and a release before 0.10.0 does not write it anew.
         let renewing = manager.command(|draft| match owned(draft) {
             Some(_) => command::recover_volume(draft, name, Some(node)).map(|_| true),

@@ -59,9 +59,9 @@ impl Plan {
         let is_repeated = history.is_ok_and(|it| it.is_unfinished);
         // Some services of a release that has failed do not make it one to return to.
         let finish = !is_repeated || services.len() == count;
-        if !finish {
+        if is_repeated && !before.services.is_empty() {
             console.warn(format!(
-                "the last deploy of {name} has not finished: until one of all services has, a rollback restores the release before it"
+                "the last deploy or rollback of {name} has not finished, so a rollback will not return to it: see `netctl stack history {name}`"
             ));
         }
         let step = StackStep {

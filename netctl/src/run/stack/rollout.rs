@@ -91,7 +91,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
         console: &'a mut Console<'b>,
     ) -> Self {
         let mut rollout = Self::new(client, console);
-        (rollout.step.hold, rollout.step.finish) = (hold, true);
+        rollout.step.hold = hold;
         for (name, (service, _)) in &now.services {
             // The failed run of a job is a usual reason for a rollback, and does not hinder it.
             let is_same_run = before
@@ -107,6 +107,10 @@ impl<'a, 'b> Rollout<'a, 'b> {
             }
         }
         rollout
+    }
+
+    pub(super) const fn finish_if(&mut self, is_complete: bool) {
+        self.step.finish = is_complete;
     }
 
     /// Runs to the end, to the time limit, or until Ctrl-C. Only a success, or `--detach`, finishes the revision, so that a rollback after
@@ -131,7 +135,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
     }
 
     async fn complete(&mut self, mut snapshot: Snapshot, detaches: bool) -> Result<(), Failure> {
-        let mut pause = PAUSE;
+        let (mut pause, mut has_waited) = (PAUSE, false);
         while !(detaches && self.pending.is_empty()) {
             self.observe(&snapshot)?;
             let holds = |dependency: &Dependency| {
@@ -146,13 +150,16 @@ impl<'a, 'b> Rollout<'a, 'b> {
             if !ready.is_empty() {
                 self.apply(ready).await?;
             } else if self.pending.is_empty() && self.unsettled().next().is_none() {
-                self.check_unchanged().await?;
+                if has_waited || !self.console.outcome.changes.is_empty() {
+                    self.check_unchanged().await?;
+                }
                 break;
             } else {
                 let states = self.statuses.values().filter(|it| is_open(it));
                 self.console
                     .progress(&states.map(|it| it.text.as_str()).collect::<Vec<_>>());
                 time::sleep(pause).await;
+                has_waited = true;
             }
             (snapshot, pause) = self.look().await?;
         }
@@ -245,9 +252,9 @@ impl<'a, 'b> Rollout<'a, 'b> {
         Ok(())
     }
 
-    /// Fails if the services that have converged are not those of the files: a hold does not keep out other clients than netctl.
+    /// Fails if the services that have converged are not those of the files: a hold keeps out only netctl.
     async fn check_unchanged(&self) -> Result<(), Failure> {
-        if self.console.outcome.changes.is_empty() || self.step.services.is_empty() {
+        if self.step.services.is_empty() {
             return Ok(());
         }
         let has_converged = |name: &&String| {
@@ -276,7 +283,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             .find(|it| it.kind == StackObject::Service)
         {
             Some(change) => Err(Failure::Over(format!(
-                "another client has changed service {} during the deploy",
+                "service {} was changed during the deploy: by another client, or by the rollback of a failed update",
                 change.name
             ))),
             None => Ok(()),

@@ -9,7 +9,7 @@ use model::{Id, Port, Protocol};
 
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
 use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
-use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes};
+use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes, is_placed};
 use crate::state::State;
 use crate::volumes::{VOLUMES_SINCE, claim, unnamed};
 
@@ -27,6 +27,16 @@ impl<'a> Transition<'a> {
             self.draft.remove::<Service>(service.id);
             self.is_revised = true;
             left_behind(&service).for_each(|it| self.warn(it));
+            let placed = self.draft.tasks_of(service.id).filter(|it| is_placed(it));
+            let down = placed
+                .filter_map(|it| it.node)
+                .filter(|it| self.draft.is_down(*it));
+            for node in BTreeSet::from_iter(down.map(|it| self.draft.node_name(it))) {
+                let name = &service.spec.name;
+                self.warn(format!(
+                    "tasks of the removed service {name} may run on until node {node} is up again"
+                ));
+            }
         }
     }
 

@@ -329,7 +329,7 @@ fn a_service_that_cannot_be_restored_is_a_failure() {
         },
     );
     world.put(service(9, "old", 1));
-    let failures = roll_back(&mut world);
+    let failures = roll_back_within(&mut world, RollbackScope::Any);
     assert!(
         failures[0].starts_with("not restored: service old exists"),
         "{failures:?}"
@@ -531,8 +531,12 @@ fn deploy(world: &mut World, wanted: &Revision) -> Vec<String> {
 
 /// Returns the failures.
 fn roll_back(world: &mut World) -> Vec<String> {
+    roll_back_within(world, RollbackScope::OneRelease)
+}
+
+fn roll_back_within(world: &mut World, scope: RollbackScope) -> Vec<String> {
     let remarks = world
-        .ask(|draft| roll_back_stack(draft, SHOP, RollbackScope::OneRelease))
+        .ask(|draft| roll_back_stack(draft, SHOP, scope))
         .unwrap();
     converge(world, TaskState::Complete);
     assert_eq!(step(world, &Revision::default(), &finish()), [""; 0]);

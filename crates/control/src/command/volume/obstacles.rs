@@ -1,11 +1,13 @@
 //! Finds the waits of a spec's tasks that only a person can end.
 
-use model::spec::{MAX_REPLICAS, ServiceSpec};
+use std::sync::Arc;
+
+use model::spec::{Availability, MAX_REPLICAS, ServiceSpec};
 
 use super::VolumeRefusal;
 use super::writers::has_tasks;
 use crate::command::CommandError;
-use crate::object::{Node, Service, Slot, Volume};
+use crate::object::{Node, Service, Slot, Task, TaskState, Volume};
 use crate::scheduler::{Room, meets};
 use crate::state::State;
 use crate::volumes::claim::{self, Claim, DataMount, data_mounts};
@@ -20,11 +22,13 @@ pub fn obstacles(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let service = state.service_with(spec);
     let claims = |slot| claim::of(&service, &spec.task, Slot::Number(slot));
     let mut slots = (1..=slots).map(claims).take_while(|it| !it.is_empty());
-    let of_constraints = of_nodes(state, spec).or_else(|| {
-        claims(1)
-            .iter()
-            .find_map(|it| of_owner(state, &service, it))
-    });
+    let of_constraints = of_nodes(state, spec)
+        .or_else(|| of_availability(state, &service))
+        .or_else(|| {
+            claims(1)
+                .iter()
+                .find_map(|it| of_owner(state, &service, it))
+        });
     let of_places = slots.find_map(|it| of_places(state, spec, &it));
     of_constraints.into_iter().chain(of_places).collect()
 }
@@ -39,6 +43,36 @@ fn of_nodes(state: &State, spec: &ServiceSpec) -> Option<String> {
     }
     let fits = allowed().any(|it| Room::of(it).has(&spec.task.resources));
     (!fits).then(|| format!("no node is large enough for the reservations of {name}"))
+}
+
+/// A task that runs, and would be stopped although no node takes its successor.
+fn of_availability(state: &State, service: &Service) -> Option<String> {
+    let (spec, constraints) = (&service.spec, &service.spec.task.placement.constraints);
+    let claims = claim::first(service);
+    let takes_task = |node: &Node| {
+        let is_owner = claims
+            .iter()
+            .any(|it| state.volume_owner(&it.name) == Some(node.id));
+        meets(node, constraints)
+            && !state.is_down(node.id)
+            && (is_owner || node.spec.availability == Availability::Active)
+    };
+    if state.all::<Node>().any(|it| takes_task(it)) {
+        return None;
+    }
+    let is_stopped = |task: &Arc<Task>| {
+        let node = task
+            .node
+            .and_then(|it| state.get::<Node>(it))
+            .filter(|it| !state.is_down(it.id));
+        let runs = task.is_wanted() && task.status.state == TaskState::Running;
+        node.is_some_and(|it| {
+            runs && (!meets(it, constraints) || task.spec.process != spec.task.process)
+        })
+    };
+    state.tasks_of(service.id).any(is_stopped).then(|| {
+        format!("all nodes that meet the constraints of {} are paused, drained or down: see `netctl node ls`", spec.name)
+    })
 }
 
 /// A volume whose owner the constraints exclude, and that will not move.

@@ -243,7 +243,7 @@ fn a_rollback_stops_no_service_whose_earlier_release_cannot_run() {
             world.put(service(9, "old", 1));
         }
         let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
-        assert!(text.contains("would stop a service"), "{text}");
+        assert!(text.contains("cannot run"), "{text}");
         world
             .ask(|it| roll_back_stack(it, SHOP, RollbackScope::Any))
             .unwrap();

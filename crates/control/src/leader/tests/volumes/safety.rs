@@ -346,3 +346,81 @@ fn a_reader_cannot_exclude_the_owner_of_its_volume() {
     let refusal = command::check_obstacles(&lab.state, &web).unwrap_err();
     assert!(refusal.to_string().contains("constraints of web exclude"));
 }
+
+#[test]
+fn an_early_reader_follows_the_writer() {
+    let mut lab = lab();
+    let (web, mut db) = (lab.start(reader(1)), database("db", &["data"]));
+    db.task.placement.constraints = on("n3");
+    lab.start(db);
+    lab.pass(SECOND);
+    assert_eq!(lab.nodes(web), [N3]);
+}
+
+#[test]
+fn an_import_gives_the_volume_of_a_waiting_service_its_owner() {
+    let mut lab = lab();
+    let db = lab.start(with_volumes("db", 0, &["data"]));
+    lab.command(|it| command::own_imported(it, "data", N3));
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
+    lab.pass(SECOND);
+    assert_eq!(lab.nodes(db), [N3]);
+}
+
+#[test]
+fn an_update_that_needs_a_move_stops_no_task_before_that() {
+    let mut lab = lab();
+    let mut spec = database("db", &["data"]);
+    let db = lab.start(spec.clone());
+    (spec.task.placement.constraints, spec.task.force) = (on("n3"), 1);
+    lab.set(N3, Availability::Pause);
+    let refusal = command::check_obstacles(&lab.state, &spec).unwrap_err();
+    assert!(refusal.to_string().contains("paused, drained or down"));
+    lab.set(N3, Availability::Active);
+    lab.edit(db, |it| *it = spec);
+    lab.pass(SECOND);
+    lab.report("data", VolumeEvent::Failed("disk full".to_owned()));
+    lab.pass(5 * SECOND);
+    assert_eq!(lab.nodes(db), [N1]);
+    lab.pass(60 * SECOND);
+    lab.finish_moves();
+    assert_eq!(lab.running(db)[0].spec.force, 1);
+    assert_eq!(lab.nodes(db), [N3]);
+}
+
+#[test]
+fn a_directory_has_one_writer_after_a_scale_to_0_and_back() {
+    let (mut lab, mut spec) = (lab(), database("db", &["data"]));
+    spec.task.process.container.as_mut().unwrap().mounts[0].source = Source::Bind {
+        path: "/srv/db".to_owned(),
+        propagation: None,
+    };
+    let db = lab.start(spec);
+    for replicas in [0, 1] {
+        lab.edit(db, |it| it.mode = Mode::Replicated { replicas });
+        lab.decide();
+    }
+    assert!(lab.reason(db).contains("still writes its directory"));
+    lab.pass(SECOND);
+    assert_eq!(lab.running(db).len(), 1);
+}
+
+#[test]
+fn a_migration_does_not_run_again_while_its_node_is_silent() {
+    let (mut lab, mut job) = (lab(), spec("migrate", 1));
+    job.mode = Mode::ReplicatedJob {
+        concurrent: 1,
+        total: 1,
+    };
+    job.task
+        .process
+        .labels
+        .insert(crate::STACK_LABEL.to_owned(), "shop".to_owned());
+    let job = lab.start(job);
+    lab.silence(N1);
+    lab.pass(30 * SECOND);
+    assert!(lab.reason(job).starts_with("the job may still run"));
+    lab.command(|it| command::remove_node(it, N1, Removal::Down).unwrap());
+    lab.pass(10 * SECOND);
+    assert!(lab.nodes(job).iter().any(|it| *it != N1));
+}
