@@ -226,6 +226,18 @@ impl Slots {
             if most == 1 && has_crashed(service, slot[0]) {
                 return Some(format!("{name} has failed"));
             }
+            let has_quit = slot[0].state == "complete"
+                && is_current(service, slot[0])
+                && !self.ended.contains(&slot[0].id);
+            if has_quit
+                && !is_job(service)
+                && !service.spec.ports.is_empty()
+                && !has_crashed(service, slot[0])
+            {
+                return Some(format!(
+                    "{name} has exited with status 0, and its ports have no server"
+                ));
+            }
             if crashes.len() as u64 >= most {
                 return Some(if slot.iter().any(|it| has_failed(it)) {
                     format!("tasks of {name} keep failing")

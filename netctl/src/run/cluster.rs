@@ -47,6 +47,7 @@ pub(super) async fn execute(
         ClusterVerb::Restore { file, place } => {
             let (place, data) = (place.into(), Contents(read(&file)?));
             let node = client.restore(&Restoring { place, data }).await?;
+            warn_of_volumes(client).await;
             vec![format!(
                 "Cluster restored: this node ({}) is its manager.",
                 node.id
@@ -191,5 +192,19 @@ fn token(role: Role, tokens: &JoinTokens) -> &str {
     match role {
         Role::Worker => &tokens.worker,
         Role::Manager => &tokens.manager,
+    }
+}
+
+/// Managers cannot tell the copy that a backup knows from one that has replaced it since.
+async fn warn_of_volumes(client: &Client) {
+    for node in client.nodes().await.unwrap_or_default() {
+        if client
+            .node_work(&node.id)
+            .await
+            .is_ok_and(|it| !it.volumes.is_empty())
+        {
+            let text = "volumes return to the owners that the backup knows: for one that was recovered since, join its present node first";
+            return print::warn(&[text.to_owned()]);
+        }
     }
 }

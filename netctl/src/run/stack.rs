@@ -181,7 +181,6 @@ async fn roll_back(
     console.record(report);
     let now = Snapshot::read(client, &name).await?;
     let mut rollout = Rollout::of_rollback(client, hold, &before, &now, console);
-    // Or its repetition would undo it.
     rollout.finish_if(failures.is_empty());
     let result = rollout.run(now, waiting).await;
     if !failures.is_empty() {

@@ -21,7 +21,6 @@ impl Lowering<'_> {
     pub(super) fn keep_data(
         &mut self,
         item: &Node,
-        service: &str,
         mount: &mut Mount,
         task: &mut TaskSpec,
     ) -> Result<bool> {
@@ -46,11 +45,10 @@ impl Lowering<'_> {
         let kept = is_bound
             .then_some(DataDirectories::Node)
             .or(with_volume.map(|_| DataDirectories::Volume));
-        let is_sent = self
-            .site
-            .services
-            .get(service)
-            .is_some_and(|it| has_copy(it, &mount.target));
+        let is_sent = self.writers(source).all(|(key, item)| {
+            let deployed = self.site.services.get(&self.service_name(key));
+            deployed.is_some_and(|it| has_copy(it, item["target"].as_str()))
+        });
         let is_tied = self.site.is_only_node || self.tie(|_| true).is_some();
         let implied = (is_tied && !is_sent).then_some(DataDirectories::Node);
         let chosen = match self.site.data_directories {
@@ -93,16 +91,22 @@ impl Lowering<'_> {
 
     /// The directories and files at, above and below `source` in which some service keeps data.
     fn data_around(&self, source: &Path) -> Vec<PathBuf> {
-        let items = self.root["services"]
-            .entries()
-            .flat_map(|(_, it)| it["volumes"].items());
-        let written = items.filter(|it| {
-            matches!(it["source"].value, Value::Local(_)) && !it["read_only"].is_true()
-        });
-        let path = |it: &Node| PathBuf::from(it["source"].as_str());
-        let around =
-            written.filter(|it| source.starts_with(path(it)) || path(it).starts_with(source));
-        around.filter(|it| self.holds_data(it)).map(path).collect()
+        let sources = self.writers(source).map(|(_, it)| it["source"].as_str());
+        sources.map(PathBuf::from).collect()
+    }
+
+    /// The mounts of those, with the keys of their services.
+    fn writers(&self, source: &Path) -> impl Iterator<Item = (&str, &Node)> {
+        let services = self.root["services"].entries();
+        let items =
+            services.flat_map(|(key, it)| it["volumes"].items().iter().map(move |it| (key, it)));
+        items.filter(move |(_, it)| {
+            let path = Path::new(it["source"].as_str());
+            matches!(it["source"].value, Value::Local(_))
+                && !it["read_only"].is_true()
+                && (source.starts_with(path) || path.starts_with(source))
+                && self.holds_data(it)
+        })
     }
 
     /// The binds of the deployed services that are tied to the project's directory, or to a node by their file.
@@ -207,6 +211,17 @@ impl Lowering<'_> {
             return Err(self.refusal(
                 item,
                 "it is writable (no :ro), and only a directory can become a volume",
+            ));
+        }
+        let mut deployed = self.site.services.values().flat_map(mounts);
+        if self.site.data_directories.is_none()
+            && self.has_files(top)
+            && self.has_volume(top)
+            && deployed.all(|it| it.source.as_deref() != Some(volume))
+        {
+            return Err(self.refusal(
+                item,
+                "it has files, and so has its volume of an earlier deploy",
             ));
         }
         if self.has_files(top) && !self.has_volume(top) {

@@ -78,6 +78,12 @@ fn a_directory_with_files_becomes_a_volume_once_they_are_imported() {
     );
     site.volumes.insert(volume.to_owned());
     assert_eq!(lower(&text, &site).unwrap(), spec);
+    site.data_directories = None;
+    assert!(
+        lower(&text, &site)
+            .unwrap_err()
+            .contains("so has its volume")
+    );
 }
 
 #[test]
@@ -165,4 +171,15 @@ fn a_reader_keeps_the_volume_of_a_directory_that_has_lost_its_writer() {
     site.data_directories = None;
     let reader = lower(&service("volumes: ['./data:/data:ro']"), &site).unwrap();
     assert_eq!(place(&reader), place(&writer));
+}
+
+#[test]
+fn a_reader_with_a_copy_gets_the_directory_once_another_service_writes_that() {
+    let (reader, files) = (service("volumes: ['./data:/data:ro']"), "#> data/page\n1\n");
+    let mut site = site(true, None);
+    let first = lower(&(reader.clone() + files), &site).unwrap();
+    assert_eq!(first.task.configs.len(), 1);
+    site.services.insert(first.name.clone(), first);
+    let both = reader + "  b: {image: x, volumes: ['./data:/out']}\n" + files;
+    assert_eq!(place(&lower(&both, &site).unwrap()).0, MountKind::Bind);
 }

@@ -16,7 +16,7 @@ use formats::Format;
 use model::Id;
 use model::spec::{Labels, ServiceSpec};
 
-use super::{CommandError, CommandErrorKind, obstacles, remove_network};
+use super::{CommandError, CommandErrorKind, obstacles, remove_network, volume_warnings};
 use crate::draft::Draft;
 use crate::encoded;
 use crate::object::{
@@ -221,8 +221,8 @@ pub enum RollbackScope {
     Any,
 }
 
-/// Restores the previous revision of a stack, but for the objects in the returned failures. The replaced state becomes
-/// the previous revision.
+/// Restores the previous revision of a stack, but for the objects in the returned failures. Without any, the replaced
+/// state becomes the previous revision.
 ///
 /// # Errors
 /// When there is no previous revision, or it is beyond the scope.
@@ -240,9 +240,9 @@ pub fn roll_back_stack(
         let name = name.to_owned();
         return Err(StackRefusal::ChangedByOthers { name, services }.into());
     }
-    if scope == RollbackScope::OneRelease && history.as_ref().is_some_and(|it| it.is_rolling_back) {
+    if history.as_ref().is_some_and(|it| it.is_rolling_back) {
         let warnings =
-            vec!["the last rollback has not finished, and goes on: --force undoes it".to_owned()];
+            vec!["the last rollback has not finished, and goes on: a deploy ends it".to_owned()];
         return Ok(StackRemarks {
             warnings,
             ..StackRemarks::default()
@@ -254,8 +254,13 @@ pub fn roll_back_stack(
         let name = name.to_owned();
         return Err(StackRefusal::PartialRollback { name, reasons }.into());
     }
-    let replaced = change.snapshot(draft);
-    change.save(replaced, Progress::RollingBack);
+    if change.remarks.failures.is_empty() {
+        let replaced = change.snapshot(draft);
+        change.save(replaced, Progress::RollingBack);
+    } else {
+        // A repetition restores the rest.
+        change.save(Some(wanted.clone()), Progress::Deploying);
+    }
     *draft = change.draft;
     Ok(change.remarks)
 }
@@ -401,6 +406,10 @@ impl<'a> Transition<'a> {
         };
         let (before, mut reasons) = (State::clone(&self.draft), Vec::new());
         self.prune_services();
+        for spec in self.wanted.services.iter().filter(|it| !it.mode.is_job()) {
+            let warnings = volume_warnings(&self.draft, spec, &self.wanted.services);
+            warnings.into_iter().for_each(|it| self.warn(it));
+        }
         for spec in self.hand_over_ports(self.wanted.services.iter().collect()) {
             let failed = self.remarks.failures.len();
             self.attempt(|it| it.provide_service(spec, &step));

@@ -15,7 +15,7 @@ use crate::time::Time;
 
 /// Most time for which tasks have to run on the new owner. The monitor period of their updates may be shorter.
 const MONITOR: Duration = Duration::from_secs(5);
-/// A service that has failed on the former owner within this time does not fail because of the move.
+/// A service that has failed on the former owner within this time, and not recovered, does not fail because of the move.
 const RECENT: Duration = Duration::from_secs(300);
 
 /// Returns the time at which the next move is complete, if its tasks keep running.
@@ -88,8 +88,19 @@ fn has_failed_to_start(draft: &Draft, task: &Task, from: Id) -> bool {
     let has_crashed_before = |it: &Arc<Task>| {
         it.node == Some(from) && has_crashed(it) && draft.time().since(it.status.since) < RECENT
     };
-    let mut slot = draft.tasks_in(task.service, task.slot);
-    task.status.state == TaskState::Rejected || has_crashed(task) && !slot.any(has_crashed_before)
+    let slot = || draft.tasks_in(task.service, task.slot);
+    let last = slot()
+        .filter(|it| it.node == Some(from))
+        .max_by_key(|it| it.age());
+    let had_recovered = last.is_some_and(|it| {
+        !has_crashed(it)
+            && it
+                .status
+                .running
+                .is_some_and(|start| it.status.since.since(start) >= MONITOR)
+    });
+    task.status.state == TaskState::Rejected
+        || has_crashed(task) && (had_recovered || !slot().any(has_crashed_before))
 }
 
 fn give_up(draft: &mut Draft, group: &[Arc<Volume>], arrival: Arrival, task: &Task) {

@@ -168,6 +168,18 @@ impl Import {
             let reason = "the volume has begun to move meanwhile: repeat the import";
             return Err(VolumeError::Archive(reason.to_owned()));
         }
+        for (user, _) in containers.running_users(name).await? {
+            if containers
+                .own(&user.id())
+                .is_ok_and(|it| it.record().spec.auto_remove)
+            {
+                let reason = format!(
+                    "a stop would remove container {}, which has the volume",
+                    user.id()
+                );
+                return Err(VolumeError::Archive(reason));
+            }
+        }
         let mut stopped = containers.stop_users(name).await?;
         let (staging, own) = (self.staging.clone(), name.clone());
         let replacing = containers.blocking(move |it| {

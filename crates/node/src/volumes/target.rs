@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use control::{Move, MoveProgress, MoveState, Volume, VolumeEvent};
+use control::{Move, MoveProgress, MoveState, ScopeLabel, Volume, VolumeEvent};
 use model::Id;
 use rpc::{Pass, Tunnel, VolumeOffer, VolumeRequest, pull_volume};
 use runtime::{Staging, VolumeSettings, Volumes};
@@ -81,8 +81,14 @@ impl Pull {
             return Ok(());
         }
         let name = self.volume.name.clone();
-        let checking = self.context.disk(move |it| it.check_replaceable(&name));
-        checking.await.context("on the target")?;
+        let checking = self
+            .context
+            .disk(move |it| it.check_replaceable(&name).map(|()| it.find(&name).ok()));
+        let own = checking.await.context("on the target")?;
+        ensure!(
+            own.is_none_or(|it| ScopeLabel::of(&it.settings.labels) != Some(ScopeLabel::Node)),
+            "the target has a volume of its own with this name, labelled netd.scope=node"
+        );
         let checked = self.context.check_unused(&self.volume).await;
         checked.context("on the target")?;
         let mut images = Vec::new();

@@ -127,6 +127,7 @@ impl Steps for TaskSteps {
                 root.as_mut(),
                 (&service, task),
                 &self.claimed(),
+                &self.host.volumes,
             );
         }
         let (volumes, assignment) = (self.host.volumes.clone(), self.host.assigned.get());

@@ -46,6 +46,7 @@ pub(super) fn name(
     root: Option<&mut Root>,
     (service, task): (&Service, &Task),
     claimed: &[String],
+    volumes: &Volumes,
 ) -> Vec<String> {
     let Some(container) = &mut process.container else {
         return Vec::new();
@@ -56,8 +57,11 @@ pub(super) fn name(
         .filter_map(|it| name_one(it, service, task));
     let mut paths: Vec<_> = stated.collect();
     let declared = root.and_then(|it| it.defaults.volumes.as_mut()).into_iter();
-    for (path, _) in declared.flat_map(|all| all.extract_if(.., |path, _| holds_data(path))) {
-        let path = path.trim_end_matches('/');
+    let absolute = |path: &str| format!("/{}", path.trim_matches('/'));
+    for (path, _) in
+        declared.flat_map(|all| all.extract_if(.., |path, _| holds_data(&absolute(path))))
+    {
+        let path = &*absolute(&path);
         let above = mounts
             .iter()
             .filter(|it| Path::new(path).starts_with(&it.target));
@@ -77,6 +81,9 @@ pub(super) fn name(
         let mount = match outer {
             // The usual slip with databases: the user means the outer volume to have the data.
             Some(it) if !it.is_read_only && is_only_writer(it) && !is_apart => part_of(it, path),
+            Some(it) if it.is_read_only && !is_apart && has_files(volumes, &part_of(it, path)) => {
+                part_of(it, path)
+            }
             _ => {
                 let mut own = Mount::unnamed_volume(path);
                 let path = name_one(&mut own, service, task);
@@ -87,6 +94,16 @@ pub(super) fn name(
         mounts.push(mount);
     }
     paths
+}
+
+fn has_files(volumes: &Volumes, part: &Mount) -> bool {
+    let volume = part.volume_name().and_then(|it| volumes.find(it).ok());
+    let directory = volume
+        .zip(part.subpath.as_ref())
+        .map(|(it, below)| it.directory.join(below));
+    directory
+        .and_then(|it| it.read_dir().ok()?.next())
+        .is_some()
 }
 
 /// Names a mount if it is an unnamed volume for data, and returns its path.

@@ -57,6 +57,8 @@ END
     netctl exec $(netctl service ps -q s_web) ip address | has 10.77.0.9/
     is_done() { netctl service ps s_seed | grep -qi complete; }; soon is_done
     export DISK=two; not deploy; has 'volume s_disk exists on n1 with other options' <err
+    echo 'services: {quits: {image: "web:1", command: "true", ports: ["8098:80"]}}' >more.yaml
+    not deploy quits -f compose.yaml -f more.yaml; has 'its ports have no server' <err
     test $(netctl service ps -q s_seed | wc -l) = 1; test "$(cat data/log)" = seeded
     netctl stack rm s
 "#;
@@ -75,7 +77,7 @@ const OTHER_IMAGE: &str = r#"
 
 /// A replica has an inner volume of its own, and the only task has the outer one's directory.
 const INNER_VOLUME: &str = r#"
-    tar -xOf web.tar layer.tar | netctl image import --change 'VOLUME /data' --change 'VOLUME /data/db' - db:2
+    tar -xOf web.tar layer.tar | netctl image import --change 'VOLUME data' --change 'VOLUME /data/db' - db:2
     cat >compose.yaml <<'END'
 services:
   named: &db {image: 'db:2', command: sh -c 'echo row >>/data/db/rows; sleep 1d', stop_signal: SIGKILL, volumes: ['data:/data'], ports: ['8099:80']}
@@ -87,6 +89,8 @@ END
     netctl service update --detach --force --replicas 1 s_unnamed
     has_both() { test "$(cat n1/volumes/$1/_data/db/rows | wc -l)" -ge 2; }
     soon has_both s_data; soon has_both $(netctl volume ls --format '{{.Name}} {{.Owner}}' | awk '/^s_unnamed.* n1/ {print $1}')
+    docker service create --no-resolve-image -d --name reader --stop-signal KILL --mount src=s_data,dst=/data,ro db:2 sh -c 'cat /data/db/rows; sleep 1d'
+    reads() { netctl service logs reader | grep -qw row; }; soon reads; netctl service rm reader
     deploy; netctl service inspect --format json s_named | has 192.0.2.0/24
     netctl stack rm s
 "#;

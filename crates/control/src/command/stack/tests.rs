@@ -334,7 +334,10 @@ fn a_service_that_cannot_be_restored_is_a_failure() {
         failures[0].starts_with("not restored: service old exists"),
         "{failures:?}"
     );
-    assert_eq!(names::<Secret>(&world), ["password"]);
+    assert_eq!(web(&world).spec.task.process.secrets[0].name, "password");
+    world.decide(|it| it.remove::<Service>(Id::new(9)));
+    assert_eq!(roll_back(&mut world), [""; 0]);
+    assert_eq!(names::<Service>(&world), ["old", "web"]);
 }
 
 #[test]
@@ -539,7 +542,9 @@ fn roll_back_within(world: &mut World, scope: RollbackScope) -> Vec<String> {
         .ask(|draft| roll_back_stack(draft, SHOP, scope))
         .unwrap();
     converge(world, TaskState::Complete);
-    assert_eq!(step(world, &Revision::default(), &finish()), [""; 0]);
+    if remarks.failures.is_empty() {
+        assert_eq!(step(world, &Revision::default(), &finish()), [""; 0]);
+    }
     remarks.failures
 }
 

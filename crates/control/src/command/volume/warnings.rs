@@ -9,6 +9,7 @@ use super::writers::{MANY_WRITERS, data_paths, has_tasks, is_cache, is_twin, riv
 use crate::object::{Node, Service, Slot};
 use crate::scheduler::meets;
 use crate::state::State;
+use crate::template;
 use crate::volumes::claim::{self, Claim, data_mounts, is_shared_device, mounts};
 use crate::volumes::unnamed::{self, passes_on};
 
@@ -40,7 +41,7 @@ pub fn volume_warnings(state: &State, spec: &ServiceSpec, together: &[ServiceSpe
 struct Place {
     target: PathBuf,
     source: String,
-    /// The name of the volume, which may be a template.
+    /// The name of the volume in the first slot.
     volume: Option<String>,
     kind: PlaceKind,
 }
@@ -55,10 +56,15 @@ enum PlaceKind {
 
 fn places(service: &Service) -> Vec<Place> {
     let stated = |mount: &Mount| {
+        let fill = |name: &str| {
+            template::fill_for_slot(name, service, Slot::Number(1))
+                .unwrap_or_else(|| name.to_owned())
+        };
+        let volume = mount.volume_name().map(fill);
         let source = match &mount.source {
-            Source::Volume { name, .. } => {
+            Source::Volume { .. } => {
                 let subpath = mount.subpath.as_ref().map(|it| format!("/{it}"));
-                format!("volume {}{}", name.as_ref()?, subpath.unwrap_or_default())
+                format!("volume {}{}", volume.as_ref()?, subpath.unwrap_or_default())
             }
             Source::Bind { path, .. } => {
                 data_paths(&service.spec).find(|it| it == path)?.to_owned()
@@ -73,7 +79,7 @@ fn places(service: &Service) -> Vec<Place> {
         Some(Place {
             target: PathBuf::from(&mount.target),
             source,
-            volume: mount.volume_name().map(str::to_owned),
+            volume,
             kind,
         })
     };
@@ -108,6 +114,16 @@ fn of_places(state: &State, before: &Service, service: &Service) -> Vec<String> 
                     .unwrap_or_default();
                 warnings.push(format!(
                     "new tasks of {name} start without {source}, whose files stay{node}"
+                ));
+            }
+            Some(new)
+                if !gets
+                    .iter()
+                    .any(|it| (&it.source, &it.target) == (source, &old.target)) =>
+            {
+                let [old, new] = [&old.target, &new.target].map(|it| it.display());
+                warnings.push(format!(
+                    "{name} finds the files of {source} at {new}, and no longer at {old}"
                 ));
             }
             Some(_) | None => {}

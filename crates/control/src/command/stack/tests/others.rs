@@ -196,7 +196,7 @@ fn a_repeated_rollback_goes_on_with_one_that_has_not_finished() {
     world
         .ask(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease))
         .unwrap();
-    roll_back(&mut world);
+    roll_back_within(&mut world, RollbackScope::Any);
     assert_eq!(running_release(&world), "good");
     roll_back(&mut world);
     assert_eq!(running_release(&world), "bad");

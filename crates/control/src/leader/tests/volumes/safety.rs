@@ -296,6 +296,12 @@ fn files_that_new_tasks_lack_or_find_covered_are_warned_of() {
         (
             db(&["data"]),
             None,
+            at(db(&["data"]), &["/new"]),
+            "at /new, and no longer at",
+        ),
+        (
+            db(&["data"]),
+            None,
             db(&[]),
             "start without volume data, whose files stay on n1",
         ),
