@@ -249,3 +249,29 @@ fn a_rollback_stops_no_service_whose_earlier_release_cannot_run() {
             .unwrap();
     }
 }
+
+#[test]
+fn a_service_that_cannot_be_restored_is_a_failure() {
+    let (mut world, mut first) = (world(), shop("a"));
+    first.services.push(spec("old"));
+    deploy(&mut world, &first);
+    let second = shop("b");
+    step(
+        &mut world,
+        &second,
+        &DeployStep {
+            prune: true,
+            ..whole(&second)
+        },
+    );
+    world.put(service(9, "old", 1));
+    let failures = roll_back_within(&mut world, RollbackScope::Any);
+    assert!(
+        failures[0].starts_with("not restored: service old exists"),
+        "{failures:?}"
+    );
+    assert_eq!(web(&world).spec.task.process.secrets[0].name, "password");
+    world.decide(|it| it.remove::<Service>(Id::new(9)));
+    assert_eq!(roll_back(&mut world), [""; 0]);
+    assert_eq!(names::<Service>(&world), ["old", "web"]);
+}
