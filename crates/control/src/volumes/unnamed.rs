@@ -64,52 +64,54 @@ pub(crate) fn passed<'a>(
     volumes.filter(move |(path, _)| passes_on(&service.spec) && !is_replaced(path))
 }
 
-/// The part of such a name that is the same for all holders.
-pub(super) fn stem(name: &str) -> &str {
-    name.rsplit_once('_').map_or(name, |(stem, _)| stem)
+/// The files with which a service goes on when a spec has it pass them on again.
+#[derive(Debug)]
+pub(crate) enum Gathered {
+    /// Those of this task, which stays: it still has the service's own volumes, or there are none.
+    Task(Arc<Task>),
+    /// The service's own volumes, which no task has: all tasks are replaced.
+    Earlier,
 }
 
-/// The running task whose files a service keeps when a spec has it pass them on again: the one that still has the
-/// service's own volumes, or else the first.
-pub(crate) fn survivor<'a>(
-    state: &'a State,
-    before: &Service,
-    spec: &ServiceSpec,
-) -> Option<&'a Arc<Task>> {
+/// `None` if the spec changes nothing of that, or no task runs.
+pub(crate) fn gathered(state: &State, before: &Service, spec: &ServiceSpec) -> Option<Gathered> {
     let is_gathered = !passes_on(&before.spec)
         && passes_on(spec)
         && spec.mode == Mode::Replicated { replicas: 1 }
         && !before.unnamed_volumes.is_empty();
-    let tasks = state.tasks_of(before.id);
-    let running = tasks.filter(|it| {
+    let running = state.tasks_of(before.id).filter(|it| {
         is_gathered
             && it.is_wanted()
             && it.status.state == TaskState::Running
             && !state.is_stranded(it)
     });
-    running.min_by_key(|it| it.generation > before.passed_until)
+    let has_own = |task: &Task| task.generation > before.passed_until;
+    let task = running.min_by_key(|it| has_own(it))?;
+    if has_own(task) && all(before).any(|it| state.volume_owner(&it).is_some()) {
+        return Some(Gathered::Earlier);
+    }
+    Some(Gathered::Task(task.clone()))
 }
 
-/// Follows a change of a service's spec, so that its next task gets the files that the present one has.
+/// Follows a change of a service's spec, so that no later update swaps the files of its task.
 pub(crate) fn follow_update(draft: &mut Draft, before: &Service, spec: &ServiceSpec) {
     if passes_on(&before.spec) && !passes_on(spec) && !before.unnamed_volumes.is_empty() {
         draft.change(before.id, |it: &mut Service| {
             it.passed_until = before.generation
         });
     }
-    let Some(survivor) = survivor(draft, before, spec).cloned() else {
-        return;
+    let kept = match gathered(draft, before, spec) {
+        None => return,
+        Some(Gathered::Earlier) => None,
+        Some(Gathered::Task(task)) => Some(task),
     };
-    let others = draft
-        .tasks_of(before.id)
-        .filter(|it| it.slot != survivor.slot);
+    let slot = kept.as_ref().map(|it| it.slot);
+    let others = draft.tasks_of(before.id).filter(|it| Some(it.slot) != slot);
     for id in others.map(|it| it.id).collect::<Vec<_>>() {
         draft.change(id, |it: &mut Task| it.desired = TaskState::Remove);
     }
-    if survivor.generation > before.passed_until {
-        draft.change(before.id, |it: &mut Service| {
-            it.predecessor = Some(survivor.id)
-        });
+    if let Some(task) = kept.filter(|it| it.generation > before.passed_until) {
+        draft.change(before.id, |it: &mut Service| it.predecessor = Some(task.id));
     }
 }
 

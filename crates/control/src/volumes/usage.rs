@@ -20,12 +20,6 @@ impl<'a> VolumeUsers<'a> {
     #[must_use]
     pub fn of(state: &'a State) -> Self {
         let mut users = Self::default();
-        // Also those that a service has passed on under another holder.
-        let mut recorded = BTreeMap::<_, Vec<_>>::new();
-        for volume in state.all::<Volume>() {
-            let same = recorded.entry(unnamed::stem(&volume.name)).or_default();
-            same.push(volume.name.clone());
-        }
         for service in state.all::<Service>() {
             let specs = [&service.spec]
                 .into_iter()
@@ -36,17 +30,8 @@ impl<'a> VolumeUsers<'a> {
             users
                 .by_template
                 .extend(templates.into_iter().map(|it| (it, &**service)));
-            let mut names: Vec<_> = plain.iter().map(|it| it.name.to_owned()).collect();
-            for name in unnamed::all(service) {
-                names.extend(
-                    recorded
-                        .get(unnamed::stem(&name))
-                        .cloned()
-                        .unwrap_or_default(),
-                );
-                names.push(name);
-            }
-            for name in names {
+            let names = plain.iter().map(|it| it.name.to_owned());
+            for name in names.chain(unnamed::all(service)) {
                 users.by_name.entry(name).or_default().push(service);
             }
         }

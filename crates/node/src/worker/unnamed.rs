@@ -3,6 +3,7 @@
 //! Those of a service with one replica pass on to the next task. Any other task has its own, which stay if it has
 //! written to them.
 
+use std::collections::BTreeSet;
 use std::path::{Component, Path};
 use std::time::Duration;
 
@@ -58,10 +59,11 @@ pub(super) fn name(
     let mut paths: Vec<_> = stated.collect();
     let declared = root.and_then(|it| it.defaults.volumes.as_mut()).into_iter();
     let absolute = |path: &str| format!("/{}", path.trim_matches('/'));
-    for (path, _) in
-        declared.flat_map(|all| all.extract_if(.., |path, _| holds_data(&absolute(path))))
-    {
-        let path = &*absolute(&path);
+    let declared =
+        declared.flat_map(|all| all.extract_if(.., |path, _| holds_data(&absolute(path))));
+    // Outer ones first.
+    for path in BTreeSet::from_iter(declared.map(|(path, _)| absolute(&path))) {
+        let path = path.as_str();
         let above = mounts
             .iter()
             .filter(|it| Path::new(path).starts_with(&it.target));

@@ -11,7 +11,7 @@ use crate::scheduler::meets;
 use crate::state::State;
 use crate::template;
 use crate::volumes::claim::{self, Claim, data_mounts, is_shared_device, mounts};
-use crate::volumes::unnamed::{self, passes_on};
+use crate::volumes::unnamed::{self, Gathered, passes_on};
 
 /// Warnings for a service that gets this spec. It is meant to share volumes with the services that come `together` with it.
 #[must_use]
@@ -27,6 +27,7 @@ pub fn volume_warnings(state: &State, spec: &ServiceSpec, together: &[ServiceSpe
     let mut warnings = of_scale(state, before, &service);
     if let Some(before) = before {
         warnings.extend(of_places(state, before, &service));
+        warnings.extend(of_slots(state, before, &service));
         warnings.extend(of_order(state, before, &service));
         warnings.extend(of_unowned(state, before, &service));
     }
@@ -175,6 +176,20 @@ fn of_unowned(state: &State, before: &Service, service: &Service) -> Option<Stri
     ))
 }
 
+/// A service that gets volumes by slot while its slots have gaps, which the next scale fills first.
+fn of_slots(state: &State, before: &Service, service: &Service) -> Option<String> {
+    let by_slot = |of: &Service| data_mounts(&of.spec.task).any(|it| it.is_by_slot(of));
+    let last = Slot::Number(before.spec.mode.tasks_at_a_time(0));
+    let mut tasks = state.tasks_of(before.id).filter(|it| it.is_wanted());
+    let task = tasks.find(|it| matches!(it.slot, Slot::Number(_)) && it.slot > last)?;
+    (by_slot(service) && !by_slot(before)).then(|| {
+        format!(
+            "{} has a task in slot {}, whose volume no task gets after a scale to 0 and back: scale it to 0 and back first",
+            service.spec.name, task.slot
+        )
+    })
+}
+
 fn of_owners(state: &State, service: &Service) -> Vec<String> {
     let (name, constraints) = (&service.spec.name, &service.spec.task.placement.constraints);
     let excluded = |claim: Claim| {
@@ -299,16 +314,14 @@ fn of_order(state: &State, before: &Service, service: &Service) -> Vec<String> {
     let paths = before.unnamed_volumes.join(", ");
     let gets_unnamed = unnamed::passed(service, &spec.task).next().is_some();
     let mut warnings = Vec::new();
-    if let Some(task) = unnamed::survivor(state, before, spec) {
-        warnings.push(format!(
-            "{name} goes on with the files that {name}.{} has in {paths}; other volumes of that path stay: see `netctl volume ls`",
-            task.slot
-        ));
-    } else if !passes_on(&before.spec) && has_tasks(&before.spec) && gets_unnamed {
-        warnings.push(format!(
-            "the next task of {name} may start without the files that its tasks have written to {paths}, which stay on their nodes"
-        ));
-    }
+    let rest = "other volumes of that path stay: see `netctl volume ls`";
+    warnings.extend(match unnamed::gathered(state, before, spec) {
+        Some(Gathered::Task(task)) => Some(format!("{name} goes on with the files that {name}.{} has in {paths}; {rest}", task.slot)),
+        Some(Gathered::Earlier) => Some(format!("{name} restarts with the files that it had in {paths} as a single task; {rest}")),
+        None => (!passes_on(&before.spec) && has_tasks(&before.spec) && gets_unnamed).then(|| {
+            format!("the next task of {name} may start without the files that its tasks have written to {paths}, which stay on their nodes")
+        }),
+    });
     if spec.update.order != UpdateOrder::StartFirst || before.spec.task == spec.task {
         return warnings;
     }

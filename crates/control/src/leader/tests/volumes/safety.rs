@@ -235,25 +235,37 @@ fn a_node_gets_its_volume_back_unless_another_has_a_valid_copy() {
 }
 
 #[test]
-fn a_service_that_is_scaled_back_keeps_the_unnamed_volume_of_its_last_task() {
-    for is_updated in [false, true] {
+fn a_service_that_is_scaled_back_has_at_once_the_unnamed_volume_that_it_keeps() {
+    for (replicas, is_updated) in [(1, false), (1, true), (2, false)] {
         let mut lab = lab();
-        let db = lab.start(database("db", &[]));
+        let db = lab.start(with_volumes("db", replicas, &[]));
         lab.command(|it| crate::volumes::unnamed::note(it, db, &["/data".to_owned()]));
         lab.pass(SECOND);
         lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 2 });
         lab.pass(SECOND);
         lab.edit(db, |it| it.task.force += u64::from(is_updated));
         lab.pass(20 * SECOND);
+        let before = Vec::from_iter(lab.running(db).iter().map(|it| it.id));
         lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
-        lab.pass(SECOND);
+        lab.pass(2 * SECOND);
         let last = lab.running(db)[0].clone();
-        let name = |holder| crate::unnamed_volume("db", holder, "/data");
-        let volume = lab.volume(&name(if is_updated { last.id } else { db }));
+        assert_eq!(before.contains(&last.id), !is_updated);
+        let holder = if replicas == 1 { db } else { last.id };
+        let volume = lab.volume(&crate::unnamed_volume("db", holder, "/data"));
         assert_eq!(Vec::from_iter(volume.users.keys()), [&last.id]);
         assert_eq!(volume.owner, last.node);
-        assert_eq!(crate::VolumeUsers::of(&lab.state).naming(&name(db)), ["db"]);
     }
+}
+
+#[test]
+fn a_gap_in_the_slots_is_warned_of_when_they_get_volumes() {
+    let mut lab = lab();
+    let db = lab.start(with_volumes("db", 2, &[]));
+    let first = lab.state.tasks_of(db).next().unwrap().id;
+    lab.command(|it| it.remove::<Task>(first));
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
+    let warnings = command::volume_warnings(&lab.state, &database("db", &["s{{.Task.Slot}}"]), &[]);
+    assert!(warnings[0].contains("has a task in slot 2"), "{warnings:?}");
 }
 
 #[test]
