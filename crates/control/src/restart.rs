@@ -19,8 +19,17 @@ use crate::orchestrator::{NewTasks, takes_task};
 use crate::time::Time;
 use crate::updater::{is_preceded, stops_first};
 
-/// How long a new task waits for the end of the old one.
-const END_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a new task waits for the end of the old one, which may be longer for its grace period: see [`ending_since`].
+pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(60);
+/// The part of a grace period for which that leaves time.
+const SHORT_GRACE: Duration = Duration::from_secs(30);
+
+/// The time from which [`END_TIMEOUT`] counts for a task that is to end.
+pub(crate) fn ending_since(task: &Task) -> Time {
+    task.meta
+        .updated
+        .after(task.spec.process.stop_grace.saturating_sub(SHORT_GRACE))
+}
 
 /// Replaces ended tasks.
 #[derive(Debug, Default)]
@@ -232,7 +241,7 @@ fn end(draft: &Draft, task: &Task, next: &Task) -> Time {
         } else {
             next.meta.created
         };
-        return made.max(task.meta.updated).after(END_TIMEOUT);
+        return made.max(ending_since(task)).after(END_TIMEOUT);
     }
     let is_drained = node.is_some_and(|node| node.spec.availability == Availability::Drain);
     // The delay applies to tasks that end by themselves. A task that has lost its node is replaced at once.

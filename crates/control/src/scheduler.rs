@@ -39,9 +39,12 @@ pub(crate) struct Scheduler {
 impl Scheduler {
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
         let due = self.changed_tasks(draft);
-        if due.is_empty() {
-            return;
+        if !due.is_empty() {
+            self.place_all(draft, due);
         }
+    }
+
+    fn place_all(&mut self, draft: &mut Draft, due: Vec<Arc<Task>>) {
         let mut groups: BTreeMap<_, Vec<Arc<Task>>> = BTreeMap::new();
         let mut predecessors = predecessors::Predecessors::default();
         for task in due {
@@ -94,6 +97,14 @@ impl Scheduler {
     }
 }
 
+/// Whether a waiting task would get a node once these others are gone.
+pub(crate) fn fits_in_place_of(draft: &Draft, task: &Arc<Task>, others: &[Arc<Task>]) -> bool {
+    let mut draft = draft.clone();
+    others.iter().for_each(|it| draft.remove::<Task>(it.id));
+    Scheduler::default().place_all(&mut draft, vec![task.clone()]);
+    draft.get::<Task>(task.id).is_some_and(|it| is_placed(it))
+}
+
 fn is_waiting(task: &Task) -> bool {
     task.status.state == TaskState::Pending && is_wanted(task)
 }
@@ -142,7 +153,11 @@ fn place_with_volumes(draft: &mut Draft, hosts: &mut NodeSet, task: &Arc<Task>) 
     if let Some(host) = node.and_then(|it| hosts.get_mut(it)) {
         let is_open = host.is_open;
         host.is_open |= home.as_ref().is_some_and(|it| it.is_owner);
-        misfit = fit::explain(task, std::slice::from_ref(host));
+        let mut asked = Task::clone(task);
+        if volumes::is_held_back(draft, task, &claims) {
+            Arc::make_mut(&mut asked.spec).placement.constraints.clear();
+        }
+        misfit = fit::explain(&asked, std::slice::from_ref(host));
         host.is_open = is_open;
         if misfit.is_empty() {
             host.take(task);

@@ -26,12 +26,15 @@ use crate::time::Time;
 pub(crate) struct Updater {
     /// Services with an update in progress, and the time of its next step.
     watched: BTreeMap<Id, Option<Time>>,
+    /// Those of them with a task that finds no node, until another task ends.
+    lacking: BTreeSet<Id>,
 }
 
 impl Updater {
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
         for id in self.concerned(draft) {
             self.watched.remove(&id);
+            self.lacking.remove(&id);
             let service = draft.get::<Service>(id).cloned();
             if let Some(service) = service.filter(|service| !service.spec.mode.is_job()) {
                 self.look_at(draft, &service);
@@ -45,6 +48,9 @@ impl Updater {
         update.make_room();
         update.start_prepared();
         update.advance();
+        if slots.iter().any(SlotUpdate::lacks_node) {
+            self.lacking.insert(service.id);
+        }
         let is_dirty = slots.iter().any(SlotUpdate::is_dirty);
         if is_dirty || update.is_under_way() || update.due.is_some() {
             self.watched.insert(service.id, update.due);
@@ -65,6 +71,14 @@ impl Updater {
                 .map(|task| task.service)
                 .filter(|id| self.watched.contains_key(id)),
         );
+        let has_ended = |id| {
+            draft
+                .get::<Task>(id)
+                .is_none_or(|it| it.status.state.has_ended())
+        };
+        if !self.lacking.is_empty() && draft.changed(Kind::Task).into_iter().any(has_ended) {
+            services.extend(&self.lacking);
+        }
         let has_nodes = !draft.changed(Kind::Node).is_empty();
         let is_due = |due: &Option<Time>| due.is_some_and(|due| due <= draft.time());
         let watched = self

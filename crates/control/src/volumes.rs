@@ -109,15 +109,20 @@ pub(crate) fn add_user(draft: &mut Draft, task: &Task, claim: &Claim) {
     }
 }
 
-/// Users that may still write: those of the task's service, and of removed ones.
+/// Users that may still write: those of the task's service, of removed ones, and those that are giving the volume up.
 pub(crate) fn predecessors<'a>(
     state: &'a State,
     volume: &'a Volume,
     task: &'a Task,
 ) -> impl Iterator<Item = &'a VolumeUser> {
     let precedes = move |other: &Arc<Task>| {
+        let stays = |service: &Arc<Service>| {
+            let claims = claim::of(service, &service.spec.task, other.slot);
+            is_wanted(other) && claims.iter().any(|it| it.name == volume.name)
+                || other.node.is_some_and(|it| state.is_down(it))
+        };
         other.id != task.id
-            && (other.service == task.service || state.get::<Service>(other.service).is_none())
+            && (other.service == task.service || !state.get(other.service).is_some_and(stays))
     };
     let users = volume.users.iter();
     let users = users.filter(|(_, it)| it.writes && it.may_start);
@@ -184,6 +189,18 @@ fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, St
         )),
         None | Some(_) => Ok(Some(home(owner, true))),
     }
+}
+
+/// Whether a task's volume has failed to leave the node on which its slot has run. It then runs there, whatever its constraints.
+pub(crate) fn is_held_back(state: &State, task: &Task, claims: &[Claim]) -> bool {
+    let mut volumes = claims
+        .iter()
+        .filter_map(|it| state.named::<Volume>(&it.name));
+    volumes.any(|volume| {
+        let mut slot = state.tasks_in(task.service, task.slot);
+        volume.failure.is_some()
+            && slot.any(|it| it.node == volume.owner && it.status.running.is_some())
+    })
 }
 
 /// The last writer of a directory in a task's slot.

@@ -18,12 +18,6 @@ use crate::version::Version;
 /// Length of the names that volumes without a name get.
 const ANONYMOUS: usize = 64;
 
-/// A name for a volume without one.
-pub(crate) fn anonymous() -> String {
-    let digits = std::iter::repeat_with(|| format!("{:016x}", fastrand::u64(..)));
-    digits.take(ANONYMOUS / 16).collect()
-}
-
 pub(crate) fn is_anonymous(name: &str) -> bool {
     name.len() == ANONYMOUS && name.bytes().all(|it| it.is_ascii_hexdigit())
 }

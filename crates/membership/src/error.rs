@@ -102,6 +102,11 @@ pub enum MembershipError {
         /// Consequence for the cluster.
         consequence: String,
     },
+    /// Tasks of a leaving node have these volumes, and would not start elsewhere.
+    #[error(
+        "services would wait for the volumes of this node ({0}): drain it with `netctl node update --availability drain` first, or use `--force` to leave anyway"
+    )]
+    Volumes(String),
     /// The host has failed to do something.
     #[error("{}", chain(&**.0))]
     Host(#[from] anyhow::Error),

@@ -1,6 +1,6 @@
 //! Leaving a cluster without a running membership, and the reasons to refuse.
 
-use control::{Node, Reachability};
+use control::{Node, Reachability, Volume};
 use model::Id;
 use model::spec::Role;
 
@@ -25,8 +25,19 @@ pub(super) async fn abandon(context: &NodeContext, dir: &StateDir) -> Result<Id,
     Ok(node.unwrap_or(Id::new(0)))
 }
 
-/// The reason to refuse a manager that leaves without `--force`; `None` on workers.
+/// The reason to refuse a node that leaves without `--force`.
 pub(super) fn refusal(context: &NodeContext) -> Option<MembershipError> {
+    of_manager(context).or_else(|| {
+        let assignment = context.containers.assigned().get();
+        let used = assignment
+            .all::<Volume>()
+            .filter(|it| !it.users.is_empty() || it.moving.is_some());
+        let names = Vec::from_iter(used.map(|it| it.name.as_str())).join(", ");
+        (!names.is_empty()).then_some(MembershipError::Volumes(names))
+    })
+}
+
+fn of_manager(context: &NodeContext) -> Option<MembershipError> {
     let role = context.status.borrow().as_ref().map(|it| it.role);
     let Some(manager) = context.manager.borrow().clone() else {
         let consequence = "The consequence for the cluster is unknown at present.".to_owned();

@@ -32,7 +32,7 @@ mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
@@ -94,6 +94,8 @@ struct Shared {
     changes: watch::Sender<()>,
     all: Mutex<BTreeMap<Id, Arc<Container>>>,
     agent: OnceLock<watch::Receiver<Arc<State>>>,
+    /// Containers and tasks that exports have paused.
+    paused: Mutex<Vec<Weak<archive::Paused>>>,
 }
 
 impl Containers {
@@ -142,6 +144,7 @@ impl Containers {
             changes: watch::Sender::default(),
             all: Mutex::new(all),
             agent: OnceLock::new(),
+            paused: Mutex::default(),
         }));
         for container in containers.list() {
             let record = container.record();
@@ -279,6 +282,7 @@ impl Containers {
         let name = name.unwrap_or_default();
         let found = self.image(&name).await?;
         let image = found.ok_or(ContainerError::NoImage(name))?;
+        volumes::name_anonymous(&mut spec, &image.defaults);
         let warnings = self.check_host(&spec, &image.defaults).await?;
         let id = Id::new(random());
         let container = {

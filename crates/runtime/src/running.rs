@@ -109,13 +109,13 @@ impl Running {
         Ok(())
     }
 
-    /// Sends a signal that is to end it, also if it is paused. An export that has paused it lets it go on at its own end.
+    /// Sends a signal that is to end it, also if it is paused.
     ///
     /// # Errors
     /// As [`Self::signal`].
     pub async fn signal_end(&self, signal: Signal) -> Result<(), Error> {
         self.signal(signal).await?;
-        if self.is_frozen() && !crate::volumes::has_held(&self.directory) {
+        if self.is_frozen() {
             // It may have ended just now.
             let _ = self.freeze(false);
         }

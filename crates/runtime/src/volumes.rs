@@ -5,6 +5,7 @@
 //! | `NAME/_data/` | the files, as in Docker |
 //! | `NAME/volume.json` | options and labels, if there are any |
 //! | `NAME/copy.json` | the [`Marker`] of a volume that has an owner |
+//! | `NAME/on-disk` | shows that the directory of a bind needs a mounted file system |
 //! | `NAME.old-XXXXXX/moved` | shows that a move has left these files behind |
 //! | `.incoming/`, `.import/` | volumes that are not complete yet |
 
@@ -139,16 +140,6 @@ impl Drop for Use {
     }
 }
 
-/// Whether a volume of the container in this directory has a [`Hold`].
-pub(crate) fn has_held(directory: &Path) -> bool {
-    let volumes = directory
-        .parent()
-        .unwrap_or(directory)
-        .with_file_name(VOLUMES);
-    let mut names = of_container(directory, &volumes).into_iter();
-    names.any(|it| copies::check_released(&volumes.join(it).join(DATA)).is_err())
-}
-
 /// Whether netd has mounted a device on `data`. A mount on a volume without options is the operator's.
 fn has_mounted_device(data: &Path) -> bool {
     read(data).is_ok_and(|it| !it.options.is_empty()) && is_mounted(data).unwrap_or(false)
@@ -227,6 +218,14 @@ pub enum VolumeError {
         "the data of volume {0} is missing on this node: check that its disk is mounted, or see `netctl volume recover --help`"
     )]
     Missing(String),
+    /// A task states a file server, and the node has a directory with that name.
+    #[error(
+        "volume {0} is a directory of this node, not the device that the service states: remove it with `netctl volume rm {0}` there"
+    )]
+    NoDevice(String),
+    /// A copy would take the room that running tasks need.
+    #[error("no space left for the copy: the disk of the volumes is almost full")]
+    Full,
     /// An archive is refused; the volume is unchanged.
     #[error("the archive is not imported: {0}")]
     Archive(String),

@@ -110,11 +110,15 @@ pub(crate) async fn stop(
 }
 
 pub(crate) async fn restart(
-    agent: &Handle,
+    agent: &crate::ThisNode,
     name: &str,
     stop: &api::Stop,
 ) -> Result<api::Container, Refusal> {
     let stop = read_stop(stop)?;
+    if let Ok(container) = agent.containers.own(name) {
+        crate::volume::check_copies(agent, volumes(&agent.containers.describe(&container).spec))
+            .await?;
+    }
     Ok(agent.containers.lookup(name)?.restart(stop).await?)
 }
 

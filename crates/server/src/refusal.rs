@@ -158,6 +158,8 @@ impl Refusal {
             Self::Volume(
                 VolumeError::Taken(_)
                 | VolumeError::Held(_)
+                | VolumeError::NoDevice(_)
+                | VolumeError::Full
                 | VolumeError::InUse { .. }
                 | VolumeError::Mounted { .. },
             ) => StatusCode::CONFLICT,

@@ -167,9 +167,7 @@ pub(crate) fn second_writer(agent: &Handle, name: &str) -> Option<String> {
         .ok()?
         .settings
         .labels;
-    let (label, many) = control::command::MANY_WRITERS;
-    let is_stated = labels.get(label).is_some_and(|it| it == many);
-    (!is_stated).then(|| {
+    (!control::command::has_many_writers(&labels)).then(|| {
         format!(
             "service {service} writes volume {name}, too: mount it read-only, or stop the service"
         )
@@ -290,7 +288,7 @@ pub(crate) async fn import(
     let mut import = agent.containers.import_volume(name.to_owned()).await?;
     while let Some(frame) = archive.frame().await {
         let frame = frame.map_err(|error| VolumeError::Archive(error.to_string()))?;
-        import.write(&frame.into_data().unwrap_or_default()).await;
+        import.write(&frame.into_data().unwrap_or_default()).await?;
     }
     // It is completed without the client: containers are stopped.
     let finished = tokio::spawn(import.finish()).await;

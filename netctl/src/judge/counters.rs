@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime};
 use api::Timestamp;
 use api::cluster::{Mode, RestartCondition, Service, Task};
 
-use super::state::{behind, has_failed, held_back, is_job, is_paused, shortfall, update_state};
+use super::state::{
+    behind, has_failed, held_back, is_job, is_paused, left_out, shortfall, update_state,
+};
 use super::{Convergence, Status};
 
 /// Failed tasks after which netctl stops waiting. The first ones may fail because a service they need is not ready.
@@ -15,6 +17,7 @@ const MOST_FAILURES: usize = 5;
 const FAILURES_EACH: usize = 3;
 /// Time in which managers would have replaced a task that has ended for good.
 const REPLACEMENT_TIME: Duration = Duration::from_secs(2);
+const DEFAULT_GRACE: Duration = Duration::from_secs(10);
 
 /// The history of a service during one command.
 #[derive(Debug)]
@@ -28,6 +31,7 @@ pub(super) struct Counters {
     /// The last time at which the newest task had not ended for good.
     last_alive: Timestamp,
     was_held: bool,
+    begin: Timestamp,
 }
 
 impl Counters {
@@ -38,6 +42,7 @@ impl Counters {
             rollback: None,
             last_alive: Timestamp(now),
             was_held: false,
+            begin: Timestamp(now),
         }
     }
 
@@ -60,11 +65,12 @@ impl Counters {
         let is_leaving =
             matches!(service.spec.mode, Mode::Replicated { .. }) && behind(own()).is_some();
         let is_replacing = is_replacing || is_leaving;
-        let is_ready = done >= wanted && !is_replacing;
+        let is_ready = done >= wanted && !is_replacing && !self.is_stopping(service, tasks, now);
         let held = held_back(service, tasks);
         let was_held = std::mem::replace(&mut self.was_held, held.is_some());
 
-        let warning = shortfall(service, tasks);
+        let warning =
+            shortfall(service, tasks).or_else(|| left_out(service, tasks).filter(|_| is_ready));
         let tasks = tasks.iter().filter(|it| it.service == *name);
         let newest = tasks.clone().max_by_key(|it| it.since);
         let hindered = tasks.filter(|it| !it.error.is_empty() && it.since >= service.updated);
@@ -78,6 +84,7 @@ impl Counters {
         let failure = failure
             .or_else(|| paused(service))
             .or(held.filter(|_| was_held))
+            .or_else(|| self.has_lost_slot(service))
             .or_else(|| self.keeps_failing(name, wanted, error.as_deref()))
             .or_else(|| self.ended_for_good(service, newest, now));
         let mut text = format!("{name}: {done} of {wanted} tasks");
@@ -93,6 +100,36 @@ impl Counters {
             is_started: is_ready,
             is_ready,
         }
+    }
+
+    /// Whether the last task may still write: the files of a service that is scaled to 0 are usually needed next.
+    fn is_stopping(&self, service: &Service, tasks: &[Task], now: SystemTime) -> bool {
+        let task = &service.spec.task;
+        // A task on a node that is down stays as it was.
+        let limit = task
+            .stop_grace_ms
+            .map_or(DEFAULT_GRACE, Duration::from_millis)
+            .saturating_add(REPLACEMENT_TIME);
+        service.spec.mode == (Mode::Replicated { replicas: 0 })
+            && task.container.iter().any(|it| !it.mounts.is_empty())
+            && self.begin.age(now) < limit
+            && tasks
+                .iter()
+                .any(|it| it.service == service.name && it.state == "running")
+    }
+
+    /// A failed task of a global service that is not restarted leaves the counters.
+    fn has_lost_slot(&self, service: &Service) -> Option<String> {
+        let is_final = matches!(service.spec.mode, Mode::Global | Mode::GlobalJob)
+            && service.spec.task.restart.condition == RestartCondition::None;
+        let error = self
+            .last_error
+            .as_ref()
+            .filter(|_| is_final && !self.failed.is_empty())?;
+        Some(format!(
+            "a task of {} has failed and is not started again: {error}",
+            service.name
+        ))
     }
 
     /// Every change of a service resets its update status, so an earlier rollback is never seen here.

@@ -10,8 +10,8 @@ use api::Timestamp;
 use api::cluster::{Mode, RestartCondition, Service, Task};
 
 use super::state::{
-    behind, describe, has_crashed, has_ended, has_failed, held_back, is_current, is_job, is_paused,
-    is_wanted, shortfall, update_state,
+    describe, has_crashed, has_ended, has_failed, held_back, is_current, is_job, is_paused,
+    is_wanted, left_out, shortfall, update_state,
 };
 use super::{Convergence, Status};
 
@@ -136,13 +136,7 @@ impl Slots {
             _ if was_stranded && self.was_stranded => text.push_str("; the node of a task is down"),
             _ => {}
         }
-        let outdated = behind(tasks).filter(|_| is_ready && !is_job(service));
-        let left_out = outdated.map(|it| {
-            format!(
-                "{name} keeps an earlier release on {}, which is paused or down",
-                it.node
-            )
-        });
+        let left_out = left_out(service, tasks).filter(|_| is_ready);
         let least = if is_job(service) { 1 } else { wanted };
         let failure = self.failure(service, &slots, is_submitted, is_ready);
         let held = held_back(service, tasks);
@@ -225,6 +219,14 @@ impl Slots {
             crashes.extend(crashed.map(|it| it.id.clone()));
             if most == 1 && has_crashed(service, slot[0]) {
                 return Some(format!("{name} has failed"));
+            }
+            if service.failed
+                && ["shutdown", "orphaned"].contains(&slot[0].state.as_str())
+                && !self.ended.contains(&slot[0].id)
+            {
+                return Some(format!(
+                    "{name} was stopped before it had completed, as by a drain"
+                ));
             }
             let has_quit = slot[0].state == "complete"
                 && is_current(service, slot[0])

@@ -18,13 +18,14 @@ pub(crate) fn describe(task: &Task) -> String {
     format!("{}{place} {state}{colon}{}", task.name, task.error)
 }
 
-/// A warning if a task of the present specification runs without a limit or a volume.
+/// A warning if a task of the present specification runs without a limit or a volume, or beside another writer.
 pub(super) fn shortfall(service: &Service, tasks: &[Task]) -> Option<String> {
     let mut running = tasks
         .iter()
         .filter(|it| is_current(service, it) && it.state == "running");
-    let task = running
-        .find(|it| it.service == service.name && it.message.starts_with(Task::STARTED_WITHOUT))?;
+    let task = running.find(|it| {
+        it.service == service.name && it.message.starts_with(Task::STARTED_WITH_REMARK)
+    })?;
     Some(format!("{} has {}", task.name, task.message))
 }
 
@@ -33,6 +34,19 @@ pub(super) fn behind<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Option<&'
     tasks
         .into_iter()
         .find(|it| is_wanted(it) && it.state == "running" && !it.up_to_date)
+}
+
+/// A warning of such a task, once all others are up to date.
+pub(super) fn left_out(service: &Service, tasks: &[Task]) -> Option<String> {
+    let task = behind(
+        tasks
+            .iter()
+            .filter(|it| it.service == service.name && !is_job(service)),
+    )?;
+    Some(format!(
+        "{} keeps an earlier release on {}, which is paused or down",
+        service.name, task.node
+    ))
 }
 
 /// The reason why such a task is not replaced, as when its volume cannot move. The next look may find that it is.

@@ -1,5 +1,6 @@
 //! Waits until drained nodes are empty.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::cluster::{Availability, Task};
@@ -10,7 +11,7 @@ use super::line::Line;
 use super::print::warn;
 use super::progress::SILENCE;
 use crate::failure::Failure;
-use crate::judge::has_ended;
+use crate::judge::{describe, has_ended};
 use crate::noun::volume::progress;
 use crate::output::plain;
 
@@ -34,10 +35,10 @@ struct Rest {
 /// # Errors
 /// With what is left, when that cannot move.
 pub(super) async fn follow(client: &Client, nodes: &[String]) -> Result<(), Failure> {
-    let mut line = Line::default();
+    let (mut line, mut services) = (Line::default(), BTreeSet::new());
     let (mut answered, mut progressed) = (Instant::now(), Instant::now());
     let result = loop {
-        match look(client, nodes).await {
+        match look(client, nodes, &mut services).await {
             Ok(rest) if rest.moving.is_empty() && rest.stuck.is_empty() => break Ok(rest.idle),
             Ok(rest) if rest.moving.is_empty() && progressed.elapsed() > STUCK => {
                 let list = rest.stuck.join("\n  ");
@@ -60,14 +61,46 @@ pub(super) async fn follow(client: &Client, nodes: &[String]) -> Result<(), Fail
         sleep(POLL).await;
     };
     line.clear();
-    result.map(|idle| warn(&idle))
+    warn(&result?);
+    warn(&homeless(client, &services).await?);
+    Ok(())
 }
 
-async fn look(client: &Client, nodes: &[String]) -> Result<Rest, ClientError> {
+/// A warning for each of these services whose task has found no other node.
+async fn homeless(
+    client: &Client,
+    services: &BTreeSet<String>,
+) -> Result<Vec<String>, ClientError> {
+    let mut warnings = Vec::new();
+    for service in services {
+        let tasks = match client.tasks_of(service).await {
+            Err(error) if error.status() == Some(404) => continue,
+            tasks => tasks?,
+        };
+        let waiting = tasks
+            .iter()
+            .find(|it| it.node.is_empty() && !has_ended(it) && !it.error.is_empty());
+        warnings.extend(waiting.map(describe));
+    }
+    Ok(warnings)
+}
+
+/// Adds the services that have had tasks on the nodes to `services`.
+async fn look(
+    client: &Client,
+    nodes: &[String],
+    services: &mut BTreeSet<String>,
+) -> Result<Rest, ClientError> {
     let mut rest = Rest::default();
     for name in nodes {
         let node = client.node(name).await?;
         let work = client.node_work(&node.id).await?;
+        services.extend(
+            work.tasks
+                .iter()
+                .map(|it| it.service_id.clone())
+                .filter(|it| !it.is_empty()),
+        );
         if node.spec.availability != Availability::Drain {
             rest.stuck
                 .push(format!("node {} is not drained any more", node.name));

@@ -19,7 +19,7 @@ use api::{Client, FieldChange, NodeApi as _, STACK_LABEL};
 
 use self::build::Builds;
 use self::console::Console;
-use self::hold::holding;
+use self::hold::{Hold, holding};
 use self::plan::Plan;
 use self::rollout::Rollout;
 use self::snapshot::Snapshot;
@@ -119,9 +119,9 @@ async fn deploy(
 ) -> Result<(), Failure> {
     let project = source::load(&wanted.source, &wanted.services)?;
     console.outcome.name.clone_from(&project.name);
-    let work = async |hold, console: &mut _| {
+    let work = async |hold: Hold, console: &mut _| {
         let (mut plan, before) = Plan::load(client, &project, wanted, console).await?;
-        plan.hold(hold)?;
+        plan.hold(hold.id)?;
         roll_out(
             client,
             (plan, before),
@@ -154,7 +154,10 @@ async fn roll_out(
         )));
     }
     report.failures.into_iter().for_each(|it| console.warn(it));
-    let has_work = !report.changes.is_empty();
+    // Reports leave logins out.
+    let has_login =
+        |it: &api::cluster::ServiceSpec| it.task.container.iter().any(|it| it.login.is_some());
+    let has_work = !report.changes.is_empty() || plan.step.spec.services.iter().any(has_login);
     let rollout = Rollout::of_deploy(client, plan, has_work, &before, console);
     rollout.run(before, waiting).await?;
     let state = match (console.outcome.changes.is_empty(), waiting.detach) {
@@ -168,11 +171,19 @@ async fn roll_out(
 
 async fn roll_back(
     client: &Client,
-    hold: Option<String>,
+    Hold {
+        id: hold,
+        has_waited,
+    }: Hold,
     waiting: &Waiting,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let name = console.outcome.name.clone();
+    if has_waited && !client.stack_history(&name, false).await?.is_unfinished {
+        return Err(Failure::Over(format!(
+            "another deploy or rollback of {name} has finished meanwhile, which this would undo: see `netctl stack history {name}`"
+        )));
+    }
     let before = Snapshot::read(client, &name).await?;
     let report = client
         .roll_back_stack(&name, hold.clone(), waiting.force)

@@ -1,11 +1,12 @@
 //! `netctl volume`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use api::{Client, ClientError, NodeApi as _, Reason, Volume, read_archive};
+use api::{Client, ClientError, NodeApi as _, Reason, Volume, VolumeOwner, read_archive};
 use tokio::time::sleep;
 
 use super::each::each;
@@ -51,13 +52,38 @@ pub(super) async fn execute(
         }
         VolumeVerb::Move { name, node, detach } => {
             let begun = client.move_volume(&name, &node).await?;
-            if let Some(moving) = begun.moving.filter(|_| !detach) {
-                follow(client, &name, &moving.to).await?;
+            match &begun.moving {
+                _ if detach => {}
+                Some(moving) => follow(client, &name, &moving.to).await?,
+                // It is there already, and others may join it.
+                None => {
+                    for (other, ownership) in partners(client, (&name, &begun)).await? {
+                        if let Some(moving) = ownership.moving.filter(|it| it.to == begun.owner) {
+                            follow(client, &other, &moving.to).await?;
+                        }
+                    }
+                }
             }
             say(&[name], out)
         }
         VolumeVerb::Recover { name, node, empty } => {
-            client.recover_volume(&name, node, empty).await?;
+            let before = client.volume_owner(&name).await;
+            client.recover_volume(&name, node.clone(), empty).await?;
+            if let Some((before, node)) = before
+                .ok()
+                .zip(node)
+                .filter(|(it, node)| it.owner != *node && it.owner_id != *node)
+            {
+                let mut left = partners(client, (&name, &before)).await?;
+                left.retain(|_, it| it.owner_id == before.owner_id);
+                let text = |other| {
+                    format!(
+                        "its services also have volume {other} on {}: see `netctl volume recover {other} {node}`",
+                        before.owner
+                    )
+                };
+                warn(&Vec::from_iter(left.keys().map(text)));
+            }
             say(&[name], out)
         }
         VolumeVerb::Export { volume, output } => export(client, volume, output, out).await,
@@ -71,6 +97,23 @@ pub(super) async fn execute(
             say(&[imported.await?.name], out)
         }
     }
+}
+
+/// The other volumes of a volume's services.
+async fn partners(
+    client: &Client,
+    (name, ownership): (&str, &VolumeOwner),
+) -> Result<BTreeMap<String, VolumeOwner>, ClientError> {
+    let all = client
+        .cluster_volumes()
+        .await?
+        .into_iter()
+        .filter_map(|it| Some((it.name, it.ownership?)));
+    let is_partner =
+        |it: &VolumeOwner| it.services.iter().any(|it| ownership.services.contains(it));
+    Ok(all
+        .filter(|(other, it)| other != name && is_partner(it))
+        .collect())
 }
 
 /// Whether the node is no manager, or runs a release without volumes of the cluster.

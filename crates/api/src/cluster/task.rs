@@ -79,8 +79,8 @@ pub struct Task {
 }
 
 impl Task {
-    /// The beginning of the message of a task that runs with less than its service has asked for.
-    pub const STARTED_WITHOUT: &str = "started without ";
+    /// The beginning of the message of a task that runs with less than its service has asked for, or beside another writer.
+    pub const STARTED_WITH_REMARK: &str = "started ";
 }
 
 /// A task's place on a network.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use api::DATA_DIRS_LABEL;
-use api::cluster::{Mount, MountKind, ServiceSpec, TaskSpec};
+use api::cluster::{Mode, Mount, MountKind, ServiceSpec, TaskSpec};
 
 use super::Lowering;
 use super::binds::is_for_data;
@@ -22,8 +22,17 @@ impl Lowering<'_> {
         &mut self,
         item: &Node,
         mount: &mut Mount,
-        task: &mut TaskSpec,
+        (mode, task): (Mode, &mut TaskSpec),
     ) -> Result<bool> {
+        let is_single = matches!(
+            mode,
+            Mode::Replicated { replicas: 0 | 1 }
+                | Mode::ReplicatedJob {
+                    concurrent: 0 | 1,
+                    ..
+                }
+        );
+        let is_spread = !is_single && !is_pinned(task);
         let source = Path::new(item["source"].as_str());
         let mut related = self.data_around(source);
         // Also if the files have lost its writer.
@@ -52,8 +61,10 @@ impl Lowering<'_> {
         let is_tied = self.site.is_only_node || self.tie(|_| true).is_some();
         let implied = (is_tied && !is_sent).then_some(DataDirectories::Node);
         let chosen = match self.site.data_directories {
-            // Also what is too large to be sent.
-            Some(DataDirectories::Node) => Some(DataDirectories::Node),
+            // Also what is too large to be sent. A proxy on all nodes is not tied to one for its settings.
+            Some(DataDirectories::Node) if !is_spread || self.site.is_only_node => {
+                Some(DataDirectories::Node)
+            }
             _ if related.is_empty() => kept,
             stated => stated.or(kept).or(implied),
         };
@@ -69,10 +80,19 @@ impl Lowering<'_> {
                 mount.propagation = item["bind"]["propagation"].stated();
                 mount.bind_recursive = item["bind"]["recursive"].as_str().parse().ok();
                 self.pin(item, task)?;
+                if !is_bound && !self.site.is_only_node {
+                    self.warn_of_node(item, task, is_spread);
+                }
             }
             (Some(DataDirectories::Volume), Some(top))
                 if with_volume.is_none_or(|it| it == top) =>
             {
+                if is_spread {
+                    return Err(self.refusal(
+                        item,
+                        "it holds data, and tasks on several nodes cannot share a volume",
+                    ));
+                }
                 let volume = self.data_name(top);
                 self.check_volume(item, top, &volume)?;
                 let below = source.strip_prefix(top).ok().and_then(Path::to_str);
@@ -154,6 +174,32 @@ impl Lowering<'_> {
             Some(_) | None => {}
         }
         Ok(())
+    }
+
+    /// Warns of a new tie that takes tasks from other nodes, or shows other files than the client has.
+    fn warn_of_node(&mut self, item: &Node, task: &TaskSpec, was_spread: bool) {
+        let source = Path::new(item["source"].as_str());
+        let mut constraints = task
+            .placement
+            .constraints
+            .iter()
+            .map(|it| it.replace(' ', ""));
+        let Some(node) = constraints.find_map(|it| it.strip_prefix(PINS[0]).map(str::to_owned))
+        else {
+            return;
+        };
+        let path = self.reader.shown(source).display().to_string();
+        if !node.eq_ignore_ascii_case(&self.site.node) && self.has_files(source) {
+            self.reader.warn(
+                &item.at,
+                format!("tasks get {path} as it is on {node}, not the files that are here"),
+            );
+        } else if was_spread {
+            self.reader.warn(
+                &item.at,
+                format!("all tasks of the service run on {node}, which has {path}"),
+            );
+        }
     }
 
     /// Whether a deployed service has this directory on the node of a task.

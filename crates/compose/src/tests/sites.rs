@@ -183,3 +183,18 @@ fn a_reader_with_a_copy_gets_the_directory_once_another_service_writes_that() {
     let both = reader + "  b: {image: x, volumes: ['./data:/out']}\n" + files;
     assert_eq!(place(&lower(&both, &site).unwrap()).0, MountKind::Bind);
 }
+
+#[test]
+fn a_service_on_all_nodes_is_not_tied_for_its_settings_and_gets_no_volume_for_data() {
+    let global = |bind| {
+        service(&format!("volumes: ['{bind}'], deploy: {{mode: global}}")) + "#> proxy.yml\n1\n"
+    };
+    let on_node = site(false, Some(DataDirectories::Node));
+    let proxy = lower(&global("./proxy.yml:/proxy.yml:ro"), &on_node).unwrap();
+    assert!(proxy.task.placement.constraints.is_empty() && proxy.task.configs.len() == 1);
+    let refusal = lower(
+        &global("./data:/data"),
+        &site(false, Some(DataDirectories::Volume)),
+    );
+    assert!(refusal.unwrap_err().contains("cannot share a volume"));
+}

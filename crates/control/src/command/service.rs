@@ -41,7 +41,7 @@ pub fn create_service(draft: &mut Draft, spec: ServiceSpec) -> Result<Id, Comman
     Ok(id)
 }
 
-/// Changes a service's spec. An update in progress ends. As in Swarm, a job runs again even if its spec stays the same, so
+/// Changes a service's spec. An update in progress ends, unless only the replicas change. As in Swarm, a job runs again even if its spec stays the same, so
 /// this is only for requests of clients.
 ///
 /// # Errors
@@ -77,6 +77,16 @@ pub fn update_service(
         ended: None,
         message: "manually requested rollback".to_owned(),
     });
+    if rollback == Rollback::None && leaves_update_alone(&before, &spec) {
+        draft.change(id, |service: &mut Service| {
+            service
+                .previous
+                .iter_mut()
+                .for_each(|it| it.mode = spec.mode);
+            service.spec = spec;
+        });
+        return Ok(());
+    }
     unnamed::follow_update(draft, &before, &spec);
     draft.change(id, |service: &mut Service| {
         service.update = update;
@@ -88,6 +98,23 @@ pub fn update_service(
         service.previous = Some(Box::new(replace(&mut service.spec, spec)));
     });
     Ok(())
+}
+
+/// Whether a spec only scales a service whose update is unfinished. A new update would forget the failures of that, stop
+/// further tasks for a bad release, and make that the one to roll back to.
+fn leaves_update_alone(before: &Service, spec: &ServiceSpec) -> bool {
+    use UpdateState::{Paused, RollbackPaused, Updating};
+    let scaled = ServiceSpec {
+        mode: spec.mode,
+        docker: spec.docker.clone(),
+        ..before.spec.clone()
+    };
+    let state = before.update.as_ref().map(|it| it.state);
+    matches!(state, Some(Updating | Paused | RollbackPaused))
+        && spec.mode != before.spec.mode
+        && *spec == scaled
+        && (before.unnamed_volumes.is_empty()
+            || unnamed::passes_on(spec) == unnamed::passes_on(&before.spec))
 }
 
 /// Gives a service its spec before the last change.

@@ -5,7 +5,9 @@
 
 mod data;
 mod hold;
+mod losses;
 mod network;
+mod revision;
 mod service;
 mod writers;
 
@@ -20,12 +22,12 @@ use super::{CommandError, CommandErrorKind, obstacles, remove_network, volume_wa
 use crate::draft::Draft;
 use crate::encoded;
 use crate::object::{
-    Config, Kind, Network, Revision, Secret, Service, StackHistory, Stored, UnnamedVolumes,
-    stack_of,
+    Config, Kind, Network, Revision, Secret, Service, StackHistory, Stored, stack_of,
 };
 use crate::state::State;
 use crate::volumes::usage::joined_by;
 use data::Data;
+use revision::Progress;
 
 pub use data::VERSION_LABEL;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
@@ -38,8 +40,6 @@ const HISTORY_SINCE: Format = Format::new(8);
 const HOLDS_SINCE: Format = Format::new(9);
 /// Maximum size of a stack in bytes. A transaction may have it and the previous revision, and must reach a quorum in 3 s.
 const MAX_BYTES: usize = 8 << 20;
-/// Maximum size of a saved revision, which may have several versions of a secret or config.
-const MAX_SAVED_BYTES: usize = 2 * MAX_BYTES;
 
 /// One step of a deploy.
 #[derive(Clone, Debug, Default)]
@@ -106,6 +106,10 @@ pub enum StackRefusal {
     )]
     ChangedByOthers { name: String, services: Vec<String> },
     #[error(
+        "the last deploy of stack {0} has ended before it changed the release: to return to the release before, see `netctl stack history {0}` and use --force"
+    )]
+    NothingToUndo(String),
+    #[error(
         "the previous release of stack {name} cannot run ({}): correct that, or restore the rest with --force",
         reasons.join("; ")
     )]
@@ -140,6 +144,7 @@ impl StackRefusal {
             | Self::Held { .. }
             | Self::HoldLost(_)
             | Self::ChangedByOthers { .. }
+            | Self::NothingToUndo(_)
             | Self::PartialRollback { .. }
             | Self::SecondWriter { .. }
             | Self::Twin { .. } => CommandErrorKind::FailedPrecondition,
@@ -240,6 +245,9 @@ pub fn roll_back_stack(
         let name = name.to_owned();
         return Err(StackRefusal::ChangedByOthers { name, services }.into());
     }
+    if scope == RollbackScope::OneRelease && history.as_ref().is_some_and(|it| it.is_stalled) {
+        return Err(StackRefusal::NothingToUndo(name.to_owned()).into());
+    }
     if history.as_ref().is_some_and(|it| it.is_rolling_back) {
         let warnings =
             vec!["the last rollback has not finished, and goes on: a deploy ends it".to_owned()];
@@ -300,7 +308,7 @@ pub fn remove_stack_services(draft: &mut Draft, name: &str) -> Vec<String> {
     }
     services
         .iter()
-        .flat_map(|it| service::left_behind(it))
+        .flat_map(|it| losses::left_behind(it))
         .collect()
 }
 
@@ -345,13 +353,6 @@ enum Direction {
     Rollback,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
-    Deploying,
-    RollingBack,
-    Finished,
-}
-
 /// A change of a stack, on a copy of the draft.
 struct Transition<'a> {
     draft: Draft,
@@ -376,10 +377,11 @@ impl<'a> Transition<'a> {
     }
 
     fn deploy(&mut self, step: &DeployStep) -> Result<(), CommandError> {
+        self.warn_of_restrictions(&self.listed(step));
         // First, so that a renamed service can keep its ports.
-        if step.prune && self.needs_room(step) {
-            self.prune_services();
-        } else if !step.prune && !self.wanted.services.is_empty() {
+        if step.prune {
+            self.prune_services(self.displaced(step));
+        } else if !self.wanted.services.is_empty() {
             self.warn_of_surplus();
         }
         self.check_writers(step)?;
@@ -405,7 +407,9 @@ impl<'a> Transition<'a> {
             ..DeployStep::default()
         };
         let (before, mut reasons) = (State::clone(&self.draft), Vec::new());
-        self.prune_services();
+        self.warn_of_restrictions(&Vec::from_iter(&self.wanted.services));
+        self.warn_of_gaps();
+        self.prune_services(self.surplus());
         for spec in self.wanted.services.iter().filter(|it| !it.mode.is_job()) {
             let warnings = volume_warnings(&self.draft, spec, &self.wanted.services);
             warnings.into_iter().for_each(|it| self.warn(it));
@@ -452,90 +456,6 @@ impl<'a> Transition<'a> {
         self.sweep_networks(step, replaced);
         self.sweep_data::<Secret>(step, replaced);
         self.sweep_data::<Config>(step, replaced);
-    }
-
-    /// Saves the stack as it was `before` at the first change of a deploy.
-    fn record_deploy(&mut self, before: &State, step: &DeployStep) {
-        let progress = if step.finish {
-            Progress::Finished
-        } else {
-            Progress::Deploying
-        };
-        // After a failed deploy, another client's release is the one to return to.
-        let is_overtaken = |it: &StackHistory| self.is_revised && !it.changed_by_others.is_empty();
-        let is_continued = |it: &Arc<StackHistory>| it.is_deploying && !is_overtaken(it);
-        if self.draft.format() < HISTORY_SINCE {
-            if self.is_revised {
-                let text = "no revision is saved for `netctl stack rollback` until every node runs this release of netd";
-                self.warn(text.to_owned());
-            }
-        } else if let Some(history) = history(before, self.name).filter(is_continued) {
-            if step.finish {
-                self.draft
-                    .change(history.id, |it: &mut StackHistory| it.is_deploying = false);
-            }
-        } else if self.is_revised {
-            let previous = self.snapshot(before);
-            self.save(previous, progress);
-        } else if let Some(history) =
-            history(before, self.name).filter(|it| it.is_rolling_back && step.finish)
-        {
-            self.draft.change(history.id, |it: &mut StackHistory| {
-                it.is_rolling_back = false
-            });
-        }
-    }
-
-    /// The stack in a state; `None` if it has no services, or is too large.
-    fn snapshot(&mut self, state: &State) -> Option<Revision> {
-        fn copies<T: StackMember>(state: &State, stack: &str) -> Vec<T> {
-            let all = stack_members::<T>(state, stack).into_iter();
-            all.map(Arc::unwrap_or_clone).collect()
-        }
-        let services = stack_members::<Service>(state, self.name);
-        let unnamed = |it: &Arc<Service>| Some((it.spec.name.to_string(), UnnamedVolumes::of(it)?));
-        let unnamed_volumes = services.iter().filter_map(unnamed).collect();
-        let is_done =
-            |it: &&Arc<Service>| state.format() >= HOLDS_SINCE && service::is_done(state, it);
-        let completed = services
-            .iter()
-            .filter(is_done)
-            .map(|it| it.spec.name.to_string())
-            .collect();
-        let services: Vec<ServiceSpec> = services.iter().map(|it| it.spec.clone()).collect();
-        let used = network::used_by(&services);
-        let networks = state.all::<Network>();
-        let networks = networks.filter(|it| self.owns::<Network>(it) || used.contains(&it.id));
-        let revision = Revision {
-            networks: networks.map(|it| Network::clone(it)).collect(),
-            secrets: copies(state, self.name),
-            configs: copies(state, self.name),
-            services,
-            unnamed_volumes,
-            completed,
-        };
-        if encoded::size(&revision) > MAX_SAVED_BYTES {
-            let limit = MAX_SAVED_BYTES >> 20;
-            self.warn(format!("no revision is saved for `netctl stack rollback`: the stack has more than {limit} MiB"));
-            return None;
-        }
-        Some(revision).filter(|it| !it.services.is_empty())
-    }
-
-    fn save(&mut self, previous: Option<Revision>, progress: Progress) {
-        let known = self.draft.named::<StackHistory>(self.name).cloned();
-        let known = known.map_or_else(
-            || StackHistory::new(self.draft.new_id(), self.name),
-            Arc::unwrap_or_clone,
-        );
-        self.draft.put(StackHistory {
-            previous,
-            is_deploying: progress == Progress::Deploying,
-            is_rolling_back: progress == Progress::RollingBack
-                && self.draft.format() >= HOLDS_SINCE,
-            changed_by_others: Vec::new(),
-            ..known
-        });
     }
 
     /// Tells the scheduler which volumes the services of later steps need together.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::Id;
-use model::spec::ServiceSpec;
+use model::spec::{Availability, ServiceSpec};
 
 use super::CommandError;
 use crate::draft::Draft;
@@ -20,11 +20,12 @@ use crate::ownership::moves;
 use crate::scheduler::meets;
 use crate::state::{FindError, Refusal, State};
 use crate::volumes::claim::{self, ScopeLabel};
+use crate::volumes::usage::joined_by;
 use crate::volumes::{self, VOLUME_CHECKS_SINCE, VOLUMES_SINCE};
 
 pub use obstacles::{check_obstacles, obstacles};
 pub use warnings::volume_warnings;
-pub use writers::MANY_WRITERS;
+pub use writers::has_many_writers;
 pub(super) use writers::{has_tasks, is_twin, rivals, shared_data};
 
 /// Maximum length of a node's reason in bytes; the rest is cut off.
@@ -253,20 +254,25 @@ pub fn adopt_volumes(
         return Ok(());
     };
     let claimants = volumes::claimants(draft);
-    let mut owners = Vec::new();
-    for name in unknown_volumes(draft, &service) {
+    let mut names = unknown_volumes(draft, &service);
+    // Copies with data decide first.
+    names.sort_by_key(|it| {
+        copies
+            .get(it)
+            .is_none_or(|all| all.iter().all(|it| it.is_empty))
+    });
+    let mut changed = draft.clone();
+    for name in names {
         // The node of a task that has written it prevails.
         let is_written = claimants
             .get(&name)
             .is_some_and(|it| !volumes::last_writers(draft, it).is_empty());
         let copies = copies.get(&name).filter(|_| !is_written);
-        if let Some(owner) = pick(draft, &service, &name, copies.map_or(&[], Vec::as_slice))? {
-            owners.push((name, owner));
+        if let Some(owner) = pick(&changed, &service, &name, copies.map_or(&[], Vec::as_slice))? {
+            volumes::create(&mut changed, &name, Some(owner), VolumeFiles::Adopted);
         }
     }
-    for (name, owner) in owners {
-        volumes::create(draft, &name, Some(owner), VolumeFiles::Adopted);
-    }
+    *draft = changed;
     Ok(())
 }
 
@@ -283,12 +289,24 @@ fn pick(
             .get::<Node>(it.node)
             .is_some_and(|it| meets(it, constraints))
     };
+    // An empty copy neither parts a volume from the others of its task, nor brings a task to a node that takes none.
+    let joined = joined_by(service).filter(|all| all.iter().any(|it| it == name));
+    let home = joined
+        .iter()
+        .flatten()
+        .find_map(|it| state.volume_owner(it));
+    let is_open = |it: &&FoundCopy| match home {
+        Some(home) => home == it.node,
+        None => state
+            .get::<Node>(it.node)
+            .is_some_and(|it| it.spec.availability == Availability::Active),
+    };
     let with_data: Vec<_> = copies.iter().filter(|it| !it.is_empty).collect();
     let fitting: Vec<_> = with_data.iter().copied().filter(fits).collect();
     match (&with_data[..], &fitting[..]) {
         // A reader can run wherever there is a copy.
         _ if copies.len() > 1 && with_data.len() != 1 && !claim::writes_any(service) => Ok(None),
-        ([], _) => Ok(copies.iter().find(fits).map(|it| it.node)),
+        ([], _) => Ok(copies.iter().filter(fits).find(is_open).map(|it| it.node)),
         (_, [only]) => Ok(Some(only.node)),
         (_, []) if !claim::writes_any(service) => Ok(None),
         _ => {

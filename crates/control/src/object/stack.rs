@@ -41,6 +41,9 @@ pub struct StackHistory {
     /// Whether a rollback has begun and not finished. A further one waits for it, and does not undo it.
     #[serde(default)]
     pub is_rolling_back: bool,
+    /// Whether a deploy has begun, and has neither finished nor changed the release. There is then nothing of it to undo.
+    #[serde(default)]
+    pub is_stalled: bool,
 }
 
 impl StackHistory {
@@ -55,6 +58,7 @@ impl StackHistory {
             changed_by_others: Vec::new(),
             volume_groups: Vec::new(),
             is_rolling_back: false,
+            is_stalled: false,
         }
     }
 

@@ -89,6 +89,15 @@ impl State {
             .filter_map(|it| self.named::<Service>(it));
         let is_excluded = services
             .any(|it| !meets(owner, &it.spec.task.placement.constraints) && claim::writes_any(it));
-        is_drained || is_excluded && !moves::successors(self, slice::from_ref(volume)).is_empty()
+        // Only the tasks that the target is chosen for, or the volume would move on for ever.
+        let needs_other = |task: &Task| {
+            !meets(owner, &task.spec.placement.constraints)
+                && claim::claims(self, task).iter().any(|it| it.writes)
+        };
+        is_drained
+            || is_excluded
+                && moves::successors(self, slice::from_ref(volume))
+                    .iter()
+                    .any(needs_other)
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::Id;
-use model::spec::{Mode, Process};
+use model::spec::{Availability, Mode, Process};
 
 use super::all;
 use crate::draft::Draft;
@@ -85,6 +85,17 @@ fn advance(draft: &mut Draft, (id, to): (Id, Id), group: &[Arc<Volume>]) {
     if let Some(node) = nodes.find(|it| draft.is_down(*it)) {
         let reason = format!("node {} is down", draft.node_name(node));
         return end(draft, id, Some(&reason));
+    }
+    let is_drained = draft
+        .get::<Node>(to)
+        .is_some_and(|it| it.spec.availability == Availability::Drain);
+    if is_drained
+        && !group
+            .iter()
+            .flat_map(|it| &it.moving)
+            .any(|it| it.is_return)
+    {
+        return end(draft, id, Some("that node is drained"));
     }
     let states = group
         .iter()

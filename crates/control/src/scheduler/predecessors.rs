@@ -1,6 +1,7 @@
 //! Tasks that must not run beside one that is still ending. Volumes have a fence of their own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use model::Id;
@@ -15,8 +16,8 @@ use crate::volumes::claim::mounts;
 pub(super) struct Predecessors {
     /// The slots of a job's earlier runs.
     runs: BTreeMap<Id, BTreeSet<Slot>>,
-    /// The tasks of services that were removed from their stacks, perhaps by a rename, by those stacks.
-    removed: Option<BTreeMap<String, Vec<Arc<Task>>>>,
+    /// The tasks that were scaled away, or whose services were removed, perhaps by a rename.
+    dismissed: Option<Vec<Arc<Task>>>,
 }
 
 impl Predecessors {
@@ -37,55 +38,55 @@ impl Predecessors {
                 return Some("the previous run of the job is ending");
             }
         }
-        let shares_path = |it: &Task| {
-            written_paths(&it.spec).any(|path| written_paths(&task.spec).any(|own| own == path))
-        };
-        let mut own = state.tasks_of(service.id);
-        if service.spec.mode == (Mode::Replicated { replicas: 1 })
-            && own.any(|it| it.desired == TaskState::Remove && runs(it) && shares_path(it))
-        {
-            return Some("a task that was scaled away still writes its directory");
-        }
-        let stack = stack_of(&task.spec.process.labels)?;
+        let stack = stack_of(&task.spec.process.labels).filter(|_| service.spec.mode.is_job());
         // A time-out is no proof that a migration has ended.
         let may_run = |it: &Arc<Task>| {
             is_placed(it) && it.node.is_some_and(|it| state.get::<Node>(it).is_some())
         };
-        if matches!(service.spec.mode, Mode::ReplicatedJob { total: 1, .. })
+        if stack.is_some()
+            && matches!(service.spec.mode, Mode::ReplicatedJob { total: 1, .. })
             && state.tasks_of(service.id).any(may_run)
         {
             return Some("the job may still run: if its node is off, see `netctl node rm`");
         }
-        if !service.spec.mode.is_job() && written_paths(&task.spec).next().is_none() {
+        if stack.is_none() && written_paths(&task.spec).next().is_none() {
             return None;
         }
-        let removed = self.removed.get_or_insert_with(|| {
-            let mut all = BTreeMap::<_, Vec<_>>::new();
-            for it in state
+        let dismissed = self.dismissed.get_or_insert_with(|| {
+            let all = state
                 .all::<Task>()
-                .filter(|it| runs(it) && state.get::<Service>(it.service).is_none())
-            {
-                let stack = stack_of(&it.spec.process.labels).unwrap_or_default();
-                all.entry(stack.to_owned()).or_default().push(it.clone());
-            }
-            all
+                .filter(|it| it.desired == TaskState::Remove && runs(it));
+            all.cloned().collect()
         });
-        let removed = removed.get(stack)?;
-        if removed.iter().any(|it| shares_path(it)) {
-            return Some("a task of a removed service still writes its directory");
+        let is_single = service.spec.mode == (Mode::Replicated { replicas: 1 });
+        let shares_path = |it: &Arc<Task>| {
+            (is_single || it.service != task.service)
+                && written_paths(&it.spec)
+                    .any(|path| written_paths(&task.spec).any(|own| own == path))
+        };
+        if dismissed.iter().any(shares_path) {
+            return Some("a task that is ending still writes its directory");
         }
-        service
-            .spec
-            .mode
-            .is_job()
+        let is_removed = |it: &Arc<Task>| {
+            stack.is_some()
+                && stack_of(&it.spec.process.labels) == stack
+                && state.get::<Service>(it.service).is_none()
+        };
+        dismissed
+            .iter()
+            .any(is_removed)
             .then_some("tasks of the stack's removed services are ending")
     }
 }
 
-/// The sources of a task's writable binds.
+/// The sources of a task's writable binds, but for devices, sockets and the like.
 pub(crate) fn written_paths(task: &TaskSpec) -> impl Iterator<Item = &str> {
-    mounts(task).filter_map(|mount| match &mount.source {
+    const OF_SYSTEM: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
+    let paths = mounts(task).filter_map(|mount| match &mount.source {
         Source::Bind { path, .. } if !mount.is_read_only => Some(path.as_str()),
         Source::Bind { .. } | Source::Volume { .. } | Source::Memory { .. } => None,
+    });
+    paths.filter(|path| {
+        *path != "/tmp" && !OF_SYSTEM.iter().any(|it| Path::new(path).starts_with(it))
     })
 }

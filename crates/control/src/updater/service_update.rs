@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::Id;
-use model::spec::{FailureAction, UpdateOrder, UpdateSpec};
+use model::spec::{FailureAction, RestartCondition, UpdateOrder, UpdateSpec};
 
 use super::slot_update::SlotUpdate;
 use crate::draft::Draft;
@@ -51,8 +51,10 @@ impl<'a> ServiceUpdate<'a> {
 
     /// Stops tasks whose successor has its image, also those of an earlier update.
     pub(super) fn make_room(&mut self) {
-        for place in self.slots.iter().filter(|it| it.needs_room()) {
-            self.stop(place);
+        for place in self.slots {
+            if place.needs_room(self.draft) {
+                self.stop(place);
+            }
         }
     }
 
@@ -251,9 +253,16 @@ impl<'a> ServiceUpdate<'a> {
     }
 }
 
-/// Whether a new task has failed before it ran, or within the monitored time.
+/// Whether a new task has failed before it ran, or within the monitored time. One that a move has stopped has not, nor
+/// has one that is meant to end.
 fn has_failed(task: &Task, monitor: Duration) -> bool {
     let status = &task.status;
     let is_early = |running| status.since.since(running) <= monitor;
-    status.state.has_ended() && status.running.is_none_or(is_early)
+    let is_done = status.state == TaskState::Complete
+        && task.spec.restart.condition != RestartCondition::Any
+        && task.endpoint.ports.is_empty();
+    status.state.has_ended()
+        && status.state != TaskState::Shutdown
+        && !is_done
+        && status.running.is_none_or(is_early)
 }

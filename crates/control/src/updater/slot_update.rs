@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use model::Id;
 use model::spec::{Availability, UpdateOrder};
@@ -10,11 +9,10 @@ use model::spec::{Availability, UpdateOrder};
 use super::outdated::{awaits_move, is_outdated};
 use crate::draft::Draft;
 use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, UpdateState};
+use crate::restart::{END_TIMEOUT, ending_since};
+use crate::scheduler::fits_in_place_of;
 use crate::time::Time;
 use crate::volumes::claim::writes_any;
-
-/// How long a new task waits for the end of the old one.
-const END_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A slot and the progress of an update in it.
 #[derive(Debug)]
@@ -95,7 +93,7 @@ impl SlotUpdate {
             occupied: past
                 .iter()
                 .filter(|task| is_ending(task))
-                .map(|task| task.meta.updated)
+                .map(|task| ending_since(task))
                 .max(),
             stops_first: stops_first(service),
             is_finished,
@@ -130,15 +128,29 @@ impl SlotUpdate {
         Some((task.id, room))
     }
 
-    /// Whether a new task cannot get any further beside the old one: it has its image, or finds no node.
-    pub(super) fn needs_room(&self) -> bool {
-        self.stops_first
-            && self.keeper.as_ref().is_some_and(|task| {
-                let status = &task.status;
-                let is_prepared = status.state >= TaskState::Ready && !status.state.has_ended();
-                let has_no_node = status.state < TaskState::Assigned && !status.error.is_empty();
-                task.desired == TaskState::Ready && (is_prepared || has_no_node)
-            })
+    /// The new task, while the old one runs and is to be stopped first.
+    fn successor(&self) -> Option<&Arc<Task>> {
+        let next = self
+            .keeper
+            .as_ref()
+            .filter(|it| it.desired == TaskState::Ready);
+        next.filter(|_| self.stops_first && !self.surplus.is_empty())
+    }
+
+    /// Whether that finds no node.
+    pub(super) fn lacks_node(&self) -> bool {
+        let status = self.successor().map(|it| &it.status);
+        status.is_some_and(|it| it.state < TaskState::Assigned && !it.error.is_empty())
+    }
+
+    /// Whether it cannot get any further beside the old one: it has its image, or needs the addresses or the room of that.
+    pub(super) fn needs_room(&self, draft: &Draft) -> bool {
+        self.successor().is_some_and(|task| {
+            let state = task.status.state;
+            state >= TaskState::Ready && !state.has_ended()
+                || self.lacks_node()
+                    && (state == TaskState::New || fits_in_place_of(draft, task, &self.surplus))
+        })
     }
 
     /// The time at which the replacement was running, or had failed with the previous task gone; `None` before that.

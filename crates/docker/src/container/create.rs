@@ -7,7 +7,6 @@ use super::endpoints;
 use super::request::{Create, HostConfig};
 use crate::error::{Error, Result};
 use crate::spec::{self, Ulimit, health, word};
-use crate::volume::anonymous;
 
 /// Names of the node's runtime, which its settings choose.
 const RUNTIMES: [&str; 3] = ["crun", "runc", "io.containerd.runc.v2"];
@@ -68,8 +67,7 @@ impl Create {
         &self.image
     }
 
-    /// Adds what follows from the image: volumes that it declares, and ports to publish. Volumes without a name get one, by which
-    /// clients pass them on to the next container.
+    /// Adds what follows from the image: volumes that it declares, and ports to publish.
     pub(super) fn add_image_settings(
         &self,
         image: Option<&Image>,
@@ -79,13 +77,6 @@ impl Create {
         for mounts in spec.task.container.iter_mut().map(|it| &mut it.mounts) {
             for target in &declared {
                 add_volume(mounts, target);
-            }
-            let is_unnamed = |it: &&mut Mount| it.kind == MountKind::Volume && it.source.is_none();
-            for mount in mounts.iter_mut().filter(is_unnamed) {
-                mount.source = Some(anonymous());
-                mount
-                    .volume_labels
-                    .insert(api::Volume::ANONYMOUS.to_owned(), String::new());
             }
             let driver = self.host().volume_driver.as_str();
             let has_volumes = mounts.iter().any(|it| it.kind == MountKind::Volume);

@@ -2,8 +2,10 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use model::Id;
@@ -15,7 +17,7 @@ use tokio::task::JoinHandle;
 use tracing::warn;
 
 use super::{Containers, Entry};
-use crate::host::{random, read_tail};
+use crate::host::{lock, random, read_tail};
 use crate::lifecycle::Stop;
 
 /// Has a file for each container that an export has paused, beside the volumes. The next netd resumes them.
@@ -73,9 +75,9 @@ impl Tar {
     }
 }
 
-/// A container that is paused until this is dropped.
+/// A container that is paused until this is dropped. The exports of its volumes share it.
 #[derive(Debug)]
-struct Paused {
+pub(super) struct Paused {
     container: Entry,
     note: PathBuf,
     _guard: ThawGuard,
@@ -96,7 +98,9 @@ impl Drop for Paused {
 #[derive(Debug)]
 pub struct Export {
     tar: Tar,
-    _paused: Vec<Paused>,
+    /// Those that a user has paused, too.
+    users: Vec<Running>,
+    _paused: Vec<Arc<Paused>>,
     _hold: Hold,
 }
 
@@ -108,6 +112,10 @@ impl Export {
         if let Some(output) = &mut self.tar.child.stdout {
             let read = output.take(STEP as u64).read_to_end(&mut part).await;
             read.map_err(to(failed))?;
+        }
+        // A stop does not wait for the export, or its grace period would pass unused.
+        if !self.users.iter().all(Running::is_frozen) {
+            return Err(to(failed)("a container was stopped or resumed meanwhile"));
         }
         if part.is_empty() {
             return self.tar.end().await.map(|()| None).map_err(to(failed));
@@ -133,7 +141,8 @@ pub struct Import {
 
 impl Import {
     /// Takes the next part. A failure of tar shows at the end.
-    pub async fn write(&mut self, part: &[u8]) {
+    pub async fn write(&mut self, part: &[u8]) -> Result<(), VolumeError> {
+        self.staging.check_room()?;
         let zeros = part.iter().rev().take_while(|it| **it == 0).count();
         self.has_entry |= zeros < part.len();
         let before = if zeros == part.len() { self.zeros } else { 0 };
@@ -141,6 +150,7 @@ impl Import {
         if let Some(input) = self.tar.child.stdin.as_mut().filter(|_| self.is_read) {
             self.is_read = input.write_all(part).await.is_ok();
         }
+        Ok(())
     }
 
     /// Stops the containers of the volume, and gives it the archive's files. Standalone containers are started again.
@@ -237,11 +247,26 @@ impl Containers {
             let frozen = paused.container.set_paused(true);
             frozen.map(|_| paused).map_err(to("pause a container"))
         };
-        let users = users.into_iter().filter(|(_, it)| !it.is_frozen());
-        let paused = self.blocking(move |_| users.map(pause).collect()).await?;
+        let processes = users.iter().map(|(_, it)| it.clone()).collect();
+        let pausing = self.blocking(move |it| {
+            let (mut all, mut own) = (lock(&it.0.paused), Vec::new());
+            all.retain(|it| it.strong_count() > 0);
+            for (container, process) in users {
+                let mut known = all.iter().filter_map(Weak::upgrade);
+                if let Some(shared) = known.find(|it| it.container.id() == container.id()) {
+                    own.push(shared);
+                } else if !process.is_frozen() {
+                    own.push(Arc::new(pause((container, process))?));
+                    all.extend(own.last().map(Arc::downgrade));
+                }
+            }
+            Ok(own)
+        });
+        let paused = pausing.await?;
         let arguments = ["--create", "--format=posix", "--sparse", "."];
         Ok(Export {
             tar: Tar::start(&volume.directory, &arguments)?,
+            users: processes,
             _paused: paused,
             _hold: hold,
         })
@@ -256,9 +281,16 @@ impl Containers {
         let staging = self.blocking(move |it| {
             let volumes = &it.0.volumes;
             volumes.check_replaceable(&own)?;
-            let settings = volumes.find(&own).map(|it| it.settings);
+            let found = volumes.find(&own).ok();
             let staging = volumes.import(Some(Id::new(random())));
-            staging.create(&settings.unwrap_or_default())?;
+            staging.create(&found.clone().map(|it| it.settings).unwrap_or_default())?;
+            // An archive may lack an entry for its root.
+            if let Some(root) = found.and_then(|it| fs::metadata(it.directory).ok()) {
+                let owned = chown(staging.data(), Some(root.uid()), Some(root.gid()));
+                owned
+                    .and_then(|()| fs::set_permissions(staging.data(), root.permissions()))
+                    .map_err(to("prepare the import"))?;
+            }
             Ok(staging)
         });
         let staging = staging.await?;

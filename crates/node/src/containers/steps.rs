@@ -95,7 +95,8 @@ impl Steps for ContainerSteps {
         let files = container.files.clone().lock_owned().await;
         *lock(&self.files) = Some(files);
         let record = container.record();
-        local_task(&record.spec.task)?;
+        self.containers
+            .check_twin(&local_task(&record.spec.task)?.0)?;
         let uses = &record.spec.task.networks;
         if Connection::of(&record) != Connection::Networks || shared.network.shared(uses).is_empty()
         {

@@ -1,9 +1,12 @@
 //! Volumes of this node, and the containers that have them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use api::ContainerSpec;
-use api::cluster::MountKind;
+use api::cluster::{Mount, MountKind};
+use control::command::has_many_writers;
+use images::ProcessDefaults;
 use model::spec::{Process, Resources};
 use runtime::{Volume, VolumeError, VolumeSettings, Volumes};
 use tokio::task::spawn_blocking;
@@ -16,6 +19,42 @@ use crate::worker::{self, Assigned};
 
 /// IDs of containers and tasks, by the names of their volumes.
 type Users = BTreeMap<String, Vec<String>>;
+
+/// Gives names to the volumes of a new container that have none, its image's too, so that they outlast it.
+pub(super) fn name_anonymous(spec: &mut ContainerSpec, image: &ProcessDefaults) {
+    let Some(mounts) = spec.task.container.as_mut().map(|it| &mut it.mounts) else {
+        return;
+    };
+    for path in image
+        .volumes
+        .iter()
+        .flat_map(|it| it.keys())
+        .filter(|it| worker::holds_data(it))
+    {
+        if mounts
+            .iter()
+            .all(|it| Path::new(&it.target) != Path::new(path))
+        {
+            mounts.push(Mount {
+                target: path.clone(),
+                ..Mount::default()
+            });
+        }
+    }
+    for mount in mounts
+        .iter_mut()
+        .filter(|it| it.kind == MountKind::Volume && it.source.is_none())
+    {
+        mount.source = Some(random_name());
+        mount
+            .volume_labels
+            .insert(api::Volume::ANONYMOUS.to_owned(), String::new());
+    }
+}
+
+fn random_name() -> String {
+    format!("{:032x}{:032x}", random(), random())
+}
 
 impl Containers {
     /// Where it is noted what managers want.
@@ -58,7 +97,7 @@ impl Containers {
         name: Option<String>,
         settings: VolumeSettings,
     ) -> Result<(Volume, Vec<String>), VolumeError> {
-        let name = name.unwrap_or_else(|| format!("{:032x}{:032x}", random(), random()));
+        let name = name.unwrap_or_else(random_name);
         self.blocking(move |it| {
             let volume = it.0.volumes.create(&name, &settings)?;
             Ok((volume, it.users()?.remove(&name).unwrap_or_default()))
@@ -95,6 +134,44 @@ impl Containers {
             }
             None => Ok(()),
         }
+    }
+
+    /// Refuses a container that would run the program of a task on that task's files, as one that the service has replaced.
+    pub(super) fn check_twin(&self, process: &Process) -> anyhow::Result<()> {
+        let program = |it: &Process| {
+            let image = it
+                .container
+                .as_ref()?
+                .image
+                .parse::<images::Name>()
+                .ok()?
+                .short();
+            Some((
+                image.split([':', '@']).next()?.to_owned(),
+                it.command.clone(),
+            ))
+        };
+        let assignment = self.0.assigned.get();
+        let mounts = process
+            .container
+            .iter()
+            .flat_map(|it| &it.mounts)
+            .filter(|it| !it.is_read_only);
+        for volume in mounts.filter_map(|it| self.owned_volume(it.volume_name()?)) {
+            let writers = volume.users.iter().filter(|(_, it)| it.writes);
+            let mut tasks = writers.filter_map(|(id, _)| assignment.get::<control::Task>(*id));
+            let name = &volume.name;
+            anyhow::ensure!(
+                !tasks.any(|it| program(&it.spec.process) == program(process))
+                    || self
+                        .0
+                        .volumes
+                        .find(name)
+                        .is_ok_and(|it| has_many_writers(&it.settings.labels)),
+                "a task runs the same program on volume {name}: stop its service, or mount the volume read-only"
+            );
+        }
+        Ok(())
     }
 
     /// Fetches the image of a task that is to come with its volume, and checks that it can run here.

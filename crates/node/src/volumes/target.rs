@@ -158,7 +158,9 @@ impl Pull {
     ) -> Result<Progress> {
         let sync = async || {
             let staging = staging.clone();
-            self.context.disk(move |_| staging.sync()).await
+            self.context
+                .disk(move |_| staging.check_room().and_then(|()| staging.sync()))
+                .await
         };
         let copying = async {
             let (data, comparison) = (staging.data(), (Comparison::Running, sparse));

@@ -159,7 +159,7 @@ impl Assigned {
         let container = process.container.as_deref()?;
         let mut labels = process.labels.clone();
         labels.extend(origin(assignment, task));
-        let spec = api::ContainerSpec {
+        let mut spec = api::ContainerSpec {
             task: api::cluster::TaskSpec {
                 labels,
                 hostname: super::part::stated_hostname(assignment, task),
@@ -169,6 +169,14 @@ impl Assigned {
             open_stdin: container.has_input,
             ..api::ContainerSpec::default()
         };
+        if let Some((settings, service)) = spec
+            .task
+            .container
+            .as_mut()
+            .zip(assignment.get::<Service>(task.service))
+        {
+            super::unnamed::describe(&mut settings.mounts, service, task);
+        }
         let name = full_name(assignment, task);
         Some(api::Container {
             addresses: addresses(assignment, task),

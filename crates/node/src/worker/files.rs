@@ -158,6 +158,23 @@ pub(super) fn open_volumes(
         volume.owner.is_some_and(|it| Some(it) == node)
             && mounts.any(|it| it.volume_name() == Some(&volume.name))
     };
+    for mount in container.iter().flat_map(|it| &it.mounts) {
+        // Docker would take the volume that exists, here an empty one that some container has left.
+        if let Source::Volume {
+            name: Some(name),
+            options,
+            labels,
+            ..
+        } = &mount.source
+            && control::is_shared_device(options, labels)
+            && volumes.marker(name).is_none()
+            && volumes
+                .find(name)
+                .is_ok_and(|it| it.settings.options.is_empty())
+        {
+            return Err(VolumeError::NoDevice(name.clone()));
+        }
+    }
     let all = assignment.all::<Volume>();
     for volume in all.filter(|it| it.users.contains_key(&task) || is_mounted(it)) {
         let names_device = |mount: &Mount| matches!(&mount.source, Source::Volume { name: Some(name), options, .. } if *name == volume.name && !options.is_empty());

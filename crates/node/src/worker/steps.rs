@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use control::{Service, Slot, Task, TaskState, TaskStatus};
+use control::command::has_many_writers;
+use control::{Service, Slot, Task, TaskState, TaskStatus, Volume};
 use model::{BackendState, Id, spec};
 use runtime::{Condition, Executor, Exit, MountedVolume, Root, Running, TaskFiles};
 use tokio::sync::{mpsc, watch};
@@ -398,14 +399,45 @@ impl TaskSteps {
                 "volume {it}, whose path is no volume any more: mount it by that name, or remove it"
             )
         });
-        let message = match Vec::from_iter(limits.chain(volumes)).join("; ").as_str() {
+        let lacking = limits.chain(volumes).map(|it| format!("without {it}"));
+        let message = match Vec::from_iter(lacking.chain(self.other_writers()))
+            .join("; ")
+            .as_str()
+        {
             "" => "started".to_owned(),
-            lacking => format!("{}{lacking}", api::cluster::Task::STARTED_WITHOUT),
+            remarks => format!("{}{remarks}", api::cluster::Task::STARTED_WITH_REMARK),
         };
         TaskStatus {
             pid: now.pid.and_then(|pid| pid.try_into().ok()),
             ..status(TaskState::Running, &message)
         }
+    }
+
+    /// A remark for each standalone container that writes a volume which is meant for this task alone.
+    fn other_writers(&self) -> Vec<String> {
+        let (assignment, volumes) = (self.host.assigned.get(), &self.host.volumes);
+        let written = assignment
+            .all::<Volume>()
+            .filter(|it| it.users.get(&self.id).is_some_and(|it| it.writes));
+        let own = written.filter(|it| {
+            volumes
+                .find(&it.name)
+                .is_ok_and(|it| !has_many_writers(&it.settings.labels))
+        });
+        let remarks = own.flat_map(|volume| {
+            let remark = |it: Id| {
+                format!(
+                    "beside container {:.12}, which writes volume {}, too",
+                    it.container_id(),
+                    volume.name
+                )
+            };
+            volumes
+                .standalone_writers(&volume.name)
+                .into_iter()
+                .map(remark)
+        });
+        remarks.collect()
     }
 
     /// Waits for a standalone container in the namespace to end, or keeps the description of the task's own.

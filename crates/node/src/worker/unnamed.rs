@@ -156,6 +156,33 @@ pub(super) fn missed(
         .collect()
 }
 
+/// Adds those of a task to the mounts that its spec states: backup tools look for them there.
+pub(super) fn describe(mounts: &mut Vec<api::cluster::Mount>, service: &Service, task: &Task) {
+    let has_passed = passes_on(&service.spec) || task.generation <= service.passed_until;
+    let holder = if has_passed {
+        service.volume_holder()
+    } else {
+        task.id
+    };
+    for path in &service.unnamed_volumes {
+        let source = Some(unnamed_volume(service.spec.name.as_str(), holder, path));
+        match mounts
+            .iter_mut()
+            .find(|it| Path::new(&it.target) == Path::new(path))
+        {
+            Some(it) if it.kind == api::cluster::MountKind::Volume && it.source.is_none() => {
+                it.source = source
+            }
+            Some(_) => {}
+            None => mounts.push(api::cluster::Mount {
+                source,
+                target: path.clone(),
+                ..Default::default()
+            }),
+        }
+    }
+}
+
 /// The paths of an adopted task's unnamed volumes.
 pub(super) fn of_adopted(mounted: &[MountedVolume], service: &Service, task: Id) -> Vec<String> {
     let is_unnamed = |it: &&MountedVolume| {
@@ -222,7 +249,7 @@ pub(super) fn rescue(
 }
 
 /// The runtime decides about odd paths, which an image may use to cover the runtime's own.
-fn holds_data(path: &str) -> bool {
+pub(crate) fn holds_data(path: &str) -> bool {
     let path = Path::new(path);
     let mut parts = path.components();
     parts.next() == Some(Component::RootDir)

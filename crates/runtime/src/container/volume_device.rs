@@ -4,12 +4,16 @@
 //! names, and takes the address of an NFS server from `addr=` only.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Command;
+use std::{fs, io};
 
 use super::run;
+
+/// Beside the files of a bind whose directory has been on another file system than the host's root.
+const ON_DISK: &str = "on-disk";
 
 /// Mounts the device that the options of Docker's local driver name.
 pub(super) fn mount(options: &BTreeMap<String, String>, place: &Path) -> io::Result<()> {
@@ -18,6 +22,12 @@ pub(super) fn mount(options: &BTreeMap<String, String>, place: &Path) -> io::Res
     let kind = option("type");
     if let Some(kind) = kind {
         command.args(["-t", kind]);
+    }
+    if let Some(directory) = option("device")
+        .map(Path::new)
+        .filter(|it| it.is_absolute() && it.is_dir())
+    {
+        check_disk(directory, Path::new("/"), &place.with_file_name(ON_DISK))?;
     }
     let (device, options) = arguments(
         kind.unwrap_or_default(),
@@ -29,6 +39,21 @@ pub(super) fn mount(options: &BTreeMap<String, String>, place: &Path) -> io::Res
         command.args(["-o", &options]);
     }
     run(command.arg("--").arg(device).arg(place))
+}
+
+/// Refuses the empty mount point of a file system that has had the directory's files.
+fn check_disk(directory: &Path, root: &Path, flag: &Path) -> io::Result<()> {
+    if fs::metadata(directory)?.dev() != fs::metadata(root)?.dev() {
+        return fs::write(flag, "");
+    }
+    if flag.exists() && fs::read_dir(directory)?.next().is_none() {
+        let text = format!(
+            "{} is empty, and its file system is not mounted",
+            directory.display()
+        );
+        return Err(io::Error::other(text));
+    }
+    Ok(())
 }
 
 /// Device and options in a form that suits both helpers and the kernel.
@@ -78,6 +103,16 @@ fn resolve(server: &str) -> io::Result<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_mount_point_of_a_missing_disk_is_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let point = tempfile::tempdir_in(&root).unwrap();
+        let check = |it| check_disk(it, root.path(), &root.path().join(ON_DISK));
+        check(point.path()).unwrap();
+        check(Path::new("/proc")).unwrap();
+        check(point.path()).unwrap_err();
+    }
 
     #[test]
     fn the_kernel_gets_an_address_and_a_helper_the_server() {

@@ -28,6 +28,8 @@ const INCOMING: &str = ".incoming";
 const IMPORT: &str = ".import";
 /// Most bytes in the paths of [`Measure::sparse`], which have to fit into a command line. rsync copies further files.
 const MAX_LISTED: usize = 128 << 10;
+/// Most bytes that a copy leaves free.
+const RESERVE: u64 = 512 << 20;
 /// How long the start of a container waits for a [`Hold`]. That of a move ends with the news that starts the task.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -127,6 +129,19 @@ impl Staging {
         let system = system.map_err(to("read the free space"))?;
         let free = system.f_bavail.saturating_mul(system.f_frsize);
         Ok(free.saturating_add(measure(&self.data()).allocated_bytes))
+    }
+
+    /// Makes sure that other volumes, and netd itself, keep some room.
+    ///
+    /// # Errors
+    /// When less than 2 % of the file system and less than 512 MiB are free.
+    pub fn check_room(&self) -> Result<(), VolumeError> {
+        let system = rustix::fs::statvfs(&self.0).map_err(io::Error::from);
+        let system = system.map_err(to("read the free space"))?;
+        let reserve = (system.f_blocks / 50).min(RESERVE / system.f_frsize.max(1));
+        (system.f_bavail >= reserve)
+            .then_some(())
+            .ok_or(VolumeError::Full)
     }
 
     /// Leaves each file one name. A pass that writes in place would otherwise change files whose link the source has

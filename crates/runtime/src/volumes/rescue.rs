@@ -5,11 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use model::Id;
 use mounts::remove_tree;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2, renameat};
 use serde_json::Value;
 
-use super::{DATA, VolumeError, VolumeSettings, Volumes, to};
+use super::{DATA, STANDALONE, VolumeError, VolumeSettings, Volumes, to};
 
 /// A volume in a container's specification.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +44,23 @@ impl Volumes {
         };
         let mounts = spec["mounts"].as_array().into_iter().flatten();
         mounts.filter_map(volume).collect()
+    }
+
+    /// The running standalone containers that write a volume.
+    #[must_use]
+    pub fn standalone_writers(&self, name: &str) -> Vec<Id> {
+        let all = fs::read_dir(self.0.with_file_name(STANDALONE))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let writes = |it: &fs::DirEntry| {
+            self.mounted_in(&it.path())
+                .iter()
+                .any(|it| it.name.as_deref() == Some(name))
+        };
+        all.filter(writes)
+            .filter_map(|it| it.file_name().to_str()?.parse().ok())
+            .collect()
     }
 
     /// Makes a new volume of an ended task's own, unless that is empty. Returns false if the name is taken.

@@ -171,12 +171,13 @@ fn conclude(draft: &mut Draft, before: &State, id: Id) -> Accepted {
     let mut warnings = Vec::new();
     if let Some(control::Service { spec, .. }) = draft.get(id).map(AsRef::as_ref) {
         warnings = command::volume_warnings(before, spec, &[]);
-        if spec
-            .task
-            .process
-            .container
-            .iter()
-            .any(|it| !it.mounts.is_empty())
+        if spec.mode.is_global()
+            || spec
+                .task
+                .process
+                .container
+                .iter()
+                .any(|it| !it.mounts.is_empty())
         {
             warnings.extend(command::obstacles(draft, spec));
         }
@@ -213,9 +214,9 @@ pub(crate) async fn update(
     let existing = existing::find(agent, &state, &[&wanted]).await;
     let updating = manager.command(|draft| {
         let (before, version, spec) = (State::clone(draft), change.version, wanted.clone());
-        command::check_obstacles(draft, &spec)?;
         command::update_service(draft, id, version, spec, Rollback::None)?;
         command::adopt_volumes(draft, id, &existing.copies)?;
+        command::check_obstacles(&before, draft, &wanted)?;
         Ok(conclude(draft, &before, id))
     });
     let mut accepted = updating.await?;
@@ -272,11 +273,11 @@ pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Accepted, 
     let existing = existing::find(agent, &state, &Vec::from_iter(found.previous.as_deref())).await;
     let going_back = manager.command(|draft| {
         let (before, now) = (State::clone(draft), draft.find::<control::Service>(name)?);
-        if let Some(previous) = &now.previous {
-            command::check_obstacles(draft, previous)?;
-        }
         command::roll_back_service(draft, now.id)?;
         command::adopt_volumes(draft, now.id, &existing.copies)?;
+        if let Some(previous) = &now.previous {
+            command::check_obstacles(&before, draft, previous)?;
+        }
         Ok(conclude(draft, &before, now.id))
     });
     let mut accepted = going_back.await?;

@@ -47,7 +47,7 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Stack>, Refusal> {
             services: Vec::new(),
             running: 0,
             desired: 0,
-            can_roll_back: history.is_some_and(|it| it.previous.is_some()),
+            can_roll_back: history.is_some_and(|it| it.previous.is_some() && !it.is_stalled),
             failed_jobs: Vec::new(),
         });
         stack.services.push(member.spec.name.to_string());

@@ -138,7 +138,10 @@ fn task(state: &State, task: &control::Task) -> Task {
         up_to_date: state
             .get::<control::Service>(task.service)
             .is_some_and(|service| {
-                !control::is_outdated(state, service, task)
+                // The leader allocates ports a moment after a change.
+                let ports = service.endpoint.ports.iter().map(|it| &it.spec);
+                (task.generation == service.generation || ports.eq(&service.spec.endpoint.ports))
+                    && !control::is_outdated(state, service, task)
                     && !control::awaits_move(state, service, task)
             }),
         iteration: task.iteration,

@@ -1,10 +1,11 @@
 //! `volume move`, `export`, `import` and `recover`, with full disks, lost files and bad archives.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use integration::lab::Lab;
-use integration::{can_make_labs, wait};
+use integration::{can_make_labs, image, wait};
 
 use super::{
     HeldMove, LIMIT, WRITER, cluster, create_service, had_one_writer, netctl, refused, runs_on,
@@ -28,6 +29,7 @@ fn last_good_copy_stays_through_moves_archives_and_recovery() -> Result<()> {
     task_thaws_when_netd_dies_during_an_export(&mut lab).context("killed export")?;
     bad_archives_change_nothing(&lab).context("bad archives")?;
     import_is_refused_after_a_move(&lab).context("import and move")?;
+    containers_beside_a_task_do_no_harm(&lab).context("containers")?;
     wiped_volume_is_restored_from_an_archive(&lab).context("wiped volume")?;
     node_that_is_down_keeps_its_volumes_until_recovery(&mut lab).context("lost node")?;
     lab.down()
@@ -86,7 +88,7 @@ fn volume_leaves_a_full_disk_and_its_reader_follows(lab: &Lab) -> Result<()> {
 
 /// The reader takes nothing, and the volume is larger than all buffers on the way, so the export keeps the task paused.
 fn task_thaws_when_netd_dies_during_an_export(lab: &mut Lab) -> Result<()> {
-    let export = "head -c 48M /dev/zero >n3/volumes/data/_data/large
+    let export = "head -c 48M /dev/urandom >n3/volumes/data/_data/large
         mkfifo pipe; (netctl volume export data >pipe &) >/dev/null 2>&1; exec 3<pipe
         is_paused() { netctl --socket n3.sock container ls --tasks | grep -qi paused; }; soon is_paused
         (sleep 20 <&3 & echo $! >reader) >/dev/null 2>&1";
@@ -161,6 +163,25 @@ fn import_is_refused_after_a_move(lab: &Lab) -> Result<()> {
         docker run -d --rm --name once -v own:/own web:1 sleep 1d
         not netctl volume import own -i good.tar; docker kill once
         netctl service rm late";
+    run_in(lab, script).map(drop)
+}
+
+fn containers_beside_a_task_do_no_harm(lab: &Lab) -> Result<()> {
+    image::write_with_volume("db:1", &lab.file("db.tar"), Path::new(""), "/db")?;
+    let script = r#"not netctl --socket n3.sock cluster leave 2>leave.log; grep -q 'volumes of this node (data)' leave.log
+        netctl image load db.tar
+        docker run -d --name old --stop-signal KILL -v kept:/kept db:1 sleep 1d
+        netctl service create --name new --stop-signal KILL --update-monitor 10ms --mount src=kept,dst=/kept --image db:1 sleep 1d 2>new.log
+        grep -q 'beside container' new.log
+        not docker restart old; docker rm old
+        task=$(docker ps -q --filter name=new.1); docker exec $task touch /db/row
+        docker run --rm --volumes-from $task:ro db:1 test -e /db/row
+        head -c 48M /dev/urandom >n1/volumes/kept/_data/large
+        mkfifo stalled; $netctl volume export kept >stalled & exporting=$!; exec 3<stalled
+        is_paused() { netctl container ls --tasks | grep -qi paused; }; soon is_paused
+        netctl service scale new=0; cat <&3 >/dev/null; not wait $exporting
+        netctl service rm new; soon netctl volume rm kept
+        netctl run --name once db:1 touch /db/once; netctl container rm once; ls n1/volumes/*/_data/once"#;
     run_in(lab, script).map(drop)
 }
 

@@ -127,6 +127,17 @@ fn look(service: &Service, tasks: &[Task]) -> Status {
     Judge::of_service(Goal::NewSpec, START).observe(service, tasks, START)
 }
 
+#[test]
+fn a_global_job_with_a_task_that_has_failed_for_good_has_failed() {
+    let mut job = Service {
+        desired: 0,
+        ..service(0, None)
+    };
+    (job.spec.mode, job.spec.task.restart.condition) = (Mode::GlobalJob, RestartCondition::None);
+    let status = look(&job, &[task("failed", "non-zero exit (3)")]);
+    assert!(status.failure().unwrap().contains("not started again"));
+}
+
 fn service(running: u64, update: Option<&str>) -> Service {
     let example = Service::example();
     let update = update.map(|state| api::cluster::UpdateStatus {

@@ -15,17 +15,26 @@ const RENEW: Duration = Duration::from_secs(5);
 /// Interval of attempts while another client holds the stack.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Does `work` while holding the console's stack. It gets the ID of the hold, unless the cluster is too old for one.
+#[derive(Debug, Default)]
+pub(super) struct Hold {
+    /// `None` if the cluster is too old for holds.
+    pub(super) id: Option<String>,
+    /// Whether another client has held the stack meanwhile.
+    pub(super) has_waited: bool,
+}
+
+/// Does `work` while holding the console's stack.
 pub(super) async fn holding<'a>(
     client: &Client,
     waiting: &Waiting,
     console: &mut Console<'a>,
-    work: impl AsyncFnOnce(Option<String>, &mut Console<'a>) -> Result<(), Failure>,
+    work: impl AsyncFnOnce(Hold, &mut Console<'a>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let stack = console.outcome.name.clone();
-    let Some(id) = take(client, waiting, console).await? else {
+    let hold = take(client, waiting, console).await?;
+    let Some(id) = hold.id.clone() else {
         console.warn("other deploys of the stack are not kept out until every node runs this release of netd".to_owned());
-        return work(None, console).await;
+        return work(hold, console).await;
     };
     let renewing = async {
         loop {
@@ -40,7 +49,7 @@ pub(super) async fn holding<'a>(
         }
     };
     let result = tokio::select! {
-        result = work(Some(id.clone()), console) => result,
+        result = work(hold, console) => result,
         lost = renewing => lost,
     };
     // It runs out by itself.
@@ -52,7 +61,7 @@ async fn take(
     client: &Client,
     waiting: &Waiting,
     console: &mut Console<'_>,
-) -> Result<Option<String>, Failure> {
+) -> Result<Hold, Failure> {
     let user = env::var("SUDO_USER").or_else(|_| env::var("USER"));
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let request = HoldRequest::Take {
@@ -65,13 +74,18 @@ async fn take(
         force: waiting.force,
     };
     let (start, limit) = (Instant::now(), Duration::from_millis(waiting.timeout));
-    let mut has_told = false;
+    let mut has_waited = false;
     loop {
         let reason = match client.hold_stack(&console.outcome.name, &request).await {
-            Ok(StackHold::Held(id)) => return Ok(Some(id)),
+            Ok(StackHold::Held(id)) => {
+                return Ok(Hold {
+                    id: Some(id),
+                    has_waited,
+                });
+            }
             Ok(StackHold::Refused(reason)) => reason,
-            Ok(StackHold::None) => return Ok(None),
-            Err(error) if error.status() == Some(404) => return Ok(None),
+            Ok(StackHold::None) => return Ok(Hold::default()),
+            Err(error) if error.status() == Some(404) => return Ok(Hold::default()),
             Err(error) => return Err(error.into()),
         };
         if !limit.is_zero() && start.elapsed() > limit {
@@ -79,7 +93,7 @@ async fn take(
                 "{reason}: try again, or take over with --force"
             )));
         }
-        if !std::mem::replace(&mut has_told, true) {
+        if !std::mem::replace(&mut has_waited, true) {
             console.warn(format!("{reason}: waiting for that; --force takes over"));
         }
         sleep(RETRY).await;

@@ -39,6 +39,8 @@ pub(super) struct Rollout<'a, 'b> {
     optional: BTreeSet<String>,
     /// The task that explains the failure.
     culprit: Option<Task>,
+    /// Whether the stack has had no service before.
+    is_new: bool,
 }
 
 impl<'a, 'b> Rollout<'a, 'b> {
@@ -52,6 +54,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             statuses: BTreeMap::new(),
             optional: BTreeSet::new(),
             culprit: None,
+            is_new: false,
         }
     }
 
@@ -76,7 +79,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
         for required in dependencies().filter(|it| it.is_required) {
             rollout.optional.remove(&required.service);
         }
-        rollout.step = plan.step;
+        (rollout.step, rollout.is_new) = (plan.step, before.services.is_empty());
         if has_work {
             rollout.pending = plan.services;
         }
@@ -102,7 +105,12 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 .is_some_and(|it| it.spec == service.spec)
                 && before.is_stuck(name)
                 && service.spec.task.restart.condition != api::cluster::RestartCondition::Any;
-            if !(is_job(service) && is_same_run || is_left) {
+            if is_left && !is_job(service) {
+                let text = format!(
+                    "{name} has ended for good, and is not restarted: see `netctl service update --force`"
+                );
+                rollout.console.warn(text);
+            } else if !(is_job(service) && is_same_run || is_left) {
                 rollout.judges.insert(name.clone(), before.judge(name));
             }
         }
@@ -351,6 +359,8 @@ impl<'a, 'b> Rollout<'a, 'b> {
             format!(
                 "Repeat the deploy to continue, or undo it with `netctl stack rollback {name}`."
             )
+        } else if !self.is_new {
+            "Repeat the deploy to continue.".to_owned()
         } else {
             format!(
                 "Repeat the deploy to continue, or remove the stack with `netctl stack rm {name}`."

@@ -11,7 +11,7 @@ use super::{DeployStep, Direction, Transition, about_name, stack_members};
 use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes, is_placed};
 use crate::state::State;
-use crate::volumes::{VOLUMES_SINCE, claim, unnamed};
+use crate::volumes::{VOLUMES_SINCE, claim};
 
 impl<'a> Transition<'a> {
     /// The stack's services that the wanted revision lacks.
@@ -22,11 +22,11 @@ impl<'a> Transition<'a> {
         all
     }
 
-    pub(super) fn prune_services(&mut self) {
-        for service in self.surplus() {
+    pub(super) fn prune_services(&mut self, services: Vec<Arc<Service>>) {
+        for service in services {
             self.draft.remove::<Service>(service.id);
             self.is_revised = true;
-            left_behind(&service).for_each(|it| self.warn(it));
+            self.warn_of_volumes(&service);
             let placed = self.draft.tasks_of(service.id).filter(|it| is_placed(it));
             let down = placed
                 .filter_map(|it| it.node)
@@ -276,16 +276,6 @@ impl<'a> Transition<'a> {
             });
         }
     }
-}
-
-/// A warning for each unnamed volume of a service that is removed.
-pub(super) fn left_behind(service: &Service) -> impl Iterator<Item = String> {
-    unnamed::claimed(service, &service.spec.task).map(|volume| {
-        format!(
-            "volume {volume} of the removed service {} stays, and no new service gets its files",
-            service.spec.name
-        )
-    })
 }
 
 /// Whether a task runs, or is going to.

@@ -81,28 +81,29 @@ impl<'a> Transition<'a> {
             .collect()
     }
 
-    /// Whether a step may need the place of the services that the files have lost. Until then they serve, also if a
-    /// migration fails.
-    pub(super) fn needs_room(&self, step: &DeployStep) -> bool {
-        let surplus = self.surplus();
-        let takes_over = |spec: &ServiceSpec| {
-            let now = self.draft.named::<Service>(spec.name.as_str());
-            let (wanted, task) = (&spec.task.resources, &spec.task);
-            let reserves = wanted.reserve_nano_cpus > 0
-                || wanted.reserve_memory_bytes > 0
-                || !wanted.reserve_generic.is_empty();
-            let grows =
-                now.is_none_or(|it| (it.spec.mode, &it.spec.task.resources) != (spec.mode, wanted));
-            let addresses = task.fixed_addresses().unwrap_or_default();
-            let clashes = |old: &Arc<Service>| {
-                let held = old.spec.task.fixed_addresses().unwrap_or_default();
-                ports(&old.spec).any(|port| ports(spec).any(|it| it == port))
-                    || held.iter().any(|it| addresses.contains(it))
-                    || common_data(&self.draft, spec, old).is_some()
-            };
-            reserves && grows && !spec.mode.is_job() || surplus.iter().any(clashes)
+    /// The services that the files have lost, and whose place a step may need. Until then they serve, also if a migration fails.
+    pub(super) fn displaced(&self, step: &DeployStep) -> Vec<Arc<Service>> {
+        let reserves = |spec: &ServiceSpec| {
+            let it = &spec.task.resources;
+            it.reserve_nano_cpus > 0
+                || it.reserve_memory_bytes > 0
+                || !it.reserve_generic.is_empty()
         };
-        step.finish || self.listed(step).into_iter().any(takes_over)
+        let clashes = |spec: &ServiceSpec, old: &Service| {
+            let now = self.draft.named::<Service>(spec.name.as_str());
+            let grows = now.is_none_or(|it| {
+                (it.spec.mode, &it.spec.task.resources) != (spec.mode, &spec.task.resources)
+            });
+            let [wanted, held] =
+                [spec, &old.spec].map(|it| it.task.fixed_addresses().unwrap_or_default());
+            reserves(spec) && reserves(&old.spec) && grows && !spec.mode.is_job()
+                || ports(&old.spec).any(|port| ports(spec).any(|it| it == port))
+                || held.iter().any(|it| wanted.contains(it))
+                || common_data(&self.draft, spec, old).is_some()
+        };
+        let (mut surplus, listed) = (self.surplus(), self.listed(step));
+        surplus.retain(|old| step.finish || listed.iter().any(|it| clashes(it, old)));
+        surplus
     }
 
     /// Refuses a service that would write the data of one that the files no longer have, and warns of the volumes of others.

@@ -17,7 +17,11 @@ use crate::volumes::claim::{self, Claim, DataMount, data_mounts};
 pub fn obstacles(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let slots = spec.mode.tasks_at_a_time(0).min(MAX_REPLICAS);
     if slots == 0 {
-        return Vec::new();
+        let before = state
+            .named::<Service>(spec.name.as_str())
+            .filter(|_| spec.mode.is_global());
+        let runs = before.is_some_and(|it| state.tasks_of(it.id).any(|it| it.is_wanted()));
+        return Vec::from_iter(runs.then(|| of_nodes(state, spec)).flatten());
     }
     let service = state.service_with(spec);
     let claims = |slot| claim::of(&service, &spec.task, Slot::Number(slot));
@@ -142,11 +146,15 @@ fn of_places(state: &State, spec: &ServiceSpec, claims: &[Claim]) -> Option<Stri
         })
 }
 
-/// Refuses an update after which a service with an owned volume would wait until a person acts.
+/// Refuses an update from `state` to `after`, if a service with an owned volume would then wait until a person acts.
 ///
 /// # Errors
 /// With the reasons.
-pub fn check_obstacles(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
+pub fn check_obstacles(
+    state: &State,
+    after: &State,
+    spec: &ServiceSpec,
+) -> Result<(), CommandError> {
     let before = state.named::<Service>(spec.name.as_str());
     let Some(before) = before.filter(|it| {
         claim::first(it)
@@ -155,7 +163,7 @@ pub fn check_obstacles(state: &State, spec: &ServiceSpec) -> Result<(), CommandE
     }) else {
         return Ok(());
     };
-    let (known, mut new) = (obstacles(state, &before.spec), obstacles(state, spec));
+    let (known, mut new) = (obstacles(state, &before.spec), obstacles(after, spec));
     new.retain(|it| !known.contains(it) && has_tasks(&before.spec));
     if new.is_empty() {
         Ok(())

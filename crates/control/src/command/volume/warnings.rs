@@ -160,6 +160,17 @@ fn of_unowned(state: &State, before: &Service, service: &Service) -> Option<Stri
     if before.spec.task.placement.constraints == *constraints {
         return None;
     }
+    if let Some((tie, path)) = before
+        .spec
+        .tie()
+        .filter(|_| spec.tie().is_none())
+        .zip(data_paths(spec).next())
+    {
+        return Some(format!(
+            "tasks of {} may leave {}, and the files of {path} stay there",
+            spec.name, tie.value
+        ));
+    }
     let mut volumes = data_mounts(&spec.task).filter(|it| {
         it.writes && !it.is_claimed(service) && !is_shared_device(it.options, it.labels)
     });
@@ -233,7 +244,7 @@ fn of_writers(state: &State, spec: &ServiceSpec, together: &[ServiceSpec]) -> Ve
     of_volumes.chain(of_paths).collect()
 }
 
-/// The replicated services that read a volume which this one is new to own. [`of_scale`] warns of those that come later.
+/// The services with several tasks that use a volume which this one is new to own. [`of_scale`] warns of those that come later.
 fn of_readers(
     state: &State,
     before: Option<&Service>,
@@ -249,8 +260,11 @@ fn of_readers(
         let others = state.all::<Service>().map(|it| &it.spec).chain(together);
         let readers = others.filter(|it| {
             it.name != service.spec.name
-                && matches!(it.mode, Mode::Replicated { replicas: 2.. })
-                && data_mounts(&it.task).any(|it| it.name == claim.name && !it.writes)
+                && data_mounts(&it.task).any(|mount| {
+                    mount.name == claim.name
+                        && (matches!(it.mode, Mode::Replicated { replicas: 2.. })
+                            || it.mode.is_global() && mount.writes)
+                })
         });
         warnings.extend(
             BTreeSet::from_iter(readers.map(|it| &it.name))
@@ -305,7 +319,13 @@ fn of_scale(state: &State, before: Option<&Service>, service: &Service) -> Vec<S
         Some(owner) => format!("{name} goes on with the copy of volume {volume} on {}; other copies stay", state.node_name(owner)),
         None => format!("{name} goes on with the copy of volume {volume} on the node of its last task; other copies stay"),
     });
-    spread.chain(gathered).collect()
+    let tasks = |it: &Service| it.spec.mode.tasks_at_a_time(0);
+    let grows =
+        before.is_some_and(|it| tasks(it) <= 1 && it.spec.tie().is_some()) && tasks(service) > 1;
+    let shared = data_paths(&service.spec).next().filter(|_| grows);
+    let shared =
+        shared.map(|path| format!("several tasks of {name} write {path}, which was for one"));
+    spread.chain(gathered).chain(shared).collect()
 }
 
 /// The files that pass from the present tasks to the next, and the order of the two.

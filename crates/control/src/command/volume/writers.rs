@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use model::spec::{MAX_REPLICAS, Mount, ServiceSpec, Source};
+use model::spec::{Labels, MAX_REPLICAS, Mount, ServiceSpec, Source};
 
 use crate::object::{Service, Slot};
 use crate::scheduler::written_paths;
@@ -12,7 +12,15 @@ use crate::volumes::claim::{ScopeLabel, data_mounts, mounts};
 use crate::volumes::unnamed;
 
 /// The label of a volume that several services are meant to write, with its value.
-pub const MANY_WRITERS: (&str, &str) = ("netd.writers", "many");
+pub(super) const MANY_WRITERS: (&str, &str) = ("netd.writers", "many");
+
+/// Whether a volume's labels state that.
+#[must_use]
+pub fn has_many_writers(labels: &Labels) -> bool {
+    labels
+        .get(MANY_WRITERS.0)
+        .is_some_and(|it| it == MANY_WRITERS.1)
+}
 
 pub(super) fn is_cache(mount: &Mount) -> bool {
     matches!(&mount.source, Source::Volume { labels, .. } if ScopeLabel::of(labels) == Some(ScopeLabel::Node))
@@ -20,12 +28,8 @@ pub(super) fn is_cache(mount: &Mount) -> bool {
 
 /// The volumes that a service writes, and does not state to share.
 fn written(service: &Service) -> BTreeSet<String> {
-    let is_stated = |labels: &model::spec::Labels| {
-        labels
-            .get(MANY_WRITERS.0)
-            .is_some_and(|it| it == MANY_WRITERS.1)
-    };
-    let all = data_mounts(&service.spec.task).filter(|it| it.writes && !is_stated(it.labels));
+    let all =
+        data_mounts(&service.spec.task).filter(|it| it.writes && !has_many_writers(it.labels));
     let names = all.flat_map(|it| {
         let slots = if it.is_by_slot(service) {
             service.spec.mode.tasks_at_a_time(0).clamp(1, MAX_REPLICAS)
@@ -105,20 +109,11 @@ pub(in crate::command) fn rivals<'a>(
 
 /// The directories of the nodes in which a service may keep data.
 pub(super) fn data_paths(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
-    const OF_SYSTEM: [&str; 9] = [
-        "/dev",
-        "/etc",
-        "/lib",
-        "/proc",
-        "/run",
-        "/sys",
-        "/usr/share",
-        "/var/log",
-        "/var/run",
-    ];
-    written_paths(&spec.task).filter(|path| {
-        *path != "/tmp" && !OF_SYSTEM.iter().any(|it| Path::new(path).starts_with(it))
-    })
+    const OF_SYSTEM: [&str; 4] = ["/etc", "/lib", "/usr/share", "/var/log"];
+    // A project's directory may be anywhere.
+    let is_tied = spec.labels.contains_key(ServiceSpec::DATA_DIRS);
+    written_paths(&spec.task)
+        .filter(move |path| is_tied || !OF_SYSTEM.iter().any(|it| Path::new(path).starts_with(it)))
 }
 
 /// A directory of the nodes that a spec is new to write, and that another service writes.
@@ -128,6 +123,7 @@ pub(in crate::command) fn shared_data(
     other: &Service,
 ) -> Option<String> {
     let before = state.named::<Service>(spec.name.as_str());
+    let before = before.filter(|it| has_tasks(&it.spec) || !has_tasks(spec));
     let is_new =
         |path: &&str| before.is_none_or(|it| written_paths(&it.spec.task).all(|it| it != *path));
     let mut paths = data_paths(spec).filter(is_new);

@@ -1,5 +1,6 @@
 //! Owners, fences and moves of volumes.
 
+mod handovers;
 mod safety;
 
 use model::spec::{Availability, Mode, Source, UpdateOrder};

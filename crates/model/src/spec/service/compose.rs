@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::{ServiceSpec, TaskSpec};
-use crate::spec::{Constraint, Source};
+use crate::spec::{Constraint, Operator, Source};
 
 impl ServiceSpec {
     /// The container's label with [`TaskSpec::fixed_addresses`].
@@ -16,6 +16,18 @@ impl ServiceSpec {
     /// The label with [`Self::dependencies`].
     pub const DEPENDS_ON: &str = "netd.depends-on";
 
+    /// The constraint that keeps the service on the node with its directories.
+    #[must_use]
+    pub fn tie(&self) -> Option<&Constraint> {
+        let tie = self
+            .task
+            .placement
+            .constraints
+            .iter()
+            .rfind(|it| names_node(it));
+        tie.filter(|_| self.labels.contains_key(Self::DATA_DIRS))
+    }
+
     /// Keeps the tie of `before` to its directories, if this spec is from a client that knows nothing of it.
     pub fn keep_tie(&mut self, before: &Self) {
         let binds = |spec: &Self| {
@@ -26,12 +38,10 @@ impl ServiceSpec {
             });
             paths.collect::<BTreeSet<_>>()
         };
-        let is_tie = |it: &&Constraint| it.key == "node.hostname";
-        let tie = before.task.placement.constraints.iter().rfind(is_tie);
-        if let Some((label, tie)) = before.labels.get(Self::DATA_DIRS).zip(tie)
+        if let Some((label, tie)) = before.labels.get(Self::DATA_DIRS).zip(before.tie())
             && !self.labels.contains_key(Self::DATA_DIRS)
             && !binds(self).is_disjoint(&binds(before))
-            && !self.task.placement.constraints.iter().any(|it| is_tie(&it))
+            && !self.task.placement.constraints.iter().any(names_node)
         {
             self.labels
                 .insert(Self::DATA_DIRS.to_owned(), label.clone());
@@ -47,6 +57,11 @@ impl ServiceSpec {
             .flat_map(|it| it.split(','))
             .map(str::trim)
     }
+}
+
+fn names_node(constraint: &Constraint) -> bool {
+    ["node.hostname", "node.id"].contains(&constraint.key.as_str())
+        && constraint.operator == Operator::Equal
 }
 
 impl TaskSpec {

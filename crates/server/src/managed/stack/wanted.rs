@@ -67,25 +67,26 @@ pub(super) async fn revision(
         own(&mut spec.labels);
         if let Some(now) = state.named::<control::Service>(&stated.name) {
             service::keep_login(&mut spec, &now.spec);
-            keep_clients(&mut spec, &now.spec);
+            keep_restrictions(&mut spec, &now.spec);
         }
         revision.services.push(spec);
     }
     Ok(revision)
 }
 
-/// Keeps the lists of allowed clients, which a file cannot state but for the node itself.
-fn keep_clients(spec: &mut ServiceSpec, now: &ServiceSpec) {
-    for port in spec
-        .endpoint
-        .ports
-        .iter_mut()
-        .filter(|it| it.from.is_empty())
-    {
-        let key = |it: &PublishSpec| (it.target, it.protocol);
-        let alike = now.endpoint.ports.iter().filter(|it| key(it) == key(port));
-        let known = alike.max_by_key(|it| (it.published == port.published, !it.from.is_empty()));
-        if let Some(known) = known.filter(|it| it.from.iter().any(|it| !it.ip().is_loopback())) {
+/// Keeps the lists of allowed clients and the rate limits of ports, which a file cannot state but for the node itself.
+fn keep_restrictions(spec: &mut ServiceSpec, now: &ServiceSpec) {
+    for port in &mut spec.endpoint.ports {
+        let is_same = |it: &PublishSpec| it.published == port.published;
+        let alike = now.endpoint.ports.iter().filter(|it| {
+            it.protocol == port.protocol
+                && (it.target == port.target || it.published.is_some() && is_same(it))
+        });
+        let Some(known) = alike.max_by_key(|it| (is_same(it), !it.from.is_empty())) else {
+            continue;
+        };
+        port.rate = port.rate.or(known.rate);
+        if port.from.is_empty() && known.from.iter().any(|it| !it.ip().is_loopback()) {
             port.from = known.from.clone();
         }
     }

@@ -275,3 +275,52 @@ fn a_service_that_cannot_be_restored_is_a_failure() {
     assert_eq!(roll_back(&mut world), [""; 0]);
     assert_eq!(names::<Service>(&world), ["old", "web"]);
 }
+
+#[test]
+fn a_deploy_that_has_changed_nothing_is_not_rolled_back() {
+    let mut world = newest();
+    deploy(&mut world, &release("first"));
+    deploy(&mut world, &release("second"));
+    step(&mut world, &release("second"), &only("web"));
+    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
+    assert!(text.contains("before it changed the release"), "{text}");
+    deploy(&mut world, &release("third"));
+    roll_back(&mut world);
+    assert_eq!(running_release(&world), "second");
+}
+
+#[test]
+fn only_the_services_whose_place_is_needed_are_pruned_early() {
+    let (mut world, writer) = (newest(), |name| with_volumes(name, 1, &["data"]));
+    deploy(
+        &mut world,
+        &revision(vec![writer("old"), with_volumes("redis", 1, &["dump"])]),
+    );
+    let wanted = revision(vec![writer("new")]);
+    let pruning = |step| DeployStep {
+        prune: true,
+        ..step
+    };
+    step(&mut world, &wanted, &pruning(only("new")));
+    assert_eq!(names::<Service>(&world), ["new", "redis"]);
+    let warnings = step(&mut world, &wanted, &pruning(finish()));
+    assert!(warnings[0].starts_with("volume dump of the removed service redis stays"));
+}
+
+#[test]
+fn a_restriction_that_the_files_lack_is_warned_of() {
+    let mut world = newest();
+    deploy(&mut world, &shop("a"));
+    let id = web(&world).id;
+    world.decide(|draft| {
+        draft.change(id, |it: &mut Service| {
+            it.spec
+                .labels
+                .insert("netd.allow.from".to_owned(), "api".to_owned());
+        });
+    });
+    assert_eq!(
+        deploy(&mut world, &shop("a")),
+        ["service web loses the restriction netd.allow.from"]
+    );
+}

@@ -361,7 +361,7 @@ fn a_reader_cannot_exclude_the_owner_of_its_volume() {
     let mut web = reader(1);
     lab.start(web.clone());
     web.task.placement.constraints = on("n2");
-    let refusal = command::check_obstacles(&lab.state, &web).unwrap_err();
+    let refusal = command::check_obstacles(&lab.state, &lab.state, &web).unwrap_err();
     assert!(refusal.to_string().contains("constraints of web exclude"));
 }
 
@@ -392,7 +392,7 @@ fn an_update_that_needs_a_move_stops_no_task_before_that() {
     let db = lab.start(spec.clone());
     (spec.task.placement.constraints, spec.task.force) = (on("n3"), 1);
     lab.set(N3, Availability::Pause);
-    let refusal = command::check_obstacles(&lab.state, &spec).unwrap_err();
+    let refusal = command::check_obstacles(&lab.state, &lab.state, &spec).unwrap_err();
     assert!(refusal.to_string().contains("paused, drained or down"));
     lab.set(N3, Availability::Active);
     lab.edit(db, |it| *it = spec);

@@ -1,0 +1,112 @@
+//! The revision that a rollback restores.
+
+use std::sync::Arc;
+
+use model::spec::ServiceSpec;
+
+use super::{
+    DeployStep, HISTORY_SINCE, HOLDS_SINCE, MAX_BYTES, StackMember, Transition, history, network,
+    service, stack_members,
+};
+use crate::encoded;
+use crate::object::{Network, Revision, Service, StackHistory, UnnamedVolumes};
+use crate::state::State;
+
+/// Maximum size of a saved revision, which may have several versions of a secret or config.
+const MAX_SAVED_BYTES: usize = 2 * MAX_BYTES;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    Deploying,
+    RollingBack,
+    Finished,
+}
+
+impl Transition<'_> {
+    /// Saves the stack as it was `before` at the first change of a deploy.
+    pub(super) fn record_deploy(&mut self, before: &State, step: &DeployStep) {
+        let progress = if step.finish {
+            Progress::Finished
+        } else {
+            Progress::Deploying
+        };
+        // After a failed deploy, another client's release is the one to return to.
+        let is_overtaken = |it: &StackHistory| self.is_revised && !it.changed_by_others.is_empty();
+        let is_continued = |it: &Arc<StackHistory>| it.is_deploying && !is_overtaken(it);
+        if self.draft.format() < HISTORY_SINCE {
+            if self.is_revised {
+                let text = "no revision is saved for `netctl stack rollback` until every node runs this release of netd";
+                self.warn(text.to_owned());
+            }
+        } else if let Some(history) = history(before, self.name).filter(is_continued) {
+            if step.finish {
+                self.draft
+                    .change(history.id, |it: &mut StackHistory| it.is_deploying = false);
+            }
+        } else if self.is_revised {
+            let previous = self.snapshot(before);
+            self.save(previous, progress);
+        } else if let Some(history) = history(before, self.name) {
+            let is_stalled =
+                !step.finish && !history.is_rolling_back && self.draft.format() >= HOLDS_SINCE;
+            if history.is_stalled != is_stalled || history.is_rolling_back && step.finish {
+                self.draft.change(history.id, |it: &mut StackHistory| {
+                    (it.is_stalled, it.is_rolling_back) = (is_stalled, false)
+                });
+            }
+        }
+    }
+
+    /// The stack in a state; `None` if it has no services, or is too large.
+    pub(super) fn snapshot(&mut self, state: &State) -> Option<Revision> {
+        fn copies<T: StackMember>(state: &State, stack: &str) -> Vec<T> {
+            let all = stack_members::<T>(state, stack).into_iter();
+            all.map(Arc::unwrap_or_clone).collect()
+        }
+        let services = stack_members::<Service>(state, self.name);
+        let unnamed = |it: &Arc<Service>| Some((it.spec.name.to_string(), UnnamedVolumes::of(it)?));
+        let unnamed_volumes = services.iter().filter_map(unnamed).collect();
+        let is_done =
+            |it: &&Arc<Service>| state.format() >= HOLDS_SINCE && service::is_done(state, it);
+        let completed = services
+            .iter()
+            .filter(is_done)
+            .map(|it| it.spec.name.to_string())
+            .collect();
+        let services: Vec<ServiceSpec> = services.iter().map(|it| it.spec.clone()).collect();
+        let used = network::used_by(&services);
+        let networks = state.all::<Network>();
+        let networks = networks.filter(|it| self.owns::<Network>(it) || used.contains(&it.id));
+        let revision = Revision {
+            networks: networks.map(|it| Network::clone(it)).collect(),
+            secrets: copies(state, self.name),
+            configs: copies(state, self.name),
+            services,
+            unnamed_volumes,
+            completed,
+        };
+        if encoded::size(&revision) > MAX_SAVED_BYTES {
+            let limit = MAX_SAVED_BYTES >> 20;
+            self.warn(format!("no revision is saved for `netctl stack rollback`: the stack has more than {limit} MiB"));
+            return None;
+        }
+        Some(revision).filter(|it| !it.services.is_empty())
+    }
+
+    pub(super) fn save(&mut self, previous: Option<Revision>, progress: Progress) {
+        let known = self.draft.named::<StackHistory>(self.name).cloned();
+        let known = known.map_or_else(
+            || StackHistory::new(self.draft.new_id(), self.name),
+            Arc::unwrap_or_clone,
+        );
+        self.draft.put(StackHistory {
+            previous,
+            is_deploying: progress == Progress::Deploying,
+            is_rolling_back: progress == Progress::RollingBack
+                && self.draft.format() >= HOLDS_SINCE,
+            changed_by_others: Vec::new(),
+            is_stalled: false,
+            ..known
+        });
+    }
+}

@@ -1,0 +1,164 @@
+//! A task stops only for a successor that can run, and that starts only when it has ended.
+
+use super::*;
+use crate::UpdateState;
+
+fn tied(mut spec: ServiceSpec, node: &str) -> ServiceSpec {
+    spec.task.placement.constraints = vec![format!("node.hostname=={node}").parse().unwrap()];
+    spec
+}
+
+#[test]
+fn a_writer_waits_for_that_of_another_service_which_is_scaled_away() {
+    let mut lab = lab();
+    let (blue, green) = (
+        lab.start(database("blue", &["data"])),
+        lab.start(with_volumes("green", 0, &["data"])),
+    );
+    lab.edit(blue, |it| it.mode = Mode::Replicated { replicas: 0 });
+    lab.edit(green, |it| it.mode = Mode::Replicated { replicas: 1 });
+    lab.decide();
+    let task = lab.state.tasks_of(green).next().unwrap().id;
+    assert!(!lab.volume("data").users[&task].may_start);
+    lab.pass(SECOND);
+    assert_eq!(lab.nodes(green), [N1]);
+}
+
+#[test]
+fn the_constraints_of_a_service_without_tasks_move_no_volume() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.start(tied(with_volumes("restore", 0, &["data"]), "n1"));
+    lab.set(N1, Availability::Drain);
+    lab.finish_moves();
+    lab.pass(10 * SECOND);
+    assert!(lab.volume("data").moving.is_none() && lab.nodes(db) == [N2]);
+}
+
+#[test]
+fn an_empty_copy_does_not_part_the_volumes_of_a_task() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.edit(db, |it| *it = database("db", &["data", "log"]));
+    let copies = [("log".to_owned(), vec![found(N2, true)])].into();
+    lab.command(|it| command::adopt_volumes(it, db, &copies).unwrap());
+    lab.pass(2 * SECOND);
+    assert_eq!(lab.volume("log").owner, Some(N1));
+}
+
+#[test]
+fn a_task_stops_only_if_its_successor_fits_in_its_place() {
+    let reserving = |mut spec: ServiceSpec, gib: u64| {
+        spec.task.resources.reserve_memory_bytes = gib << 30;
+        spec
+    };
+    let mut lab = lab();
+    let db = lab.start(reserving(database("db", &["data"]), 1));
+    let other = lab.start(reserving(tied(spec("other", 1), "n1"), 1));
+    let reserved = |lab: &Lab| lab.running(db)[0].spec.resources.reserve_memory_bytes >> 30;
+    for gib in [3, 4] {
+        lab.edit(db, |it| *it = reserving(it.clone(), gib));
+        lab.pass(5 * SECOND);
+        assert_eq!(reserved(&lab), 3);
+    }
+    lab.command(|it| command::remove_service(it, other).unwrap());
+    lab.pass(2 * SECOND);
+    assert_eq!(reserved(&lab), 4);
+}
+
+#[test]
+fn a_task_runs_where_it_was_after_a_move_by_constraints_has_failed_late() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.edit(db, |it| *it = tied(it.clone(), "n2"));
+    lab.pass(SECOND);
+    lab.transfer();
+    lab.pass(SECOND);
+    assert_eq!(lab.nodes(db), []);
+    lab.report("data", VolumeEvent::Failed("disk full".to_owned()));
+    lab.pass(SECOND);
+    assert_eq!(lab.nodes(db), [N1]);
+}
+
+#[test]
+fn a_move_ends_when_its_target_is_drained() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.command(|it| command::move_volume(it, "data", N2).unwrap());
+    lab.set(N2, Availability::Drain);
+    lab.finish_moves();
+    assert_eq!(lab.nodes(db), [N1]);
+}
+
+#[test]
+fn a_move_does_not_fail_the_update_whose_task_it_stops() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.edit(db, |it| {
+        (it.task.force, it.update.monitor) = (1, 5 * SECOND)
+    });
+    lab.pass(SECOND);
+    lab.command(|it| command::move_volume(it, "data", N2).unwrap());
+    lab.finish_moves();
+    lab.pass(10 * SECOND);
+    let update = lab.state.get::<Service>(db).unwrap().update.clone();
+    assert_eq!(update.unwrap().state, UpdateState::Completed);
+}
+
+#[test]
+fn a_scale_does_not_resume_a_paused_update() {
+    let mut lab = lab();
+    let web = lab.start(with_volumes("web", 2, &[]));
+    lab.edit(web, |it| it.task.force = 1);
+    lab.decide();
+    let new = lab
+        .state
+        .tasks_of(web)
+        .find(|it| it.spec.force == 1)
+        .unwrap()
+        .clone();
+    let status = TaskStatus {
+        state: TaskState::Failed,
+        ..TaskStatus::default()
+    };
+    lab.leader.handle_status(new.node.unwrap(), new.id, status);
+    lab.decide();
+    lab.pass(5 * SECOND);
+    lab.edit(web, |it| it.mode = Mode::Replicated { replicas: 3 });
+    lab.pass(10 * SECOND);
+    assert!(lab.running(web).iter().any(|it| it.spec.force == 0));
+    lab.command(|it| command::roll_back_service(it, web).unwrap());
+    lab.pass(20 * SECOND);
+    assert_eq!(
+        Vec::from_iter(lab.running(web).iter().map(|it| it.spec.force)),
+        [0; 3]
+    );
+}
+
+#[test]
+fn a_successor_waits_for_a_long_grace_period() {
+    let (mut lab, mut slow) = (lab(), spec("slow", 1));
+    slow.task.process.stop_grace = 300 * SECOND;
+    let slow = lab.start(slow);
+    let first = lab.running(slow)[0].id;
+    lab.edit(slow, |it| it.task.force = 1);
+    lab.decide();
+    // Its node is up, and reports no end.
+    for _ in 0..200 {
+        lab.time = lab.time.after(SECOND);
+        lab.agents
+            .keys()
+            .for_each(|it| lab.leader.handle_heartbeat(*it, lab.time));
+        lab.decide();
+    }
+    let next = lab.state.tasks_of(slow).find(|it| it.id != first).unwrap();
+    assert_eq!(next.desired, TaskState::Ready);
+}
+
+#[test]
+fn a_constraint_that_ends_all_tasks_of_a_global_service_is_an_obstacle() {
+    let (mut lab, mut proxy) = (lab(), spec("proxy", 0));
+    proxy.mode = Mode::Global;
+    lab.start(proxy.clone());
+    assert!(command::obstacles(&lab.state, &tied(proxy, "n9"))[0].starts_with("no node meets"));
+}
