@@ -38,6 +38,8 @@ enum Rules {
 pub(crate) enum Goal {
     /// The service runs the submitted spec; a rollback is a failure.
     NewSpec,
+    /// The service has its replicas, also beside an update that is paused.
+    Scale,
     /// The service runs its previous spec.
     Rollback,
 }
@@ -69,8 +71,8 @@ impl Judge {
     /// The judge of a `netctl service` command that begins to wait `now`.
     pub(crate) fn of_service(goal: Goal, now: SystemTime) -> Self {
         Self {
-            is_submitted: goal == Goal::NewSpec,
-            rules: Rules::Counters(Counters::new(now)),
+            is_submitted: goal != Goal::Rollback,
+            rules: Rules::Counters(Counters::new(goal, now)),
         }
     }
 

@@ -37,7 +37,7 @@ pub struct Volume {
 
 impl Volume {
     /// The label of volumes with a generated name, as in Docker. A container that is removed at its end takes them with it.
-    pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
+    pub const ANONYMOUS: &str = model::spec::Mount::ANONYMOUS;
 
     /// Whether it is dangling, and a prune may remove it: no container has it, and no service names it.
     #[must_use]

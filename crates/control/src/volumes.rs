@@ -118,7 +118,9 @@ pub(crate) fn predecessors<'a>(
     let precedes = move |other: &Arc<Task>| {
         let stays = |service: &Arc<Service>| {
             let claims = claim::of(service, &service.spec.task, other.slot);
-            is_wanted(other) && claims.iter().any(|it| it.name == volume.name)
+            let mut slot = state.tasks_in(other.service, other.slot);
+            let has_successor = slot.any(|it| it.id != other.id && is_wanted(it) && is_placed(it));
+            is_wanted(other) && (claims.iter().any(|it| it.name == volume.name) || !has_successor)
                 || other.node.is_some_and(|it| state.is_down(it))
         };
         other.id != task.id

@@ -220,7 +220,7 @@ pub enum VolumeError {
     Missing(String),
     /// A task states a file server, and the node has a directory with that name.
     #[error(
-        "volume {0} is a directory of this node, not the device that the service states: remove it with `netctl volume rm {0}` there"
+        "volume {0} is a directory of this node, not the device that the service states: there, export it if it has files, and remove it"
     )]
     NoDevice(String),
     /// A copy would take the room that running tasks need.

@@ -9,7 +9,7 @@ use api::cluster::{Mode, RestartCondition, Service, Task};
 use super::state::{
     behind, has_failed, held_back, is_job, is_paused, left_out, shortfall, update_state,
 };
-use super::{Convergence, Status};
+use super::{Convergence, Goal, Status};
 
 /// Failed tasks after which netctl stops waiting. The first ones may fail because a service they need is not ready.
 const MOST_FAILURES: usize = 5;
@@ -31,17 +31,19 @@ pub(super) struct Counters {
     /// The last time at which the newest task had not ended for good.
     last_alive: Timestamp,
     was_held: bool,
+    goal: Goal,
     begin: Timestamp,
 }
 
 impl Counters {
-    pub(super) fn new(now: SystemTime) -> Self {
+    pub(super) fn new(goal: Goal, now: SystemTime) -> Self {
         Self {
             failed: BTreeSet::new(),
             last_error: None,
             rollback: None,
             last_alive: Timestamp(now),
             was_held: false,
+            goal,
             begin: Timestamp(now),
         }
     }
@@ -64,13 +66,15 @@ impl Counters {
         // Its volume moves first.
         let is_leaving =
             matches!(service.spec.mode, Mode::Replicated { .. }) && behind(own()).is_some();
-        let is_replacing = is_replacing || is_leaving;
+        let is_scale = self.goal == Goal::Scale;
+        let is_replacing = is_replacing || is_leaving && !(is_scale && is_paused(service));
         let is_ready = done >= wanted && !is_replacing && !self.is_stopping(service, tasks, now);
         let held = held_back(service, tasks);
         let was_held = std::mem::replace(&mut self.was_held, held.is_some());
 
-        let warning =
-            shortfall(service, tasks).or_else(|| left_out(service, tasks).filter(|_| is_ready));
+        let warning = shortfall(service, tasks)
+            .or_else(|| paused(service))
+            .or_else(|| left_out(service, tasks).filter(|_| is_ready));
         let tasks = tasks.iter().filter(|it| it.service == *name);
         let newest = tasks.clone().max_by_key(|it| it.since);
         let hindered = tasks.filter(|it| !it.error.is_empty() && it.since >= service.updated);
@@ -82,7 +86,7 @@ impl Counters {
 
         let failure = self.rolled_back(service).filter(|_| is_submitted);
         let failure = failure
-            .or_else(|| paused(service))
+            .or_else(|| paused(service).filter(|_| !is_scale))
             .or(held.filter(|_| was_held))
             .or_else(|| self.has_lost_slot(service))
             .or_else(|| self.keeps_failing(name, wanted, error.as_deref()))

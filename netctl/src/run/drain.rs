@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::cluster::{Availability, Task};
-use api::{Client, ClientError, NodeApi as _, NodeWork};
+use api::{Client, ClientError, NodeApi as _, NodeWork, Volume};
 use tokio::time::sleep;
 
 use super::line::Line;
@@ -62,7 +62,10 @@ pub(super) async fn follow(client: &Client, nodes: &[String]) -> Result<(), Fail
     };
     line.clear();
     warn(&result?);
-    warn(&homeless(client, &services).await?);
+    if !services.is_empty() {
+        warn(&homeless(client, &services).await?);
+        warn(&unowned(client, nodes).await?);
+    }
     Ok(())
 }
 
@@ -71,18 +74,43 @@ async fn homeless(
     client: &Client,
     services: &BTreeSet<String>,
 ) -> Result<Vec<String>, ClientError> {
-    let mut warnings = Vec::new();
-    for service in services {
-        let tasks = match client.tasks_of(service).await {
-            Err(error) if error.status() == Some(404) => continue,
-            tasks => tasks?,
-        };
-        let waiting = tasks
-            .iter()
-            .find(|it| it.node.is_empty() && !has_ended(it) && !it.error.is_empty());
-        warnings.extend(waiting.map(describe));
+    let mut tasks = client.tasks().await?;
+    tasks.retain(|it| {
+        services.contains(&it.service_id)
+            && it.node.is_empty()
+            && !has_ended(it)
+            && !it.error.is_empty()
+    });
+    tasks.dedup_by(|one, other| one.service_id == other.service_id);
+    Ok(tasks.iter().map(describe).collect())
+}
+
+/// A warning for each volume with files that services have had on these nodes, and that does not move.
+async fn unowned(client: &Client, nodes: &[String]) -> Result<Vec<String>, ClientError> {
+    let mut names = Vec::new();
+    for node in nodes {
+        names.push(client.node(node).await?.name);
     }
-    Ok(warnings)
+    let warning = |volume: Volume| {
+        let node = volume.node.filter(|it| {
+            names.contains(it) && volume.options.is_empty() && volume.size_bytes != Some(0)
+        })?;
+        let services = volume
+            .ownership
+            .filter(|it| it.owner.is_empty())?
+            .services
+            .join(", ");
+        Some(format!(
+            "the files of volume {} stay on {node}: tasks of {services} on other nodes have copies of their own",
+            volume.name
+        ))
+    };
+    Ok(client
+        .cluster_volumes()
+        .await?
+        .into_iter()
+        .filter_map(warning)
+        .collect())
 }
 
 /// Adds the services that have had tasks on the nodes to `services`.

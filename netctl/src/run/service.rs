@@ -78,7 +78,7 @@ async fn scale(
         Ok(format!("{name} scaled to {replicas}"))
     };
     each(&names, scale).await?.report(out)?;
-    progress::services(client, &names, Goal::NewSpec, detach).await
+    progress::services(client, &names, Goal::Scale, detach).await
 }
 
 /// Returns the ID of the service.

@@ -7,6 +7,7 @@ use api::cluster::{Mode, Mount, MountKind, ServiceSpec, TaskSpec};
 
 use super::Lowering;
 use super::binds::is_for_data;
+use super::data::{SECRETS, max_bytes};
 use super::mounts::is_pinned;
 use super::template::escape;
 use crate::files::FileKind;
@@ -62,7 +63,9 @@ impl Lowering<'_> {
         let implied = (is_tied && !is_sent).then_some(DataDirectories::Node);
         let chosen = match self.site.data_directories {
             // Also what is too large to be sent. A proxy on all nodes is not tied to one for its settings.
-            Some(DataDirectories::Node) if !is_spread || self.site.is_only_node => {
+            Some(DataDirectories::Node)
+                if (!is_spread || self.site.is_only_node) && !self.is_settings_file(item) =>
+            {
                 Some(DataDirectories::Node)
             }
             _ if related.is_empty() => kept,
@@ -73,6 +76,12 @@ impl Lowering<'_> {
             (Some(DataDirectories::Node), _) => {
                 if !is_bound && top.is_some() {
                     self.check_directory(item, &mount.target)?;
+                }
+                if let Some(volume) = with_volume
+                    .filter(|_| !is_bound)
+                    .map(|it| self.data_name(it))
+                {
+                    self.reader.warn(&item.at, format!("the files of an earlier deploy stay in volume {volume}, and tasks do not see them"));
                 }
                 mount.source = Some(escape(item["source"].as_str()));
                 mount.create_source =
@@ -227,6 +236,22 @@ impl Lowering<'_> {
             })),
             None => Ok(()),
         }
+    }
+
+    /// Whether a bind is of one file that can be sent, so that a deploy sees its changes.
+    fn is_settings_file(&self, item: &Node) -> bool {
+        let (files, source, limit) = (
+            self.reader.files,
+            Path::new(item["source"].as_str()),
+            max_bytes(SECRETS),
+        );
+        item["read_only"].is_true()
+            && files
+                .metadata(source)
+                .is_ok_and(|it| it.kind == FileKind::File)
+            && files
+                .read(source, limit as u64)
+                .is_ok_and(|it| it.len() < limit)
     }
 
     /// A file with content is a configuration, unless its name says otherwise.

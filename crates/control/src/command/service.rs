@@ -112,6 +112,7 @@ fn leaves_update_alone(before: &Service, spec: &ServiceSpec) -> bool {
     let state = before.update.as_ref().map(|it| it.state);
     matches!(state, Some(Updating | Paused | RollbackPaused))
         && spec.mode != before.spec.mode
+        && super::volume::has_tasks(spec)
         && *spec == scaled
         && (before.unnamed_volumes.is_empty()
             || unnamed::passes_on(spec) == unnamed::passes_on(&before.spec))

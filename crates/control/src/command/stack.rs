@@ -31,6 +31,7 @@ use revision::Progress;
 
 pub use data::VERSION_LABEL;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
+pub use losses::policy_losses;
 pub use service::has_failed as has_job_failed;
 pub use writers::check_successor;
 

@@ -194,11 +194,9 @@ pub fn forget_volume(draft: &mut Draft, name: &str) -> bool {
     lost.inspect(|id| draft.remove::<Volume>(*id)).is_some()
 }
 
-/// Makes the node that has imported a volume its owner, if a service is going to write it and has no task with it yet.
+/// Makes the node that has imported a volume its owner, if a service claims it and no task writes it yet.
 pub fn own_imported(draft: &mut Draft, name: &str, node: Id) {
-    let is_awaited = |it: &Arc<Service>| {
-        claim::writes_any(it) && unknown_volumes(draft, it).iter().any(|it| it == name)
-    };
+    let is_awaited = |it: &Arc<Service>| unknown_volumes(draft, it).iter().any(|it| it == name);
     let tasks = volumes::claimants(draft).remove(name).unwrap_or_default();
     let is_written = tasks
         .iter()

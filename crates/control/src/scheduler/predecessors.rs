@@ -38,7 +38,8 @@ impl Predecessors {
                 return Some("the previous run of the job is ending");
             }
         }
-        let stack = stack_of(&task.spec.process.labels).filter(|_| service.spec.mode.is_job());
+        let own_stack = stack_of(&task.spec.process.labels);
+        let stack = own_stack.filter(|_| service.spec.mode.is_job());
         // A time-out is no proof that a migration has ended.
         let may_run = |it: &Arc<Task>| {
             is_placed(it) && it.node.is_some_and(|it| state.get::<Node>(it).is_some())
@@ -59,22 +60,27 @@ impl Predecessors {
             all.cloned().collect()
         });
         let is_single = service.spec.mode == (Mode::Replicated { replicas: 1 });
+        let is_removed = |it: &Task| {
+            own_stack.is_some()
+                && stack_of(&it.spec.process.labels) == own_stack
+                && state.get::<Service>(it.service).is_none()
+        };
+        // Different programs share a directory of the host on purpose.
+        let is_predecessor = |it: &Task| {
+            is_removed(it)
+                || is_single
+                    && (it.service == task.service
+                        || it.spec.process.is_twin_of(&task.spec.process))
+        };
         let shares_path = |it: &Arc<Task>| {
-            (is_single || it.service != task.service)
+            is_predecessor(it)
                 && written_paths(&it.spec)
                     .any(|path| written_paths(&task.spec).any(|own| own == path))
         };
         if dismissed.iter().any(shares_path) {
             return Some("a task that is ending still writes its directory");
         }
-        let is_removed = |it: &Arc<Task>| {
-            stack.is_some()
-                && stack_of(&it.spec.process.labels) == stack
-                && state.get::<Service>(it.service).is_none()
-        };
-        dismissed
-            .iter()
-            .any(is_removed)
+        (stack.is_some() && dismissed.iter().any(|it| is_removed(it)))
             .then_some("tasks of the stack's removed services are ending")
     }
 }

@@ -49,11 +49,19 @@ impl<'a> ServiceUpdate<'a> {
         matches!(self.state, Some(Updating | RollbackStarted))
     }
 
-    /// Stops tasks whose successor has its image, also those of an earlier update.
+    /// Stops tasks whose successor has its image or needs their room, also those of an earlier update.
     pub(super) fn make_room(&mut self) {
+        let are_alike = !self.service.spec.mode.is_global() && !writes_any(self.service);
+        let mut may_fit = true;
         for place in self.slots {
-            if place.needs_room(self.draft) {
+            if place.needs_room() {
                 self.stop(place);
+            } else if may_fit && place.lacks_node() {
+                if place.would_fit(self.draft) {
+                    self.stop(place);
+                } else {
+                    may_fit = !are_alike;
+                }
             }
         }
     }
@@ -109,7 +117,8 @@ impl<'a> ServiceUpdate<'a> {
         let is_concerned = |it: &&SlotUpdate| it.replacement.is_some() || it.is_waiting();
         let all = self.slots.iter().filter(is_concerned).count();
         let new = self.slots.iter().filter_map(|it| it.replacement.as_ref());
-        let failed = new.filter(|task| has_failed(task, self.rule.monitor));
+        let failed = new
+            .filter(|task| has_failed(task, self.rule.monitor) && !is_done_again(self.draft, task));
         let mut failed: Vec<_> = failed.map(|task| (task.status.since, task.id)).collect();
         failed.sort_unstable();
         let are_too_many = |count: usize| count as f32 / all as f32 > self.rule.max_failure_ratio;
@@ -253,16 +262,22 @@ impl<'a> ServiceUpdate<'a> {
     }
 }
 
-/// Whether a new task has failed before it ran, or within the monitored time. One that a move has stopped has not, nor
-/// has one that is meant to end.
+/// Whether a new task has failed before it ran, or within the monitored time. One that a move has stopped has not.
 fn has_failed(task: &Task, monitor: Duration) -> bool {
     let status = &task.status;
     let is_early = |running| status.since.since(running) <= monitor;
-    let is_done = status.state == TaskState::Complete
-        && task.spec.restart.condition != RestartCondition::Any
-        && task.endpoint.ports.is_empty();
     status.state.has_ended()
         && status.state != TaskState::Shutdown
-        && !is_done
         && status.running.is_none_or(is_early)
+}
+
+/// Whether a task has completed and is not restarted, like an earlier one in its slot.
+fn is_done_again(draft: &Draft, task: &Task) -> bool {
+    let is_done = |it: &Task| {
+        it.status.state == TaskState::Complete && it.spec.restart.condition != RestartCondition::Any
+    };
+    is_done(task)
+        && draft
+            .tasks_in(task.service, task.slot)
+            .any(|it| it.generation < task.generation && is_done(it))
 }

@@ -8,7 +8,7 @@ use model::spec::{Availability, UpdateOrder};
 
 use super::outdated::{awaits_move, is_outdated};
 use crate::draft::Draft;
-use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, UpdateState};
+use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, UpdateState, is_placed};
 use crate::restart::{END_TIMEOUT, ending_since};
 use crate::scheduler::fits_in_place_of;
 use crate::time::Time;
@@ -143,14 +143,21 @@ impl SlotUpdate {
         status.is_some_and(|it| it.state < TaskState::Assigned && !it.error.is_empty())
     }
 
-    /// Whether it cannot get any further beside the old one: it has its image, or needs the addresses or the room of that.
-    pub(super) fn needs_room(&self, draft: &Draft) -> bool {
+    /// Whether it cannot get any further beside the old one: it has its image, or needs the addresses of that. An old one
+    /// without a node is of no use.
+    pub(super) fn needs_room(&self) -> bool {
         self.successor().is_some_and(|task| {
             let state = task.status.state;
             state >= TaskState::Ready && !state.has_ended()
                 || self.lacks_node()
-                    && (state == TaskState::New || fits_in_place_of(draft, task, &self.surplus))
+                    && (state == TaskState::New || !self.surplus.iter().any(|it| is_placed(it)))
         })
+    }
+
+    /// Whether it would find a node without the old one. This looks at all tasks of the cluster.
+    pub(super) fn would_fit(&self, draft: &Draft) -> bool {
+        self.successor()
+            .is_some_and(|it| fits_in_place_of(draft, it, &self.surplus))
     }
 
     /// The time at which the replacement was running, or had failed with the previous task gone; `None` before that.

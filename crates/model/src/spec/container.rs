@@ -123,6 +123,9 @@ pub struct Mount {
 }
 
 impl Mount {
+    /// The label of a volume whose name netd has chosen.
+    pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
+
     /// A writable volume without a name, as an image declares one.
     #[must_use]
     pub fn unnamed_volume(target: &str) -> Self {

@@ -61,6 +61,28 @@ pub struct Process {
     pub container: Option<Box<Container>>,
 }
 
+impl Process {
+    /// Whether both run the same command in some version of the same image, as after a rename.
+    #[must_use]
+    pub fn is_twin_of(&self, other: &Self) -> bool {
+        let program = |process: &Self| {
+            let container = process.container.as_ref()?;
+            let name = container
+                .image
+                .rsplit('/')
+                .next()?
+                .split([':', '@'])
+                .next()?;
+            Some((
+                name.to_owned(),
+                process.command.clone(),
+                container.entrypoint.clone(),
+            ))
+        };
+        program(self) == program(other)
+    }
+}
+
 impl Default for Process {
     fn default() -> Self {
         Self {

@@ -179,6 +179,19 @@ impl Import {
             return Err(VolumeError::Archive(reason.to_owned()));
         }
         for (user, _) in containers.running_users(name).await? {
+            let settings = user.describe().ok().and_then(|it| it.spec.task.container);
+            let mounts = settings.into_iter().flat_map(|it| it.mounts);
+            let mut parts = mounts
+                .filter(|it| it.source.as_ref() == Some(name) && !it.create_source)
+                .filter_map(|it| it.subpath);
+            if let Some(part) =
+                parts.find(|it| !it.contains("{{") && !self.staging.data().join(it).exists())
+            {
+                return Err(VolumeError::Archive(format!(
+                    "it lacks {part}, which container {} mounts",
+                    user.id()
+                )));
+            }
             if containers
                 .own(&user.id())
                 .is_ok_and(|it| it.record().spec.auto_remove)

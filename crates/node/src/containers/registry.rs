@@ -254,6 +254,12 @@ impl Entry {
             self.process()?;
             return self.stop(stop).await;
         };
+        // Before it is stopped.
+        if let Ok((process, _)) = crate::spec::local_task(&container.record().spec.task) {
+            self.containers
+                .check_twin(&process)
+                .map_err(|it| ContainerError::Spec(it.to_string()))?;
+        }
         self.containers.restart(container, stop).await?;
         self.containers.emit("restart", container);
         self.describe()

@@ -138,19 +138,6 @@ impl Containers {
 
     /// Refuses a container that would run the program of a task on that task's files, as one that the service has replaced.
     pub(super) fn check_twin(&self, process: &Process) -> anyhow::Result<()> {
-        let program = |it: &Process| {
-            let image = it
-                .container
-                .as_ref()?
-                .image
-                .parse::<images::Name>()
-                .ok()?
-                .short();
-            Some((
-                image.split([':', '@']).next()?.to_owned(),
-                it.command.clone(),
-            ))
-        };
         let assignment = self.0.assigned.get();
         let mounts = process
             .container
@@ -162,7 +149,7 @@ impl Containers {
             let mut tasks = writers.filter_map(|(id, _)| assignment.get::<control::Task>(*id));
             let name = &volume.name;
             anyhow::ensure!(
-                !tasks.any(|it| program(&it.spec.process) == program(process))
+                !tasks.any(|it| it.spec.process.is_twin_of(process))
                     || self
                         .0
                         .volumes

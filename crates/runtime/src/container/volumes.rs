@@ -55,7 +55,7 @@ pub(super) fn mounts(
                 require(Path::new(path), mount)?;
                 (PathBuf::from(path), propagation.as_deref())
             }
-            Source::Volume { name, .. } => {
+            Source::Volume { name, labels, .. } => {
                 let source = match name {
                     Some(name) if is_volume_name(name) => volumes.join(name).join(DATA),
                     Some(name) => {
@@ -65,6 +65,16 @@ pub(super) fn mounts(
                     }
                     None => place,
                 };
+                // A user's mount has reached the place of the image's volume through a symbolic link.
+                let is_taken = all
+                    .iter()
+                    .any(|it: &Value| it["destination"].as_str() == target.to_str());
+                if is_taken
+                    && labels.contains_key(Mount::ANONYMOUS)
+                    && !stored::exists(&source).unwrap_or(true)
+                {
+                    continue;
+                }
                 create(&source, (mount, is_new), &in_image)?;
                 (source, None)
             }

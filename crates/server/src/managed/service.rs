@@ -224,6 +224,12 @@ pub(crate) async fn update(
     accepted
         .warnings
         .extend(command::label_warnings(&state, &wanted, &[]));
+    // It may be a `docker stack deploy`, which replaces all labels.
+    if change.spec.docker.is_some() && control::stack_of(&wanted.labels).is_some() {
+        accepted
+            .warnings
+            .extend(command::policy_losses(&found.spec, &wanted));
+    }
     accepted.warnings.extend(existing.into_warnings());
     Ok(accepted)
 }

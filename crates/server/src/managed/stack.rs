@@ -90,7 +90,7 @@ pub(crate) async fn plan(
         .iter()
         .filter(|it| step.services.iter().any(|name| name == it.name.as_str()));
     let failures = concerned
-        .flat_map(|it| command::obstacles(&draft, it))
+        .flat_map(|it| command::obstacles(if it.mode.is_global() { &state } else { &draft }, it))
         .collect();
     check_format(draft).map_err(NotDone::from)?;
     Ok(StackReport {

@@ -173,7 +173,7 @@ fn containers_beside_a_task_do_no_harm(lab: &Lab) -> Result<()> {
         docker run -d --name old --stop-signal KILL -v kept:/kept db:1 sleep 1d
         netctl service create --name new --stop-signal KILL --update-monitor 10ms --mount src=kept,dst=/kept --image db:1 sleep 1d 2>new.log
         grep -q 'beside container' new.log
-        not docker restart old; docker rm old
+        not docker restart old; docker stop old; not docker start old; docker rm old
         task=$(docker ps -q --filter name=new.1); docker exec $task touch /db/row
         docker run --rm --volumes-from $task:ro db:1 test -e /db/row
         head -c 48M /dev/urandom >n1/volumes/kept/_data/large
@@ -181,6 +181,9 @@ fn containers_beside_a_task_do_no_harm(lab: &Lab) -> Result<()> {
         is_paused() { netctl container ls --tasks | grep -qi paused; }; soon is_paused
         netctl service scale new=0; cat <&3 >/dev/null; not wait $exporting
         netctl service rm new; soon netctl volume rm kept
+        docker run --rm -v kept:/kept db:1 mkdir /kept/sub
+        netctl run -d --name part --mount src=kept,dst=/kept,volume-subpath=sub db:1 sleep 1d
+        not netctl volume import kept -i good.tar 2>part.log; grep -q 'lacks sub' part.log; docker rm -f part
         netctl run --name once db:1 touch /db/once; netctl container rm once; ls n1/volumes/*/_data/once"#;
     run_in(lab, script).map(drop)
 }

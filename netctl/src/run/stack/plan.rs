@@ -61,7 +61,7 @@ impl Plan {
         let finish = !is_repeated || services.len() == count;
         if is_repeated && !before.services.is_empty() {
             console.warn(format!(
-                "the last deploy or rollback of {name} has not finished, so a rollback will not return to it: see `netctl stack history {name}`"
+                "the last deploy or rollback of {name} has not finished, so a rollback will not return to it unless it has been repaired: see `netctl stack history {name}`"
             ));
         }
         let step = StackStep {

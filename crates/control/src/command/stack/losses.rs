@@ -4,49 +4,103 @@ use model::spec::{PublishSpec, ServiceSpec, policy};
 
 use super::{Transition, stack_members};
 use crate::command::unknown_volumes;
-use crate::command::volume::has_tasks;
+use crate::command::volume::{has_tasks, is_twin};
 use crate::object::Service;
 use crate::volumes::claim::{self, data_mounts};
 use crate::volumes::unnamed;
 
+/// The labels that restrict a service.
+const LABELS: [&str; 3] = [policy::FROM, policy::TO, ServiceSpec::RATE];
+
+fn label<'a>(spec: &'a ServiceSpec, name: &str) -> Option<&'a String> {
+    spec.labels
+        .get(name)
+        .or_else(|| spec.task.process.labels.get(name))
+}
+
+fn is_restricted(spec: &ServiceSpec) -> bool {
+    LABELS.iter().any(|it| label(spec, it).is_some())
+        || spec
+            .endpoint
+            .ports
+            .iter()
+            .any(|it| !it.from.is_empty() || it.rate.is_some())
+}
+
+/// A warning if a restriction of `what` goes away or changes.
+pub(super) fn of_restriction(
+    what: &str,
+    name: &str,
+    (old, new): (Option<&String>, Option<&String>),
+) -> Option<String> {
+    let old = old.filter(|it| Some(*it) != new)?;
+    Some(match new {
+        Some(new) => format!("the restriction {name} of {what} changes from `{old}` to `{new}`"),
+        None => format!("{what} loses the restriction {name}"),
+    })
+}
+
+/// Warnings of the policies that a file's `spec` takes from the service `now`. Other commands may have added them.
+#[must_use]
+pub fn policy_losses(now: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
+    let what = format!("service {}", spec.name);
+    let lost = LABELS
+        .iter()
+        .filter_map(|it| of_restriction(&what, it, (label(now, it), label(spec, it))));
+    let is_audited = |it| label(it, policy::MODE).is_some_and(|it| it == "audit");
+    let is_lifted = is_restricted(now) && is_audited(spec) && !is_audited(now);
+    lost.chain(is_lifted.then(|| format!("the policy of {what} is no longer enforced")))
+        .collect()
+}
+
+/// The same for ports, which may pass to another service.
+fn port_losses(now: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
+    let (name, mut warnings) = (&spec.name, Vec::new());
+    let key = |it: &PublishSpec| (it.published, it.protocol);
+    for old in &now.endpoint.ports {
+        let Some((new, port)) = spec
+            .endpoint
+            .ports
+            .iter()
+            .find(|it| key(it) == key(old))
+            .zip(old.published)
+        else {
+            continue;
+        };
+        if new.from.is_empty() && !old.from.is_empty() {
+            warnings.push(format!(
+                "port {port} of {name} loses its list of clients, and is open to all"
+            ));
+        }
+        if new.rate.is_none() && old.rate.is_some() {
+            warnings.push(format!("port {port} of {name} loses its rate limit"));
+        }
+    }
+    warnings
+}
+
 impl Transition<'_> {
-    /// Policies and limits of ports that these specs lack. Other commands may have added them.
+    /// The restrictions that these specs lack.
     pub(super) fn warn_of_restrictions(&mut self, specs: &[&ServiceSpec]) {
-        let present = stack_members::<Service>(&self.draft, self.name);
+        let (mut present, surplus) = (
+            stack_members::<Service>(&self.draft, self.name),
+            self.surplus(),
+        );
+        present.retain(|it| is_restricted(&it.spec));
         for (spec, now) in specs
             .iter()
-            .flat_map(|spec| present.iter().map(move |it| (spec, &it.spec)))
+            .flat_map(|spec| present.iter().map(move |it| (spec, it)))
         {
-            let name = &spec.name;
-            let is_lost = |it: &&str| {
-                now.name == *name && now.labels.contains_key(*it) && !spec.labels.contains_key(*it)
+            let is_renamed = || {
+                self.draft.named::<Service>(spec.name.as_str()).is_none()
+                    && is_twin(spec, &now.spec)
+                    && surplus.iter().any(|it| it.id == now.id)
             };
-            for label in [policy::FROM, policy::TO, ServiceSpec::RATE]
-                .into_iter()
-                .filter(is_lost)
-            {
-                self.warn(format!("service {name} loses the restriction {label}"));
+            let mut warnings = port_losses(&now.spec, spec);
+            if now.spec.name == spec.name || is_renamed() {
+                warnings.extend(policy_losses(&now.spec, spec));
             }
-            for old in &now.endpoint.ports {
-                let key = |it: &PublishSpec| Some((it.published?, it.protocol));
-                let Some((new, port)) = spec
-                    .endpoint
-                    .ports
-                    .iter()
-                    .find(|it| key(it) == key(old))
-                    .zip(old.published)
-                else {
-                    continue;
-                };
-                if new.from.is_empty() && !old.from.is_empty() {
-                    self.warn(format!(
-                        "port {port} of {name} loses its list of clients, and is open to all"
-                    ));
-                }
-                if new.rate.is_none() && old.rate.is_some() {
-                    self.warn(format!("port {port} of {name} loses its rate limit"));
-                }
-            }
+            warnings.into_iter().for_each(|it| self.warn(it));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::Id;
-use model::spec::{NetworkSpec, ServiceSpec};
+use model::spec::{NetworkSpec, ServiceSpec, policy};
 
 use super::{DeployStep, Direction, StackRefusal, Transition, about, stack_members};
 use crate::command::{CommandError, create_network, encrypt_network, remove_network};
@@ -65,6 +65,15 @@ impl Transition<'_> {
         let fixed = fixed_differences(now, wanted).join(", ");
         if !fixed.is_empty() {
             self.warn(format!("network {name} exists, and these settings of it are not changed: {fixed}; give it another name, or remove the stack first"));
+        }
+        let lists = (
+            now.spec.driver_options.get(policy::FROM),
+            spec.driver_options.get(policy::FROM),
+        );
+        if let Some(warning) =
+            super::losses::of_restriction(&format!("network {name}"), policy::FROM, lists)
+        {
+            self.warn(warning);
         }
         if spec != now.spec {
             crate::command::policy::check_network(&self.draft, &spec)?;

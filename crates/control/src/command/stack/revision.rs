@@ -30,8 +30,15 @@ impl Transition<'_> {
         } else {
             Progress::Deploying
         };
-        // After a failed deploy, another client's release is the one to return to.
-        let is_overtaken = |it: &StackHistory| self.is_revised && !it.changed_by_others.is_empty();
+        // After a failed deploy, another client's release is the one to return to, if it works.
+        let is_overtaken = |it: &StackHistory| {
+            let works = || {
+                stack_members::<Service>(before, self.name)
+                    .iter()
+                    .all(|it| service::works(before, it))
+            };
+            self.is_revised && !it.changed_by_others.is_empty() && works()
+        };
         let is_continued = |it: &Arc<StackHistory>| it.is_deploying && !is_overtaken(it);
         if self.draft.format() < HISTORY_SINCE {
             if self.is_revised {

@@ -8,6 +8,7 @@ use model::spec::{Mode, RegistryLogin, RestartCondition, ServiceSpec};
 use model::{Id, Port, Protocol};
 
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
+use crate::command::volume::has_tasks;
 use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes, is_placed};
 use crate::state::State;
@@ -299,6 +300,22 @@ pub(super) fn is_done(state: &State, service: &Service) -> bool {
         && spec.task.restart.condition != RestartCondition::Any
         && last.is_some_and(|it| it.status.state == TaskState::Complete)
         && !tasks().any(|it| is_live(it))
+}
+
+/// Whether a service is a job, or its present spec runs without a crash.
+pub(super) fn works(state: &State, service: &Service) -> bool {
+    let mut current = state
+        .tasks_of(service.id)
+        .filter(|it| it.generation == service.generation);
+    let has_crashed =
+        current.any(|it| matches!(it.status.state, TaskState::Failed | TaskState::Rejected));
+    let runs = state
+        .tasks_of(service.id)
+        .any(|it| it.status.state == TaskState::Running);
+    service.spec.mode.is_job()
+        || !has_tasks(&service.spec)
+        || is_done(state, service)
+        || runs && !has_crashed
 }
 
 /// Whether a slot of a job has used up its attempts in the last run.

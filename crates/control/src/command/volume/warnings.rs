@@ -10,7 +10,7 @@ use crate::object::{Node, Service, Slot};
 use crate::scheduler::meets;
 use crate::state::State;
 use crate::template;
-use crate::volumes::claim::{self, Claim, data_mounts, is_shared_device, mounts};
+use crate::volumes::claim::{self, Claim, ScopeLabel, data_mounts, is_shared_device, mounts};
 use crate::volumes::unnamed::{self, Gathered, passes_on};
 
 /// Warnings for a service that gets this spec. It is meant to share volumes with the services that come `together` with it.
@@ -172,7 +172,12 @@ fn of_unowned(state: &State, before: &Service, service: &Service) -> Option<Stri
         ));
     }
     let mut volumes = data_mounts(&spec.task).filter(|it| {
-        it.writes && !it.is_claimed(service) && !is_shared_device(it.options, it.labels)
+        let is_unowned = if it.is_claimed(service) {
+            !it.writes && state.volume_owner(it.name).is_none()
+        } else {
+            it.writes
+        };
+        is_unowned && !is_shared_device(it.options, it.labels)
     });
     let volume = volumes.next().map(|it| format!("volume {}", it.name));
     let source = volume.or_else(|| data_paths(spec).next().map(str::to_owned))?;
@@ -342,6 +347,19 @@ fn of_order(state: &State, before: &Service, service: &Service) -> Vec<String> {
             format!("the next task of {name} may start without the files that its tasks have written to {paths}, which stay on their nodes")
         }),
     });
+    let are_replicas = |it: &ServiceSpec| {
+        matches!(it.mode, Mode::Replicated { replicas: 2.. })
+            && ScopeLabel::of(&it.labels).is_none()
+    };
+    if are_replicas(&before.spec)
+        && are_replicas(spec)
+        && before.spec.task != spec.task
+        && !paths.is_empty()
+    {
+        warnings.push(format!(
+            "new tasks of {name} start with empty volumes at {paths}: mount one with {{{{.Task.Slot}}}} in its name, or label the service netd.scope=node"
+        ));
+    }
     if spec.update.order != UpdateOrder::StartFirst || before.spec.task == spec.task {
         return warnings;
     }

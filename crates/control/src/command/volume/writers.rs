@@ -47,19 +47,8 @@ pub(in crate::command) fn has_tasks(spec: &ServiceSpec) -> bool {
     spec.mode.is_global() || spec.mode.tasks_at_a_time(0) > 0
 }
 
-/// Whether two services run the same command in some version of the same image, as after a rename.
 pub(in crate::command) fn is_twin(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let program = |spec: &ServiceSpec| {
-        let (process, mut container) = (&spec.task.process, spec.task.process.container.clone()?);
-        let start = container.image.rfind('/').map_or(0, |it| it + 1);
-        let name = container.image.split_off(start);
-        Some((
-            name.split([':', '@']).next()?.to_owned(),
-            process.command.clone(),
-            container.entrypoint,
-        ))
-    };
-    program(one) == program(other)
+    one.task.process.is_twin_of(&other.task.process)
 }
 
 /// The other services that write a volume which this spec is new to write, each with that volume.

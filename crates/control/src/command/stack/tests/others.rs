@@ -324,3 +324,38 @@ fn a_restriction_that_the_files_lack_is_warned_of() {
         ["service web loses the restriction netd.allow.from"]
     );
 }
+
+#[test]
+fn a_policy_that_changes_or_is_only_audited_is_warned_of() {
+    let with = |labels: [(&str, &str); 2]| ServiceSpec {
+        labels: labels
+            .map(|(name, it)| (name.to_owned(), it.to_owned()))
+            .into(),
+        ..spec("web")
+    };
+    let now = with([("netd.allow.from", "a"), ("netd.policy", "enforce")]);
+    let warnings = policy_losses(
+        &now,
+        &with([("netd.allow.from", "a,c"), ("netd.policy", "audit")]),
+    );
+    assert!(
+        warnings[0].ends_with("from `a` to `a,c`") && warnings[1].ends_with("no longer enforced")
+    );
+    assert_eq!(policy_losses(&now, &now), [""; 0]);
+}
+
+#[test]
+fn a_failed_release_that_another_client_has_not_repaired_is_not_returned_to() {
+    let mut world = newest();
+    deploy(&mut world, &release("good"));
+    step(&mut world, &release("failed"), &only("web"));
+    change_web(&mut world, |it| {
+        it.task.process.environment.push("DEBUG=1".to_owned())
+    });
+    for task in world.wanted(web(&world).id) {
+        world.decide(|it| it.change(task.id, |it: &mut Task| it.status.state = TaskState::Failed));
+    }
+    deploy(&mut world, &release("last"));
+    roll_back_within(&mut world, RollbackScope::Any);
+    assert_eq!(running_release(&world), "good");
+}

@@ -162,3 +162,22 @@ fn a_constraint_that_ends_all_tasks_of_a_global_service_is_an_obstacle() {
     lab.start(proxy.clone());
     assert!(command::obstacles(&lab.state, &tied(proxy, "n9"))[0].starts_with("no node meets"));
 }
+
+#[test]
+fn an_update_of_replicas_warns_of_their_unnamed_volumes() {
+    let (mut lab, mut spec) = (lab(), with_volumes("db", 2, &[]));
+    let db = lab.start(spec.clone());
+    lab.command(|it| crate::volumes::unnamed::note(it, db, &["/data".to_owned()]));
+    spec.task.force = 1;
+    assert!(command::volume_warnings(&lab.state, &spec, &[])[0].contains("empty volumes at /data"));
+}
+
+#[test]
+fn an_import_gives_the_volume_of_a_reader_its_owner() {
+    let (mut lab, mut spec) = (lab(), database("site", &["data"]));
+    spec.task.process.container.as_mut().unwrap().mounts[0].is_read_only = true;
+    let site = lab.start(spec);
+    lab.command(|it| command::own_imported(it, "data", N2));
+    lab.pass(2 * SECOND);
+    assert_eq!(lab.nodes(site), [N2]);
+}
