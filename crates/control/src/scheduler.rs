@@ -97,12 +97,29 @@ impl Scheduler {
     }
 }
 
-/// Whether a waiting task would get a node once these others are gone.
-pub(crate) fn fits_in_place_of(draft: &Draft, task: &Arc<Task>, others: &[Arc<Task>]) -> bool {
-    let mut draft = draft.clone();
-    others.iter().for_each(|it| draft.remove::<Task>(it.id));
-    Scheduler::default().place_all(&mut draft, vec![task.clone()]);
-    draft.get::<Task>(task.id).is_some_and(|it| is_placed(it))
+/// Whether the waiting successor of a task would get a node in its place, alone or with all others that find none: two
+/// services may swap their places.
+pub(crate) fn fits_in_place(draft: &Draft, task: &Arc<Task>) -> bool {
+    let is_stuck = |it: &&Arc<Task>| {
+        is_waiting(it) && it.desired == TaskState::Ready && !it.status.error.is_empty()
+    };
+    let all_stuck = || Vec::from_iter(draft.all::<Task>().filter(is_stuck).cloned());
+    fit_in_place(draft, vec![task.clone()]) || is_stuck(&task) && fit_in_place(draft, all_stuck())
+}
+
+/// Whether all these tasks would be placed once the other tasks of their slots are gone.
+fn fit_in_place(before: &Draft, tasks: Vec<Arc<Task>>) -> bool {
+    let mut draft = before.clone();
+    let slots = tasks
+        .iter()
+        .flat_map(|it| before.tasks_in(it.service, it.slot));
+    for old in slots.filter(|it| it.is_wanted() && is_placed(it)) {
+        draft.remove::<Task>(old.id);
+    }
+    Scheduler::default().place_all(&mut draft, tasks.clone());
+    tasks
+        .iter()
+        .all(|task| draft.get::<Task>(task.id).is_some_and(|it| is_placed(it)))
 }
 
 fn is_waiting(task: &Task) -> bool {

@@ -10,7 +10,7 @@ use super::outdated::{awaits_move, is_outdated};
 use crate::draft::Draft;
 use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, UpdateState, is_placed};
 use crate::restart::{END_TIMEOUT, ending_since};
-use crate::scheduler::fits_in_place_of;
+use crate::scheduler::fits_in_place;
 use crate::time::Time;
 use crate::volumes::claim::writes_any;
 
@@ -156,8 +156,7 @@ impl SlotUpdate {
 
     /// Whether it would find a node without the old one. This looks at all tasks of the cluster.
     pub(super) fn would_fit(&self, draft: &Draft) -> bool {
-        self.successor()
-            .is_some_and(|it| fits_in_place_of(draft, it, &self.surplus))
+        self.successor().is_some_and(|it| fits_in_place(draft, it))
     }
 
     /// The time at which the replacement was running, or had failed with the previous task gone; `None` before that.

@@ -159,7 +159,7 @@ pub(super) fn open_volumes(
             && mounts.any(|it| it.volume_name() == Some(&volume.name))
     };
     for mount in container.iter().flat_map(|it| &it.mounts) {
-        // Docker would take the volume that exists, here an empty one that some container has left.
+        // Docker would take the volume that exists, such as an empty one that a container has left.
         if let Source::Volume {
             name: Some(name),
             options,

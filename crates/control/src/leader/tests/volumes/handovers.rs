@@ -181,3 +181,18 @@ fn an_import_gives_the_volume_of_a_reader_its_owner() {
     lab.pass(2 * SECOND);
     assert_eq!(lab.nodes(site), [N2]);
 }
+
+#[test]
+fn two_services_swap_the_nodes_that_they_fill() {
+    let mut lab = lab();
+    let [one, other] = [("one", "n1"), ("other", "n2")].map(|(name, node)| {
+        let mut spec = tied(with_volumes(name, 1, &[]), node);
+        spec.task.resources.reserve_memory_bytes = 3 << 30;
+        lab.start(spec)
+    });
+    for (service, node) in [(one, "n2"), (other, "n1")] {
+        lab.edit(service, |it| *it = tied(it.clone(), node));
+        lab.pass(3 * SECOND);
+    }
+    assert_eq!([lab.nodes(one), lab.nodes(other)], [[N2], [N1]]);
+}
