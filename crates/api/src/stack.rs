@@ -1,5 +1,7 @@
 //! Stacks: services with their networks, secrets and configs, deployed together.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
@@ -42,7 +44,7 @@ pub struct StackStep {
     /// Services whose image is looked up again although its name has not changed.
     pub resolve: Vec<String>,
     /// Services of this step that get new tasks although they have not changed. A job whose last run has failed always does,
-    /// and one that still runs never.
+    /// and one that still runs only if a dependency has changed since.
     pub rerun: Vec<String>,
     /// Whether objects of the stack that `spec` lacks are removed. Volumes never are.
     pub prune: bool,
@@ -54,6 +56,9 @@ pub struct StackStep {
     /// Whether the report has the values of variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_values: bool,
+    /// Whether the answer waits for the end of the stack's tasks that are scaled away or pruned.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub wait: bool,
 }
 
 /// A request about the hold of a stack. A hold lasts for 20 s.
@@ -114,6 +119,10 @@ pub struct StackReport {
     /// for which tasks would wait until a person acts.
     #[serde(default)]
     pub failures: Vec<String>,
+    /// In a plan: the images that were looked up, with their digests, by service. Steps that state them deploy one release,
+    /// whatever is pushed meanwhile.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub images: BTreeMap<String, String>,
 }
 
 /// A change of one object.

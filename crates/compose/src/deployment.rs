@@ -33,6 +33,8 @@ pub struct Service {
     pub build: Option<Build>,
     /// Its `pull_policy`.
     pub pull: Pull,
+    /// Whether it is an awaited job that works on files of its node, whose changes no deploy sees.
+    pub runs_always: bool,
 }
 
 /// A service that another one waits for.

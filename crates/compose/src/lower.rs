@@ -49,6 +49,7 @@ impl Project {
             configs: BTreeMap::new(),
             deployment: Deployment::default(),
             is_tied: false,
+            has_input: false,
         };
         let result = lowering.run();
         let ((), warnings) = lowering.reader.finish(result)?;
@@ -74,6 +75,8 @@ struct Lowering<'a> {
     deployment: Deployment,
     /// Whether the service that is being lowered has a directory of its node.
     is_tied: bool,
+    /// Whether it has such a directory that does not seem to be for data.
+    has_input: bool,
 }
 
 impl Lowering<'_> {

@@ -14,6 +14,7 @@ use model::spec::ClusterSpec;
 use crate::draft::Draft;
 use crate::object::{Description, Kind, Node, NodeState, Origin, Reachability};
 use crate::time::Time;
+use crate::volumes::directories::follow_rename;
 
 /// Time without a heartbeat after which gossip decides that a node is dead.
 const GOSSIP_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -143,7 +144,14 @@ impl Nodes {
             let faults = self.liveness.get(&id).map(|it| it.faults);
             let next = update.applied(draft, &node, faults.unwrap_or_default());
             if next != *node {
+                let (old, new) = (
+                    &node.description.hostname,
+                    next.description.hostname.clone(),
+                );
                 draft.put(next);
+                if *old != new {
+                    follow_rename(draft, old, &new);
+                }
                 self.updates.insert(id, update);
             }
         }

@@ -7,7 +7,7 @@ use model::Id;
 use crate::draft::Draft;
 use crate::object::{Task, TaskState, TaskStatus};
 use crate::time::Time;
-use crate::volumes::unnamed;
+use crate::volumes::{directories, unnamed};
 
 /// Maximum length of a message or an error in bytes; the rest is cut off.
 const MAX_TEXT: usize = 4096;
@@ -39,6 +39,9 @@ impl Reports {
                 draft.change(*id, |task: &mut Task| {
                     task.status = merged(&task.status, reported, now)
                 });
+            }
+            if is_newer && reported.state == TaskState::Running {
+                directories::note(draft, &task);
             }
             unnamed::note(draft, task.service, &reported.unnamed_volumes) || is_newer
         });

@@ -59,6 +59,13 @@ impl Restarts {
                     Next::Now => {
                         let mut next = new.task(draft, slot);
                         next.desired = TaskState::Ready;
+                        // The update has yet to see a task of its spec run.
+                        let last = draft.tasks_in(id, slot).max_by_key(|it| it.age());
+                        let untried = last
+                            .filter(|it| it.status.running.is_none() && !has_ended_by_itself(it));
+                        next.update = untried
+                            .and_then(|it| it.update)
+                            .filter(|it| *it == service.generation);
                         draft.put(next);
                     }
                     Next::Later(time) => {
@@ -122,7 +129,7 @@ fn attempts(task: &Task, slot: &[Arc<Task>]) -> u64 {
     }
 }
 
-fn has_ended_by_itself(task: &Task) -> bool {
+pub(crate) fn has_ended_by_itself(task: &Task) -> bool {
     use TaskState::{Complete, Failed, Rejected};
     matches!(task.status.state, Complete | Failed | Rejected)
 }

@@ -4,6 +4,7 @@
 //! [`crate::ownership`] takes it from there.
 
 pub(crate) mod claim;
+pub(crate) mod directories;
 pub(crate) mod unnamed;
 pub(crate) mod usage;
 
@@ -79,6 +80,8 @@ pub(crate) fn create(draft: &mut Draft, name: &str, owner: Option<Id>, files: Vo
         failure: None,
         arrival: None,
         contender: None,
+        superseded: Vec::new(),
+        left_by: None,
     };
     draft.put(volume);
 }

@@ -242,6 +242,7 @@ impl Containers {
                 tokio::spawn(async move { containers.forget(&container).await });
             }
         }
+        tokio::spawn(self.clone().end_imports());
     }
 
     /// All containers, the newest first.

@@ -53,7 +53,7 @@ pub(crate) async fn dial(
     let names = formats.into_iter().map(|format| service.name(format));
     config.alpn_protocols = names.collect();
     let name = ServerName::try_from(unit(Role::Manager)).expect("it is a name");
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, tcp);
+    let stream = TlsConnector::from(Arc::new(config)).connect(name, crate::tls::unbuffered(tcp));
     Ok(stream.await?.into())
 }
 

@@ -43,7 +43,7 @@ pub(crate) struct FrameWriter {
 
 /// Splits a stream for messages of a format and up to `limit` bytes.
 pub(crate) fn split(stream: Stream, format: Format, limit: usize) -> (FrameReader, FrameWriter) {
-    let peer = stream.get_ref().0.peer_addr().ok();
+    let peer = stream.get_ref().0.get_ref().peer_addr().ok();
     let (from, to) = tokio::io::split(stream);
     let reader = FrameReader {
         from,

@@ -165,7 +165,7 @@ async fn handle_connection(
     tcp.set_nodelay(true)?;
     let mut config = ServerConfig::clone(&current.server);
     config.alpn_protocols = Service::names(services.format());
-    let accepting = TlsAcceptor::from(Arc::new(config)).accept(tcp);
+    let accepting = TlsAcceptor::from(Arc::new(config)).accept(crate::tls::unbuffered(tcp));
     let stream = Stream::from(timeout(TIMEOUT, accepting).await??);
     let (service, format) = agreed(&stream).ok_or(Error::Version)?;
     let certificate = peer(&stream);

@@ -14,13 +14,19 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, PeerMisbehaved, RootCertStore,
     ServerConfig, SignatureScheme,
 };
+use tokio::io::BufReader;
 use tokio::net::TcpStream;
 
 use crate::certificate::{self, Identity};
 use crate::credentials::{BadCredentials, Credentials};
 use crate::validity::AnyStart;
 
-pub(crate) type Stream = tokio_rustls::TlsStream<TcpStream>;
+pub(crate) type Stream = tokio_rustls::TlsStream<BufReader<TcpStream>>;
+
+/// The socket of a [`Stream`] without bulk data: a manager has thousands of them. Larger reads bypass the buffer.
+pub(crate) fn unbuffered(tcp: TcpStream) -> BufReader<TcpStream> {
+    BufReader::with_capacity(1, tcp)
+}
 
 /// TLS configuration of a node. Clones share it.
 #[derive(Clone, Debug)]

@@ -31,6 +31,8 @@ pub const TUNNELS_SINCE: Format = Format::new(5);
 const KEEPALIVE: Duration = Duration::from_secs(5);
 /// Most bytes of a part.
 const PART: usize = 64 << 10;
+/// The same for files. It is above the limit of [`Service::Api`].
+const LARGE_PART: usize = 256 << 10;
 
 /// A part of one direction of a tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,13 +120,29 @@ impl Tunnel {
     /// # Errors
     /// When one side breaks off.
     pub async fn join(self, stream: impl AsyncRead + AsyncWrite + Send) -> Result<(), Error> {
+        self.join_in_parts(stream, PART).await
+    }
+
+    /// As [`Self::join`], for the side of a move that sends the files.
+    ///
+    /// # Errors
+    /// When one side breaks off.
+    pub async fn send_files(self, stream: impl AsyncRead + AsyncWrite + Send) -> Result<(), Error> {
+        self.join_in_parts(stream, LARGE_PART).await
+    }
+
+    async fn join_in_parts(
+        self,
+        stream: impl AsyncRead + AsyncWrite + Send,
+        size: usize,
+    ) -> Result<(), Error> {
         let Self {
             mut sender,
             mut receiver,
         } = self;
         let (mut from, mut to) = split(stream);
         let sending = async {
-            let mut buffer = vec![0; PART];
+            let mut buffer = vec![0; size];
             loop {
                 let count = tokio::select! {
                     count = from.read(&mut buffer) => count?,

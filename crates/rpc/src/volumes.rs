@@ -17,6 +17,7 @@ use model::Id;
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
 use serde::{Deserialize, Serialize};
+use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -27,11 +28,14 @@ use crate::frames::{self, FrameReader, FrameWriter};
 use crate::message::messages;
 use crate::service::Service;
 use crate::session::{NODE_TIMEOUT, Session};
-use crate::tls::{Stream, Tls};
+use crate::tls::{Stream, Tls, unbuffered};
 use crate::tunnel::Tunnel;
 
 /// Time for the owner to measure a volume, while its tasks run.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// Size of the target's reads from the socket. Those of rustls have 4 KiB.
+const READ_BYTES: usize = 256 << 10;
 
 /// A request for one pass over the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +67,9 @@ pub struct VolumeOffer {
     pub labels: BTreeMap<String, String>,
     /// In the first and the last pass: the paths of files with large holes, which the target leaves out.
     pub sparse: Vec<Vec<u8>>,
+    /// In the first pass: whether no other file has holes.
+    #[serde(default)]
+    pub is_dense: bool,
 }
 
 /// `None` if no task has created the volume yet. The error is the reason for a refusal.
@@ -86,7 +93,7 @@ pub async fn pull_volume(
         let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
         TlsConnector::from(Arc::new(config))
-            .connect(name, tcp)
+            .connect(name, BufReader::with_capacity(READ_BYTES, tcp))
             .await
     };
     let stream = Stream::from(timeout(TIMEOUT, opening).await??);
@@ -143,7 +150,7 @@ impl VolumeClient {
         tcp.set_nodelay(true)?;
         let mut config = ServerConfig::clone(&tls.current().server);
         config.alpn_protocols = formats().map(protocol).collect();
-        let accepting = TlsAcceptor::from(Arc::new(config)).accept(tcp);
+        let accepting = TlsAcceptor::from(Arc::new(config)).accept(unbuffered(tcp));
         let stream = Stream::from(timeout(TIMEOUT, accepting).await??);
         let (node, mut frames) = split(stream, tls)?;
         let request = timeout(TIMEOUT, frames.0.next()).await??;

@@ -5,6 +5,7 @@
 //! | `NAME/_data/` | the files, as in Docker |
 //! | `NAME/volume.json` | options and labels, if there are any |
 //! | `NAME/copy.json` | the [`Marker`] of a volume that has an owner |
+//! | `NAME/of-service` | shows that a task has written it |
 //! | `NAME/on-disk` | shows that the directory of a bind needs a mounted file system |
 //! | `NAME.old-XXXXXX/moved` | shows that a move has left these files behind |
 //! | `.incoming/`, `.import/` | volumes that are not complete yet |
@@ -40,6 +41,7 @@ pub const TASKS: &str = "tasks";
 pub const STANDALONE: &str = "standalone";
 pub(crate) const DATA: &str = "_data";
 const SETTINGS: &str = "volume.json";
+const OF_SERVICE: &str = "of-service";
 /// Key of a mount in a container's specification whose source is a subpath: the files of the whole volume.
 pub(crate) const VOLUME_KEY: &str = "netd.volume";
 
@@ -413,6 +415,20 @@ impl Volumes {
         };
         let mut entries = walkdir::WalkDir::new(own.join(DATA)).into_iter();
         entries.any(|it| it.ok().and_then(is_newer).unwrap_or(true))
+    }
+
+    /// Notes that a task writes a volume.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn note_task(&self, name: &str) -> io::Result<()> {
+        File::create(self.0.join(name).join(OF_SERVICE)).map(drop)
+    }
+
+    /// Whether a task has written a volume.
+    #[must_use]
+    pub fn has_had_task(&self, name: &str) -> bool {
+        self.0.join(name).join(OF_SERVICE).exists()
     }
 
     /// The volumes whose devices netd has mounted.

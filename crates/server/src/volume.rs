@@ -8,7 +8,7 @@ use api::body::Channel;
 use api::{Accepted, Archive, Caller, DiskSize, VolumeNames, VolumeOwner, VolumeSpec};
 use control::ScopeLabel;
 use http_body_util::BodyExt as _;
-use runtime::{Volume, VolumeError, VolumeSettings, size_bytes};
+use runtime::{CopyState, Volume, VolumeError, VolumeSettings, size_bytes};
 use tokio::time::timeout;
 
 use super::refusal::Refusal;
@@ -46,19 +46,27 @@ async fn claims(agent: &ThisNode, names: Vec<String>) -> Claims {
 }
 
 impl Claims {
-    /// That of the name at `index`. Without the managers' word, a named copy may hold a service's data; outside a
-    /// cluster, one that has had an owner.
+    /// That of the name at `index`. A copy may hold a service's data if it has had an owner of which managers know nothing, as
+    /// after a restore. Without their word so may any named one, and outside a cluster one that a task has written.
     fn of(&self, agent: &Handle, index: usize, name: &str) -> Option<VolumeOwner> {
-        if let Self::Known(all) = self {
-            return all
-                .get(index)
-                .filter(|it| **it != VolumeOwner::default())
-                .cloned();
-        }
         let store = agent.containers.volume_store();
-        let is_named = |it: Volume| !it.settings.labels.contains_key(api::Volume::ANONYMOUS);
-        let is_doubtful = store.marker(name).is_some()
-            || matches!(self, Self::Unknown) && store.find(name).is_ok_and(is_named);
+        let is_named = || {
+            store
+                .find(name)
+                .is_ok_and(|it| !it.settings.labels.contains_key(api::Volume::ANONYMOUS))
+        };
+        let may_be_used = match self {
+            Self::Known(all) => match all.get(index).filter(|it| **it != VolumeOwner::default()) {
+                Some(claim) => return Some(claim.clone()),
+                None => false,
+            },
+            Self::Unknown => is_named(),
+            Self::NoCluster => store.has_had_task(name) && is_named(),
+        };
+        let is_doubtful = may_be_used
+            || store
+                .marker(name)
+                .is_some_and(|it| it.state != CopyState::Removed);
         is_doubtful.then(|| VolumeOwner {
             services: vec!["(unknown)".to_owned()],
             ..VolumeOwner::default()

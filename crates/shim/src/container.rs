@@ -2,8 +2,6 @@
 //! supervisor when the runtime ended.
 
 use std::fs::{self, File};
-use std::io::IoSliceMut;
-use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
@@ -15,7 +13,6 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, dup2_stderr};
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use rustix::process::{PidfdFlags, WaitOptions, pidfd_open, waitpid};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -279,19 +276,7 @@ fn wait(pid: Pid) -> Result<Exit> {
 /// Receives the terminal that the runtime has made for a container.
 fn receive(listener: &UnixListener) -> Result<OwnedFd> {
     let (stream, _) = listener.accept()?;
-    let mut name = [0; 256];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = RecvAncillaryBuffer::new(&mut space);
-    let parts = &mut [IoSliceMut::new(&mut name)];
-    recvmsg(&stream, parts, &mut control, RecvFlags::CMSG_CLOEXEC)?;
-    for message in control.drain() {
-        if let RecvAncillaryMessage::ScmRights(mut files) = message
-            && let Some(terminal) = files.next()
-        {
-            return Ok(terminal);
-        }
-    }
-    bail!("the runtime has sent none")
+    Ok(shim::descriptor::receive(stream)?)
 }
 
 /// Removes a container whose supervisor was killed, with its processes.

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cgroup;
+pub mod descriptor;
 mod socket_path;
 pub mod stream;
 

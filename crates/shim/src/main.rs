@@ -12,7 +12,7 @@
 //! `netd-shim enter DIRECTORY COMMAND…` runs a command beside a task and ends as it does; `netd-shim exec DIRECTORY` runs one
 //! whose input and output are frames on stdin and stdout. `netd-shim delete DIRECTORY` removes a container whose supervisor was
 //! killed. `netd-shim stat|pack|unpack ROOT PATH MOUNTS…` reads and writes files of a container, and `netd-shim layer ROOT data|names
-//! HIDDEN…` its changes.
+//! HIDDEN…` its changes. `netd-shim pass` sends its stdin through the socket that is its stdout.
 #![forbid(unsafe_code)]
 
 mod collector;
@@ -74,6 +74,7 @@ fn act(arguments: &[String]) -> Result<ExitCode> {
         ["pack", root, path, mounts @ ..] => pack::pack(root, path, mounts)?,
         ["layer", root, what, hidden @ ..] => pack::pack_layer(root, *what == "data", hidden)?,
         ["unpack", root, path, mounts @ ..] => files::unpack(root, path, mounts)?,
+        ["pass"] => shim::descriptor::send(io::stdout(), io::stdin())?,
         [directory] => supervisor::execute(Path::new(directory))?,
         _ => bail!("netd starts this program: netd-shim DIRECTORY"),
     }

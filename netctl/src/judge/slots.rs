@@ -291,7 +291,11 @@ pub(crate) fn is_stuck(service: &Service, tasks: &[Task]) -> bool {
     let is_server = !is_job(service) && (!spec.ports.is_empty() || spec.task.health.is_some());
     let has_ended = |slot: &Vec<&Task>| {
         let has_quit = is_server && slot[0].state == "complete";
-        (has_quit || has_crashed(service, slot[0])) && !slot.iter().any(|it| is_wanted(it))
+        // As by a drain, or the loss of its node.
+        let was_stopped =
+            matches!(spec.mode, Mode::Replicated { .. }) && slot[0].state != "complete";
+        (has_quit || was_stopped || has_crashed(service, slot[0]))
+            && !slot.iter().any(|it| is_wanted(it))
     };
     let is_behind = |it: &Task| is_wanted(it) && !(it.up_to_date && it.state == "running");
     slots(service, tasks).iter().any(has_ended) || is_paused(service) && tasks.iter().any(is_behind)

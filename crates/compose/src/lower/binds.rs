@@ -58,13 +58,9 @@ impl Lowering<'_> {
         }
         let is_directory = self.metadata(item, source)?.kind == FileKind::Directory;
         let is_writable = !item["read_only"].is_true();
-        if is_writable
-            && is_for_data(
-                source.strip_prefix(self.directory).unwrap_or(source),
-                target,
-                is_directory,
-            )
-        {
+        let relative = source.strip_prefix(self.directory).unwrap_or(source);
+        let seems_data = is_for_data(relative, target, is_directory);
+        if is_writable && seems_data {
             return Err(self.refusal(item, "it is writable (no :ro) and seems to hold data"));
         }
         let (mut bytes, mut has_content, mut has_private) = (0, false, false);
@@ -119,6 +115,12 @@ impl Lowering<'_> {
         if is_writable {
             let text = format!(
                 "tasks get a read-only copy of {shown}: add :ro, or use a named volume if they write to it"
+            );
+            self.reader.warn(&item.at, text);
+        }
+        if seems_data {
+            let text = format!(
+                "tasks get a copy of {shown} as it is now, and do not see what is written there later"
             );
             self.reader.warn(&item.at, text);
         }

@@ -89,6 +89,14 @@ impl Lowering<'_> {
                 mount.propagation = item["bind"]["propagation"].stated();
                 mount.bind_recursive = item["bind"]["recursive"].as_str().parse().ok();
                 self.pin(item, task)?;
+                self.has_input |= !is_for_data(source, &mount.target, true);
+                if related.is_empty() && matches!(mode, Mode::Replicated { .. } | Mode::Global) {
+                    let path = self.reader.shown(source).display();
+                    let text = format!(
+                        "tasks read {path} on their node, and a deploy does not restart them for its changes"
+                    );
+                    self.reader.warn(&item.at, text);
+                }
                 if !is_bound && !self.site.is_only_node {
                     self.warn_of_node(item, task, is_spread);
                 }

@@ -145,6 +145,7 @@ impl Lowering<'_> {
             dependencies: self.dependencies(&node["depends_on"])?,
             build: self.build(node, image)?,
             pull: self.pull(node)?,
+            runs_always: std::mem::take(&mut self.has_input) && is_awaited,
         };
         self.deployment.spec.services.push(spec);
         self.deployment.services.push(service);

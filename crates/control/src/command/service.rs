@@ -139,7 +139,8 @@ pub fn roll_back_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> 
 /// # Errors
 /// When it does not exist.
 pub fn remove_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
-    draft.existing::<Service>(id)?;
+    let service = draft.existing::<Service>(id)?;
+    unnamed::note_removal(draft, &service);
     draft.remove::<Service>(id);
     Ok(())
 }

@@ -32,7 +32,7 @@ use revision::Progress;
 pub use data::VERSION_LABEL;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
 pub use losses::policy_losses;
-pub use service::has_failed as has_job_failed;
+pub use service::{has_failed as has_job_failed, keep_completed};
 pub use writers::check_successor;
 
 /// The first format with [`StackHistory`].
@@ -133,6 +133,15 @@ pub enum StackRefusal {
         new: String,
         data: String,
     },
+    /// That client shows no warnings, and has pruned the old service already.
+    #[error(
+        "service {new} would start without the files of {old}, which has run the same program: mount the external volume {volume}, or repeat the command to start without them"
+    )]
+    Renamed {
+        old: String,
+        new: String,
+        volume: String,
+    },
 }
 
 impl StackRefusal {
@@ -148,7 +157,8 @@ impl StackRefusal {
             | Self::NothingToUndo(_)
             | Self::PartialRollback { .. }
             | Self::SecondWriter { .. }
-            | Self::Twin { .. } => CommandErrorKind::FailedPrecondition,
+            | Self::Twin { .. }
+            | Self::Renamed { .. } => CommandErrorKind::FailedPrecondition,
             Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
         }
     }

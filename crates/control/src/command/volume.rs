@@ -30,6 +30,7 @@ pub(super) use writers::{has_tasks, is_twin, rivals, shared_data};
 
 /// Maximum length of a node's reason in bytes; the rest is cut off.
 const MAX_REASON: usize = 1024;
+const MAX_SUPERSEDED: usize = 16;
 
 /// The reason why a command about a volume was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -171,6 +172,12 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
             moves::end(draft, moving.id, None);
         }
         volumes::set_owner(draft, volume.id, node);
+        if draft.format() >= VOLUME_CHECKS_SINCE {
+            draft.change(volume.id, |it: &mut Volume| {
+                it.superseded.insert(0, volume.copy);
+                it.superseded.truncate(MAX_SUPERSEDED);
+            });
+        }
     }
     Ok(volume.id)
 }
@@ -331,7 +338,10 @@ fn take_back(draft: &mut Draft, node: Id, name: &str, copy: Id) {
                 .is_some_and(|owner| owner != node && draft.is_down(owner))
     };
     let volume = draft.named::<Volume>(name).filter(is_lost);
-    let Some(volume) = volume.filter(|it| it.contender.is_none()).cloned() else {
+    let Some(volume) = volume
+        .filter(|it| it.contender.is_none() && !it.superseded.contains(&copy))
+        .cloned()
+    else {
         return;
     };
     if volume.copy != copy {

@@ -34,6 +34,9 @@ pub struct Service {
     /// The last generation whose tasks have got its unnamed volumes, before it stopped passing them on.
     #[serde(default)]
     pub passed_until: u64,
+    /// The directories to which it is tied, once a task has run with them. Nodes do not create them again.
+    #[serde(default)]
+    pub data_dirs: Vec<String>,
 }
 
 impl Service {
@@ -52,6 +55,7 @@ impl Service {
             unnamed_volumes: Vec::new(),
             predecessor: None,
             passed_until: 0,
+            data_dirs: Vec::new(),
         }
     }
 

@@ -34,6 +34,22 @@ pub struct Volume {
     /// A node that has shown another valid copy while the owner was down. After a restore that may be the newer one.
     #[serde(default)]
     pub contender: Option<Id>,
+    /// The last copies that recoveries have replaced. They are no contenders.
+    #[serde(default)]
+    pub superseded: Vec<Id>,
+    /// For an unnamed volume: the service of a stack that has had it.
+    #[serde(default)]
+    pub left_by: Option<RemovedService>,
+}
+
+/// Enough of a removed service to know it under another name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedService {
+    pub name: String,
+    pub stack: String,
+    /// See [`Process::program`].
+    pub program: String,
+    pub time: Time,
 }
 
 impl Volume {

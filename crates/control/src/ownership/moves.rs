@@ -26,6 +26,7 @@ use crate::scheduler::node_for_all;
 use crate::state::State;
 use crate::template::Facts;
 use crate::time::Time;
+use crate::updater::is_outdated;
 use crate::volumes::{VOLUME_CHECKS_SINCE, claim, claimants};
 
 /// Time for [`MoveState::Verifying`], besides that for the files.
@@ -173,8 +174,12 @@ pub(super) fn replace(draft: &mut Draft, tasks: &[Arc<Task>]) {
         let is_filled = draft
             .tasks_in(task.service, task.slot)
             .any(|it| it.is_wanted());
-        if let Some(new) = service.filter(|_| !is_filled).map(|it| NewTasks::of(it)) {
-            let next = new.task(draft, task.slot);
+        if let Some(service) = service.filter(|_| !is_filled).cloned() {
+            let mut next = NewTasks::of(&service).task(draft, task.slot);
+            // The updater has left the slot to the move, and judges its result.
+            if !service.spec.mode.is_job() && is_outdated(draft, &service, task) {
+                next.update = Some(service.generation);
+            }
             draft.put(next);
         }
     }

@@ -81,7 +81,10 @@ impl<'a> ServiceUpdate<'a> {
         use UpdateState::{Paused, RollbackPaused, Updating};
         match self.state {
             Some(Paused | RollbackPaused) => return,
-            None if self.slots.iter().any(SlotUpdate::is_waiting) => {
+            None if self.slots.iter().any(|it| {
+                it.is_waiting() || it.settled().is_none() && it.replacement.is_some()
+            }) =>
+            {
                 let mut message = "update in progress".to_owned();
                 if self.rule.order != UpdateOrder::StopFirst && writes_any(self.service) {
                     message.push_str("; stop-first, since a volume has one writer");
@@ -211,7 +214,10 @@ impl<'a> ServiceUpdate<'a> {
     /// Completes the update after the last tasks have been monitored for long enough.
     fn watch(&mut self, ends: &[Option<Time>]) {
         use UpdateState::{Completed, RollbackCompleted, RollbackStarted};
-        if !self.is_under_way() || ends.contains(&None) {
+        if !self.is_under_way()
+            || ends.contains(&None)
+            || self.slots.iter().any(SlotUpdate::awaits_move)
+        {
             return;
         }
         let UpdateSpec { delay, monitor, .. } = self.rule;

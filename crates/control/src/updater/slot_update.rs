@@ -9,7 +9,7 @@ use model::spec::{Availability, UpdateOrder};
 use super::outdated::{awaits_move, is_outdated};
 use crate::draft::Draft;
 use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, UpdateState, is_placed};
-use crate::restart::{END_TIMEOUT, ending_since};
+use crate::restart::{END_TIMEOUT, ending_since, has_ended_by_itself};
 use crate::scheduler::fits_in_place;
 use crate::time::Time;
 use crate::volumes::claim::writes_any;
@@ -53,17 +53,20 @@ impl SlotUpdate {
             let node = draft.get::<Node>(id);
             node.is_none_or(|node| node.status.state == NodeState::Down)
         };
-        let replacement = tasks
+        let marked = tasks
             .iter()
-            .find(|task| task.update == Some(service.generation));
-        let replacement = replacement.cloned();
+            .filter(|task| task.update == Some(service.generation));
+        let replacement = marked.max_by_key(|task| task.age()).cloned();
         let (wanted, past): (Vec<_>, Vec<_>) = tasks
             .into_iter()
             .partition(|task| task.desired <= TaskState::Running);
         let last = past.iter().max_by_key(|task| (task.meta.created, task.id));
         let has_finished = |task: &Arc<Task>| {
             let state = task.status.state;
-            state.has_ended() && state != TaskState::Shutdown && is_outdated(draft, service, task)
+            // The slot of a node may be empty because that is drained or down.
+            let is_over = matches!(slot, Slot::Number(_))
+                || state.has_ended() && state != TaskState::Shutdown;
+            is_over && is_outdated(draft, service, task)
         };
         let is_finished = wanted.is_empty() && last.is_some_and(has_finished);
         let is_ending = |task: &Arc<Task>| {
@@ -85,6 +88,13 @@ impl SlotUpdate {
         right.sort_by_key(|task| (task.desired, task.status.state == TaskState::Running));
         let keeper = right.pop();
         surplus.append(&mut right);
+        // One that has lost its node before it ran, or while the old task stays, has replaced nothing.
+        let is_void = |task: &Arc<Task>| {
+            let is_lost =
+                !has_ended_by_itself(task) && (!task.is_wanted() || draft.is_stranded(task));
+            is_lost && (task.status.running.is_none() || keeper.is_none() && !surplus.is_empty())
+        };
+        let replacement = replacement.filter(|it| !is_void(it));
         Self {
             slot,
             keeper,
@@ -112,6 +122,11 @@ impl SlotUpdate {
     /// Whether the update has not reached it yet.
     pub(super) fn is_waiting(&self) -> bool {
         self.replacement.is_none() && self.is_dirty() && self.takes_task
+    }
+
+    /// Whether a move is to replace its outdated task.
+    pub(super) fn awaits_move(&self) -> bool {
+        matches!(self.slot, Slot::Number(_)) && !self.takes_task && self.is_dirty()
     }
 
     /// A prepared task that waits for the end of the previous one, and the latest time of its start, if the previous

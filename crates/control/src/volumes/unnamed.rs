@@ -10,7 +10,7 @@ use model::spec::{Mode, ServiceSpec, Source, TaskSpec};
 use super::VOLUME_CHECKS_SINCE;
 use super::claim::{ScopeLabel, mounts};
 use crate::draft::Draft;
-use crate::object::{Service, Task, TaskState};
+use crate::object::{RemovedService, Service, Task, TaskState, Volume, stack_of};
 use crate::state::State;
 
 /// Most paths of one service, and the longest one.
@@ -112,6 +112,25 @@ pub(crate) fn follow_update(draft: &mut Draft, before: &Service, spec: &ServiceS
     }
     if let Some(task) = kept.filter(|it| it.generation > before.passed_until) {
         draft.change(before.id, |it: &mut Service| it.predecessor = Some(task.id));
+    }
+}
+
+/// Notes with the volumes of a stack's service that it is removed, which may be the first half of a rename.
+pub(crate) fn note_removal(draft: &mut Draft, service: &Service) {
+    let spec = &service.spec;
+    let Some((stack, program)) = stack_of(&spec.labels).zip(spec.task.process.program()) else {
+        return;
+    };
+    let removed = RemovedService {
+        name: spec.name.to_string(),
+        stack: stack.to_owned(),
+        program,
+        time: draft.time(),
+    };
+    for name in claimed(service, &spec.task) {
+        if let Some(id) = draft.named::<Volume>(&name).map(|it| it.id) {
+            draft.change(id, |it: &mut Volume| it.left_by = Some(removed.clone()));
+        }
     }
 }
 

@@ -65,21 +65,25 @@ impl Process {
     /// Whether both run the same command in some version of the same image, as after a rename.
     #[must_use]
     pub fn is_twin_of(&self, other: &Self) -> bool {
-        let program = |process: &Self| {
-            let container = process.container.as_ref()?;
-            let name = container
-                .image
-                .rsplit('/')
-                .next()?
-                .split([':', '@'])
-                .next()?;
-            Some((
-                name.to_owned(),
-                process.command.clone(),
-                container.entrypoint.clone(),
-            ))
-        };
-        program(self) == program(other)
+        self.program() == other.program()
+    }
+
+    /// The image without its registry and version, the entrypoint and the command.
+    #[must_use]
+    pub fn program(&self) -> Option<String> {
+        let container = self.container.as_ref()?;
+        let name = container
+            .image
+            .rsplit('/')
+            .next()?
+            .split([':', '@'])
+            .next()?;
+        let entrypoint = container.entrypoint.as_ref().map(|it| it.join("\0"));
+        Some(format!(
+            "{name}\n{}\n{}",
+            entrypoint.unwrap_or_default(),
+            self.command.join("\0")
+        ))
     }
 }
 

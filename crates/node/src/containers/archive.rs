@@ -22,6 +22,8 @@ use crate::lifecycle::Stop;
 
 /// Has a file for each container that an export has paused, beside the volumes. The next netd resumes them.
 const PAUSED: &str = "paused";
+/// The same for the standalone containers that an import has stopped, in a directory for each volume.
+const STOPPED: &str = "stopped";
 /// Size of the parts of an export.
 const STEP: usize = 256 << 10;
 /// An archive ends with so many zeros.
@@ -203,24 +205,22 @@ impl Import {
                 return Err(VolumeError::Archive(reason));
             }
         }
-        let mut stopped = containers.stop_users(name).await?;
-        let (staging, own) = (self.staging.clone(), name.clone());
-        let replacing = containers.blocking(move |it| {
+        let replaced = self.replace().await;
+        drop(hold);
+        replaced.and(containers.start_stopped(name).await)
+    }
+
+    async fn replace(&self) -> Result<(), VolumeError> {
+        self.containers.stop_users(&self.name).await?;
+        let (staging, name) = (self.staging.clone(), self.name.clone());
+        let replacing = self.containers.blocking(move |it| {
             // The owner may have lost its marker with the files.
             it.0.volumes
-                .replace(&own, &staging, it.owned_volume(&own).map(|it| it.copy))
+                .replace(&name, &staging, it.owned_volume(&name).map(|it| it.copy))
         });
         let replaced = replacing.await;
         // One may have been starting.
-        stopped.extend(containers.stop_users(name).await?);
-        drop(hold);
-        for id in stopped {
-            if let Ok(container) = containers.own(&id) {
-                let started = containers.restart(&container, Stop::default()).await;
-                started.map_err(to("start a container again"))?;
-            }
-        }
-        replaced
+        replaced.and(self.containers.stop_users(&self.name).await)
     }
 }
 
@@ -337,6 +337,36 @@ impl Containers {
         }
     }
 
+    /// Starts the containers that the imports of an earlier netd have left stopped.
+    pub(super) async fn end_imports(self) {
+        let volumes = fs::read_dir(self.0.directory.with_file_name(STOPPED));
+        for volume in volumes.into_iter().flatten().flatten() {
+            if let Err(error) = self
+                .start_stopped(&volume.file_name().to_string_lossy())
+                .await
+            {
+                warn!(
+                    error = model::chain(&error),
+                    "an import has left a container stopped"
+                );
+            }
+        }
+    }
+
+    async fn start_stopped(&self, volume: &str) -> Result<(), VolumeError> {
+        let notes = self.0.directory.with_file_name(STOPPED).join(volume);
+        let mut result = Ok(());
+        for note in fs::read_dir(&notes).into_iter().flatten().flatten() {
+            if let Ok(container) = self.own(&note.file_name().to_string_lossy()) {
+                let started = self.restart(&container, Stop::default()).await;
+                result = result.and(started.map_err(to("start a container again")));
+            }
+        }
+        // Notes that stay only have the containers restarted once more.
+        let _ = fs::remove_dir_all(notes);
+        result
+    }
+
     async fn running_users(&self, name: &str) -> Result<Vec<(Entry, Running)>, VolumeError> {
         let users = match self.volume(name.to_owned()).await {
             Err(VolumeError::NotFound(_)) => Vec::new(),
@@ -351,15 +381,17 @@ impl Containers {
         Ok(users.iter().filter_map(running).collect())
     }
 
-    /// Stops the containers of a volume, each by its own signal and grace period; returns their identifiers.
-    async fn stop_users(&self, name: &str) -> Result<Vec<String>, VolumeError> {
-        let mut stopped = Vec::new();
+    /// Stops the containers of a volume, each by its own signal and grace period.
+    async fn stop_users(&self, name: &str) -> Result<(), VolumeError> {
+        let notes = self.0.directory.with_file_name(STOPPED).join(name);
         for (container, _) in self.running_users(name).await? {
+            let noted =
+                fs::create_dir_all(&notes).and_then(|()| fs::write(notes.join(container.id()), ""));
+            noted.map_err(to("stop a container"))?;
             container.note_import();
             let stopping = container.stop(Stop::default()).await;
             stopping.map_err(to("stop a container"))?;
-            stopped.push(container.id());
         }
-        Ok(stopped)
+        Ok(())
     }
 }

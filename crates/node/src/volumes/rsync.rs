@@ -12,12 +12,12 @@ use std::process::Stdio;
 use std::{fs, io};
 
 use anyhow::{Context as _, Result, ensure};
-use rpc::Tunnel;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use rpc::{Tunnel, VolumeOffer};
+use tokio::io::{AsyncBufReadExt as _, BufReader, Interest};
 use tokio::net::UnixStream;
 use tokio::process::Command;
 
-use crate::host::{random, read_tail};
+use crate::host::{random, read_tail, shim};
 
 const CONFIG: &str = "\
 log file = /dev/null
@@ -32,8 +32,8 @@ numeric ids = yes
 munge symlinks = no
 ";
 
-/// Connects the client with its descriptor 3, and ends when either side does.
-const CONNECT: &str = "exec 4<&0; cat <&4 >&3 & cat <&3; kill $! 2>/dev/null";
+/// Hands the client's connection to netd, through descriptor 3. A relay would copy all data twice more.
+const CONNECT: &str = r#"exec "$NETD_SHIM" pass >&3"#;
 
 /// Exit codes for files that have changed or vanished during a pass.
 const INCOMPLETE: [i32; 2] = [23, 24];
@@ -118,14 +118,23 @@ pub(super) async fn send(directory: &Path, socket: &Path, tunnel: Tunnel) -> Res
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
-    Ok(tunnel.join(near).await?)
+    Ok(tunnel.send_files(near).await?)
 }
 
-/// Makes a directory equal to the one that is served, but for the paths `left_out`; `show` gets its progress.
+/// Connects the tunnel with the socket that [`CONNECT`] sends.
+async fn relay(from: UnixStream, tunnel: Tunnel) -> Result<()> {
+    let receiving = from.async_io(Interest::READABLE, || shim::descriptor::receive(&from));
+    // It may be a TCP socket, which is read and written alike.
+    let socket = std::os::unix::net::UnixStream::from(receiving.await?);
+    socket.set_nonblocking(true)?;
+    Ok(tunnel.join(UnixStream::from_std(socket)?).await?)
+}
+
+/// Makes a directory equal to the one that is served, but for the offer's sparse files; `show` gets its progress.
 pub(super) async fn fetch(
     directory: &Path,
     tunnel: Tunnel,
-    (comparison, left_out): (Comparison, &[Vec<u8>]),
+    (comparison, offer): (Comparison, &VolumeOffer),
     show: impl Fn(Progress),
 ) -> Result<Progress> {
     check().await?;
@@ -133,16 +142,14 @@ pub(super) async fn fetch(
     let mut command = Command::new("sh");
     command
         .args(["-c", "exec rsync \"$@\" 3<&0 </dev/null", "rsync"])
-        .args([
-            "--archive",
-            "--hard-links",
-            "--acls",
-            "--xattrs",
-            "--sparse",
-        ])
+        .args(["--archive", "--hard-links", "--acls", "--xattrs"])
         .args(["--numeric-ids", "--delete", "--modify-window=-1"])
         .args(["--info=progress2", "--no-human-readable"]);
-    for path in left_out {
+    // With it rsync looks for zeros in all data, and writes small blocks.
+    if !offer.is_dense {
+        command.arg("--sparse");
+    }
+    for path in &offer.sparse {
         command.arg(OsStr::from_bytes(&[b"--exclude=/", &path[..]].concat()));
     }
     if comparison == Comparison::Content {
@@ -152,6 +159,7 @@ pub(super) async fn fetch(
         .args(["rsync://owner/volume/", "./"])
         .current_dir(directory)
         .env("RSYNC_CONNECT_PROG", CONNECT)
+        .env("NETD_SHIM", shim())
         .stdin(far)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -165,7 +173,7 @@ pub(super) async fn fetch(
         .zip(child.stderr.take())
         .context("no pipes")?;
     let running = async {
-        let mut relay = Box::pin(tunnel.join(near));
+        let mut relay = Box::pin(relay(near, tunnel));
         tokio::select! {
             status = child.wait() => (status, None),
             ended = &mut relay => (child.wait().await, ended.err()),

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use control::{Move, MoveState};
+use control::{Move, MoveState, Volume};
 use model::Id;
 use rpc::{Pass, VolumeClient, VolumeOffer, VolumeRequest};
 use runtime::{CopyState, Hold, Measure, VolumeError};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::{Context, rsync, sparse};
+use super::{Context, REPEAT, rsync, sparse};
 use crate::worker::open_owned;
 
 /// Time by which the target's assignment may be ahead of this node's.
@@ -68,6 +68,21 @@ async fn offer(
     let volume = timeout(LAG, allowed).await.ok().flatten();
     let volume = volume.context("it knows of no such move")?;
     ensure!(volume.owner == Some(context.node), "it is not the owner");
+    // During the first wait the tasks run on. Their stop ends an export.
+    let store = context.containers.volume_store();
+    let is_under_way = || {
+        let assignment = context.assignments.borrow();
+        let moving = assignment
+            .get::<Volume>(volume.id)
+            .and_then(|it| it.moving.as_ref());
+        moving.is_some_and(is_allowed)
+    };
+    while matches!(request.pass, Pass::First | Pass::Last)
+        && store.is_held(&volume.name)
+        && is_under_way()
+    {
+        sleep(REPEAT / 10).await;
+    }
     if is_last {
         let name = volume.name.clone();
         *hold = Some(context.disk(move |store| store.hold(&name)).await?);
@@ -98,6 +113,7 @@ async fn offer(
             // The target checks its room by this, which it knows only for the first pass.
             allocated_bytes: if is_last { 0 } else { measure.allocated_bytes },
             labels: found.settings.labels,
+            is_dense: request.pass == Pass::First && !measure.has_holes,
             sparse: measure.sparse,
         };
         Ok(Some((offer, found.directory)))

@@ -103,21 +103,39 @@ impl Pull {
         let has_stopped = |it: Option<&Move>| it.is_some_and(|it| it.state >= MoveState::Verifying);
         let stopped = self.context.until(self.volume.id, has_stopped).await;
         stopped.context("the node has left the cluster")?;
+        if self.moving.is_return {
+            self.check_return(staging.clone()).await?;
+        }
         let Some((offer, tunnel)) = self.open(Pass::Last).await? else {
             return Ok(());
         };
         let (copy, data) = (self.moving.id, staging.data());
-        rsync::fetch(&data, tunnel, (Comparison::Content, &offer.sparse), |_| {}).await?;
+        rsync::fetch(&data, tunnel, (Comparison::Content, &offer), |_| {}).await?;
         if !offer.sparse.is_empty() {
             let is_complete = self.fetch_sparse(&staging, &offer.sparse, |_| {}).await?;
             ensure!(is_complete, "a file has vanished during the last pass");
-            let (_, tunnel) = self.open(Pass::Further).await?.context(VANISHED)?;
-            rsync::fetch(&data, tunnel, (Comparison::Attributes, &[]), |_| {}).await?;
+            let (offer, tunnel) = self.open(Pass::Further).await?.context(VANISHED)?;
+            rsync::fetch(&data, tunnel, (Comparison::Attributes, &offer), |_| {}).await?;
         }
         let checked = self.context.check_unused(&self.volume).await;
         checked.context("on the target")?;
         self.context.disk(move |_| staging.complete(copy)).await?;
         info!(volume = self.volume.name, "a volume is copied and verified");
+        Ok(())
+    }
+
+    /// A return has no first pass, which would check the room.
+    async fn check_return(&self, staging: Staging) -> Result<()> {
+        let room = move |_: &Volumes| {
+            staging
+                .create(&VolumeSettings::default())
+                .and_then(|()| staging.room_bytes())
+        };
+        let name = &self.volume.name;
+        ensure!(
+            self.moving.progress.total_bytes <= self.context.disk(room).await?,
+            "no space left for the return of the volume: remove {name}.old-… there, and it is tried again"
+        );
         Ok(())
     }
 
@@ -133,16 +151,21 @@ impl Pull {
                 .send_replace(Some(VolumeEvent::Copying(estimate(done))));
         };
         show(Progress::default());
-        let done = self.pass(staging, tunnel, &offer.sparse, show).await?;
+        let done = self.pass(staging, tunnel, &offer, show).await?;
         let progress = estimate(Progress {
             bytes: offer.total_bytes,
             ..done
         });
+        // Files with holes may appear meanwhile.
+        let offer = VolumeOffer {
+            is_dense: false,
+            ..offer
+        };
         let (mut took, mut last) = (begin.elapsed(), Duration::MAX);
         while took >= LONG_PASS && took <= last / 2 {
             let begin = Instant::now();
             let (_, tunnel) = self.open(Pass::Further).await?.context(VANISHED)?;
-            self.pass(staging, tunnel, &offer.sparse, |_| {}).await?;
+            self.pass(staging, tunnel, &offer, |_| {}).await?;
             (took, last) = (begin.elapsed(), took);
         }
         Ok(progress)
@@ -153,7 +176,7 @@ impl Pull {
         &self,
         staging: &Staging,
         tunnel: Tunnel,
-        sparse: &[Vec<u8>],
+        offer: &VolumeOffer,
         show: impl Fn(Progress),
     ) -> Result<Progress> {
         let sync = async || {
@@ -163,7 +186,7 @@ impl Pull {
                 .await
         };
         let copying = async {
-            let (data, comparison) = (staging.data(), (Comparison::Running, sparse));
+            let (data, comparison) = (staging.data(), (Comparison::Running, offer));
             let done = rsync::fetch(&data, tunnel, comparison, &show).await?;
             let show = |more| {
                 show(Progress {
@@ -171,7 +194,7 @@ impl Pull {
                     ..done
                 })
             };
-            self.fetch_sparse(staging, sparse, show).await?;
+            self.fetch_sparse(staging, &offer.sparse, show).await?;
             anyhow::Ok(done)
         };
         let syncing = async {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::files::etc::node_address;
-use super::files::{Unfit, add_hosts, open_volumes};
+use super::files::{Unfit, add_hosts, open_volumes, require_directories};
 use super::{Host, Interruption, dependencies, unnamed};
 use crate::description;
 use crate::events::HEALTH_CHECK;
@@ -123,6 +123,7 @@ impl Steps for TaskSteps {
             .context("a task starts only once")??;
         if let Some((task, service)) = self.task.as_ref().zip(self.service()) {
             dependencies::wait(self.host.agent.clone(), &service.spec).await;
+            require_directories(&mut files.process, &service);
             *lock(&self.unnamed_volumes) = unnamed::name(
                 &mut files.process,
                 root.as_mut(),
@@ -131,6 +132,7 @@ impl Steps for TaskSteps {
                 &self.host.volumes,
             );
         }
+        self.await_volumes(&files.process).await;
         let (volumes, assignment) = (self.host.volumes.clone(), self.host.assigned.get());
         let is_alive = |task| self.host.namespace(task).path().exists();
         crate::generic::grant(&mut files, (&self.host.executor, &assignment), is_alive)?;
@@ -203,8 +205,12 @@ impl Steps for TaskSteps {
             Status::Preparing => status(TaskState::Preparing, "preparing"),
             Status::Ready => status(TaskState::Ready, "prepared"),
             Status::Starting => status(TaskState::Starting, "starting"),
-            Status::Launched => return self.store_description(),
+            Status::Launched => {
+                self.note_volumes();
+                return self.store_description();
+            }
             Status::Adopted => {
+                self.note_volumes();
                 let passed = self
                     .service()
                     .map(|it| unnamed::of_adopted(&self.mounted(), &it, self.id));
@@ -257,6 +263,34 @@ impl TaskSteps {
     fn mounted(&self) -> Vec<MountedVolume> {
         let running = self.host.executor.running(self.id);
         self.host.volumes.mounted_in(running.directory())
+    }
+
+    /// Waits for the end of exports, imports and moves: a rejection would use up the task's restarts.
+    async fn await_volumes(&self, process: &spec::Process) {
+        let (assigned, volumes) = (&self.host.assigned, &self.host.volumes);
+        let mounts = process.container.iter().flat_map(|it| &it.mounts);
+        let names: Vec<_> = mounts.filter_map(spec::Mount::volume_name).collect();
+        let is_wanted = || {
+            assigned
+                .get()
+                .get::<Task>(self.id)
+                .is_some_and(|it| it.is_wanted())
+        };
+        while names.iter().any(|it| volumes.is_held(it))
+            && is_wanted()
+            && !*assigned.shutdown().borrow()
+        {
+            sleep(POLL / 4).await;
+        }
+    }
+
+    /// Keeps a prune from taking its volumes after the node has left the cluster.
+    fn note_volumes(&self) {
+        for volume in self.mounted().into_iter().filter_map(|it| it.name) {
+            if let Err(error) = self.host.volumes.note_task(&volume) {
+                warn!(volume, %error, "cannot note that a task has the volume");
+            }
+        }
     }
 
     /// A task that netd has stopped has not completed its work.

@@ -201,6 +201,8 @@ pub struct Measure {
     pub allocated_bytes: u64,
     /// The relative paths of those for [`super::fetch_sparse`].
     pub sparse: Vec<Vec<u8>>,
+    /// Whether any other file is longer than its blocks.
+    pub has_holes: bool,
 }
 
 fn measure(directory: &Path) -> Measure {
@@ -219,6 +221,7 @@ fn measure(directory: &Path) -> Measure {
             all.sparse.push(name.to_vec());
             (length, listed) = (allocated, listed + name.len());
         }
+        all.has_holes |= it.is_file() && length > allocated;
         all.total_bytes = all.total_bytes.saturating_add(length);
         all.allocated_bytes += allocated;
     }
@@ -279,6 +282,12 @@ impl Volumes {
         // A start or a removal may be under way.
         drop(lock(&hold.0));
         Ok(hold)
+    }
+
+    /// Whether a move, an export or an import has it.
+    #[must_use]
+    pub fn is_held(&self, name: &str) -> bool {
+        held().contains(&self.0.join(name).join(DATA))
     }
 
     /// The marker of a volume; `None` if it has none that can be read.

@@ -210,6 +210,7 @@ pub(crate) async fn update(
     }
     keep_login(&mut wanted, &found.spec);
     wanted.keep_tie(&found.spec);
+    let kept = command::keep_completed(&state, &found, &mut wanted);
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
     let existing = existing::find(agent, &state, &[&wanted]).await;
     let updating = manager.command(|draft| {
@@ -220,7 +221,7 @@ pub(crate) async fn update(
         Ok(conclude(draft, &before, id))
     });
     let mut accepted = updating.await?;
-    accepted.warnings.extend(warning);
+    accepted.warnings.extend(warning.into_iter().chain(kept));
     accepted
         .warnings
         .extend(command::label_warnings(&state, &wanted, &[]));

@@ -71,7 +71,12 @@ pub(crate) async fn plan(
     let manager = agent.manager()?;
     let state = manager.latest().await?;
     let mut wanted = wanted::revision(agent, &state, name, step).await?;
-    let mut warnings = images::pin(agent, &state, (&mut wanted, step), Lookups::Requested).await?;
+    let lookups = if step.hold.is_some() {
+        Lookups::All
+    } else {
+        Lookups::Requested
+    };
+    let (mut warnings, images) = images::pin(agent, &state, (&mut wanted, step), lookups).await?;
     let mut draft = Draft::new(&state, manager.now(), fastrand::u128(..));
     if step.finish {
         // A client finishes when the old tasks are gone, which would keep their secrets and networks.
@@ -97,6 +102,7 @@ pub(crate) async fn plan(
         changes,
         warnings,
         failures,
+        images,
     })
 }
 
@@ -120,7 +126,7 @@ pub(crate) async fn apply(
     let manager = agent.manager()?;
     let state = manager.latest().await?;
     let mut wanted = wanted::revision(agent, &state, name, step).await?;
-    let warnings = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
+    let (warnings, _) = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
     let existing = existing(agent, &state, &wanted, step).await?;
     let hold = step.hold.as_deref().map(hold::id).transpose()?;
     let deploying = change(&manager, name, |draft| {
@@ -132,6 +138,11 @@ pub(crate) async fn apply(
     });
     let mut report = deploying.await?;
     report.warnings.extend(warnings);
+    if step.wait {
+        report
+            .warnings
+            .extend(wait_for_tasks(&manager, &state, name).await);
+    }
     Ok(report)
 }
 
@@ -202,6 +213,7 @@ pub(crate) async fn history(
             changes: report::changes(&state, &draft, name, Values::of(values)),
             warnings,
             failures,
+            ..StackReport::default()
         }),
     })
 }
@@ -268,7 +280,7 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, 
     Ok(report)
 }
 
-/// Waits until the tasks of a stack's removed services have ended; returns a warning if some have not.
+/// Waits until the tasks of a stack's removed services and slots have ended; returns a warning if some have not.
 async fn wait_for_tasks(manager: &Manager, before: &State, name: &str) -> Option<String> {
     let services = stack_members::<Service>(before, name);
     let services: BTreeSet<_> = services.iter().map(|it| it.id).collect();
@@ -288,7 +300,9 @@ async fn wait_for_tasks(manager: &Manager, before: &State, name: &str) -> Option
             let status = task.status.state;
             let has_lost_service =
                 task.slot.has_service() && state.get::<Service>(task.service).is_none();
-            has_lost_service && status >= TaskState::Assigned && !status.has_ended()
+            (has_lost_service || task.slot.has_service() && task.desired == TaskState::Remove)
+                && status >= TaskState::Assigned
+                && !status.has_ended()
         };
         let tasks = state
             .all::<Task>()
@@ -337,6 +351,7 @@ async fn change(
             changes,
             warnings,
             failures,
+            ..StackReport::default()
         })
     });
     changing.await

@@ -242,9 +242,36 @@ pub(crate) async fn recover(
             }
             Ok(_) | Err(_) => {}
         }
+        check_recovery(agent, &state, name, node).await?;
     }
     let recovering = manager.command(|draft| command::recover_volume(draft, name, node));
     Ok(reference(recovering.await?))
+}
+
+/// Refuses a copy without files in place of one that its owner still has.
+async fn check_recovery(
+    agent: &ThisNode,
+    state: &State,
+    name: &str,
+    node: Id,
+) -> Result<(), Refusal> {
+    let has_files = async |node| {
+        let size = timeout(ANSWER_TIMEOUT, client(agent, node).volume_size(name)).await;
+        size.ok().map(|it| it.is_ok_and(|it| it.bytes > 0))
+    };
+    let owner = state
+        .named::<Volume>(name)
+        .and_then(|it| state.get::<Node>(it.owner?));
+    if let Some(owner) = owner.filter(|it| it.id != node && it.status.state != NodeState::Down)
+        && has_files(node).await == Some(false)
+        && has_files(owner.id).await != Some(false)
+    {
+        let (owner, node) = (&owner.description.hostname, state.node_name(node));
+        return Err(Refusal::Busy(format!(
+            "volume {name} has files on {owner}, which is up, and none on {node}: see `netctl volume move`, or remove them first"
+        )));
+    }
+    Ok(())
 }
 
 pub(crate) async fn remove(

@@ -95,6 +95,25 @@ END
     netctl stack rm s
 "#;
 
+/// Files that only the node sees: a job's input, and a directory that has gone.
+const ON_THE_NODE: &str = r#"
+    mkdir steps; echo 1 >steps/1; cat >compose.yaml <<'END'
+services:
+  migrate: {image: 'web:1', command: sh -c 'cat /steps/* >/state/done', volumes: ['./steps:/steps', './state:/state']}
+  db:
+    image: web:1
+    command: sh -c 'trap "sleep 1; touch /state/ended; exit" TERM; sleep 1d & wait'
+    volumes: ['./state:/state']
+    scale: ${SCALE:-1}
+    depends_on: {migrate: {condition: service_completed_successfully}}
+END
+    deploy; echo 2 >steps/2; deploy; test "$(echo $(cat state/done))" = '1 2'
+    export SCALE=0; deploy; test -e state/ended
+    mv state elsewhere; netctl service update --detach --replicas 1 s_db
+    is_rejected() { netctl service ps --no-trunc s_db | grep -q 'source path does not exist'; }; soon is_rejected
+    test ! -e state; netctl stack rm s
+"#;
+
 #[test]
 fn a_deploy_that_succeeds_has_deployed() -> Result<()> {
     if !can_make_labs() {
@@ -106,5 +125,6 @@ fn a_deploy_that_succeeds_has_deployed() -> Result<()> {
     run(&lab, FOR_COMPOSE).context("a file for Compose")?;
     run(&lab, OTHER_IMAGE).context("another image")?;
     run(&lab, INNER_VOLUME).context("an inner volume")?;
+    run(&lab, ON_THE_NODE).context("files of the node")?;
     lab.down()
 }

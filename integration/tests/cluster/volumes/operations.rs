@@ -30,9 +30,21 @@ fn last_good_copy_stays_through_moves_archives_and_recovery() -> Result<()> {
     bad_archives_change_nothing(&lab).context("bad archives")?;
     import_is_refused_after_a_move(&lab).context("import and move")?;
     containers_beside_a_task_do_no_harm(&lab).context("containers")?;
+    import_outlasts_slow_stops_and_netd(&mut lab).context("slow import")?;
     wiped_volume_is_restored_from_an_archive(&lab).context("wiped volume")?;
     node_that_is_down_keeps_its_volumes_until_recovery(&mut lab).context("lost node")?;
+    prune_spares_what_tasks_have_written_after_a_leave(&lab).context("leave")?;
     lab.down()
+}
+
+fn prune_spares_what_tasks_have_written_after_a_leave(lab: &Lab) -> Result<()> {
+    let options = "--mode global --stop-signal KILL --image web:1 --mount source=each,target=/data";
+    create_service(lab, "each", options, "touch /data/row; exec sleep 1d")?;
+    runs_on(lab, "each", "n2")?;
+    let script = "export DOCKER_HOST=unix://$PWD/n2.sock
+        soon test -e n2/volumes/each/_data/row; docker swarm leave --force; docker volume create spare
+        docker volume prune --all --force; test -e n2/volumes/each/_data/row; test ! -e n2/volumes/spare";
+    run_in(lab, script).map(drop)
 }
 
 fn second_move_is_refused_and_the_first_is_cancelled(lab: &Lab) -> Result<()> {
@@ -188,9 +200,32 @@ fn containers_beside_a_task_do_no_harm(lab: &Lab) -> Result<()> {
     run_in(lab, script).map(drop)
 }
 
+/// A task without restarts waits for a container that stops slowly. netd is killed during the second import.
+fn import_outlasts_slow_stops_and_netd(lab: &mut Lab) -> Result<()> {
+    let script = r#"mkdir small; touch small/row; tar -C small -cf small.tar row
+        slow='trap "touch /gate/stops; while [ -e /gate/slow ]; do sleep 0.1; done; exit" TERM; sleep 1d & wait'
+        for name in a b; do
+            netctl service create --name slow-$name --restart-condition none --update-monitor 10ms --constraint node.hostname==n3 \
+                --mount src=slow,dst=/data --mount type=bind,src=$PWD/gate,dst=/gate --image web:1 sh -c "[ -e /data/row ] && touch /gate/$name; trap 'mkdir /gate/one || sleep 6; exit' TERM; sleep 1d & wait"
+        done
+        netctl volume import slow -i small.tar; soon test -e gate/a -a -e gate/b; netctl service rm slow-a slow-b
+        export DOCKER_HOST=unix://$PWD/n3.sock
+        docker run -d --name left -v left:/data -v $PWD/gate:/gate web:1 sh -c "$slow"; touch gate/slow
+        (netctl --socket n3.sock volume import left -i small.tar &) >/dev/null 2>&1; soon test -e gate/stops
+        docker inspect -f '{{.State.StartedAt}}' left >started"#;
+    run_in(lab, script)?;
+    lab.kill("n3")?;
+    fs::remove_file(lab.file("gate/slow"))?;
+    lab.start("n3")?;
+    let script = r#"export DOCKER_HOST=unix://$PWD/n3.sock
+        is_back() { test "$(docker inspect -f '{{.State.StartedAt}}' left)" != "$(cat started)" && docker exec left true; }
+        soon is_back; docker rm -f left"#;
+    run_in(lab, script).map(drop)
+}
+
 fn wiped_volume_is_restored_from_an_archive(lab: &Lab) -> Result<()> {
     let expected = tree::describe(&lab.volume_files("n3", "data").join("tree"))?;
-    refused(lab, "volume recover data n1 --empty", "n3")?;
+    refused(lab, "volume recover data n1 --empty", "has files on n3")?;
     fs::rename(lab.volumes_directory("n3").join("data"), lab.file("wiped"))?;
     netctl(lab, "service update --detach --force data")?;
     wait_error(lab, "data", "is missing on this node")?;

@@ -1,6 +1,6 @@
 //! The services that a deploy concerns, and the check of the whole stack before anything changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Client, NodeApi as _, StackObject, StackReport, StackStep};
 use compose::{Condition, DataDirectories, Dependency, Externals, Project, Pull, Service, Site};
@@ -126,13 +126,18 @@ impl Plan {
         for warning in &report.warnings {
             console.warn(warning.clone());
         }
+        self.pin(&report.images);
         let changed = report
             .changes
             .iter()
             .filter(|it| it.kind == StackObject::Service);
         let changed = changed.map(|it| it.name.as_str()).collect();
         let is_due = |name: &str| {
-            before.is_stuck(name) || self.is_repeated && self.has_missed_restart(name, before)
+            self.services
+                .iter()
+                .any(|it| it.name == name && it.runs_always)
+                || before.is_stuck(name)
+                || self.is_repeated && self.has_missed_restart(name, before)
         };
         self.step.rerun = reruns(&self.services, &changed, is_due);
         self.step.rerun.retain(|it| self.step.services.contains(it));
@@ -140,6 +145,18 @@ impl Plan {
             return Ok(client.plan_stack(&console.outcome.name, &self.step).await?);
         }
         Ok(report)
+    }
+
+    /// Has all steps deploy the images of the plan: a push during a migration must not mix releases.
+    fn pin(&mut self, images: &BTreeMap<String, String>) {
+        for spec in &mut self.step.spec.services {
+            if let Some((container, image)) =
+                spec.task.container.as_mut().zip(images.get(&spec.name))
+            {
+                container.image.clone_from(image);
+            }
+        }
+        self.step.resolve.retain(|it| !images.contains_key(it));
     }
 
     /// Whether a service is to restart with a dependency, and an earlier attempt has changed only that.
@@ -153,14 +170,9 @@ impl Plan {
                 .map(|it| it.created)
                 .max()
         };
-        let dependencies = self
-            .services
-            .iter()
-            .filter(|it| it.name == name)
-            .flat_map(|it| &it.dependencies);
-        dependencies
-            .filter(|it| it.restarts)
-            .any(|it| started(&it.service) > started(name))
+        let own = self.services.iter().filter(|it| it.name == name);
+        let mut followed = own.flat_map(|it| followed(&self.services, it));
+        followed.any(|it| started(it) > started(name))
     }
 
     /// Has all services follow a tag that is looked up for one of them, such as a migration with the image that `app` builds.
@@ -253,8 +265,8 @@ fn select(
     Ok(services)
 }
 
-/// The unchanged services that get new tasks: those that have failed for good, jobs that a changing service waits for, and
-/// services that restart with a changing dependency.
+/// The unchanged services that get new tasks: those that have failed for good, jobs that a changing service waits for or that
+/// work on one, and services that restart with a changing dependency.
 fn reruns(
     services: &[Service],
     changed: &BTreeSet<&str>,
@@ -277,13 +289,27 @@ fn reruns(
                 {
                     all.insert(&dependency.service);
                 }
-                if dependency.restarts && all.contains(dependency.service.as_str()) {
-                    all.insert(&service.name);
-                }
+            }
+            if followed(services, service).any(|it| all.contains(it)) {
+                all.insert(&service.name);
             }
         }
     }
     all.difference(changed).map(|it| (*it).to_owned()).collect()
+}
+
+/// The dependencies after whose change a service gets new tasks.
+fn followed<'a>(all: &[Service], service: &'a Service) -> impl Iterator<Item = &'a str> {
+    let mut dependencies = all.iter().flat_map(|it| &it.dependencies);
+    let is_job =
+        dependencies.any(|it| it.condition == Condition::Completed && it.service == service.name);
+    let follows =
+        move |it: &&Dependency| it.restarts || is_job && it.condition != Condition::Completed;
+    service
+        .dependencies
+        .iter()
+        .filter(follows)
+        .map(|it| it.service.as_str())
 }
 
 async fn check_externals(client: &Client, externals: &Externals) -> Result<(), Failure> {
@@ -342,7 +368,8 @@ mod tests {
                 it == stuck
             })
         };
-        assert!(again(&[], "").is_empty() && again(&["db", "web"], "").is_empty());
+        assert!(again(&[], "").is_empty() && again(&["web"], "").is_empty());
+        assert_eq!(again(&["db"], ""), ["migrate"]);
         assert_eq!(again(&["app"], ""), ["migrate", "seed", "web"]);
         assert_eq!(again(&[], "migrate"), ["migrate"]);
     }
@@ -359,6 +386,7 @@ mod tests {
             })),
             build: None,
             pull: Pull::Missing,
+            runs_always: false,
         };
         vec![
             service("db", None),

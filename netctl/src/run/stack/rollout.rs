@@ -171,7 +171,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             }
             (snapshot, pause) = self.look().await?;
         }
-        self.finish().await
+        self.finish(detaches).await
     }
 
     /// Reads the stack, also across an election. Returns the pause before the next look, too.
@@ -238,7 +238,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             prune: self.step.prune,
             finish: false,
             hold: self.step.hold.clone(),
-            show_values: false,
+            ..StackStep::default()
         };
         let report = self
             .client
@@ -298,11 +298,13 @@ impl<'a, 'b> Rollout<'a, 'b> {
         }
     }
 
-    async fn finish(&mut self) -> Result<(), Failure> {
+    async fn finish(&mut self, detaches: bool) -> Result<(), Failure> {
         let step = StackStep {
             spec: std::mem::take(&mut self.step.spec),
             prune: self.step.prune,
             finish: self.step.finish,
+            // A netd without holds does not know it.
+            wait: !detaches && self.step.hold.is_some(),
             hold: self.step.hold.clone(),
             ..StackStep::default()
         };

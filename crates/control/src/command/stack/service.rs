@@ -139,7 +139,7 @@ impl<'a> Transition<'a> {
     }
 
     /// Leaves an unchanged service alone, unless it is to run again or has a new login. A job that still runs is not
-    /// started again: the two runs would overlap.
+    /// started again, unless a service that it works on has been replaced.
     fn keep(
         &mut self,
         now: &Service,
@@ -160,7 +160,10 @@ impl<'a> Transition<'a> {
         let is_job = spec.mode.is_job();
         let is_due =
             step.rerun.contains(spec.name.as_str()) || is_job && has_failed(&self.draft, now);
-        let is_busy = is_job && last_run(&self.draft, now).iter().any(|it| is_live(it));
+        let is_busy = is_job
+            && last_run(&self.draft, now)
+                .iter()
+                .any(|it| is_live(it) && !is_overtaken(&self.draft, &spec, it));
         if is_due && !is_busy {
             spec.task.force = spec.task.force.wrapping_add(u64::from(!is_job));
             return update_service(
@@ -237,6 +240,12 @@ impl<'a> Transition<'a> {
             self.remarks.failures.push(format!("job {name} is not restored, since that would run it: deploy its earlier files to do so"));
             return Ok(());
         };
+        if spec.mode == Mode::GlobalJob {
+            self.warn(format!(
+                "nodes that join later will run the earlier release of job {}",
+                spec.name
+            ));
+        }
         update_service(
             &mut self.draft,
             now.id,
@@ -282,6 +291,36 @@ impl<'a> Transition<'a> {
 /// Whether a task runs, or is going to.
 pub(super) fn is_live(task: &Task) -> bool {
     task.is_wanted() && !task.status.state.has_ended()
+}
+
+/// Whether one of a job's dependencies has got another spec since its task began.
+fn is_overtaken(state: &State, job: &ServiceSpec, task: &Task) -> bool {
+    let mut services = job
+        .dependencies()
+        .filter_map(|it| state.named::<Service>(it));
+    services.any(|service| {
+        let updated = state
+            .tasks_of(service.id)
+            .filter(|it| it.update == Some(service.generation));
+        let begun = updated.map(|it| it.meta.created).min();
+        begun.unwrap_or(service.meta.created) > task.meta.created
+    })
+}
+
+/// Keeps a service of a Compose file that has completed from being restarted for ever by the defaults of `docker stack deploy`.
+/// Returns a warning.
+pub fn keep_completed(state: &State, now: &Service, spec: &mut ServiceSpec) -> Option<String> {
+    let (label, value) = now.spec.labels.get_key_value(ServiceSpec::COMPOSE)?;
+    let is_reset = !spec.docker.is_empty() && !spec.labels.contains_key(label);
+    if !is_reset || spec.task.restart.condition != RestartCondition::Any || !is_done(state, now) {
+        return None;
+    }
+    spec.labels.insert(label.clone(), value.clone());
+    spec.task.restart.condition = now.spec.task.restart.condition;
+    Some(format!(
+        "service {} has completed, and keeps its restart policy: change that with --restart-condition",
+        spec.name
+    ))
 }
 
 /// The tasks of a job's last run, by slot.

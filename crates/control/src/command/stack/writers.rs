@@ -11,27 +11,36 @@ use super::{DeployStep, StackRefusal, Transition, stack_members};
 use crate::command::volume::{has_tasks, is_twin, rivals, shared_data};
 use crate::command::{CommandError, volume_warnings};
 use crate::draft::Draft;
-use crate::object::{Service, stack_of};
+use crate::object::{Service, Volume, stack_of};
 use crate::state::State;
 use crate::time::Time;
 use crate::volumes::claim::mounts;
 
 /// Most time between the requests of one `docker stack deploy`.
 const GAP: Duration = Duration::from_secs(5);
+/// Most time from its pruning to a new service.
+const PRUNE_GAP: Duration = Duration::from_secs(60);
 
 /// Refuses a new service of `docker stack deploy` that seems to be another one under a new name. That client does not
 /// say which services its file has, and shows no warnings for new ones. So a service counts as one of the same file if it
 /// was changed without a gap before this one, and within the `client_age`, where that is known.
 ///
 /// # Errors
-/// When both would write the same data.
+/// When both would write the same data, or the client has just removed the other one, whose unnamed volumes stay.
 pub fn check_successor(
     draft: &Draft,
     spec: &ServiceSpec,
     client_age: Option<Duration>,
 ) -> Result<(), CommandError> {
-    let stack = stack_of(&spec.labels)
-        .filter(|_| !spec.docker.is_empty() && mounts(&spec.task).next().is_some());
+    let stack = stack_of(&spec.labels).filter(|_| !spec.docker.is_empty());
+    if let Some(stack) = stack {
+        check_pruned(
+            draft,
+            (stack, spec),
+            client_age.unwrap_or(GAP).min(PRUNE_GAP),
+        )?;
+    }
+    let stack = stack.filter(|_| mounts(&spec.task).next().is_some());
     let members = stack
         .map(|it| stack_members::<Service>(draft, it))
         .unwrap_or_default();
@@ -57,6 +66,33 @@ pub fn check_successor(
         {
             let (old, new) = (old.spec.name.to_string(), spec.name.to_string());
             return Err(StackRefusal::Twin { old, new, data }.into());
+        }
+    }
+    Ok(())
+}
+
+fn check_pruned(
+    draft: &Draft,
+    (stack, spec): (&str, &ServiceSpec),
+    within: Duration,
+) -> Result<(), StackRefusal> {
+    let mut removed = draft.all::<Volume>().filter_map(|it| it.left_by.as_ref());
+    if removed.any(|it| it.name == spec.name.as_str() && draft.time().since(it.time) <= within) {
+        return Ok(());
+    }
+    for volume in draft.all::<Volume>() {
+        if let Some(old) = &volume.left_by
+            && old.stack == stack
+            && draft.time().since(old.time) <= within
+            && spec.task.process.program().as_ref() == Some(&old.program)
+            && mounts(&spec.task).all(|it| it.volume_name() != Some(&volume.name))
+        {
+            let (old, new) = (old.name.clone(), spec.name.to_string());
+            return Err(StackRefusal::Renamed {
+                old,
+                new,
+                volume: volume.name.clone(),
+            });
         }
     }
     Ok(())

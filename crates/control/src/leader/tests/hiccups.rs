@@ -200,3 +200,65 @@ fn delays_pass_after_the_clock_was_set_back() {
     assert_eq!(lab.running(web).len(), 1);
     assert!(lab.state.time() <= lab.time);
 }
+
+fn force(lab: &mut Lab, id: Id) {
+    let service = lab.state.get::<Service>(id).unwrap().clone();
+    let mut spec = service.spec.clone();
+    spec.task.force = 1;
+    lab.command(|it| {
+        command::update_service(it, id, service.meta.version, spec, command::Rollback::None)
+            .unwrap()
+    });
+}
+
+#[test]
+fn an_update_goes_on_when_the_node_returns_that_has_lost_its_new_task() {
+    let changes: [fn(&mut ServiceSpec); 2] = [|_| {}, |it| it.mode = Mode::Global];
+    for change in changes {
+        let (mut lab, web, _) = lab(|it| {
+            *it = crate::testing::with_volumes("web", 1, &[]);
+            pin(it);
+            change(it);
+        });
+        lab.agents.remove(&HOME);
+        force(&mut lab, web);
+        lab.silence(HOME);
+        lab.pass(Duration::from_secs(5));
+        lab.resume(HOME);
+        lab.pass(Duration::from_secs(2));
+        assert_eq!(
+            Vec::from_iter(lab.running(web).iter().map(|it| it.spec.force)),
+            [1]
+        );
+    }
+}
+
+#[test]
+fn an_update_fills_the_slot_that_a_drain_has_emptied_for_good() {
+    let (mut lab, web, _) = lab(|it| it.task.restart.condition = RestartCondition::None);
+    lab.command(|it| {
+        it.change(HOME, |it: &mut Node| {
+            it.spec.availability = model::spec::Availability::Drain
+        })
+    });
+    lab.pass(Duration::from_secs(2));
+    assert_eq!(lab.running(web), []);
+    force(&mut lab, web);
+    lab.pass(Duration::from_secs(2));
+    assert_eq!(lab.running(web).len(), 1);
+}
+
+#[test]
+fn an_update_goes_on_without_the_node_that_has_lost_its_new_task() {
+    for mode in [Mode::Replicated { replicas: 4 }, Mode::Global] {
+        let (mut lab, web, _) = lab(|it| (it.mode, it.update.parallelism) = (mode, 1));
+        force(&mut lab, web);
+        lab.decide();
+        let new = lab.state.tasks_of(web).find(|it| it.spec.force == 1);
+        lab.silence(new.unwrap().node.unwrap());
+        lab.pass(Duration::from_secs(20));
+        assert!(lab.running(web).iter().all(|it| it.spec.force == 1));
+        let update = lab.state.get::<Service>(web).unwrap().update.clone();
+        assert_eq!(update.unwrap().state, crate::UpdateState::Completed);
+    }
+}

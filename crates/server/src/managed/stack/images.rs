@@ -21,13 +21,13 @@ pub(super) enum Lookups {
     All,
 }
 
-/// Adds digests to the images of the step's services, and returns warnings.
+/// Adds digests to the images of the step's services, and returns warnings, and the images that were looked up.
 pub(super) async fn pin(
     agent: &ThisNode,
     state: &State,
     (wanted, step): (&mut Revision, &StackStep),
     lookups: Lookups,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<(Vec<String>, BTreeMap<String, String>), Refusal> {
     let mut warnings = Vec::new();
     let mut questions = BTreeMap::<String, (Name, Option<RegistryLogin>)>::new();
     let mut waiting = Vec::new();
@@ -54,6 +54,7 @@ pub(super) async fn pin(
         }
     }
     let answers = look_up(agent, questions).await?;
+    let mut images = BTreeMap::new();
     for (service, key, is_kept, container) in waiting {
         match &answers[&key] {
             // A registry that is down must not replace tasks.
@@ -62,9 +63,12 @@ pub(super) async fn pin(
             )),
             (pinned, _) => container.image.clone_from(pinned),
         }
+        if container.image.contains('@') {
+            images.insert(service, container.image.clone());
+        }
     }
     warnings.extend(answers.into_values().filter_map(|(_, warning)| warning));
-    Ok(warnings)
+    Ok((warnings, images))
 }
 
 /// The image of a service, if it is the one with this name but for a digest that the name does not state.

@@ -196,3 +196,104 @@ fn two_services_swap_the_nodes_that_they_fill() {
     }
     assert_eq!([lab.nodes(one), lab.nodes(other)], [[N2], [N1]]);
 }
+
+#[test]
+fn a_bad_release_that_comes_with_a_move_is_rolled_back() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.edit(db, |it| {
+        *it = tied(it.clone(), "n2");
+        (it.task.force, it.update.monitor) = (1, 5 * SECOND);
+        it.update.failure_action = model::spec::FailureAction::Rollback;
+    });
+    lab.pass(SECOND);
+    lab.finish_moves();
+    let new = lab.running(db)[0].clone();
+    assert_eq!((new.node, new.spec.force), (Some(N2), 1));
+    let status = TaskStatus {
+        state: TaskState::Failed,
+        ..TaskStatus::default()
+    };
+    lab.leader.handle_status(N2, new.id, status);
+    lab.decide();
+    lab.finish_moves();
+    lab.pass(10 * SECOND);
+    assert_eq!(lab.running(db)[0].spec.force, 0);
+}
+
+#[test]
+fn a_service_keeps_its_directory_and_its_task_when_its_node_is_renamed() {
+    let (mut lab, mut spec) = (lab(), tied(database("db", &["data"]), "n1"));
+    spec.labels
+        .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
+    let mount = &mut spec.task.process.container.as_mut().unwrap().mounts[0];
+    mount.source = Source::Bind {
+        path: "/srv/data".to_owned(),
+        propagation: None,
+    };
+    mount.creates_source = true;
+    let db = lab.start(spec);
+    assert_eq!(
+        lab.state.get::<Service>(db).unwrap().data_dirs,
+        ["/srv/data"]
+    );
+    let task = lab.running(db)[0].id;
+    lab.command(|draft| {
+        draft.change(N1, |it: &mut Node| {
+            "store".clone_into(&mut it.description.hostname)
+        });
+        crate::volumes::directories::follow_rename(draft, "n1", "store");
+    });
+    lab.pass(2 * SECOND);
+    assert_eq!(lab.running(db)[0].id, task);
+    lab.edit(db, |it| it.task.force = 1);
+    lab.pass(2 * SECOND);
+    assert!(lab.nodes(db) == [N1] && lab.running(db)[0].id != task);
+}
+
+#[test]
+fn docker_is_told_once_that_a_renamed_service_leaves_its_files() {
+    let by_docker = |name| ServiceSpec {
+        docker: "{}".into(),
+        labels: [(crate::STACK_LABEL.to_owned(), "shop".to_owned())].into(),
+        ..with_volumes(name, 1, &[])
+    };
+    let mut lab = lab();
+    let db = lab.start(by_docker("db"));
+    lab.command(|it| crate::volumes::unnamed::note(it, db, &["/data".to_owned()]));
+    lab.pass(SECOND);
+    lab.command(|it| command::remove_service(it, db).unwrap());
+    lab.pass(2 * SECOND);
+    let mut check = |name, age| {
+        lab.command(|it| command::check_successor(it, &by_docker(name), Some(age * SECOND)))
+    };
+    assert!(
+        check("pg", 3)
+            .unwrap_err()
+            .to_string()
+            .contains("without the files of db")
+    );
+    assert_eq!([check("pg", 1), check("db", 3)], [Ok(()), Ok(())]);
+}
+
+#[test]
+fn a_copy_that_a_recovery_has_replaced_is_no_contender() {
+    let mut lab = lab();
+    lab.start(database("db", &["data"]));
+    let old = lab.volume("data").copy;
+    lab.silence(N1);
+    lab.pass(20 * SECOND);
+    lab.command(|it| command::recover_volume(it, "data", Some(N2)).unwrap());
+    lab.silence(N2);
+    lab.pass(20 * SECOND);
+    let rejoined = Id::new(3);
+    for (node, copy) in [(N1, old), (rejoined, lab.volume("data").copy)] {
+        let report = VolumeReport {
+            volume: copy,
+            copy,
+            event: VolumeEvent::Found("data".to_owned()),
+        };
+        lab.command(|it| command::report_volume(it, node, &report));
+    }
+    assert_eq!(lab.volume("data").owner, Some(rejoined));
+}
