@@ -60,12 +60,13 @@ pub use object::{
     VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use roles::{Step, next_step};
+pub use scheduler::meets;
 pub use state::{Change, Event, FindError, Refusal, State, Table, Transaction};
 pub use template::{BadTemplate, Facts, Files};
 pub use time::Time;
 pub use updater::{awaits_move, is_outdated};
 pub use upgrade::held_back_by;
-pub use volumes::claim::{ScopeLabel, is_shared_device};
+pub use volumes::claim::{ScopeLabel, device_of, is_shared_device};
 pub use volumes::unnamed::{passes_on, unnamed_volume};
 pub use volumes::usage::VolumeUsers;
 pub use volumes::{VOLUME_CHECKS_SINCE, VOLUMES_SINCE};

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use model::Id;
 
-pub(crate) use constraint::meets;
+pub use constraint::meets;
 pub(crate) use node_info::Room;
 pub(crate) use predecessors::written_paths;
 

@@ -330,7 +330,7 @@ impl Images {
     /// When something cannot be removed.
     pub async fn collect(&self) -> Result<u64, Error> {
         let (store, images) = (self.store()?, self.clone());
-        blocking(move || store.collect(|| images.used())).await
+        blocking(move || store.collect(|| Ok(&images.used()? | &images.of_services()))).await
     }
 }
 

@@ -45,7 +45,7 @@ pub use files::volumes;
 pub use part::{full_name, part};
 pub use policy::{endpoint_identity, service_identity};
 use steps::TaskSteps;
-pub(crate) use unnamed::holds_data;
+pub use unnamed::holds_data;
 
 /// Statuses that may wait for the worker.
 const BACKLOG: usize = 64;

@@ -220,11 +220,16 @@ pub enum VolumeError {
         "the data of volume {0} is missing on this node: check that its disk is mounted, or see `netctl volume recover --help`"
     )]
     Missing(String),
-    /// A task states a file server, and the node has a directory with that name.
+    /// A task states a file server, and the node has a directory or another device with that name.
     #[error(
-        "volume {0} is a directory of this node, not the device that the service states: there, export it if it has files, and remove it"
+        "volume {0} of this node is not the device that the service states: there, export it if it has files, and remove it"
     )]
     NoDevice(String),
+    /// A release before 0.10.0 has started its task.
+    #[error(
+        "the files of volume {0} are with a task from before the upgrade: run `netctl service update --force` first"
+    )]
+    InTask(String),
     /// A copy would take the room that running tasks need.
     #[error("no space left for the copy: the disk of the volumes is almost full")]
     Full,
@@ -417,12 +422,34 @@ impl Volumes {
         entries.any(|it| it.ok().and_then(is_newer).unwrap_or(true))
     }
 
+    /// The name of the volume in which a path is.
+    #[must_use]
+    pub fn name_at(&self, path: &Path) -> Option<String> {
+        name_at(&self.0, path)
+    }
+
     /// Notes that a task writes a volume.
     ///
     /// # Errors
     /// When the host refuses.
     pub fn note_task(&self, name: &str) -> io::Result<()> {
         File::create(self.0.join(name).join(OF_SERVICE)).map(drop)
+    }
+
+    /// Notes that for the volumes on devices, once: earlier releases have not, and have ignored changes of their options.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn note_earlier_tasks(&self) -> io::Result<()> {
+        let done = self.0.with_file_name("volumes-noted");
+        if done.exists() {
+            return Ok(());
+        }
+        let all = self.list().map_err(io::Error::other)?;
+        all.iter()
+            .filter(|it| !it.settings.options.is_empty())
+            .try_for_each(|it| self.note_task(&it.name))?;
+        File::create(done).map(drop)
     }
 
     /// Whether a task has written a volume.
@@ -499,12 +526,14 @@ pub(crate) fn of_container(directory: &Path, volumes: &Path) -> BTreeSet<String>
     let spec: Value = shim::read(&directory.join(shim::SPEC)).unwrap_or_default();
     let mounts = spec["mounts"].as_array().into_iter().flatten();
     let sources = mounts.filter_map(|it| it[VOLUME_KEY].as_str().or(it["source"].as_str()));
-    let names = sources.filter_map(|source| {
-        let place = Path::new(source).strip_prefix(volumes).ok()?;
-        let name = place.components().next()?;
-        Some(name.as_os_str().to_str()?.to_owned())
-    });
-    names.collect()
+    sources
+        .filter_map(|it| name_at(volumes, Path::new(it)))
+        .collect()
+}
+
+fn name_at(volumes: &Path, path: &Path) -> Option<String> {
+    let name = path.strip_prefix(volumes).ok()?.components().next()?;
+    Some(name.as_os_str().to_str()?.to_owned())
 }
 
 #[cfg(test)]

@@ -159,6 +159,7 @@ impl Refusal {
                 VolumeError::Taken(_)
                 | VolumeError::Held(_)
                 | VolumeError::NoDevice(_)
+                | VolumeError::InTask(_)
                 | VolumeError::Full
                 | VolumeError::InUse { .. }
                 | VolumeError::Mounted { .. },

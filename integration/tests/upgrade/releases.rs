@@ -126,11 +126,32 @@ fn rolling_upgrade_from_704444d5() -> Result<()> {
 
     let after = containers(&lab)?;
     ensure!(after == before, "{before:?} became {after:?}");
+    let unnamed = wait::some(TIMEOUT, "the image's volume has an owner", || {
+        let volumes = lab.volumes().ok()?;
+        let mut names = volumes.iter().filter_map(|it| it["Name"].as_str());
+        names.find(|it| it.starts_with("db_db_")).map(str::to_owned)
+    })?;
+    refused(
+        &lab,
+        &format!("volume export {unnamed}"),
+        "from before the upgrade",
+    )?;
     let update = "service update --constraint-rm node.hostname==n5 db";
     lab.netctl("n1", &update.split(' ').collect::<Vec<_>>())?;
     lab.netctl("n1", &["volume", "move", "rows", "n4"])?;
     wait_starts(&lab, "n4", "n5\nn4\n")?;
     lab.down()
+}
+
+fn refused(lab: &Lab, line: &str, reason: &str) -> Result<()> {
+    let result = lab.netctl("n2", &line.split(' ').collect::<Vec<_>>());
+    ensure!(
+        result
+            .as_ref()
+            .is_err_and(|it| it.to_string().contains(reason)),
+        "{line}: {result:?}"
+    );
+    Ok(())
 }
 
 fn start_containers(lab: &Lab) -> Result<()> {
@@ -252,6 +273,14 @@ impl Release {
         let inspected = lab.netctl("n2", &["cluster", "inspect"])?;
         let is_named = inspected.contains(&format!("n3 ({})", self.version));
         ensure!(is_named || newest == self.format, "{inspected}");
+        if self.format == 8 {
+            for line in [
+                "service update --force db",
+                "node update --availability drain n5",
+            ] {
+                refused(lab, line, "without its files at /db")?;
+            }
+        }
         replace(lab, "n3", &None)?;
         wait::until(Duration::from_secs(20), "the format is raised", || {
             let is_raised = |node: &&str| format(lab, node).is_ok_and(|it| it == Some(newest));

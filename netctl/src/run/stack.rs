@@ -142,7 +142,7 @@ async fn roll_out(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     for service in &plan.services {
-        if build::provide(client, service, images, console).await? {
+        if build::provide(client, (service, &before), images, console).await? {
             plan.step.resolve.push(service.name.clone());
         }
     }
@@ -228,7 +228,14 @@ async fn diff(
         console.warn(format!(
             "{name}: diff builds no image, and so does not see changes of its context"
         ));
-        if build::provide(client, service, (Builds::None, false), &mut console).await? {
+        if build::provide(
+            client,
+            (service, &before),
+            (Builds::None, false),
+            &mut console,
+        )
+        .await?
+        {
             plan.step.resolve.push(name.clone());
         }
     }

@@ -15,6 +15,9 @@ pub(super) fn prepare(config: &Config) {
     if let Err(error) = make_private(config) {
         warn!(%directory, %error, "cannot close the state directory to other users");
     }
+    if let Err(error) = node::Volumes::new(&config.state_dir).note_earlier_tasks() {
+        warn!(%directory, %error, "cannot note the volumes of earlier tasks");
+    }
     if config.is_instance_implied
         && let Err(error) = instance::record(&config.state_dir, &config.instance)
     {

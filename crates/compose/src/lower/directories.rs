@@ -112,6 +112,7 @@ impl Lowering<'_> {
                 }
                 let volume = self.data_name(top);
                 self.check_volume(item, top, &volume)?;
+                self.warn_of_namesake(item, &volume);
                 let below = source.strip_prefix(top).ok().and_then(Path::to_str);
                 mount.subpath = below.filter(|it| !it.is_empty()).map(escape);
                 mount.create_source = mount.subpath.is_some();
@@ -278,6 +279,32 @@ impl Lowering<'_> {
                 .iter()
                 .any(|it| !it.to_string_lossy().starts_with(".git")),
             Err(error) => error.kind() != std::io::ErrorKind::NotFound,
+        }
+    }
+
+    /// Warns of a new volume beside an unused one for a directory with the same name, as after a move of the files.
+    fn warn_of_namesake(&mut self, item: &Node, volume: &str) {
+        let stem = |name: &str| name.rsplit_once('-').map(|it| it.0.to_owned());
+        let is_used = |name: &String| {
+            self.site
+                .services
+                .values()
+                .flat_map(mounts)
+                .any(|it| it.source.as_ref() == Some(name))
+        };
+        let mut others = self
+            .site
+            .volumes
+            .iter()
+            .filter(|it| stem(it) == stem(volume) && !is_used(it));
+        if let Some(other) = others
+            .next()
+            .filter(|_| !self.site.volumes.contains(volume))
+        {
+            let text = format!(
+                "tasks get the new volume {volume}, and not the files of {other}, which was for another path"
+            );
+            self.reader.warn(&item.at, text);
         }
     }
 

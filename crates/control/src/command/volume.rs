@@ -69,6 +69,10 @@ pub enum VolumeRefusal {
     Scope(String),
     #[error("{}", .0.join("; "))]
     Obstacles(Vec<String>),
+    #[error(
+        "the next task of {service} would start without its files at {path}: upgrade all nodes first, or label the service netd.scope=node if they do not matter"
+    )]
+    Upgrade { service: String, path: String },
     /// Only a person knows which one is right.
     #[error(
         "it is not clear which copy of volume {name} to use ({}): pick one with `netctl volume recover {name} NODE`, or label it netd.scope=node if any will do",

@@ -6,7 +6,8 @@ use model::spec::{Constraint, Operator, Role};
 use crate::object::Node;
 
 /// Whether a node meets all constraints. Unknown keys match no node.
-pub(crate) fn meets(node: &Node, constraints: &[Constraint]) -> bool {
+#[must_use]
+pub fn meets(node: &Node, constraints: &[Constraint]) -> bool {
     constraints.iter().all(|constraint| {
         let is_equal = is_equal(node, &constraint.key, &constraint.value);
         is_equal == Some(constraint.operator == Operator::Equal)

@@ -60,6 +60,18 @@ pub fn is_shared_device(options: &BTreeMap<String, String>, labels: &Labels) -> 
         || !options.is_empty() && ScopeLabel::of(labels) == Some(ScopeLabel::Shared)
 }
 
+/// The device in a volume's options, with its server.
+#[must_use]
+pub fn device_of(options: &BTreeMap<String, String>) -> Option<String> {
+    let mut flags = options.get("o").into_iter().flat_map(|it| it.split(','));
+    let server = flags.find_map(|it| it.strip_prefix("addr="));
+    Some(format!(
+        "{}{}",
+        server.unwrap_or_default(),
+        options.get("device")?
+    ))
+}
+
 /// A mount of a named volume whose files matter.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DataMount<'a> {

@@ -238,6 +238,7 @@ impl Containers {
     pub async fn export_volume(&self, name: String) -> Result<Export, VolumeError> {
         let own = name.clone();
         self.check_owned_volume(&name).await?;
+        self.check_adopted(&name)?;
         let (volume, hold) = self
             .blocking(move |it| Ok((it.0.volumes.find(&own)?, it.0.volumes.hold(&own)?)))
             .await?;
@@ -290,6 +291,7 @@ impl Containers {
         if !is_volume_name(&name) {
             return Err(VolumeError::Name(name));
         }
+        self.check_adopted(&name)?;
         let own = name.clone();
         let staging = self.blocking(move |it| {
             let volumes = &it.0.volumes;
@@ -318,6 +320,35 @@ impl Containers {
             has_entry: false,
             is_read: true,
         })
+    }
+
+    /// Refuses a volume whose files are still in the directory of a task that a release before 0.10.0 has started.
+    fn check_adopted(&self, name: &str) -> Result<(), VolumeError> {
+        let assignment = self.0.assigned.get();
+        let has_files = |id: &Id| {
+            let task = assignment.get::<control::Task>(*id);
+            let service = task.and_then(|it| assignment.get::<control::Service>(it.service));
+            let mounted = self
+                .0
+                .volumes
+                .mounted_in(self.0.tasks.running(*id).directory());
+            let mut own = mounted.iter().filter(|it| it.name.is_none());
+            service.is_some_and(|service| {
+                own.any(|it| {
+                    control::unnamed_volume(
+                        service.spec.name.as_str(),
+                        service.volume_holder(),
+                        &it.target,
+                    ) == name
+                })
+            })
+        };
+        match self.owned_volume(name) {
+            Some(volume) if volume.users.keys().any(has_files) => {
+                Err(VolumeError::InTask(volume.name))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Undoes the exports and imports that an earlier netd has not finished.

@@ -203,8 +203,12 @@ impl Containers {
         for container in all {
             let settings = container.record().spec.task.container;
             let mounts = settings.into_iter().flat_map(|it| it.mounts);
-            let volumes = mounts.filter(|it| it.kind == MountKind::Volume);
-            for name in volumes.filter_map(|it| it.source) {
+            let name = |mount: Mount| match mount.kind {
+                MountKind::Volume => mount.source,
+                MountKind::Bind => self.0.volumes.name_at(Path::new(&mount.source?)),
+                MountKind::Tmpfs => None,
+            };
+            for name in mounts.filter_map(name) {
                 users
                     .entry(name)
                     .or_default()

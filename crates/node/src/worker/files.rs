@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use control::{
     Assignment, Attachment, BadTemplate, Config, Facts, Network, Node, Secret, Service, Task,
-    Volume, VolumeFiles,
+    Volume, VolumeFiles, device_of,
 };
 use dataplane::Namespace;
 use model::Id;
@@ -177,9 +177,12 @@ pub(super) fn open_volumes(
         } = &mount.source
             && control::is_shared_device(options, labels)
             && volumes.marker(name).is_none()
-            && volumes
-                .find(name)
-                .is_ok_and(|it| it.settings.options.is_empty())
+            && volumes.find(name).is_ok_and(|it| {
+                // After a change of the options, tasks go on with the earlier ones where they have had those.
+                let own = &it.settings.options;
+                own.is_empty()
+                    || device_of(own) != device_of(options) && !volumes.has_had_task(name)
+            })
         {
             return Err(VolumeError::NoDevice(name.clone()));
         }

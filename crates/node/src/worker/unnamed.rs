@@ -248,8 +248,9 @@ pub(super) fn rescue(
     Ok(())
 }
 
-/// The runtime decides about odd paths, which an image may use to cover the runtime's own.
-pub(crate) fn holds_data(path: &str) -> bool {
+/// Whether a volume at this path is kept. The runtime decides about odd paths, which an image may use to cover the runtime's own.
+#[must_use]
+pub fn holds_data(path: &str) -> bool {
     let path = Path::new(path);
     let mut parts = path.components();
     parts.next() == Some(Component::RootDir)

@@ -10,6 +10,7 @@ use raft::Manager;
 use tokio::time::sleep;
 
 use super::spec::{self, Same as _};
+use super::volume::upgrade::Unprotected;
 use super::{reference, take, timestamp};
 use crate::ThisNode;
 use crate::refusal::Refusal;
@@ -46,9 +47,13 @@ pub(crate) async fn update(
 ) -> Result<Reference, Refusal> {
     let manager = agent.manager()?;
     let wanted = spec::node(change.spec.clone());
+    let state = manager.state();
+    let id = state.find::<control::Node>(name).ok().map(|it| it.id);
+    let unprotected = Unprotected::find(agent, &state, |_, task| task.node == id).await;
     let updating = manager.command(|draft| {
         let node = draft.find::<control::Node>(name)?;
         command::update_node(draft, node.id, change.version, wanted.clone())?;
+        unprotected.check(draft)?;
         Ok((node.id, node.spec.role))
     });
     let (id, former_role) = updating.await?;

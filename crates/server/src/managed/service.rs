@@ -112,7 +112,7 @@ pub(super) fn moved_tag(agent: &Handle, image: &str) -> Option<String> {
     let (tag, digest) = image.split_once('@')?;
     let loaded = agent.images.try_pin(&tag.parse().ok()?)?.digest()?;
     (loaded.to_string() != digest).then(|| {
-        format!("the service keeps an earlier image than {tag}: update it with --image {tag}")
+        format!("the service keeps another image than {tag}: update it with --image {tag}")
     })
 }
 
@@ -153,7 +153,7 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
         let before = State::clone(draft);
         command::check_successor(draft, &wanted, caller.age())?;
         let id = command::create_service(draft, wanted.clone())?;
-        command::adopt_volumes(draft, id, &existing.copies)?;
+        existing.apply(draft, id)?;
         Ok(conclude(draft, &before, id))
     });
     let mut accepted = creating.await?;
@@ -216,7 +216,7 @@ pub(crate) async fn update(
     let updating = manager.command(|draft| {
         let (before, version, spec) = (State::clone(draft), change.version, wanted.clone());
         command::update_service(draft, id, version, spec, Rollback::None)?;
-        command::adopt_volumes(draft, id, &existing.copies)?;
+        existing.apply(draft, id)?;
         command::check_obstacles(&before, draft, &wanted)?;
         Ok(conclude(draft, &before, id))
     });
@@ -265,7 +265,7 @@ pub(crate) async fn scale(
         spec.mode = mode;
         let before = State::clone(draft);
         command::update_service(draft, now.id, now.meta.version, spec, Rollback::None)?;
-        command::adopt_volumes(draft, now.id, &existing.copies)?;
+        existing.apply(draft, now.id)?;
         Ok(conclude(draft, &before, now.id))
     });
     let mut accepted = scaling.await?;
@@ -281,7 +281,7 @@ pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Accepted, 
     let going_back = manager.command(|draft| {
         let (before, now) = (State::clone(draft), draft.find::<control::Service>(name)?);
         command::roll_back_service(draft, now.id)?;
-        command::adopt_volumes(draft, now.id, &existing.copies)?;
+        existing.apply(draft, now.id)?;
         if let Some(previous) = &now.previous {
             command::check_obstacles(&before, draft, previous)?;
         }

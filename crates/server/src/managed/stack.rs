@@ -22,6 +22,7 @@ use raft::{Manager, NotDone};
 use tokio::time::timeout;
 
 use super::volume::existing::{self, Existing};
+use super::volume::upgrade::Unprotected;
 use super::{service, timestamp};
 use crate::ThisNode;
 use crate::refusal::Refusal;
@@ -162,7 +163,7 @@ fn deploy(
     let warnings = command::deploy_stack(draft, name, wanted, &step)?;
     for service in &step.services {
         if let Some(id) = draft.named::<Service>(service).map(|it| it.id) {
-            command::adopt_volumes(draft, id, &existing.copies)?;
+            existing.apply(draft, id)?;
         }
     }
     Ok([warnings, existing.warnings.clone()].concat())
@@ -225,9 +226,14 @@ pub(crate) async fn roll_back(
     force: bool,
 ) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
-    if stack_members::<Service>(&manager.latest().await?, name).is_empty() {
+    let state = manager.latest().await?;
+    if stack_members::<Service>(&state, name).is_empty() {
         return Err(not_found(name));
     }
+    let unprotected = Unprotected::find(agent, &state, |it, _| {
+        stack_of(&it.spec.labels) == Some(name)
+    })
+    .await;
     let hold = hold.as_deref().map(hold::id).transpose()?;
     let scope = if force {
         RollbackScope::Any
@@ -236,7 +242,8 @@ pub(crate) async fn roll_back(
     };
     let rolling_back = change(&manager, name, |draft| {
         command::check_hold(draft, name, hold)?;
-        command::roll_back_stack(draft, name, scope)
+        let remarks = command::roll_back_stack(draft, name, scope)?;
+        unprotected.check(draft).map(|()| remarks)
     });
     match rolling_back.await {
         Err(NotDone::Refused(error @ CommandError::Stack(StackRefusal::NoRevision(_)))) => {

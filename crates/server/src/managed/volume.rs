@@ -1,6 +1,7 @@
 //! Volumes of all nodes, and their owners.
 
 pub(super) mod existing;
+pub(super) mod upgrade;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -208,9 +209,17 @@ pub(crate) async fn move_to(
     node: &str,
 ) -> Result<VolumeOwner, Refusal> {
     let manager = agent.manager()?;
+    let state = manager.state();
+    let is_user = |_: &_, task: &control::Task| {
+        state
+            .named::<Volume>(name)
+            .is_some_and(|it| it.users.contains_key(&task.id))
+    };
+    let unprotected = upgrade::Unprotected::find(agent, &state, is_user).await;
     let moving = manager.command(|draft| {
         let to = find_node(draft, node)?;
         command::move_volume(draft, name, to)?;
+        unprotected.check(draft)?;
         Ok(ownership(draft, VolumeUsers::of(draft).naming(name), name))
     });
     moving.await?

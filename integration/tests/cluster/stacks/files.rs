@@ -51,6 +51,7 @@ const BUILD: &str = r#"
     deploy; netctl stack logs s | has '| .dockerignore a one'
     echo two >app/b; touch app/a; deploy --build; test ! -s out
     echo two >app/a; deploy --build; netctl stack logs s worker | has 'a two'
+    netctl image prune; netctl stack rollback s; deploy --no-build; test ! -s out; has 'is older than' <err
     netctl stack rm s
 "#;
 

@@ -196,6 +196,8 @@ fn containers_beside_a_task_do_no_harm(lab: &Lab) -> Result<()> {
         docker run --rm -v kept:/kept db:1 mkdir /kept/sub
         netctl run -d --name part --mount src=kept,dst=/kept,volume-subpath=sub db:1 sleep 1d
         not netctl volume import kept -i good.tar 2>part.log; grep -q 'lacks sub' part.log; docker rm -f part
+        docker run -d --name bound --stop-signal KILL -v $(docker volume inspect -f '{{.Mountpoint}}' kept):/kept db:1 sleep 1d
+        not netctl volume rm kept; docker rm -f bound
         netctl run --name once db:1 touch /db/once; netctl container rm once; ls n1/volumes/*/_data/once"#;
     run_in(lab, script).map(drop)
 }

@@ -8,6 +8,7 @@ use compose::{Build, Pull, Service};
 
 use super::console::Console;
 use super::context::{Context, DOCKERFILE};
+use super::snapshot::Snapshot;
 use crate::failure::Failure;
 use crate::run::login;
 
@@ -25,11 +26,11 @@ pub(super) enum Builds {
     None,
 }
 
-/// Builds the image of a service where that is due. Returns whether the node has the image, so that the service is to follow
-/// its tag, also after a build whose deploy has failed.
+/// Builds the image of a service where that is due. Returns whether the service is to follow the node's tag, as after a build
+/// whose deploy has failed. An image from before the service's last change may be outdated, or have been rolled back.
 pub(super) async fn provide(
     client: &Client,
-    service: &Service,
+    (service, before): (&Service, &Snapshot),
     (builds, pulls): (Builds, bool),
     console: &mut Console<'_>,
 ) -> Result<bool, Failure> {
@@ -39,7 +40,28 @@ pub(super) async fn provide(
     let name = &service.name;
     let is_due = builds == Builds::All || builds == Builds::Missing && service.pull == Pull::Build;
     if !is_due {
-        if exists(client, build).await? {
+        if let Some(image) = find(client, build).await? {
+            let built = image
+                .created
+                .as_deref()
+                .and_then(|it| humantime::parse_rfc3339(it).ok());
+            let mut deployed = before
+                .services
+                .values()
+                .flat_map(|(it, _)| &it.spec.task.container);
+            let is_deployed = deployed.any(|it| it.image.ends_with(&image.digest));
+            if !is_deployed
+                && !pulls
+                && before
+                    .service(name)
+                    .is_some_and(|it| built < Some(it.updated.0))
+            {
+                console.warn(format!(
+                    "the image {} of this node is older than the last change of {name}, and is not deployed: use --build, or --pull to take it",
+                    tag(build)
+                ));
+                return Ok(false);
+            }
             if builds == Builds::Missing {
                 console.note(&format!(
                     "{name}: using the image {}; --build builds it again",
@@ -62,11 +84,10 @@ fn tag(build: &Build) -> &str {
     build.spec.tags.first().map_or("", String::as_str)
 }
 
-/// Whether the node has the image.
-async fn exists(client: &Client, build: &Build) -> Result<bool, Failure> {
+async fn find(client: &Client, build: &Build) -> Result<Option<api::Image>, Failure> {
     match client.image(tag(build)).await {
-        Ok(_) => Ok(true),
-        Err(error) if error.status() == Some(404) => Ok(false),
+        Ok(image) => Ok(Some(image)),
+        Err(error) if error.status() == Some(404) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }

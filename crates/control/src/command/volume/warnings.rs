@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use model::spec::{Mode, Mount, ServiceSpec, Source, UpdateOrder};
+use model::spec::{Constraint, Mode, Mount, Operator, ServiceSpec, Source, UpdateOrder};
 
 use super::writers::{MANY_WRITERS, data_paths, has_tasks, is_cache, is_twin, rivals, shared_data};
 use crate::object::{Node, Service, Slot};
@@ -34,6 +34,7 @@ pub fn volume_warnings(state: &State, spec: &ServiceSpec, together: &[ServiceSpe
     warnings.extend(of_writers(state, spec, together));
     warnings.extend(of_readers(state, before, &service, together));
     warnings.extend(of_owners(state, &service));
+    warnings.extend(of_templates(before, &service));
     warnings
 }
 
@@ -180,7 +181,11 @@ fn of_unowned(state: &State, before: &Service, service: &Service) -> Option<Stri
         is_unowned && !is_shared_device(it.options, it.labels)
     });
     let volume = volumes.next().map(|it| format!("volume {}", it.name));
-    let source = volume.or_else(|| data_paths(spec).next().map(str::to_owned))?;
+    let source = volume.or_else(|| {
+        data_paths(spec)
+            .find(|path| data_paths(&before.spec).any(|it| it == *path))
+            .map(str::to_owned)
+    })?;
     let tasks = state.tasks_of(before.id).filter(|it| it.is_wanted());
     let nodes = tasks.filter_map(|it| state.get::<Node>(it.node?));
     let left = nodes.filter(|it| !meets(it, constraints));
@@ -204,6 +209,26 @@ fn of_slots(state: &State, before: &Service, service: &Service) -> Option<String
             service.spec.name, task.slot
         )
     })
+}
+
+/// A single task whose successor may get another volume, since the name is that of the node or the task.
+fn of_templates(before: Option<&Service>, service: &Service) -> Option<String> {
+    let spec = &service.spec;
+    let names_node = |it: &Constraint| {
+        it.operator == Operator::Equal && ["node.hostname", "node.id"].contains(&it.key.as_str())
+    };
+    if spec.mode != (Mode::Replicated { replicas: 1 })
+        || before.is_some_and(|it| it.spec.task == spec.task && it.spec.mode == spec.mode)
+        || spec.task.placement.constraints.iter().any(names_node)
+    {
+        return None;
+    }
+    let mount = data_mounts(&spec.task)
+        .find(|it| it.writes && it.name_in(service, Slot::Number(1)).is_none())?;
+    Some(format!(
+        "volume {} has no owner, and the next task of {} may start on an empty one: give it a fixed name, or label it netd.scope=node",
+        mount.name, spec.name
+    ))
 }
 
 fn of_owners(state: &State, service: &Service) -> Vec<String> {

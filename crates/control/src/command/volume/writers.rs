@@ -5,14 +5,17 @@ use std::path::Path;
 
 use model::spec::{Labels, MAX_REPLICAS, Mount, ServiceSpec, Source};
 
-use crate::object::{Service, Slot};
-use crate::scheduler::written_paths;
+use crate::object::{Node, Service, Slot};
+use crate::scheduler::{meets, written_paths};
 use crate::state::State;
-use crate::volumes::claim::{ScopeLabel, data_mounts, mounts};
+use crate::volumes::claim::{ScopeLabel, data_mounts, device_of, is_shared_device, mounts};
 use crate::volumes::unnamed;
 
 /// The label of a volume that several services are meant to write, with its value.
 pub(super) const MANY_WRITERS: (&str, &str) = ("netd.writers", "many");
+
+/// In place of a name, before a device. No name has a space.
+const ON_DEVICE: &str = "on device ";
 
 /// Whether a volume's labels state that.
 #[must_use]
@@ -38,7 +41,15 @@ fn written(service: &Service) -> BTreeSet<String> {
         };
         (1..=slots).filter_map(move |slot| it.name_in(service, Slot::Number(slot)))
     });
+    // Volumes with different names may have one device.
+    let devices = data_mounts(&service.spec.task)
+        .filter(|it| it.writes && !has_many_writers(it.labels))
+        .filter_map(|it| {
+            let device = device_of(it.options).filter(|it| !it.contains("{{"))?;
+            Some(format!("{ON_DEVICE}{device}"))
+        });
     names
+        .chain(devices)
         .chain(unnamed::claimed(service, &service.spec.task))
         .collect()
 }
@@ -91,9 +102,24 @@ pub(in crate::command) fn rivals<'a>(
             } else {
                 &new
             };
-            let volume = written(other).intersection(doubtful).next()?.clone();
-            Some((&**other, format!("volume {volume}")))
+            let volume = written(other)
+                .intersection(doubtful)
+                .min_by_key(|it| it.starts_with(ON_DEVICE))?
+                .clone();
+            let is_apart = volume.starts_with(ON_DEVICE) && !may_meet(state, spec, &other.spec);
+            (!is_apart).then(|| (&**other, format!("volume {volume}")))
         })
+}
+
+/// Whether a device may be the same one for two services.
+fn may_meet(state: &State, one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let takes_both = |node: &Node| {
+        [one, other]
+            .iter()
+            .all(|it| meets(node, &it.task.placement.constraints))
+    };
+    data_mounts(&one.task).any(|it| is_shared_device(it.options, it.labels))
+        || state.all::<Node>().any(|it| takes_both(it))
 }
 
 /// The directories of the nodes in which a service may keep data.

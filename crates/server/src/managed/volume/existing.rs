@@ -3,25 +3,37 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use control::command::{self, FoundCopy};
-use control::{Node, Service, State};
+use control::command::{self, CommandError, FoundCopy};
+use control::{Draft, Node, Service, State, Task};
 use model::Id;
 use model::spec::{Mount, ServiceSpec, Source};
 
 use super::ask_all;
+use super::upgrade::Unprotected;
 use crate::ThisNode;
 
 /// The volumes that nodes have under the names of some services' volumes.
 #[derive(Debug, Default)]
 pub(in crate::managed) struct Existing {
     /// Of the volumes without a record, by their names.
-    pub(in crate::managed) copies: BTreeMap<String, Vec<FoundCopy>>,
+    copies: BTreeMap<String, Vec<FoundCopy>>,
     pub(in crate::managed) warnings: Vec<String>,
     /// A sentence for each volume whose options a service changes, which has no effect.
     pub(in crate::managed) other_options: Vec<String>,
+    unprotected: Unprotected,
 }
 
 impl Existing {
+    /// Gives owners to the new volumes of a service that has changed.
+    pub(in crate::managed) fn apply(
+        &self,
+        draft: &mut Draft,
+        service: Id,
+    ) -> Result<(), CommandError> {
+        self.unprotected.check(draft)?;
+        command::adopt_volumes(draft, service, &self.copies)
+    }
+
     /// For commands that refuse none of it.
     pub(in crate::managed) fn into_warnings(self) -> Vec<String> {
         [self.warnings, self.other_options].concat()
@@ -75,7 +87,11 @@ pub(in crate::managed) async fn find(
                 .filter(|(name, it)| deployed(*name).map_or(!it.is_empty(), |now| now != *it)),
         );
     }
-    let mut existing = Existing::default();
+    let is_meant = |it: &Service, _: &Task| specs.iter().any(|spec| spec.name == it.spec.name);
+    let mut existing = Existing {
+        unprotected: Unprotected::find(agent, state, is_meant).await,
+        ..Existing::default()
+    };
     if new.is_empty() && stated.is_empty() {
         return existing;
     }

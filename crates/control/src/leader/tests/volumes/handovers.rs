@@ -297,3 +297,20 @@ fn a_copy_that_a_recovery_has_replaced_is_no_contender() {
     }
     assert_eq!(lab.volume("data").owner, Some(rejoined));
 }
+
+#[test]
+fn names_that_hide_a_second_writer_or_an_empty_copy_are_warned_of() {
+    let on_device = |name, volume| {
+        let mut spec = database(name, &[volume]);
+        let mounts = &mut spec.task.process.container.as_mut().unwrap().mounts;
+        if let Source::Volume { options, .. } = &mut mounts[0].source {
+            options.insert("device".to_owned(), ":/export".to_owned());
+        }
+        with(spec, ("type", "nfs"))
+    };
+    let mut lab = lab();
+    lab.start(on_device("db", "data"));
+    let warning = |spec| command::volume_warnings(&lab.state, &spec, &[]).concat();
+    assert!(warning(on_device("pg", "files")).contains("both write volume on device :/export"));
+    assert!(warning(database("pg", &["data-{{.Node.Hostname}}"])).contains("has no owner"));
+}
