@@ -9,7 +9,7 @@ mod slots;
 mod state;
 
 pub(crate) use slots::is_stuck;
-pub(crate) use state::{describe, has_ended, is_job};
+pub(crate) use state::{describe, has_ended, is_current, is_job};
 
 use std::time::SystemTime;
 

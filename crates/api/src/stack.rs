@@ -56,7 +56,7 @@ pub struct StackStep {
     /// Whether the report has the values of variables.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub show_values: bool,
-    /// Whether the answer waits for the end of the stack's tasks that are scaled away or pruned.
+    /// Whether the answer waits for the end of the stack's tasks that are scaled away or pruned, and of stopped jobs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wait: bool,
 }

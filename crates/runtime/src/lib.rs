@@ -30,7 +30,7 @@ pub use log_reader::{LogLine, LogReader};
 pub use merge::with_image;
 pub use running::Running;
 pub use settings::NodeSettings;
-pub use shim::{End, Exec, Exit, FileStat, Status, stream};
+pub use shim::{End, Exec, Exit, FileStat, Status, descriptor, stream};
 pub use signal::{NoSignal, Signal};
 pub use size::size_bytes;
 pub use thaw::ThawGuard;

@@ -28,6 +28,9 @@ use crate::health::HealthLog;
 use crate::volumes::Use;
 use crate::{Error, Signal, to, tuning};
 
+/// A file in the directory of a process that was asked to end: its exit status is no result.
+const STOPPED: &str = "stopped";
+
 /// What tests of its health have shown, in its directory.
 const HEALTH: &str = "health";
 /// The caller's description of the task, for the next netd.
@@ -114,12 +117,20 @@ impl Running {
     /// # Errors
     /// As [`Self::signal`].
     pub async fn signal_end(&self, signal: Signal) -> Result<(), Error> {
+        // A full disk must not prevent the stop.
+        let _ = fs::File::create(self.directory.join(STOPPED));
         self.signal(signal).await?;
         if self.is_frozen() {
             // It may have ended just now.
             let _ = self.freeze(false);
         }
         Ok(())
+    }
+
+    /// Whether it has got [`Self::signal_end`], from any netd.
+    #[must_use]
+    pub fn was_stopped(&self) -> bool {
+        self.directory.join(STOPPED).exists()
     }
 
     /// Asks it to end, and kills it when it has not within `grace`.

@@ -67,7 +67,7 @@ pub(crate) const fn is_job(service: &Service) -> bool {
     )
 }
 
-pub(super) const fn is_current(service: &Service, task: &Task) -> bool {
+pub(crate) const fn is_current(service: &Service, task: &Task) -> bool {
     if is_job(service) {
         task.iteration == service.iteration
     } else {

@@ -282,9 +282,14 @@ impl Lowering<'_> {
         }
     }
 
-    /// Warns of a new volume beside an unused one for a directory with the same name, as after a move of the files.
+    /// Warns of a new volume beside an unused one for another directory, as after a move of the files.
     fn warn_of_namesake(&mut self, item: &Node, volume: &str) {
-        let stem = |name: &str| name.rsplit_once('-').map(|it| it.0.to_owned());
+        let is_for_directory = |name: &str| {
+            let hash = name.rsplit_once('-').map_or("", |it| it.1);
+            name.starts_with(&format!("{}_", self.stack))
+                && hash.len() == 8
+                && u32::from_str_radix(hash, 16).is_ok()
+        };
         let is_used = |name: &String| {
             self.site
                 .services
@@ -296,7 +301,7 @@ impl Lowering<'_> {
             .site
             .volumes
             .iter()
-            .filter(|it| stem(it) == stem(volume) && !is_used(it));
+            .filter(|it| is_for_directory(it) && !is_used(it));
         if let Some(other) = others
             .next()
             .filter(|_| !self.site.volumes.contains(volume))

@@ -26,7 +26,7 @@ use crate::volumes::{self, VOLUME_CHECKS_SINCE, VOLUMES_SINCE};
 pub use obstacles::{check_obstacles, obstacles};
 pub use warnings::volume_warnings;
 pub use writers::has_many_writers;
-pub(super) use writers::{has_tasks, is_twin, rivals, shared_data};
+pub(super) use writers::{data_paths, has_tasks, is_twin, rivals, shared_data};
 
 /// Maximum length of a node's reason in bytes; the rest is cut off.
 const MAX_REASON: usize = 1024;

@@ -73,9 +73,11 @@ impl Predecessors {
                         || it.spec.process.is_twin_of(&task.spec.process))
         };
         let shares_path = |it: &Arc<Task>| {
+            // Paths may be links.
+            let is_renamed = is_removed(it) && it.spec.process.is_twin_of(&task.spec.process);
             is_predecessor(it)
                 && written_paths(&it.spec)
-                    .any(|path| written_paths(&task.spec).any(|own| own == path))
+                    .any(|path| written_paths(&task.spec).any(|own| is_renamed || own == path))
         };
         if dismissed.iter().any(shares_path) {
             return Some("a task that is ending still writes its directory");

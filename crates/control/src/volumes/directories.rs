@@ -8,6 +8,9 @@ use super::claim::mounts;
 use crate::draft::Draft;
 use crate::object::{Node, Service, StackHistory, Task};
 
+/// Most directories of one service, with those of its earlier releases.
+const MAX_PATHS: usize = 64;
+
 /// Notes the directories of a task that runs. If one is missing later, the machine or its disk is another one.
 pub(crate) fn note(draft: &mut Draft, task: &Task) {
     let service = draft.get::<Service>(task.service);
@@ -20,9 +23,12 @@ pub(crate) fn note(draft: &mut Draft, task: &Task) {
         Source::Bind { path, .. } if mount.creates_source => Some(path.clone()),
         Source::Bind { .. } | Source::Volume { .. } | Source::Memory { .. } => None,
     });
-    let paths: Vec<_> = paths.collect();
-    if paths != service.data_dirs {
-        draft.change(task.service, |it: &mut Service| it.data_dirs = paths);
+    let new: Vec<_> = paths.filter(|it| !service.data_dirs.contains(it)).collect();
+    if !new.is_empty() {
+        draft.change(task.service, |it: &mut Service| {
+            it.data_dirs.splice(..0, new);
+            it.data_dirs.truncate(MAX_PATHS);
+        });
     }
 }
 

@@ -394,7 +394,7 @@ impl Containers {
             }
         }
         // Notes that stay only have the containers restarted once more.
-        let _ = fs::remove_dir_all(notes);
+        let _ = mounts::remove_tree(&notes);
         result
     }
 

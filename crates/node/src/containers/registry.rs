@@ -285,7 +285,11 @@ impl Entry {
             }
             Some(_) | None => self.containers.0.events.kill(before.clone(), signal),
         }
-        if self.standalone.is_none() && signal == Signal::TERM {
+        if self.standalone.is_none()
+            && ["TERM", "INT", "QUIT"]
+                .iter()
+                .any(|it| it.parse().ok() == Some(signal))
+        {
             self.containers
                 .0
                 .assigned

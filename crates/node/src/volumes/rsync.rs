@@ -41,6 +41,8 @@ const INCOMPLETE: [i32; 2] = [23, 24];
 /// How a pass finds the files that differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Comparison {
+    /// As [`Self::Running`], and whole files are sent without checksums: the last pass compares them.
+    First,
     /// By sizes and times, while tasks change them.
     Running,
     /// By content: a write through mmap(2) may change neither size nor times.
@@ -123,7 +125,7 @@ pub(super) async fn send(directory: &Path, socket: &Path, tunnel: Tunnel) -> Res
 
 /// Connects the tunnel with the socket that [`CONNECT`] sends.
 async fn relay(from: UnixStream, tunnel: Tunnel) -> Result<()> {
-    let receiving = from.async_io(Interest::READABLE, || shim::descriptor::receive(&from));
+    let receiving = from.async_io(Interest::READABLE, || runtime::descriptor::receive(&from));
     // It may be a TCP socket, which is read and written alike.
     let socket = std::os::unix::net::UnixStream::from(receiving.await?);
     socket.set_nonblocking(true)?;
@@ -152,9 +154,11 @@ pub(super) async fn fetch(
     for path in &offer.sparse {
         command.arg(OsStr::from_bytes(&[b"--exclude=/", &path[..]].concat()));
     }
-    if comparison == Comparison::Content {
-        command.args(["--checksum", "--inplace"]);
-    }
+    command.args(match comparison {
+        Comparison::First => &["--checksum-choice=none"][..],
+        Comparison::Content => &["--checksum", "--inplace"],
+        Comparison::Running | Comparison::Attributes => &[],
+    });
     let mut child = command
         .args(["rsync://owner/volume/", "./"])
         .current_dir(directory)
@@ -195,7 +199,8 @@ pub(super) async fn fetch(
     let is_incomplete = status.code().is_some_and(|it| INCOMPLETE.contains(&it));
     let broken = broken.map(|it| format!("the connection with the owner: {it}; "));
     ensure!(
-        status.success() || is_incomplete && comparison == Comparison::Running,
+        status.success()
+            || is_incomplete && matches!(comparison, Comparison::First | Comparison::Running),
         "{}{errors}",
         broken.unwrap_or_default()
     );

@@ -104,7 +104,11 @@ impl Pull {
         let stopped = self.context.until(self.volume.id, has_stopped).await;
         stopped.context("the node has left the cluster")?;
         if self.moving.is_return {
-            self.check_return(staging.clone()).await?;
+            let (name, copy) = (self.volume.name.clone(), staging.clone());
+            let bytes = self.moving.progress.total_bytes;
+            self.context
+                .disk(move |it| it.lend_moved(&name, &copy, bytes))
+                .await?;
         }
         let Some((offer, tunnel)) = self.open(Pass::Last).await? else {
             return Ok(());
@@ -124,21 +128,6 @@ impl Pull {
         Ok(())
     }
 
-    /// A return has no first pass, which would check the room.
-    async fn check_return(&self, staging: Staging) -> Result<()> {
-        let room = move |_: &Volumes| {
-            staging
-                .create(&VolumeSettings::default())
-                .and_then(|()| staging.room_bytes())
-        };
-        let name = &self.volume.name;
-        ensure!(
-            self.moving.progress.total_bytes <= self.context.disk(room).await?,
-            "no space left for the return of the volume: remove {name}.old-… there, and it is tried again"
-        );
-        Ok(())
-    }
-
     /// The passes while tasks run.
     async fn copy(&self, staging: &Staging) -> Result<MoveProgress> {
         let Some((offer, tunnel)) = self.open(Pass::First).await? else {
@@ -151,7 +140,9 @@ impl Pull {
                 .send_replace(Some(VolumeEvent::Copying(estimate(done))));
         };
         show(Progress::default());
-        let done = self.pass(staging, tunnel, &offer, show).await?;
+        let done = self
+            .pass(staging, tunnel, (Comparison::First, &offer), show)
+            .await?;
         let progress = estimate(Progress {
             bytes: offer.total_bytes,
             ..done
@@ -165,7 +156,8 @@ impl Pull {
         while took >= LONG_PASS && took <= last / 2 {
             let begin = Instant::now();
             let (_, tunnel) = self.open(Pass::Further).await?.context(VANISHED)?;
-            self.pass(staging, tunnel, &offer, |_| {}).await?;
+            self.pass(staging, tunnel, (Comparison::Running, &offer), |_| {})
+                .await?;
             (took, last) = (begin.elapsed(), took);
         }
         Ok(progress)
@@ -176,7 +168,7 @@ impl Pull {
         &self,
         staging: &Staging,
         tunnel: Tunnel,
-        offer: &VolumeOffer,
+        (comparison, offer): (Comparison, &VolumeOffer),
         show: impl Fn(Progress),
     ) -> Result<Progress> {
         let sync = async || {
@@ -186,8 +178,7 @@ impl Pull {
                 .await
         };
         let copying = async {
-            let (data, comparison) = (staging.data(), (Comparison::Running, offer));
-            let done = rsync::fetch(&data, tunnel, comparison, &show).await?;
+            let done = rsync::fetch(&staging.data(), tunnel, (comparison, offer), &show).await?;
             let show = |more| {
                 show(Progress {
                     bytes: done.bytes + more,

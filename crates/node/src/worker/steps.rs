@@ -222,6 +222,11 @@ impl Steps for TaskSteps {
                 ..self.serve()
             },
             Status::Cleaning(end) => {
+                if self.host.executor.running(self.id).was_stopped() {
+                    self.host
+                        .assigned
+                        .note_interruption(self.id, Interruption::Client);
+                }
                 *lock(&self.last_check) = self.failed_check(&end);
                 return self.before_cleanup(ended(end).error).await;
             }
@@ -296,9 +301,10 @@ impl TaskSteps {
     /// A task that netd has stopped has not completed its work.
     fn unless_interrupted(&self, end: TaskStatus) -> TaskStatus {
         let condition = self.task.as_ref().map(|it| it.spec.restart.condition);
-        // With other policies the state decides nothing, and is that of Swarm.
+        let is_job = self.service().is_some_and(|it| it.spec.mode.is_job());
+        // For a task that is replaced anyway, the state is that of Swarm.
         let would_stay = end.state == TaskState::Complete
-            && condition == Some(spec::RestartCondition::OnFailure);
+            && (is_job || condition != Some(spec::RestartCondition::Any));
         match self.host.assigned.take_interruption(self.id) {
             Some(Interruption::Import) => status(TaskState::Shutdown, TaskStatus::IMPORTING),
             Some(Interruption::Client) if would_stay => {

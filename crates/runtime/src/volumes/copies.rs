@@ -18,10 +18,16 @@ use walkdir::WalkDir;
 use super::{DATA, VolumeError, VolumeSettings, Volumes, exists, lock, read, to, write};
 
 const MARKER: &str = "copy.json";
+/// Its name in the state [`CopyState::Sent`] on a full disk, which can still rename a file.
+const SENT: &str = "sent.json";
 /// Between the name of a volume and the number of a replaced copy.
 const OLD: &str = ".old-";
 /// Beside files that a move has left behind, and that their new owner has, too.
 const MOVED: &str = "moved";
+/// A link to the name of such files, while they are the start of a return.
+const LENT: &str = "lent";
+/// Ends that name: the return may have changed some of them.
+const PARTIAL: &str = ".partial";
 /// Copies that moves are making, each under its volume's and its own identifier.
 const INCOMING: &str = ".incoming";
 /// Archives that are being extracted.
@@ -230,10 +236,7 @@ fn measure(directory: &Path) -> Measure {
 
 /// Keeps a later move from removing an old copy that a container is going to write.
 pub(crate) fn note_writer(data: &Path) -> io::Result<()> {
-    match fs::remove_file(data.with_file_name(MOVED)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    remove_file(&data.with_file_name(MOVED))
 }
 
 /// Whether the operator has mounted a file system on `data`. netd mounts a volume's device only while that is in use.
@@ -242,7 +245,13 @@ fn has_disk(data: &Path) -> io::Result<bool> {
 }
 
 fn read_marker(own: &Path) -> Option<Marker> {
-    let file: MarkerFile = shim::read(&own.join(MARKER)).ok()?;
+    let sent = || {
+        shim::read(&own.join(SENT)).map(|it| MarkerFile {
+            state: CopyState::Sent,
+            ..it
+        })
+    };
+    let file: MarkerFile = shim::read(&own.join(MARKER)).or_else(|_| sent()).ok()?;
     Some(Marker {
         copy: file.copy.parse().ok()?,
         state: file.state,
@@ -265,7 +274,13 @@ fn write_marker(own: &Path, copy: Id, state: CopyState) -> Result<(), VolumeErro
         fs::rename(new, own.join(MARKER))?;
         File::open(own)?.sync_all()
     };
-    write().map_err(to("write the volume's marker"))
+    let written = write().or_else(|error| match state {
+        CopyState::Sent if read_marker(own).is_some_and(|it| it.copy == copy) => {
+            fs::rename(own.join(MARKER), own.join(SENT))
+        }
+        CopyState::Sent | CopyState::Valid | CopyState::Removed => Err(error),
+    });
+    written.map_err(to("write the volume's marker"))
 }
 
 impl Volumes {
@@ -330,8 +345,18 @@ impl Volumes {
         let entries = fs::read_dir(self.0.join(INCOMING)).into_iter().flatten();
         for path in entries.flatten().map(|it| it.path()) {
             if !wanted.iter().any(|it| self.incoming(*it).0 == path) {
-                Staging(path).discard();
+                self.end_incoming(path);
             }
+        }
+    }
+
+    fn end_incoming(&self, path: PathBuf) {
+        let Ok(name) = fs::read_link(path.join(LENT)) else {
+            return Staging(path).discard();
+        };
+        if let Err(error) = remove_marker(&path).and_then(|()| fs::rename(&path, self.0.join(name)))
+        {
+            tracing::warn!(directory = %path.display(), %error, "cannot return the earlier files of a volume");
         }
     }
 
@@ -443,17 +468,62 @@ impl Volumes {
     /// Whether a move has left files of this volume behind.
     #[must_use]
     pub fn has_moved_away(&self, name: &str) -> bool {
-        let mut entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        self.moved_copy(name).is_some()
+    }
+
+    fn moved_copy(&self, name: &str) -> Option<PathBuf> {
+        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
         let prefix = format!("{name}{OLD}");
-        entries.any(|it| {
-            it.file_name().to_string_lossy().starts_with(&prefix) && it.path().join(MOVED).exists()
-        })
+        let copies = entries.filter(|it| it.file_name().to_string_lossy().starts_with(&prefix));
+        copies
+            .map(|it| it.path())
+            .filter(|it| it.join(MOVED).exists())
+            .max()
+    }
+
+    /// Makes room for the `bytes` of a return, if need be by lending it the files that the move has left behind. If that copy
+    /// is not installed, they become `NAME.old-XXXXXX.partial`.
+    ///
+    /// # Errors
+    /// When there is no room even so.
+    pub fn lend_moved(&self, name: &str, copy: &Staging, bytes: u64) -> Result<(), VolumeError> {
+        let room = Staging(self.0.clone())
+            .room_bytes()?
+            .saturating_add(measure(&copy.data()).allocated_bytes);
+        if room >= bytes {
+            return Ok(());
+        }
+        let old = self.moved_copy(name);
+        let old =
+            old.filter(|it| room.saturating_add(measure(&it.join(DATA)).allocated_bytes) >= bytes);
+        let old = old.ok_or(VolumeError::Full)?;
+        self.lend(&old, copy)
+    }
+
+    fn lend(&self, old: &Path, copy: &Staging) -> Result<(), VolumeError> {
+        let name = old.file_name().unwrap_or_default().to_string_lossy();
+        let name = format!("{}{PARTIAL}", name.trim_end_matches(PARTIAL));
+        let lend = || {
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(self.0.join(INCOMING))?;
+            remove_tree(&copy.0)?;
+            remove_file(&old.join(LENT))?;
+            // A short link takes no block.
+            std::os::unix::fs::symlink(&name, old.join(LENT))?;
+            fs::rename(old, &copy.0)
+        };
+        lend().map_err(to("take the earlier files of the volume"))
     }
 
     fn install(&self, name: &str, from: &Staging) -> Result<(), VolumeError> {
         let install = || {
             self.set_aside(name)?;
             fs::rename(&from.0, self.0.join(name))?;
+            for flag in [MOVED, LENT] {
+                remove_file(&self.0.join(name).join(flag))?;
+            }
             File::open(&self.0)?.sync_all()
         };
         install().map_err(to("install the volume's new files"))
@@ -481,69 +551,17 @@ impl Volumes {
 }
 
 fn remove_marker(own: &Path) -> io::Result<()> {
-    match fs::remove_file(own.join(MARKER)) {
+    [SENT, MARKER]
+        .iter()
+        .try_for_each(|it| remove_file(&own.join(it)))
+}
+
+fn remove_file(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const IDS: (Id, Id) = (Id::new(1), Id::new(2));
-
-    fn volumes() -> (tempfile::TempDir, Volumes) {
-        let state = tempfile::tempdir().unwrap();
-        let volumes = Volumes::new(state.path());
-        let data = volumes.create("data", &VolumeSettings::default()).unwrap();
-        fs::write(data.directory.join("rows"), "old").unwrap();
-        (state, volumes)
-    }
-
-    fn rows(volumes: &Volumes) -> Vec<String> {
-        let read = |it: crate::Volume| fs::read_to_string(it.directory.join("rows")).unwrap();
-        volumes.list().unwrap().into_iter().map(read).collect()
-    }
-
-    #[test]
-    fn only_the_marked_copy_opens() {
-        let (_state, volumes) = volumes();
-        volumes.open("data", IDS, false).unwrap();
-        volumes.open("data", IDS, true).unwrap_err();
-        volumes.mark("data", IDS.1, CopyState::Valid).unwrap();
-        volumes.open("data", IDS, true).unwrap();
-        volumes.open("data", (IDS.0, Id::new(3)), true).unwrap_err();
-        remove_tree(&volumes.find("data").unwrap().directory).unwrap();
-        let error = volumes.open("data", IDS, true).unwrap_err();
-        assert!(matches!(error, VolumeError::Missing(_)));
-    }
-
-    #[test]
-    fn a_complete_copy_is_installed_and_the_earlier_files_stay() {
-        let (_state, volumes) = volumes();
-        let incoming = volumes.incoming(IDS);
-        incoming.create(&VolumeSettings::default()).unwrap();
-        fs::write(incoming.data().join("rows"), "new").unwrap();
-        volumes.open("data", IDS, true).unwrap_err();
-        assert_eq!(rows(&volumes), ["old"]);
-        incoming.complete(IDS.1).unwrap();
-        volumes.keep_incoming(&[IDS]);
-        volumes.open("data", IDS, true).unwrap();
-        assert_eq!(rows(&volumes), ["new", "old"]);
-    }
-
-    #[test]
-    fn a_held_volume_is_not_removed_and_a_removed_one_leaves_its_marker() {
-        let (_state, volumes) = volumes();
-        volumes.mark("data", IDS.1, CopyState::Valid).unwrap();
-        let hold = volumes.hold("data").unwrap();
-        volumes.hold("data").unwrap_err();
-        volumes.remove("data", || Ok(Vec::new())).unwrap_err();
-        drop(hold);
-        volumes.remove("data", || Ok(Vec::new())).unwrap();
-        assert_eq!(volumes.marker("data").unwrap().state, CopyState::Removed);
-        volumes.disown("data").unwrap();
-        assert_eq!(fs::read_dir(&volumes.0).unwrap().count(), 0);
-    }
-}
+mod tests;

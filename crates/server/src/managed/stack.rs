@@ -287,7 +287,7 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, 
     Ok(report)
 }
 
-/// Waits until the tasks of a stack's removed services and slots have ended; returns a warning if some have not.
+/// Waits until the tasks of a stack's removed services and slots, and of its stopped jobs, have ended; returns a warning if some have not.
 async fn wait_for_tasks(manager: &Manager, before: &State, name: &str) -> Option<String> {
     let services = stack_members::<Service>(before, name);
     let services: BTreeSet<_> = services.iter().map(|it| it.id).collect();
@@ -305,11 +305,14 @@ async fn wait_for_tasks(manager: &Manager, before: &State, name: &str) -> Option
         };
         let is_stopping = |task: &Task| {
             let status = task.status.state;
-            let has_lost_service =
-                task.slot.has_service() && state.get::<Service>(task.service).is_none();
-            (has_lost_service || task.slot.has_service() && task.desired == TaskState::Remove)
-                && status >= TaskState::Assigned
-                && !status.has_ended()
+            let is_dismissed = match state.get::<Service>(task.service) {
+                Some(service) => {
+                    task.desired == TaskState::Remove
+                        || service.spec.mode.is_job() && !task.is_wanted()
+                }
+                None => task.slot.has_service(),
+            };
+            is_dismissed && status >= TaskState::Assigned && !status.has_ended()
         };
         let tasks = state
             .all::<Task>()
@@ -340,8 +343,11 @@ async fn wait_for_tasks(manager: &Manager, before: &State, name: &str) -> Option
     };
     // The warning tells of a time-out.
     let _ = timeout(limit.min(MAX_STOP_WAIT), waiting).await;
-    let count = remaining(&manager.state()).len();
-    (count > 0).then(|| format!("tasks that are not known to have ended: {count}; their nodes are down or slow, and will stop them"))
+    let state = manager.state();
+    let left = remaining(&state);
+    let nodes = BTreeSet::from_iter(left.iter().filter_map(|it| Some(state.node_name(it.node?))));
+    let (count, nodes) = (left.len(), Vec::from_iter(nodes).join(", "));
+    (count > 0).then(|| format!("tasks that are not known to have ended: {count}; their nodes ({nodes}) are down or slow, and will stop them"))
 }
 
 /// Executes a command, and reports its effect on a stack.

@@ -125,10 +125,17 @@ pub(super) fn ownership(
         };
         on_its_way(it.to, phase, it.progress)
     });
+    let is_down = state
+        .get::<Node>(owner)
+        .is_none_or(|it| it.status.state == NodeState::Down);
+    let lost = volume.arrival.filter(|_| is_down && !volume.has_failed_here()).map(|it| {
+        let from = state.node_name(it.from);
+        format!("it has gone down right after the move, and may have written: if it is off, recover from {name}.old-… on {from}")
+    });
     let moving = moving.or_else(|| {
         volume
             .arrival
-            .filter(|_| !volume.has_failed_here())
+            .filter(|_| !volume.has_failed_here() && !is_down)
             .map(|_| on_its_way(owner, "starting", MoveProgress::default()))
     });
     let is_returning = volume.moving.as_ref().is_some_and(|it| it.is_return);
@@ -140,7 +147,7 @@ pub(super) fn ownership(
         owner: state.node_name(owner),
         owner_id: owner.to_string(),
         services,
-        error: failure.map(|it| it.reason.clone()),
+        error: failure.map(|it| it.reason.clone()).or(lost),
         moving,
     })
 }

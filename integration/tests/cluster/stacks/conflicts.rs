@@ -108,6 +108,9 @@ services:
     depends_on: {migrate: {condition: service_completed_successfully}}
 END
     deploy; echo 2 >steps/2; deploy; test "$(echo $(cat state/done))" = '1 2'
+    echo 'services: {migrate: {command: [sh, -c, "trap : TERM; touch /state/begun; sleep 1d & wait; exit 0"]}}' >more.yaml
+    deploy -f compose.yaml -f more.yaml & deploying=$!
+    soon test -e state/begun; docker stop $(docker ps -q --filter name=s_migrate); not wait $deploying
     export SCALE=0; deploy; test -e state/ended
     mv state elsewhere; netctl service update --detach --replicas 1 s_db
     is_rejected() { netctl service ps --no-trunc s_db | grep -q 'source path does not exist'; }; soon is_rejected

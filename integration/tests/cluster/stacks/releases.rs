@@ -101,6 +101,10 @@ const PARTS: &str = r#"
     test ! -s shared/events
     netctl stack services s | has s_far
     deploy --prune; has 'removed service s_far' <out; has 'removed service s_once' <out
+
+    : >shared/events; echo 'services: {db: {environment: [NEW=1]}}' >more.yaml
+    deploy db -f compose.yaml -f more.yaml; has 's_migrate is not selected' <err
+    deploy -f compose.yaml -f more.yaml; test "$(echo $(cat shared/events))" = 'db migrate'
 "#;
 
 const REMOVAL: &str = r#"

@@ -39,10 +39,12 @@ fn last_good_copy_stays_through_moves_archives_and_recovery() -> Result<()> {
 
 fn prune_spares_what_tasks_have_written_after_a_leave(lab: &Lab) -> Result<()> {
     let options = "--mode global --stop-signal KILL --image web:1 --mount source=each,target=/data";
-    create_service(lab, "each", options, "touch /data/row; exec sleep 1d")?;
+    create_service(lab, "each", options, "echo 1 >/data/row; exec sleep 1d")?;
     runs_on(lab, "each", "n2")?;
     let script = "export DOCKER_HOST=unix://$PWD/n2.sock
-        soon test -e n2/volumes/each/_data/row; docker swarm leave --force; docker volume create spare
+        soon test -s n2/volumes/each/_data/row
+        netctl node update --availability drain n2 2>drain.log; grep -q 'files of volume each stay on n2' drain.log
+        docker swarm leave --force; docker volume create spare
         docker volume prune --all --force; test -e n2/volumes/each/_data/row; test ! -e n2/volumes/spare";
     run_in(lab, script).map(drop)
 }

@@ -10,13 +10,14 @@ use super::snapshot::Snapshot;
 use super::source;
 use crate::args::stack::{DataDirs, Wanted};
 use crate::failure::Failure;
+use crate::judge::is_current;
 use crate::run::service::add_login;
 
 pub(super) struct Plan {
     /// The whole deploy as one step.
     pub(super) step: StackStep,
-    /// Whether the last deploy has not finished.
-    is_repeated: bool,
+    /// The services that are not selected, each with a dependency whose change it follows.
+    followers: Vec<(String, String)>,
     /// The selected services, each after its dependencies.
     pub(super) services: Vec<Service>,
 }
@@ -51,7 +52,13 @@ impl Plan {
         check_externals(client, &deployment.externals).await?;
         let exists = |name: &str| before.service(name).is_some();
         let count = deployment.services.len();
+        let all = &deployment.services;
+        let followers = all
+            .iter()
+            .flat_map(|it| followed(all, it).map(|other| (it.name.clone(), other.to_owned())));
+        let mut followers: Vec<_> = followers.collect();
         let services = select(deployment.services, &wanted.services, exists)?;
+        followers.retain(|(name, _)| exists(name) && services.iter().all(|it| it.name != *name));
         let pulled = services
             .iter()
             .filter(|it| wanted.pull || it.pull == Pull::Always);
@@ -76,7 +83,7 @@ impl Plan {
             Self {
                 step,
                 services,
-                is_repeated,
+                followers,
             },
             before,
         ))
@@ -131,13 +138,20 @@ impl Plan {
             .changes
             .iter()
             .filter(|it| it.kind == StackObject::Service);
-        let changed = changed.map(|it| it.name.as_str()).collect();
+        let changed: BTreeSet<_> = changed.map(|it| it.name.as_str()).collect();
+        for (name, other) in self
+            .followers
+            .iter()
+            .filter(|it| changed.contains(it.1.as_str()))
+        {
+            console.warn(format!("{name} is not selected, and follows the change of {other} only in the next deploy of all services"));
+        }
         let is_due = |name: &str| {
             self.services
                 .iter()
                 .any(|it| it.name == name && it.runs_always)
                 || before.is_stuck(name)
-                || self.is_repeated && self.has_missed_restart(name, before)
+                || self.has_missed_restart(name, before)
         };
         self.step.rerun = reruns(&self.services, &changed, is_due);
         self.step.rerun.retain(|it| self.step.services.contains(it));
@@ -159,20 +173,31 @@ impl Plan {
         self.step.resolve.retain(|it| !images.contains_key(it));
     }
 
-    /// Whether a service is to restart with a dependency, and an earlier attempt has changed only that.
+    /// Whether an earlier deploy, partial or failed, has changed only a dependency that a service follows.
     fn has_missed_restart(&self, name: &str, before: &Snapshot) -> bool {
-        let started = |name: &str| {
-            before
-                .services
-                .get(name)?
-                .1
-                .iter()
-                .map(|it| it.created)
-                .max()
+        let tasks = before.services.get(name).into_iter().flat_map(|it| &it.1);
+        let Some(started) = tasks.filter_map(|it| it.created).max() else {
+            return false;
         };
         let own = self.services.iter().filter(|it| it.name == name);
-        let mut followed = own.flat_map(|it| followed(&self.services, it));
-        followed.any(|it| started(it) > started(name))
+        let followed = own.flat_map(|it| followed(&self.services, it));
+        followed
+            .filter_map(|it| before.services.get(it))
+            .any(|(service, tasks)| {
+                let update = service
+                    .update
+                    .as_ref()
+                    .filter(|it| !it.state.starts_with("rollback"));
+                // A scale resets the status of an update.
+                let current = tasks
+                    .iter()
+                    .filter(|it| is_current(service, it))
+                    .filter_map(|it| it.created)
+                    .min();
+                let is_replaced =
+                    current > Some(started) && tasks.iter().any(|it| !is_current(service, it));
+                is_replaced || update.map_or(service.created, |it| it.started) > started
+            })
     }
 
     /// Has all services follow a tag that is looked up for one of them, such as a migration with the image that `app` builds.

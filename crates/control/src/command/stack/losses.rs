@@ -4,7 +4,7 @@ use model::spec::{PublishSpec, ServiceSpec, policy};
 
 use super::{Transition, stack_members};
 use crate::command::unknown_volumes;
-use crate::command::volume::{has_tasks, is_twin};
+use crate::command::volume::{data_paths, has_tasks, is_twin};
 use crate::object::Service;
 use crate::volumes::claim::{self, data_mounts};
 use crate::volumes::unnamed;
@@ -135,8 +135,22 @@ impl Transition<'_> {
         let named = data_mounts(&pruned.spec.task)
             .filter(|old| old.writes && wanted().all(|it| it.name != old.name));
         let named = Vec::from_iter(named.map(|it| stays(it.name, pruned)));
+        let is_kept = |path: &&str| {
+            self.wanted
+                .services
+                .iter()
+                .flat_map(data_paths)
+                .any(|it| it == *path)
+        };
+        let paths =
+            data_paths(&pruned.spec).filter(|it| pruned.spec.tie().is_some() && !is_kept(it));
+        let name = &pruned.spec.name;
+        let paths = Vec::from_iter(paths.map(|it| {
+            format!("directory {it} of the removed service {name} stays, and no service has it")
+        }));
         named
             .into_iter()
+            .chain(paths)
             .chain(left_behind(pruned))
             .for_each(|it| self.warn(it));
     }

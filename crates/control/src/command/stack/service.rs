@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::sync::Arc;
 
-use model::spec::{Mode, RegistryLogin, RestartCondition, ServiceSpec};
+use model::spec::{Mode, RegistryLogin, RestartCondition, ServiceSpec, Source};
 use model::{Id, Port, Protocol};
 
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
@@ -147,6 +147,14 @@ impl<'a> Transition<'a> {
         step: &DeployStep,
     ) -> Result<(), CommandError> {
         if self.direction == Direction::Rollback {
+            // It may be running files of its node that are those of the later release.
+            let has_bind =
+                claim::mounts(&now.spec.task).any(|it| matches!(it.source, Source::Bind { .. }));
+            let is_single = matches!(now.spec.mode, Mode::ReplicatedJob { total: 1, .. });
+            if is_single && has_bind && last_run(&self.draft, now).iter().any(|it| is_live(it)) {
+                self.warn(format!("the run of job {} is stopped", now.spec.name));
+                self.stop_job(now);
+            }
             return Ok(());
         }
         let mut spec = now.spec.clone();

@@ -1,6 +1,7 @@
 //! Keeps a renamed service from writing beside its predecessor.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use model::spec::ServiceSpec;
 
 use super::service::{is_live, last_run, ports};
 use super::{DeployStep, StackRefusal, Transition, stack_members};
-use crate::command::volume::{has_tasks, is_twin, rivals, shared_data};
+use crate::command::volume::{data_paths, has_tasks, is_twin, rivals, shared_data};
 use crate::command::{CommandError, volume_warnings};
 use crate::draft::Draft;
 use crate::object::{Service, Volume, stack_of};
@@ -108,6 +109,21 @@ fn common_data(state: &State, spec: &ServiceSpec, old: &Service) -> Option<Strin
     volume
         .map(|(_, it)| it)
         .or_else(|| shared_data(state, spec, old))
+        .or_else(|| {
+            // The directories of two checkouts may be links to one.
+            let is_new = state.named::<Service>(spec.name.as_str()).is_none();
+            let is_renamed = is_new
+                && is_twin(spec, &old.spec)
+                && spec.tie().is_some()
+                && spec.tie() == old.spec.tie();
+            let is_alike = |path: &&str| {
+                data_paths(spec).any(|it| Path::new(it).file_name() == Path::new(path).file_name())
+            };
+            data_paths(&old.spec)
+                .find(is_alike)
+                .filter(|_| is_renamed)
+                .map(str::to_owned)
+        })
 }
 
 impl<'a> Transition<'a> {

@@ -292,8 +292,14 @@ fn of_readers(
             it.name != service.spec.name
                 && data_mounts(&it.task).any(|mount| {
                     mount.name == claim.name
-                        && (matches!(it.mode, Mode::Replicated { replicas: 2.. })
-                            || it.mode.is_global() && mount.writes)
+                        && (matches!(
+                            it.mode,
+                            Mode::Replicated { replicas: 2.. }
+                                | Mode::ReplicatedJob {
+                                    concurrent: 2..,
+                                    ..
+                                }
+                        ) || it.mode.is_global() && mount.writes)
                 })
         });
         warnings.extend(
@@ -384,6 +390,13 @@ fn of_order(state: &State, before: &Service, service: &Service) -> Vec<String> {
         warnings.push(format!(
             "new tasks of {name} start with empty volumes at {paths}: mount one with {{{{.Task.Slot}}}} in its name, or label the service netd.scope=node"
         ));
+    }
+    if spec.mode.is_job()
+        && before.spec.task != spec.task
+        && !paths.is_empty()
+        && ScopeLabel::of(&spec.labels).is_none()
+    {
+        warnings.push(format!("each task of job {name} starts with empty volumes at {paths}: mount a named one, or label the job netd.scope=node"));
     }
     if spec.update.order != UpdateOrder::StartFirst || before.spec.task == spec.task {
         return warnings;

@@ -123,7 +123,7 @@ fn may_meet(state: &State, one: &ServiceSpec, other: &ServiceSpec) -> bool {
 }
 
 /// The directories of the nodes in which a service may keep data.
-pub(super) fn data_paths(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+pub(in crate::command) fn data_paths(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     const OF_SYSTEM: [&str; 4] = ["/etc", "/lib", "/usr/share", "/var/log"];
     // A project's directory may be anywhere.
     let is_tied = spec.labels.contains_key(ServiceSpec::DATA_DIRS);
