@@ -179,10 +179,10 @@ impl Site for Nodes {
         let (service, volume) = (database.service(), self.volume(database));
         self.script(&match step {
             Step::Deploy(client) => self.deploy(database, client, false),
-            // It is refused once, with the volume that stays.
+            // It is refused once. netd tells the clients apart by their start times, which have steps of 10 ms.
             Step::Rename { client: Client::Docker, prunes: true } if database.kind == Kind::Unnamed => {
                 let deploy = self.deploy(database, Client::Docker, true);
-                format!("{deploy} 2>said || {{ grep 'repeat the command' said; {deploy}; }}")
+                format!("{deploy} 2>said || {{ grep 'repeat the command' said; sleep 1; {deploy}; }}")
             }
             Step::Rename { client, prunes } => self.deploy(database, client, prunes),
             Step::Update(client) => {
