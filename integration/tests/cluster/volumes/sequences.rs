@@ -179,10 +179,10 @@ impl Site for Nodes {
         let (service, volume) = (database.service(), self.volume(database));
         self.script(&match step {
             Step::Deploy(client) => self.deploy(database, client, false),
-            // It is refused once. netd tells the clients apart by their start times, which have steps of 10 ms.
+            // It is refused once. netd tells clients apart by their start times, so the shell has to fork for the second.
             Step::Rename { client: Client::Docker, prunes: true } if database.kind == Kind::Unnamed => {
                 let deploy = self.deploy(database, Client::Docker, true);
-                format!("{deploy} 2>said || {{ grep 'repeat the command' said; sleep 1; {deploy}; }}")
+                format!("{deploy} 2>said || {{ grep 'repeat the command' said; sleep 1; {deploy} || false; }}")
             }
             Step::Rename { client, prunes } => self.deploy(database, client, prunes),
             Step::Update(client) => {
