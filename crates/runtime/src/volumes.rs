@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `NAME/_data/` | the files, as in Docker |
 //! | `NAME/volume.json` | options and labels, if there are any |
-//! | `NAME/copy.json` | the [`Marker`] of a volume that has an owner |
+//! | `NAME/copy.json` | the [`Marker`] of a volume that has an owner; `sent.json` after a move off a full disk |
 //! | `NAME/of-service` | shows that a task has written it |
 //! | `NAME/on-disk` | shows that the directory of a bind needs a mounted file system |
 //! | `NAME.old-XXXXXX/moved` | shows that a move has left these files behind |
@@ -436,7 +436,7 @@ impl Volumes {
         File::create(self.0.join(name).join(OF_SERVICE)).map(drop)
     }
 
-    /// Notes that for the volumes on devices, once: earlier releases have not, and have ignored changes of their options.
+    /// Counts all volumes on devices as written by tasks, once: earlier releases kept no such note, and ignored changed options.
     ///
     /// # Errors
     /// When the host refuses.

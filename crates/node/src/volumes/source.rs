@@ -68,7 +68,7 @@ async fn offer(
     let volume = timeout(LAG, allowed).await.ok().flatten();
     let volume = volume.context("it knows of no such move")?;
     ensure!(volume.owner == Some(context.node), "it is not the owner");
-    // During the first wait the tasks run on. Their stop ends an export.
+    // An export or import holds the volume. Tasks still run before the first pass; before the last, their stop ends an export.
     let store = context.containers.volume_store();
     let is_under_way = || {
         let assignment = context.assignments.borrow();

@@ -178,7 +178,7 @@ pub(super) fn open_volumes(
             && control::is_shared_device(options, labels)
             && volumes.marker(name).is_none()
             && volumes.find(name).is_ok_and(|it| {
-                // After a change of the options, tasks go on with the earlier ones where they have had those.
+                // A volume that tasks have used keeps its device when the service states another one.
                 let own = &it.settings.options;
                 own.is_empty()
                     || device_of(own) != device_of(options) && !volumes.has_had_task(name)
