@@ -116,7 +116,7 @@ pub struct StackReport {
     /// Warnings for the user.
     pub warnings: Vec<String>,
     /// A sentence for each object that a rollback could not restore; it has restored the others. In a plan: the reasons
-    /// for which tasks would wait until a person acts.
+    /// for which tasks would wait until a person acts, or lack the image that is meant.
     #[serde(default)]
     pub failures: Vec<String>,
     /// In a plan: the images that were looked up, with their digests, by service. Steps that state them deploy one release,

@@ -74,6 +74,9 @@ pub struct VolumeOwner {
     /// The reason why the last move has failed.
     #[serde(default)]
     pub error: Option<String>,
+    /// Whether the files are on a device that any node may mount. Only managers' answers to nodes have this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_device: bool,
 }
 
 /// A volume on its way to another node.

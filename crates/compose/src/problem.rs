@@ -192,7 +192,7 @@ pub enum Cause {
     },
     /// Probably the files are deployed from another checkout.
     #[error(
-        "{path} is empty, and the service has its data in {earlier}: deploy from there, or confirm with `--data-dirs node`"
+        "{path} is empty, and the service has its data in {earlier}: deploy from there, or confirm with --force"
     )]
     OtherDirectory {
         /// The source in the file.

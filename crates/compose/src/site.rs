@@ -13,6 +13,8 @@ pub struct Site {
     pub is_only_node: bool,
     /// The user's choice.
     pub data_directories: Option<DataDirectories>,
+    /// Whether a service may get an empty directory in place of another one.
+    pub is_forced: bool,
     /// The stack's services by their names. Those that are deployed keep the meaning that they have.
     pub services: BTreeMap<String, ServiceSpec>,
     /// The names of the cluster's volumes; needed only if [`crate::Project::has_written_binds`].

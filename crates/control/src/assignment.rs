@@ -42,7 +42,10 @@ impl Assignment {
                 all.add(task);
             }
         }
-        let volumes = state.all::<Volume>().filter(|it| it.concerns(node));
+        let had = |it: &Volume| it.superseded.iter().any(|it| it.node == node);
+        let volumes = state
+            .all::<Volume>()
+            .filter(|it| it.concerns(node) || had(it));
         volumes.for_each(|it| all.add(it));
         for (kind, id) in needed {
             all.0

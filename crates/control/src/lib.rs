@@ -55,9 +55,9 @@ pub use object::{
     Description, Edge, Endpoint, FloatingAddress, GenericResources, Kind, Manager, Meta, Move,
     MoveFailure, MoveProgress, MoveState, Network, Node, NodeContainers, NodeState, NodeStatus,
     Object, Origin, Published, Reachability, RemovedService, Revision, STACK_LABEL, Secret,
-    Service, Slot, StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored, Task,
-    TaskState, TaskStatus, TokenRole, UnnamedVolumes, Update, UpdateState, Vip, Volume,
-    VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
+    Service, Slot, StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored,
+    SupersededCopy, Task, TaskState, TaskStatus, TokenRole, UnnamedVolumes, Update, UpdateState,
+    Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use roles::{Step, next_step};
 pub use scheduler::meets;

@@ -290,7 +290,7 @@ impl NodeUpdate {
                 let problem = names::settle(draft, node, &mut next.description);
                 set_present(&mut next, &problem, faults, now);
             }
-            Self::Leave => next.set_state(NodeState::Down, "it has left the cluster", now),
+            Self::Leave => next.set_left(now),
             Self::Faults if !node.is_present() => {}
             Self::Faults if node.status.state == NodeState::Ready => {
                 set_present(&mut next, "", faults, now);

@@ -30,8 +30,8 @@ pub use task::{Attachment, Slot, Task, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
 pub use token::{ApiToken, TokenRole};
 pub use volume::{
-    Arrival, Move, MoveFailure, MoveProgress, MoveState, RemovedService, Volume, VolumeEvent,
-    VolumeFiles, VolumeReport, VolumeUser,
+    Arrival, Move, MoveFailure, MoveProgress, MoveState, RemovedService, SupersededCopy, Volume,
+    VolumeEvent, VolumeFiles, VolumeReport, VolumeUser,
 };
 
 use crate::Time;

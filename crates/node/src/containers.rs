@@ -96,6 +96,7 @@ struct Shared {
     agent: OnceLock<watch::Receiver<Arc<State>>>,
     /// Containers and tasks that exports have paused.
     paused: Mutex<Vec<Weak<archive::Paused>>>,
+    opened: std::time::Instant,
 }
 
 impl Containers {
@@ -145,6 +146,7 @@ impl Containers {
             all: Mutex::new(all),
             agent: OnceLock::new(),
             paused: Mutex::default(),
+            opened: std::time::Instant::now(),
         }));
         for container in containers.list() {
             let record = container.record();
@@ -283,7 +285,7 @@ impl Containers {
         let name = name.unwrap_or_default();
         let found = self.image(&name).await?;
         let image = found.ok_or(ContainerError::NoImage(name))?;
-        volumes::name_anonymous(&mut spec, &image.defaults);
+        volumes::name_anonymous(&mut spec, &image.defaults, &self.0.volumes);
         let warnings = self.check_host(&spec, &image.defaults).await?;
         let id = Id::new(random());
         let container = {

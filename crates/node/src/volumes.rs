@@ -234,7 +234,10 @@ impl Keeper {
                 self.transfers.spawn(pull)
             });
         }
-        let Some((volume, moving)) = outgoing.first() else {
+        let Some((volume, moving)) = outgoing
+            .iter()
+            .find(|(it, _)| it.owner == Some(context.node))
+        else {
             self.listener = None;
             return;
         };
@@ -278,6 +281,12 @@ impl Keeper {
                 match marker.state {
                     _ if is_owned(&name) => {}
                     CopyState::Removed => results.push(store.disown(&name)),
+                    _ if all
+                        .iter()
+                        .any(|it| it.has_superseded(marker.copy) && it.name == name) =>
+                    {
+                        results.push(store.retire(&name))
+                    }
                     CopyState::Sent if had.contains(&name) => results.push(store.disown(&name)),
                     // It may be that of another cluster, of one that is restored from a backup, or of this node before it left.
                     CopyState::Valid | CopyState::Sent => {

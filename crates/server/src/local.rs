@@ -53,7 +53,9 @@ fn volumes(spec: &ContainerSpec) -> Vec<String> {
     let volumes = mounts.filter(|it| it.kind == api::cluster::MountKind::Volume);
     let is_own = |labels| control::ScopeLabel::of(labels) == Some(control::ScopeLabel::Node);
     let named = volumes.filter(|it| {
-        !it.volume_labels.contains_key(api::Volume::ANONYMOUS) && !is_own(&it.volume_labels)
+        !it.volume_labels.contains_key(api::Volume::ANONYMOUS)
+            && !is_own(&it.volume_labels)
+            && !control::is_shared_device(&it.volume_options, &it.volume_labels)
     });
     named.filter_map(|it| it.source.clone()).collect()
 }

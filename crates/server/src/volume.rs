@@ -22,6 +22,9 @@ const CLAIMS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Parts of an export that may wait for the client.
 const QUEUE: usize = 4;
 
+/// In place of the services of a volume that a prune has to spare.
+const UNKNOWN: &str = "(unknown)";
+
 /// The managers' answer about names.
 enum Claims {
     NoCluster,
@@ -47,7 +50,7 @@ async fn claims(agent: &ThisNode, names: Vec<String>) -> Claims {
 
 impl Claims {
     /// That of the name at `index`. A copy may hold a service's data if it has had an owner of which managers know nothing, as
-    /// after a restore. Without their word so may any named one, and outside a cluster one that a task has written.
+    /// after a restore or an import. Without their word so may any named one, and outside a cluster one that a task has written.
     fn of(&self, agent: &Handle, index: usize, name: &str) -> Option<VolumeOwner> {
         let store = agent.containers.volume_store();
         let is_named = || {
@@ -64,11 +67,12 @@ impl Claims {
             Self::NoCluster => store.has_had_task(name) && is_named(),
         };
         let is_doubtful = may_be_used
+            || store.is_replaced(name)
             || store
                 .marker(name)
                 .is_some_and(|it| it.state != CopyState::Removed);
         is_doubtful.then(|| VolumeOwner {
-            services: vec!["(unknown)".to_owned()],
+            services: vec![UNKNOWN.to_owned()],
             ..VolumeOwner::default()
         })
     }
@@ -89,7 +93,7 @@ pub(crate) async fn check(agent: &ThisNode, name: &str) -> Result<Accepted, Refu
     if let Claims::Known(all) = claims(agent, vec![name.to_owned()]).await {
         let unowned = all
             .iter()
-            .filter(|it| it.owner.is_empty() && !it.services.is_empty());
+            .filter(|it| it.owner.is_empty() && !it.services.is_empty() && !it.is_on_device);
         warnings.extend(unowned.map(|it| {
             let services = it.services.join(", ");
             format!("each node with a task of {services} has a volume {name} of its own: this is that of this node; see --node")
@@ -129,6 +133,14 @@ pub(crate) async fn check_copies(
         let is_elsewhere = !claim.owner_id.is_empty() && Some(&claim.owner_id) != node.as_ref();
         let owner = &claim.owner;
         match (&claims, own) {
+            (_, own)
+                if claim.is_on_device
+                    && own.as_ref().is_none_or(|it| it.settings.options.is_empty()) =>
+            {
+                return Err(Refusal::Busy(format!(
+                    "the data of volume {name} is on a device that this node has not mounted under that name: state its options, {remedy}"
+                )));
+            }
             (Claims::Unknown, None) if store.has_moved_away(name) => {
                 let text = format!(
                     "volume {name} has moved to another node, and no manager says where: try again, {remedy}"
@@ -221,6 +233,7 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<api::Volume, 
         },
         removed => describe((removed?, Vec::new())),
     };
+    let ownership = ownership.filter(|it| it.services != [UNKNOWN]);
     if let Some(ownership) = ownership.as_ref().filter(|it| !it.services.is_empty()) {
         tracing::warn!(
             volume = name,

@@ -199,7 +199,7 @@ pub(crate) struct Waiting {
     /// Maximum time to wait for services; 0 for no limit
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = millis)]
     pub(crate) timeout: u64,
-    /// Take over from another deploy of the stack; roll back over the changes of other clients, and even if only a part can run
+    /// Take over from another deploy of the stack; give a service an empty directory in place of its data; roll back over the changes of other clients, and even if only a part can run
     #[arg(long)]
     pub(crate) force: bool,
     /// Show only warnings and errors

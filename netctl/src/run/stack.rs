@@ -13,9 +13,11 @@ mod snapshot;
 mod source;
 
 use std::io::Write;
+use std::time::Duration;
 
 use api::cluster::{Service, Task};
 use api::{Client, FieldChange, NodeApi as _, STACK_LABEL};
+use tokio::time::timeout;
 
 use self::build::Builds;
 use self::console::Console;
@@ -32,6 +34,8 @@ use crate::output::{Format, single};
 
 /// Exit status of `diff --exit-code` for changes; 1 and 2 are errors.
 const HAS_CHANGES: u8 = 3;
+/// Time for managers to note a deploy that has failed before its first step.
+const NOTE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) async fn execute(
     client: &Client,
@@ -117,42 +121,71 @@ async fn deploy(
     waiting: &Waiting,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let project = source::load(&wanted.source, &wanted.services)?;
-    console.outcome.name.clone_from(&project.name);
-    let work = async |hold: Hold, console: &mut _| {
-        let (mut plan, before) = Plan::load(client, &project, wanted, console).await?;
-        plan.hold(hold.id)?;
-        roll_out(
-            client,
-            (plan, before),
-            (builds, wanted.pull),
-            waiting,
-            console,
+    let mut has_begun = false;
+    console.outcome.name = wanted.source.name.clone().unwrap_or_default();
+    let result = async {
+        let project = source::load(&wanted.source, &wanted.services)?;
+        console.outcome.name.clone_from(&project.name);
+        let work = async |hold: Hold, console: &mut _| {
+            let (mut plan, before) =
+                Plan::load(client, &project, (wanted, waiting.force), console).await?;
+            plan.hold(hold.id)?;
+            let report = prepare(
+                client,
+                (&mut plan, &before),
+                (builds, wanted.pull),
+                waiting,
+                console,
+            )
+            .await?;
+            has_begun = true;
+            roll_out(client, (plan, before), report, waiting, console).await
+        };
+        holding(client, waiting, console, work).await
+    }
+    .await;
+    if result.is_err() && !has_begun && !console.outcome.name.is_empty() {
+        // An empty step tells managers that this deploy has nothing to undo: `deploy || rollback` would undo the one before.
+        let step = api::StackStep::default();
+        let _ = timeout(
+            NOTE_TIMEOUT,
+            client.apply_stack(&console.outcome.name, &step),
         )
-        .await
-    };
-    holding(client, waiting, console, work).await
+        .await;
+    }
+    result
+}
+
+/// Builds the images, and has managers check the plan.
+async fn prepare(
+    client: &Client,
+    (plan, before): (&mut Plan, &Snapshot),
+    images: (Builds, bool),
+    waiting: &Waiting,
+    console: &mut Console<'_>,
+) -> Result<api::StackReport, Failure> {
+    for service in &plan.services {
+        if build::provide(client, (service, before), images, console).await? {
+            plan.step.resolve.push(service.name.clone());
+        }
+    }
+    let report = plan.check(client, before, console).await?;
+    if !waiting.detach && !report.failures.is_empty() {
+        let reasons = report.failures.join("\n");
+        return Err(Failure::Over(format!(
+            "{reasons}\nNothing has changed. With --detach the stack is deployed all the same."
+        )));
+    }
+    Ok(report)
 }
 
 async fn roll_out(
     client: &Client,
-    (mut plan, before): (Plan, Snapshot),
-    images: (Builds, bool),
+    (plan, before): (Plan, Snapshot),
+    report: api::StackReport,
     waiting: &Waiting,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    for service in &plan.services {
-        if build::provide(client, (service, &before), images, console).await? {
-            plan.step.resolve.push(service.name.clone());
-        }
-    }
-    let report = plan.check(client, &before, console).await?;
-    if !waiting.detach && !report.failures.is_empty() {
-        let reasons = report.failures.join("\n");
-        return Err(Failure::Over(format!(
-            "{reasons}\nNothing has changed. With --detach the stack is deployed, and those tasks wait."
-        )));
-    }
     report.failures.into_iter().for_each(|it| console.warn(it));
     // Reports leave logins out.
     let has_login =
@@ -221,7 +254,7 @@ async fn diff(
     let mut console = Console::new(format, out);
     let project = source::load(&wanted.source, &wanted.services)?;
     console.outcome.name.clone_from(&project.name);
-    let (mut plan, before) = Plan::load(client, &project, wanted, &mut console).await?;
+    let (mut plan, before) = Plan::load(client, &project, (wanted, true), &mut console).await?;
     plan.step.show_values = show_values;
     for service in plan.services.iter().filter(|it| it.build.is_some()) {
         let name = &service.name;

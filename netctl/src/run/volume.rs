@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use api::{Client, ClientError, NodeApi as _, Reason, Volume, VolumeOwner, read_archive};
@@ -250,6 +250,23 @@ async fn follow(client: &Client, name: &str, to: &str) -> Result<(), Failure> {
     }
 }
 
+/// Keeps a second export from writing the same file.
+fn lock(file: &Path) -> Result<fs::File, Failure> {
+    let opened = fs::File::options().create(true).append(true).open(file);
+    let opened = opened.map_err(|source| Failure::File {
+        file: file.to_owned(),
+        source,
+    })?;
+    match opened.try_lock() {
+        Err(fs::TryLockError::WouldBlock) => Err(Failure::Over(format!(
+            "another export writes {}",
+            file.display()
+        ))),
+        // Some file systems have no locks.
+        Ok(()) | Err(fs::TryLockError::Error(_)) => Ok(opened),
+    }
+}
+
 /// A file is replaced only by a complete archive: it may be the last backup.
 async fn export(
     client: &Client,
@@ -263,6 +280,7 @@ async fn export(
         .clone()
         .filter(is_plain)
         .map(|it| it.with_added_extension("part"));
+    let _lock = part.as_ref().map(|it| lock(it)).transpose()?;
     let written = write_archive(part.clone().or(file.clone()), out, async |mut to| {
         let archive = if is_routed {
             client.export_volume_on(&volume.name, volume.node)

@@ -238,5 +238,9 @@ pub(super) fn is_for_data(source: &Path, target: &str, is_directory: bool) -> bo
     let is_state = ["/var/lib", "/var/log", "/var/spool"]
         .iter()
         .any(|it| Path::new(target).starts_with(it));
-    has_word(source) || has_word(Path::new(target)) || (is_directory && is_state)
+    // Traefik's certificates.
+    source.ends_with("acme.json")
+        || has_word(source)
+        || has_word(Path::new(target))
+        || (is_directory && is_state)
 }

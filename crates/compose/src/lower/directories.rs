@@ -236,9 +236,7 @@ impl Lowering<'_> {
             .filter(|(_, it)| it.target == target && !it.read_only);
         let earlier = same.filter_map(|(_, it)| it.source.as_ref()).find(is_lost);
         let path = item["source"].as_str().to_owned();
-        match earlier
-            .filter(|_| self.site.data_directories.is_none() && !self.has_files(Path::new(&path)))
-        {
+        match earlier.filter(|_| !self.site.is_forced && !self.has_files(Path::new(&path))) {
             Some(earlier) => Err(item.problem(Cause::OtherDirectory {
                 path,
                 earlier: earlier.clone(),

@@ -56,11 +56,13 @@ fn a_data_directory_stays_on_the_only_node_when_others_join() {
 
 #[test]
 fn another_checkout_does_not_give_a_service_an_empty_directory() {
-    let mut site = site(true, None);
+    let mut site = site(true, Some(DataDirectories::Node));
     let first = lower(&service("volumes: ['../old/data:/data']"), &site).unwrap();
     site.services.insert(first.name.clone(), first);
     let refusal = lower(&service("volumes: ['./data:/data']"), &site).unwrap_err();
     assert!(refusal.contains("has its data in"), "{refusal}");
+    site.is_forced = true;
+    lower(&service("volumes: ['./data:/data']"), &site).unwrap();
 }
 
 #[test]

@@ -22,7 +22,7 @@ use super::{CommandError, CommandErrorKind, obstacles, remove_network, volume_wa
 use crate::draft::Draft;
 use crate::encoded;
 use crate::object::{
-    Config, Kind, Network, Revision, Secret, Service, StackHistory, Stored, stack_of,
+    Config, Kind, Network, Revision, Secret, Service, StackHistory, Stored, UpdateState, stack_of,
 };
 use crate::state::State;
 use crate::volumes::usage::joined_by;
@@ -126,7 +126,7 @@ pub enum StackRefusal {
     },
     /// The same for a client that does not show its file.
     #[error(
-        "service {new} would write {data} beside {old}, and runs the same program: if it was renamed, use --prune; if both are meant, label the volume netd.writers=many or use `netctl stack deploy`"
+        "service {new} would write {data} beside {old}, and runs the same program: if it was renamed, use --prune; if both are meant, label the volume or the service netd.writers=many, or use `netctl stack deploy`"
     )]
     Twin {
         old: String,
@@ -260,6 +260,7 @@ pub fn roll_back_stack(
         return Err(StackRefusal::NothingToUndo(name.to_owned()).into());
     }
     if history.as_ref().is_some_and(|it| it.is_rolling_back) {
+        resume_rollbacks(draft, name);
         let warnings =
             vec!["the last rollback has not finished, and goes on: a deploy ends it".to_owned()];
         return Ok(StackRemarks {
@@ -282,6 +283,25 @@ pub fn roll_back_stack(
     }
     *draft = change.draft;
     Ok(change.remarks)
+}
+
+/// Tries the paused rollbacks of a stack's services again. The failures of earlier generations do not count.
+fn resume_rollbacks(draft: &mut Draft, name: &str) {
+    for service in stack_members::<Service>(draft, name) {
+        if service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state == UpdateState::RollbackPaused)
+        {
+            draft.change(service.id, |it: &mut Service| {
+                it.generation += 1;
+                it.update.iter_mut().for_each(|it| {
+                    (it.state, it.message) =
+                        (UpdateState::RollbackStarted, "rollback resumed".to_owned())
+                });
+            });
+        }
+    }
 }
 
 /// Notes that a command for a single service has given its stack another release since `before`. Other labels, numbers of

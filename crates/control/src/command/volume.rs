@@ -13,8 +13,8 @@ use model::spec::{Availability, ServiceSpec};
 use super::CommandError;
 use crate::draft::Draft;
 use crate::object::{
-    MoveProgress, MoveState, Node, Service, Task, TaskState, Volume, VolumeEvent, VolumeFiles,
-    VolumeReport, is_placed,
+    MoveProgress, MoveState, Node, Service, SupersededCopy, Task, TaskState, Volume, VolumeEvent,
+    VolumeFiles, VolumeReport, is_placed,
 };
 use crate::ownership::moves;
 use crate::scheduler::meets;
@@ -176,9 +176,13 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
             moves::end(draft, moving.id, None);
         }
         volumes::set_owner(draft, volume.id, node);
-        if draft.format() >= VOLUME_CHECKS_SINCE {
+        if let Some(node) = volume
+            .owner
+            .filter(|_| draft.format() >= VOLUME_CHECKS_SINCE)
+        {
+            let copy = volume.copy;
             draft.change(volume.id, |it: &mut Volume| {
-                it.superseded.insert(0, volume.copy);
+                it.superseded.insert(0, SupersededCopy { node, copy });
                 it.superseded.truncate(MAX_SUPERSEDED);
             });
         }
@@ -335,20 +339,27 @@ fn pick(
 
 /// Gives a volume whose owner is down to the node that has its valid copy: the same machine has joined again.
 fn take_back(draft: &mut Draft, node: Id, name: &str, copy: Id) {
-    let is_lost = |it: &&Arc<Volume>| {
-        it.moving.is_none()
-            && it
-                .owner
-                .is_some_and(|owner| owner != node && draft.is_down(owner))
-    };
-    let volume = draft.named::<Volume>(name).filter(is_lost);
-    let Some(volume) = volume
-        .filter(|it| it.contender.is_none() && !it.superseded.contains(&copy))
-        .cloned()
-    else {
+    let Some(volume) = draft.named::<Volume>(name).cloned() else {
         return;
     };
-    if volume.copy != copy {
+    if volume.has_superseded(copy) {
+        return draft.change(volume.id, |it: &mut Volume| {
+            it.superseded
+                .iter_mut()
+                .filter(|it| it.copy == copy)
+                .for_each(|it| it.node = node);
+        });
+    }
+    let lost = volume
+        .owner
+        .filter(|owner| *owner != node && draft.is_down(*owner));
+    let Some(owner) = lost.filter(|_| volume.moving.is_none() && volume.contender.is_none()) else {
+        return;
+    };
+    // The node may be a clone of an owner that still writes.
+    let is_other =
+        |it: &Arc<Node>| it.is_silent() && it.description.hostname != draft.node_name(node);
+    if volume.copy != copy || draft.get::<Node>(owner).is_some_and(is_other) {
         return draft.change(volume.id, |it: &mut Volume| it.contender = Some(node));
     }
     for task in volume.users.keys() {
@@ -405,6 +416,10 @@ pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
                 draft.remove::<Volume>(id);
             } else {
                 volumes::set_owner(draft, id, is_removed.then_some(node));
+                // Nodes of earlier releases report any device.
+                if !is_removed && draft.format() >= VOLUME_CHECKS_SINCE {
+                    draft.change(id, |it: &mut Volume| it.files = VolumeFiles::Marked);
+                }
             }
         }
         VolumeEvent::Local if volume.owner.is_none() && is_only_user => {

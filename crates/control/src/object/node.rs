@@ -12,6 +12,7 @@ use crate::Time;
 use crate::ca::KeyId;
 
 const SILENT: &str = "heartbeat failure";
+const LEFT: &str = "it has left the cluster";
 
 /// A machine that has joined the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -72,6 +73,15 @@ impl Node {
     /// Whether it is down for lack of heartbeats: its tasks may still run, and it may return.
     pub(crate) fn is_silent(&self) -> bool {
         self.status.state == NodeState::Down && self.status.message == SILENT
+    }
+
+    /// Whether it has left the cluster, which ends its tasks.
+    pub(crate) fn has_left(&self) -> bool {
+        self.status.state == NodeState::Down && self.status.message == LEFT
+    }
+
+    pub(crate) fn set_left(&mut self, now: Time) {
+        self.set_state(NodeState::Down, LEFT, now);
     }
 
     pub(crate) fn set_silent(&mut self, now: Time) {

@@ -34,12 +34,18 @@ pub struct Volume {
     /// A node that has shown another valid copy while the owner was down. After a restore that may be the newer one.
     #[serde(default)]
     pub contender: Option<Id>,
-    /// The last copies that recoveries have replaced. They are no contenders.
+    /// The last copies that recoveries have replaced. They are no contenders, and their nodes set them aside.
     #[serde(default)]
-    pub superseded: Vec<Id>,
+    pub superseded: Vec<SupersededCopy>,
     /// For an unnamed volume: the service of a stack that has had it.
     #[serde(default)]
     pub left_by: Option<RemovedService>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SupersededCopy {
+    pub node: Id,
+    pub copy: Id,
 }
 
 /// Enough of a removed service to know it under another name.
@@ -60,7 +66,13 @@ impl Volume {
         targets.copied().any(|it| Some(it) == self.owner)
     }
 
-    /// Whether a node has to know of the volume.
+    /// Whether a recovery has replaced this copy.
+    #[must_use]
+    pub fn has_superseded(&self, copy: Id) -> bool {
+        self.superseded.iter().any(|it| it.copy == copy)
+    }
+
+    /// Whether a node has the files, is getting them, or may write them.
     #[must_use]
     pub fn concerns(&self, node: Id) -> bool {
         self.owner == Some(node)
@@ -76,7 +88,8 @@ pub enum VolumeFiles {
     New,
     /// They are whatever the owner has under the volume's name.
     Adopted,
-    /// The owner has stored [`Volume::copy`] beside them. No task starts without it.
+    /// The owner has stored [`Volume::copy`] beside them. No task starts without it. Without an owner: a node has found them
+    /// on a file system that all nodes share.
     Marked,
 }
 

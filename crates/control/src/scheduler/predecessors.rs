@@ -42,7 +42,10 @@ impl Predecessors {
         let stack = own_stack.filter(|_| service.spec.mode.is_job());
         // A time-out is no proof that a migration has ended.
         let may_run = |it: &Arc<Task>| {
-            is_placed(it) && it.node.is_some_and(|it| state.get::<Node>(it).is_some())
+            is_placed(it)
+                && it
+                    .node
+                    .is_some_and(|it| state.get::<Node>(it).is_some_and(|it| !it.has_left()))
         };
         if stack.is_some()
             && matches!(service.spec.mode, Mode::ReplicatedJob { total: 1, .. })

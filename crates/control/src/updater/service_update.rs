@@ -11,6 +11,7 @@ use crate::object::{Service, Task, TaskState, Update, UpdateState};
 use crate::orchestrator::NewTasks;
 use crate::time::Time;
 use crate::volumes::claim::writes_any;
+use crate::volumes::directories::has_one_writer;
 
 /// One decision about a service. The next one sees its result in the state.
 pub(super) struct ServiceUpdate<'a> {
@@ -86,7 +87,7 @@ impl<'a> ServiceUpdate<'a> {
             }) =>
             {
                 let mut message = "update in progress".to_owned();
-                if self.rule.order != UpdateOrder::StopFirst && writes_any(self.service) {
+                if self.rule.order != UpdateOrder::StopFirst && has_one_writer(self.service) {
                     message.push_str("; stop-first, since a volume has one writer");
                 }
                 self.set_state(Updating, message);
@@ -190,7 +191,7 @@ impl<'a> ServiceUpdate<'a> {
 
     fn replace_one(&mut self, place: &SlotUpdate) {
         let update = Some(self.service.generation);
-        let stops_first = self.rule.order == UpdateOrder::StopFirst || writes_any(self.service);
+        let stops_first = self.rule.order == UpdateOrder::StopFirst || has_one_writer(self.service);
         if let Some(task) = &place.keeper {
             self.draft
                 .change(task.id, |task: &mut Task| task.update = update);

@@ -12,7 +12,7 @@ use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, UpdateState
 use crate::restart::{END_TIMEOUT, ending_since, has_ended_by_itself};
 use crate::scheduler::fits_in_place;
 use crate::time::Time;
-use crate::volumes::claim::writes_any;
+use crate::volumes::directories::has_one_writer;
 
 /// A slot and the progress of an update in it.
 #[derive(Debug)]
@@ -206,7 +206,7 @@ pub(crate) fn stops_first(service: &Service) -> bool {
         Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused) => service.spec.rollback,
         _ => service.spec.update,
     };
-    rule.order == UpdateOrder::StopFirst || writes_any(service)
+    rule.order == UpdateOrder::StopFirst || has_one_writer(service)
 }
 
 fn takes_task(node: &Node) -> bool {

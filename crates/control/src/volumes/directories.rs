@@ -1,10 +1,10 @@
 //! Directories such as `./data`, to whose node a constraint ties their service.
 
 use model::Id;
-use model::spec::{ServiceSpec, Source};
+use model::spec::{Mode, Mount, ServiceSpec, Source};
 
 use super::VOLUME_CHECKS_SINCE;
-use super::claim::mounts;
+use super::claim::{mounts, writes_any};
 use crate::draft::Draft;
 use crate::object::{Node, Service, StackHistory, Task};
 
@@ -66,4 +66,16 @@ pub(crate) fn follow_rename(draft: &mut Draft, old: &str, new: &str) {
                 .for_each(rename);
         });
     }
+}
+
+/// Whether two tasks of a slot would write the same volume, or the directory to which their service is tied.
+pub(crate) fn has_one_writer(service: &Service) -> bool {
+    let spec = &service.spec;
+    let writes = |it: &Mount| {
+        matches!(it.source, Source::Bind { .. }) && it.creates_source && !it.is_read_only
+    };
+    writes_any(service)
+        || spec.mode == (Mode::Replicated { replicas: 1 })
+            && spec.tie().is_some()
+            && mounts(&spec.task).any(writes)
 }

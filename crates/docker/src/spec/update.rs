@@ -88,17 +88,30 @@ fn merge(current: &Value, shown: &Value, sent: Value) -> Value {
     }
 }
 
-/// A port that gets another number stays the same port: above all it keeps its list of allowed clients.
+/// A port that gets another number, target or mode stays the same port: above all it keeps its list of allowed clients.
 fn inherit(port: &mut wire::Publish, current: &[wire::Publish]) {
     if current.contains(port) {
         return;
     }
     let key = |it: &wire::Publish| (it.target, it.protocol, it.mode);
-    let alike = current.iter().filter(|it| key(it) == key(port));
+    let has_number = |it: &wire::Publish| {
+        port.port.is_some() && (it.port, it.protocol) == (port.port, port.protocol)
+    };
+    let alike = current
+        .iter()
+        .filter(|it| key(it) == key(port) || has_number(it));
     if let Some(known) = alike.max_by_key(|it| (it.port == port.port, !it.from.is_empty())) {
-        *port = wire::Publish {
-            port: port.port,
-            ..known.clone()
+        *port = if key(known) == key(port) {
+            wire::Publish {
+                port: port.port,
+                ..known.clone()
+            }
+        } else {
+            wire::Publish {
+                from: known.from.clone(),
+                rate: known.rate.clone(),
+                ..port.clone()
+            }
         };
     }
 }
@@ -152,6 +165,15 @@ mod tests {
         let scaled = updated(|it| it["Mode"]["Replicated"]["Replicas"] = json!(7));
         let mode = wire::Mode::Replicated { replicas: 7 };
         assert_eq!(scaled, wire::ServiceSpec { mode, ..current() });
+    }
+
+    #[test]
+    fn a_port_with_another_target_keeps_its_clients() {
+        let changed = updated(|it| it["EndpointSpec"]["Ports"][1]["TargetPort"] = json!(8080));
+        assert_eq!(
+            (changed.ports[1].target, &changed.ports[1].from),
+            (8080, &current().ports[1].from)
+        );
     }
 
     #[test]

@@ -257,7 +257,7 @@ impl Entry {
         // Before it is stopped.
         if let Ok((process, _)) = crate::spec::local_task(&container.record().spec.task) {
             self.containers
-                .check_twin(&process)
+                .check_volumes(&process)
                 .map_err(|it| ContainerError::Spec(it.to_string()))?;
         }
         self.containers.restart(container, stop).await?;

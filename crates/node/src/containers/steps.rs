@@ -92,11 +92,14 @@ impl Steps for ContainerSteps {
 
     async fn admit(&self) -> Result<()> {
         let (shared, container) = (&self.containers.0, &self.container);
+        let process = local_task(&container.record().spec.task)?.0;
+        if lock(&self.reply).is_none() {
+            self.containers.await_owners(&process).await;
+        }
         let files = container.files.clone().lock_owned().await;
         *lock(&self.files) = Some(files);
         let record = container.record();
-        self.containers
-            .check_twin(&local_task(&record.spec.task)?.0)?;
+        self.containers.check_volumes(&process)?;
         let uses = &record.spec.task.networks;
         if Connection::of(&record) != Connection::Networks || shared.network.shared(uses).is_empty()
         {

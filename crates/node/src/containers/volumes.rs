@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::time::Duration;
 
 use api::ContainerSpec;
 use api::cluster::{Mount, MountKind};
+use control::ScopeLabel;
 use control::command::has_many_writers;
 use images::ProcessDefaults;
 use model::spec::{Process, Resources};
 use runtime::{Volume, VolumeError, VolumeSettings, Volumes};
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 use tracing::warn;
 
 use super::{Containers, lock};
@@ -17,11 +20,14 @@ use crate::host::random;
 use crate::images::Reservation;
 use crate::worker::{self, Assigned};
 
+/// Time after a start of netd for [`Containers::await_owners`].
+const OWNERS_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// IDs of containers and tasks, by the names of their volumes.
 type Users = BTreeMap<String, Vec<String>>;
 
 /// Gives names to the volumes of a new container that have none, its image's too, so that they outlast it.
-pub(super) fn name_anonymous(spec: &mut ContainerSpec, image: &ProcessDefaults) {
+pub(super) fn name_anonymous(spec: &mut ContainerSpec, image: &ProcessDefaults, volumes: &Volumes) {
     let Some(mounts) = spec.task.container.as_mut().map(|it| &mut it.mounts) else {
         return;
     };
@@ -35,9 +41,10 @@ pub(super) fn name_anonymous(spec: &mut ContainerSpec, image: &ProcessDefaults) 
             .iter()
             .all(|it| Path::new(&it.target) != Path::new(path))
         {
+            let part = mounts.iter().find_map(|it| part_of(it, path, volumes));
             mounts.push(Mount {
                 target: path.clone(),
-                ..Mount::default()
+                ..part.unwrap_or_default()
             });
         }
     }
@@ -50,6 +57,28 @@ pub(super) fn name_anonymous(spec: &mut ContainerSpec, image: &ProcessDefaults) 
             .volume_labels
             .insert(api::Volume::ANONYMOUS.to_owned(), String::new());
     }
+}
+
+/// The directory in which tasks keep the files of their image's volume at `path`, if that is inside `outer`.
+fn part_of(outer: &Mount, path: &str, volumes: &Volumes) -> Option<Mount> {
+    let name = outer
+        .source
+        .as_ref()
+        .filter(|it| outer.kind == MountKind::Volume && volumes.has_had_task(it))?;
+    let below = Path::new(path).strip_prefix(&outer.target).ok()?;
+    let subpath = Path::new(outer.subpath.as_deref().unwrap_or_default()).join(below);
+    let _first_file = volumes
+        .find(name)
+        .ok()?
+        .directory
+        .join(&subpath)
+        .read_dir()
+        .ok()?
+        .next()?;
+    Some(Mount {
+        subpath: Some(subpath.to_str()?.to_owned()),
+        ..outer.clone()
+    })
 }
 
 fn random_name() -> String {
@@ -136,14 +165,50 @@ impl Containers {
         }
     }
 
-    /// Refuses a container that would run the program of a task on that task's files, as one that the service has replaced.
-    pub(super) fn check_twin(&self, process: &Process) -> anyhow::Result<()> {
+    /// Gives managers time to say who has the volumes of a container that starts by itself, after a start of netd. If they
+    /// are later, a task waits for the container instead.
+    pub(super) async fn await_owners(&self, process: &Process) {
+        let mounts = process.container.iter().flat_map(|it| &it.mounts);
+        let has_owner = mounts
+            .filter_map(|it| it.volume_name())
+            .any(|it| self.0.volumes.marker(it).is_some());
+        let is_known = || {
+            self.0
+                .assigned
+                .get()
+                .all::<control::Node>()
+                .next()
+                .is_some()
+        };
+        while has_owner && !is_known() && self.0.opened.elapsed() < OWNERS_TIMEOUT {
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Refuses a container that would get a copy which a recovery has replaced, or run the program of a task on that task's
+    /// files, as one that the service has replaced.
+    pub(super) fn check_volumes(&self, process: &Process) -> anyhow::Result<()> {
         let assignment = self.0.assigned.get();
-        let mounts = process
-            .container
-            .iter()
-            .flat_map(|it| &it.mounts)
-            .filter(|it| !it.is_read_only);
+        let mounts = process.container.iter().flat_map(|it| &it.mounts);
+        let node = assignment.all::<control::Node>().next().map(|it| it.id);
+        for volume in assignment.all::<control::Volume>() {
+            let name = &volume.name;
+            let is_own = || {
+                self.0
+                    .volumes
+                    .find(name)
+                    .is_ok_and(|it| ScopeLabel::of(&it.settings.labels) == Some(ScopeLabel::Node))
+            };
+            let is_elsewhere =
+                volume.owner.is_some() && volume.owner != node && !volume.services.is_empty();
+            anyhow::ensure!(
+                !is_elsewhere
+                    || mounts.clone().all(|it| it.volume_name() != Some(name))
+                    || is_own(),
+                "the data of volume {name} is on another node: see `netctl volume ls` on a manager"
+            );
+        }
+        let mounts = mounts.filter(|it| !it.is_read_only);
         for volume in mounts.filter_map(|it| self.owned_volume(it.volume_name()?)) {
             let writers = volume.users.iter().filter(|(_, it)| it.writes);
             let mut tasks = writers.filter_map(|(id, _)| assignment.get::<control::Task>(*id));

@@ -4,6 +4,7 @@ pub(crate) mod etc;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use control::{
@@ -197,9 +198,31 @@ pub(super) fn open_volumes(
             let found = volumes.find(&volume.name).ok();
             let found = found.filter(|it| !it.settings.options.is_empty());
             found.ok_or_else(|| VolumeError::Missing(volume.name.clone()))?;
+        } else if volume.files == VolumeFiles::Marked
+            && container
+                .iter()
+                .flat_map(|it| &it.mounts)
+                .any(|it| names_device(it) && is_unmounted(it))
+        {
+            return Err(VolumeError::Missing(volume.name.clone()));
         }
     }
     Ok(())
+}
+
+/// Whether a bind that is shared by its file system alone would show a directory of the host's root instead.
+fn is_unmounted(mount: &Mount) -> bool {
+    let Source::Volume {
+        options, labels, ..
+    } = &mount.source
+    else {
+        return false;
+    };
+    let device = |path: &str| Some(std::fs::metadata(path).ok().filter(|it| it.is_dir())?.dev());
+    !control::is_shared_device(options, labels)
+        && options
+            .get("device")
+            .is_some_and(|it| device(it) == device("/"))
 }
 
 /// Volumes of this node's tasks, also of those that do not run just now, with the tasks.

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use control::command::has_many_writers;
-use control::{Service, Slot, Task, TaskState, TaskStatus, Volume};
+
+use control::{Service, Slot, Task, TaskState, TaskStatus};
 use model::{BackendState, Id, spec};
 use runtime::{Condition, Executor, Exit, MountedVolume, Root, Running, TaskFiles};
 use tokio::sync::{mpsc, watch};
@@ -17,7 +17,7 @@ use tracing::warn;
 
 use super::files::etc::node_address;
 use super::files::{Unfit, add_hosts, open_volumes, require_directories};
-use super::{Host, Interruption, dependencies, unnamed};
+use super::{Host, Interruption, dependencies, unnamed, writers};
 use crate::description;
 use crate::events::HEALTH_CHECK;
 use crate::host::lock;
@@ -128,11 +128,14 @@ impl Steps for TaskSteps {
                 &mut files.process,
                 root.as_mut(),
                 (&service, task),
-                &self.claimed(),
+                &writers::sole(&self.host, task),
                 &self.host.volumes,
             );
         }
         self.await_volumes(&files.process).await;
+        if let Some(root) = &root {
+            writers::check(&self.host, self.id, (&files.process, &root.defaults))?;
+        }
         let (volumes, assignment) = (self.host.volumes.clone(), self.host.assigned.get());
         let is_alive = |task| self.host.namespace(task).path().exists();
         crate::generic::grant(&mut files, (&self.host.executor, &assignment), is_alive)?;
@@ -440,7 +443,7 @@ impl TaskSteps {
             )
         });
         let lacking = limits.chain(volumes).map(|it| format!("without {it}"));
-        let message = match Vec::from_iter(lacking.chain(self.other_writers()))
+        let message = match Vec::from_iter(lacking.chain(writers::remarks(&self.host, self.id)))
             .join("; ")
             .as_str()
         {
@@ -451,33 +454,6 @@ impl TaskSteps {
             pid: now.pid.and_then(|pid| pid.try_into().ok()),
             ..status(TaskState::Running, &message)
         }
-    }
-
-    /// A remark for each standalone container that writes a volume which is meant for this task alone.
-    fn other_writers(&self) -> Vec<String> {
-        let (assignment, volumes) = (self.host.assigned.get(), &self.host.volumes);
-        let written = assignment
-            .all::<Volume>()
-            .filter(|it| it.users.get(&self.id).is_some_and(|it| it.writes));
-        let own = written.filter(|it| {
-            volumes
-                .find(&it.name)
-                .is_ok_and(|it| !has_many_writers(&it.settings.labels))
-        });
-        let remarks = own.flat_map(|volume| {
-            let remark = |it: Id| {
-                format!(
-                    "beside container {:.12}, which writes volume {}, too",
-                    it.container_id(),
-                    volume.name
-                )
-            };
-            volumes
-                .standalone_writers(&volume.name)
-                .into_iter()
-                .map(remark)
-        });
-        remarks.collect()
     }
 
     /// Waits for a standalone container in the namespace to end, or keeps the description of the task's own.

@@ -445,6 +445,26 @@ impl Volumes {
         disowned.map_err(to("set the volume aside"))
     }
 
+    /// Sets a copy aside that a recovery has replaced.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn retire(&self, name: &str) -> Result<(), VolumeError> {
+        if self.check_replaceable(name).is_err() {
+            return self.disown(name);
+        }
+        let _guard = lock(&self.0.join(name).join(DATA));
+        self.set_aside(name).map_err(to("set the volume aside"))
+    }
+
+    /// Whether an import or a recovery has replaced these files. No other copy has them.
+    #[must_use]
+    pub fn is_replaced(&self, name: &str) -> bool {
+        let number = name.rsplit_once(OLD).filter(|(_, it)| it.len() == 6);
+        number.is_some_and(|(_, it)| u32::from_str_radix(it, 16).is_ok())
+            && !self.0.join(name).join(MOVED).exists()
+    }
+
     /// The copies that moves have left behind, but for the newest one of each volume.
     #[must_use]
     pub fn outdated_copies(&self) -> Vec<String> {

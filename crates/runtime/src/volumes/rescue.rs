@@ -46,9 +46,9 @@ impl Volumes {
         mounts.filter_map(volume).collect()
     }
 
-    /// The running standalone containers that write a volume.
+    /// The running standalone containers that write a volume, with their command lines.
     #[must_use]
-    pub fn standalone_writers(&self, name: &str) -> Vec<Id> {
+    pub fn standalone_writers(&self, name: &str) -> Vec<(Id, Vec<String>)> {
         let all = fs::read_dir(self.0.with_file_name(STANDALONE))
             .into_iter()
             .flatten()
@@ -58,9 +58,12 @@ impl Volumes {
                 .iter()
                 .any(|it| it.name.as_deref() == Some(name))
         };
-        all.filter(writes)
-            .filter_map(|it| it.file_name().to_str()?.parse().ok())
-            .collect()
+        let describe = |it: fs::DirEntry| {
+            let mut spec: Value = shim::read(&it.path().join(shim::SPEC)).ok()?;
+            let command = serde_json::from_value(spec["process"]["args"].take()).ok()?;
+            Some((it.file_name().to_str()?.parse().ok()?, command))
+        };
+        all.filter(writes).filter_map(describe).collect()
     }
 
     /// Makes a new volume of an ended task's own, unless that is empty. Returns false if the name is taken.

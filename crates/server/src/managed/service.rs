@@ -210,7 +210,10 @@ pub(crate) async fn update(
     }
     keep_login(&mut wanted, &found.spec);
     wanted.keep_tie(&found.spec);
-    let kept = command::keep_completed(&state, &found, &mut wanted);
+    let kept = [
+        wanted.keep_addresses(&found.spec),
+        command::keep_completed(&state, &found, &mut wanted),
+    ];
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
     let existing = existing::find(agent, &state, &[&wanted]).await;
     let updating = manager.command(|draft| {
@@ -221,7 +224,9 @@ pub(crate) async fn update(
         Ok(conclude(draft, &before, id))
     });
     let mut accepted = updating.await?;
-    accepted.warnings.extend(warning.into_iter().chain(kept));
+    accepted
+        .warnings
+        .extend(warning.into_iter().chain(kept.into_iter().flatten()));
     accepted
         .warnings
         .extend(command::label_warnings(&state, &wanted, &[]));

@@ -77,7 +77,7 @@ pub(crate) async fn plan(
     } else {
         Lookups::Requested
     };
-    let (mut warnings, images) = images::pin(agent, &state, (&mut wanted, step), lookups).await?;
+    let mut report = images::pin(agent, &state, (&mut wanted, step), lookups).await?;
     let mut draft = Draft::new(&state, manager.now(), fastrand::u128(..));
     if step.finish {
         // A client finishes when the old tasks are gone, which would keep their secrets and networks.
@@ -89,22 +89,21 @@ pub(crate) async fn plan(
         }
     }
     let existing = existing(agent, &state, &wanted, step).await?;
-    warnings.extend(deploy(&mut draft, name, (&wanted, step), &existing).map_err(NotDone::from)?);
-    let changes = report::changes(&state, &draft, name, Values::of(step.show_values));
+    report
+        .warnings
+        .extend(deploy(&mut draft, name, (&wanted, step), &existing).map_err(NotDone::from)?);
+    report.changes = report::changes(&state, &draft, name, Values::of(step.show_values));
     let concerned = wanted
         .services
         .iter()
         .filter(|it| step.services.iter().any(|name| name == it.name.as_str()));
-    let failures = concerned
-        .flat_map(|it| command::obstacles(if it.mode.is_global() { &state } else { &draft }, it))
-        .collect();
+    report.failures.extend(
+        concerned.flat_map(|it| {
+            command::obstacles(if it.mode.is_global() { &state } else { &draft }, it)
+        }),
+    );
     check_format(draft).map_err(NotDone::from)?;
-    Ok(StackReport {
-        changes,
-        warnings,
-        failures,
-        images,
-    })
+    Ok(report)
 }
 
 /// Refuses a draft that the log would refuse during an upgrade.
@@ -127,7 +126,7 @@ pub(crate) async fn apply(
     let manager = agent.manager()?;
     let state = manager.latest().await?;
     let mut wanted = wanted::revision(agent, &state, name, step).await?;
-    let (warnings, _) = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
+    let pinned = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
     let existing = existing(agent, &state, &wanted, step).await?;
     let hold = step.hold.as_deref().map(hold::id).transpose()?;
     let deploying = change(&manager, name, |draft| {
@@ -138,7 +137,9 @@ pub(crate) async fn apply(
         })
     });
     let mut report = deploying.await?;
-    report.warnings.extend(warnings);
+    report
+        .warnings
+        .extend([pinned.warnings, pinned.failures].concat());
     if step.wait {
         report
             .warnings

@@ -149,6 +149,7 @@ pub(super) fn ownership(
         services,
         error: failure.map(|it| it.reason.clone()).or(lost),
         moving,
+        is_on_device: false,
     })
 }
 
@@ -160,6 +161,12 @@ fn claim(state: &State, users: &VolumeUsers<'_>, name: &str) -> VolumeOwner {
     })
 }
 
+fn is_on_device(state: &State, name: &str) -> bool {
+    state
+        .named::<Volume>(name)
+        .is_some_and(|it| it.owner.is_none())
+}
+
 pub(crate) async fn claims(
     agent: &ThisNode,
     names: &VolumeNames,
@@ -169,7 +176,10 @@ pub(crate) async fn claims(
     Ok(names
         .names
         .iter()
-        .map(|it| claim(&state, &users, it))
+        .map(|it| VolumeOwner {
+            is_on_device: is_on_device(&state, it),
+            ..claim(&state, &users, it)
+        })
         .collect())
 }
 
@@ -242,52 +252,49 @@ pub(crate) async fn recover(
     let state = manager.latest().await?;
     let node = node.map(|it| find_node(&state, &it)).transpose()?;
     if let Some(node) = node {
-        match client(agent, node).volume(name).await {
-            Err(error) if error.status() != Some(404) => return Err(refused(&state, node)(error)),
-            Err(_) if !empty => {
-                let node = state.node_name(node);
-                return Err(Refusal::Unusable(format!(
-                    "node {node} has no volume {name}: import a backup there first, or use --empty"
-                )));
-            }
-            Ok(_) if empty => {
-                let node = state.node_name(node);
-                return Err(Refusal::Unusable(format!(
-                    "node {node} has a volume {name}: leave --empty out to use it, or remove it first"
-                )));
-            }
-            Ok(_) | Err(_) => {}
-        }
-        check_recovery(agent, &state, name, node).await?;
+        check_recovery(agent, &state, (name, node), empty).await?;
     }
     let recovering = manager.command(|draft| command::recover_volume(draft, name, node));
     Ok(reference(recovering.await?))
 }
 
-/// Refuses a copy without files in place of one that its owner still has.
+/// Refuses a copy without files, unless the client has asked for that, and the owner has none either.
 async fn check_recovery(
     agent: &ThisNode,
     state: &State,
-    name: &str,
-    node: Id,
+    (name, node): (&str, Id),
+    empty: bool,
 ) -> Result<(), Refusal> {
     let has_files = async |node| {
-        let size = timeout(ANSWER_TIMEOUT, client(agent, node).volume_size(name)).await;
-        size.ok().map(|it| it.is_ok_and(|it| it.bytes > 0))
+        let client = client(agent, node);
+        match client.volume(name).await {
+            Err(error) if error.status() == Some(404) => return Ok(false),
+            found => found.map_err(refused(state, node))?,
+        };
+        // A device is not measured, and a large volume not in time.
+        let size = timeout(ANSWER_TIMEOUT, client.volume_size(name)).await;
+        Ok::<_, Refusal>(!size.is_ok_and(|it| it.is_ok_and(|it| it.bytes == 0)))
     };
     let owner = state
         .named::<Volume>(name)
         .and_then(|it| state.get::<Node>(it.owner?));
-    if let Some(owner) = owner.filter(|it| it.id != node && it.status.state != NodeState::Down)
-        && has_files(node).await == Some(false)
-        && has_files(owner.id).await != Some(false)
-    {
-        let (owner, node) = (&owner.description.hostname, state.node_name(node));
-        return Err(Refusal::Busy(format!(
-            "volume {name} has files on {owner}, which is up, and none on {node}: see `netctl volume move`, or remove them first"
-        )));
+    let owner = owner.filter(|it| it.id != node && it.status.state != NodeState::Down);
+    let there = state.node_name(node);
+    match (has_files(node).await?, empty, owner) {
+        (true, true, _) => Err(Refusal::Unusable(format!(
+            "node {there} has a volume {name}: leave --empty out to use it, or remove it first"
+        ))),
+        (false, false, _) => Err(Refusal::Unusable(format!(
+            "node {there} has no files of volume {name}: import a backup there first, or use --empty"
+        ))),
+        (false, true, Some(owner)) if has_files(owner.id).await.unwrap_or(true) => {
+            Err(Refusal::Busy(format!(
+                "volume {name} has files on {}, which is up, and none on {there}: see `netctl volume move`, or remove them first",
+                owner.description.hostname
+            )))
+        }
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 pub(crate) async fn remove(
@@ -353,6 +360,9 @@ pub(crate) async fn import(
 ) -> Result<api::Volume, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
+    if is_on_device(&state, name) {
+        return Err(runtime::VolumeError::Mount(name.to_owned()).into());
+    }
     let own = async |node| {
         let owning = manager.command(|draft| {
             command::own_imported(draft, name, node);

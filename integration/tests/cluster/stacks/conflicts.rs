@@ -55,6 +55,9 @@ volumes: {disk: {driver_opts: {type: none, o: bind, device: '$PWD/$DISK'}}}
 END
     export DISK=one; deploy
     netctl exec $(netctl service ps -q s_web) ip address | has 10.77.0.9/
+    echo 'services: {web: {image: "web:1", stop_signal: SIGKILL, networks: [fixed]}}
+networks: {fixed: {}}' >more.yaml
+    docker stack deploy --detach=true --resolve-image never -c more.yaml s 2>&1 | has 'keeps its address 10.77.0.9'
     is_done() { netctl service ps s_seed | grep -qi complete; }; soon is_done
     export DISK=two; not deploy; has 'volume s_disk exists on n1 with other options' <err
     echo 'services: {quits: {image: "web:1", command: "true", ports: ["8098:80"]}}' >more.yaml
@@ -92,6 +95,10 @@ END
     docker service create --no-resolve-image -d --name reader --stop-signal KILL --mount src=s_data,dst=/data,ro db:2 sh -c 'cat /data/db/rows; sleep 1d'
     reads() { netctl service logs reader | grep -qw row; }; soon reads; netctl service rm reader
     deploy; netctl service inspect --format json s_named | has 192.0.2.0/24
+    docker run --rm -v s_data:/data:ro db:2 grep -q row /data/db/rows
+    sed -i 's/^  named:/  renamed:/' compose.yaml
+    deploy --prune; netctl service inspect --format json s_renamed | has 192.0.2.0/24
+    not deploy -f missing.yaml; not netctl stack rollback s 2>err; has 'has ended before it changed the release' <err
     netctl stack rm s
 "#;
 

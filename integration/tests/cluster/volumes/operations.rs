@@ -185,9 +185,10 @@ fn containers_beside_a_task_do_no_harm(lab: &Lab) -> Result<()> {
     let script = r#"not netctl --socket n3.sock cluster leave 2>leave.log; grep -q 'volumes of this node (data)' leave.log
         netctl image load db.tar
         docker run -d --name old --stop-signal KILL -v kept:/kept db:1 sleep 1d
-        netctl service create --name new --stop-signal KILL --update-monitor 10ms --mount src=kept,dst=/kept --image db:1 sleep 1d 2>new.log
-        grep -q 'beside container' new.log
-        not docker restart old; docker stop old; not docker start old; docker rm old
+        docker run -d --name other --stop-signal KILL -v kept:/kept db:1 sleep 2d
+        netctl service create -d --name new --stop-signal KILL --restart-delay 200ms --update-monitor 10ms --mount src=kept,dst=/kept --image db:1 sleep 1d
+        says() { netctl service ps --no-trunc --format json new | grep -q "$1"; }; soon says 'runs the same program on volume kept'
+        docker stop old; soon says 'beside container'; not docker start old; docker rm -f old other
         task=$(docker ps -q --filter name=new.1); docker exec $task touch /db/row
         docker run --rm --volumes-from $task:ro db:1 test -e /db/row
         head -c 48M /dev/urandom >n1/volumes/kept/_data/large
@@ -271,7 +272,14 @@ fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<(
     wait_down(lab, "n2")?;
     wait_error(lab, "share", "may still be written on n2")?;
     refused(lab, "node rm n2", "notes")?;
-    netctl(lab, "volume recover notes n3")?;
+    refused(lab, "volume recover notes n3", "has no files")?;
+    netctl(lab, "volume recover notes n3 --empty")?;
+    let import = format!("volume import share -i {}", lab.file("good.tar").display());
+    refused(lab, &import, "is a mount")?;
+    run_in(
+        lab,
+        "not docker run --rm -v share:/data web:1 true 2>share.log; grep -q 'on a device' share.log",
+    )?;
 
     lab.start("n2")?;
     runs_on(lab, "share", "n3")?;
@@ -281,8 +289,12 @@ fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<(
         let tasks = lab.netctl("n2", &["container", "ls", "--tasks", "--quiet"]);
         tasks.is_ok_and(|it| it.is_empty())
     })?;
-    let kept = run_in(lab, "find n2/volumes -name note")?;
-    ensure!(!kept.is_empty(), "n2 has deleted its copy");
+    let old = old_copy(lab, "n2", "notes")?;
+    lab.netctl("n2", &["volume", "prune"])?;
+    ensure!(
+        lab.volume_files("n2", &old).join("note").exists(),
+        "n2 has deleted its copy"
+    );
     had_one_writer(lab)
 }
 

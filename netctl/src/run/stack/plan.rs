@@ -27,14 +27,15 @@ impl Plan {
     pub(super) async fn load(
         client: &Client,
         project: &Project,
-        wanted: &Wanted,
+        (wanted, is_forced): (&Wanted, bool),
         console: &mut Console<'_>,
     ) -> Result<(Self, Snapshot), Failure> {
         let before = Snapshot::read(client, &project.name).await?;
-        let mut deployment = project.deployment(
-            &source::Disk,
-            &site(client, (project, wanted), &before).await?,
-        )?;
+        let site = Site {
+            is_forced,
+            ..site(client, (project, wanted), &before).await?
+        };
+        let mut deployment = project.deployment(&source::Disk, &site)?;
         for warning in &deployment.warnings {
             console.warn(warning.to_string());
         }
@@ -65,7 +66,11 @@ impl Plan {
         let history = client.stack_history(name, false).await;
         let is_repeated = history.is_ok_and(|it| it.is_unfinished);
         // Some services of a release that has failed do not make it one to return to.
-        let finish = !is_repeated || services.len() == count;
+        let mut others = before
+            .services
+            .keys()
+            .filter(|name| services.iter().all(|it| it.name != **name));
+        let finish = !is_repeated || services.len() == count || others.all(|it| before.works(it));
         if is_repeated && !before.services.is_empty() {
             console.warn(format!(
                 "the last deploy or rollback of {name} has not finished, so a rollback will not return to it unless it has been repaired: see `netctl stack history {name}`"

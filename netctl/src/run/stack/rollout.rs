@@ -104,6 +104,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 .service(name)
                 .is_some_and(|it| it.spec == service.spec)
                 && before.is_stuck(name)
+                && service.running == 0
                 && service.spec.task.restart.condition != api::cluster::RestartCondition::Any;
             if is_left && !is_job(service) {
                 let text = format!(

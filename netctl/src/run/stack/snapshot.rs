@@ -49,6 +49,17 @@ impl Snapshot {
         found.is_some_and(|(service, tasks)| is_stuck(service, tasks))
     }
 
+    /// Whether a service has all its tasks, and no update of it is under way or has failed.
+    pub(super) fn works(&self, name: &str) -> bool {
+        self.service(name).is_some_and(|it| {
+            let is_updated = it
+                .update
+                .as_ref()
+                .is_none_or(|it| it.state.ends_with("completed"));
+            is_updated && !it.failed && it.running >= it.desired && !self.is_stuck(name)
+        })
+    }
+
     /// The judge of a service, for a command that starts from this state.
     pub(super) fn judge(&self, name: &str) -> Judge {
         let before = self.services.get(name);

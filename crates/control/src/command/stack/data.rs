@@ -86,7 +86,7 @@ impl Transition<'_> {
         for file in files {
             let object = match T::of(self.wanted).iter().find(|it| it.id() == file.id) {
                 Some(own) => Some(self.provide_data(own)?),
-                None => self.draft.named::<T>(&file.name).cloned(),
+                None => self.external::<T>(&file.name),
             };
             // The check of the service reports a missing one.
             if let Some(object) = object {
@@ -95,6 +95,20 @@ impl Transition<'_> {
             }
         }
         Ok(())
+    }
+
+    /// An object of another stack, or of none. It keeps its content when that stack gives it another one.
+    fn external<T: Data>(&mut self, name: &str) -> Option<Arc<T>> {
+        let object = self.draft.named::<T>(name).cloned()?;
+        let versions = self
+            .draft
+            .all::<T>()
+            .filter(|it| it.plain_name() == object.plain_name());
+        let newest = versions.max_by_key(|it| it.meta().created)?;
+        if let Some(newest) = newest.name().filter(|it| *it != name) {
+            self.warn(format!("{} {name} is outdated: its stack has rotated it to {newest}, which the files have to name", T::KIND.as_str()));
+        }
+        Some(object)
     }
 
     /// Brings about the stack's objects that none of its services use: other stacks may.

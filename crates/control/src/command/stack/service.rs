@@ -7,6 +7,7 @@ use std::sync::Arc;
 use model::spec::{Mode, RegistryLogin, RestartCondition, ServiceSpec, Source};
 use model::{Id, Port, Protocol};
 
+use super::revision::unnamed_volumes_left;
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
 use crate::command::volume::has_tasks;
 use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
@@ -192,8 +193,16 @@ impl<'a> Transition<'a> {
     fn put(&mut self, now: Option<&Service>, mut spec: ServiceSpec) -> Result<(), CommandError> {
         self.is_revised = true;
         let Some(now) = now else {
-            let earlier = self.wanted.unnamed_volumes.get(spec.name.as_str());
-            return self.create(spec, earlier.cloned());
+            let name = spec.name.as_str();
+            let earlier = self.wanted.unnamed_volumes.get(name).cloned().or_else(|| {
+                let earlier = unnamed_volumes_left(&self.draft, self.name).remove(name)?;
+                self.warn(format!(
+                    "service {name} gets the files again that it had in {}",
+                    earlier.paths.join(", ")
+                ));
+                Some(earlier)
+            });
+            return self.create(spec, earlier);
         };
         if discriminant(&now.spec.mode) != discriminant(&spec.mode) {
             let name = &spec.name;

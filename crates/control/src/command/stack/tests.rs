@@ -1,4 +1,5 @@
 mod others;
+mod returns;
 
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ use model::spec::ServiceSpec;
 use super::service::{is_live, last_run, ports};
 use super::{DeployStep, StackRefusal, Transition, stack_members};
 use crate::command::volume::{data_paths, has_tasks, is_twin, rivals, shared_data};
-use crate::command::{CommandError, volume_warnings};
+use crate::command::{CommandError, has_many_writers, volume_warnings};
 use crate::draft::Draft;
 use crate::object::{Service, Volume, stack_of};
 use crate::state::State;
@@ -41,7 +41,8 @@ pub fn check_successor(
             client_age.unwrap_or(GAP).min(PRUNE_GAP),
         )?;
     }
-    let stack = stack.filter(|_| mounts(&spec.task).next().is_some());
+    let stack =
+        stack.filter(|_| mounts(&spec.task).next().is_some() && !has_many_writers(&spec.labels));
     let members = stack
         .map(|it| stack_members::<Service>(draft, it))
         .unwrap_or_default();
@@ -57,13 +58,15 @@ pub fn check_successor(
         }
     };
     let begin = times.iter().rev().fold(draft.time(), step_back);
-    for old in members {
-        let is_earlier = old.spec.docker.is_empty()
+    for old in stack.iter().flat_map(|_| draft.all::<Service>()) {
+        let is_earlier = stack_of(&old.spec.labels) != stack
+            || old.spec.docker.is_empty()
             || old.meta.updated < begin
             || client_age.is_some_and(|it| draft.time().since(old.meta.updated) > it);
-        if is_earlier
-            && is_twin(spec, &old.spec)
-            && let Some(data) = common_data(draft, spec, &old)
+        if is_earlier && is_twin(spec, &old.spec)
+// Binds of other stacks may be on other nodes.
+&& (stack_of(&old.spec.labels) == stack || rivals(draft, spec).any(|(it, _)| it.id == old.id))
+            && let Some(data) = common_data(draft, spec, old)
         {
             let (old, new) = (old.spec.name.to_string(), spec.name.to_string());
             return Err(StackRefusal::Twin { old, new, data }.into());

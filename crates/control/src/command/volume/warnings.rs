@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use model::spec::{Constraint, Mode, Mount, Operator, ServiceSpec, Source, UpdateOrder};
 
 use super::writers::{MANY_WRITERS, data_paths, has_tasks, is_cache, is_twin, rivals, shared_data};
-use crate::object::{Node, Service, Slot};
+use crate::object::{Node, Service, Slot, Volume};
 use crate::scheduler::meets;
 use crate::state::State;
 use crate::template;
 use crate::volumes::claim::{self, Claim, ScopeLabel, data_mounts, is_shared_device, mounts};
+use crate::volumes::directories::has_one_writer;
 use crate::volumes::unnamed::{self, Gathered, passes_on};
 
 /// Warnings for a service that gets this spec. It is meant to share volumes with the services that come `together` with it.
@@ -35,6 +36,7 @@ pub fn volume_warnings(state: &State, spec: &ServiceSpec, together: &[ServiceSpe
     warnings.extend(of_readers(state, before, &service, together));
     warnings.extend(of_owners(state, &service));
     warnings.extend(of_templates(before, &service));
+    warnings.extend(of_devices(state, &service));
     warnings
 }
 
@@ -231,6 +233,23 @@ fn of_templates(before: Option<&Service>, service: &Service) -> Option<String> {
     ))
 }
 
+/// A directory or disk of some node that has no owner yet. It outlasts its volume, and so may have data on any of them.
+fn of_devices(state: &State, service: &Service) -> Option<String> {
+    let spec = &service.spec;
+    let mount = data_mounts(&spec.task).find(|it| {
+        it.writes
+            && it.is_claimed(service)
+            && !is_shared_device(it.options, it.labels)
+            && it.options.contains_key("device")
+            && !it.is_by_slot(service)
+            && state.named::<Volume>(it.name).is_none()
+    })?;
+    let mut nodes = state
+        .all::<Node>()
+        .filter(|it| meets(it, &spec.task.placement.constraints));
+    nodes.nth(1).map(|_| format!("volume {} is {} of the node that gets the first task of {}: if one has its data, name that in a constraint", mount.name, mount.options["device"], spec.name))
+}
+
 fn of_owners(state: &State, service: &Service) -> Vec<String> {
     let (name, constraints) = (&service.spec.name, &service.spec.task.placement.constraints);
     let excluded = |claim: Claim| {
@@ -401,7 +420,7 @@ fn of_order(state: &State, before: &Service, service: &Service) -> Vec<String> {
     if spec.update.order != UpdateOrder::StartFirst || before.spec.task == spec.task {
         return warnings;
     }
-    let overlaps = spec.mode == Mode::Replicated { replicas: 1 } && !claim::writes_any(service);
+    let overlaps = spec.mode == Mode::Replicated { replicas: 1 } && !has_one_writer(service);
     if gets_unnamed {
         warnings.push(format!(
             "{name} is updated stop-first, for its volumes at {paths}: label it netd.scope=node if they hold no data"

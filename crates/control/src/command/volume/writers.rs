@@ -31,6 +31,10 @@ pub(super) fn is_cache(mount: &Mount) -> bool {
 
 /// The volumes that a service writes, and does not state to share.
 fn written(service: &Service) -> BTreeSet<String> {
+    // A file cannot label an external volume.
+    if has_many_writers(&service.spec.labels) {
+        return BTreeSet::new();
+    }
     let all =
         data_mounts(&service.spec.task).filter(|it| it.writes && !has_many_writers(it.labels));
     let names = all.flat_map(|it| {

@@ -49,6 +49,23 @@ impl ServiceSpec {
         }
     }
 
+    /// Keeps the fixed addresses of `before`, if this spec is from `docker stack deploy`, which drops them. Returns a warning.
+    pub fn keep_addresses(&mut self, before: &Self) -> Option<String> {
+        let addresses = before.task.process.labels.get(Self::ADDRESSES)?;
+        let labels = &mut self.task.process.labels;
+        if self.docker.is_empty()
+            || !labels.contains_key(crate::spec::STACK_LABEL)
+            || labels.contains_key(Self::ADDRESSES)
+        {
+            return None;
+        }
+        labels.insert(Self::ADDRESSES.to_owned(), addresses.clone());
+        Some(format!(
+            "service {} keeps its address {addresses}: only `netctl stack deploy` takes it away",
+            self.name
+        ))
+    }
+
     /// The services that a node is given a moment to reach before it starts a task of this one.
     pub fn dependencies(&self) -> impl Iterator<Item = &str> {
         let label = self.labels.get(Self::DEPENDS_ON);

@@ -81,3 +81,14 @@ fn a_return_without_room_borrows_the_old_copy_and_gives_it_back() {
     let old = volumes.moved_copy("data").unwrap();
     assert!(old.extension().unwrap() == "partial" && old.join("_data/row").exists());
 }
+
+#[test]
+fn a_copy_that_a_recovery_has_replaced_gets_another_name_and_stays() {
+    let (_state, volumes) = volumes();
+    volumes.mark("data", IDS.1, CopyState::Valid).unwrap();
+    volumes.retire("data").unwrap();
+    let name = volumes.list().unwrap().remove(0).name;
+    assert!(volumes.is_replaced(&name) && !volumes.is_replaced("data"));
+    assert!(volumes.markers().is_empty() && !volumes.has_moved_away("data"));
+    assert_eq!(rows(&volumes), ["old"]);
+}

@@ -1,9 +1,10 @@
 //! The digests of a stack's images. A service keeps its digest while the name of its image stays the same.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 
 use ::images::Name;
-use api::StackStep;
+use api::{StackReport, StackStep};
 use control::{Revision, Service, State};
 use model::spec::RegistryLogin;
 use tokio::task::JoinSet;
@@ -21,18 +22,43 @@ pub(super) enum Lookups {
     All,
 }
 
-/// Adds digests to the images of the step's services, and returns warnings, and the images that were looked up.
+/// Adds digests to the images of the step's services. The report has the images that were looked up, and as failures the
+/// lookups without which a deploy would leave an old release, or none.
 pub(super) async fn pin(
     agent: &ThisNode,
     state: &State,
     (wanted, step): (&mut Revision, &StackStep),
     lookups: Lookups,
-) -> Result<(Vec<String>, BTreeMap<String, String>), Refusal> {
+) -> Result<StackReport, Refusal> {
     let mut warnings = Vec::new();
     let mut questions = BTreeMap::<String, (Name, Option<RegistryLogin>)>::new();
     let mut waiting = Vec::new();
     for spec in &mut wanted.services {
         let service = spec.name.to_string();
+        // Its task stops before a node has fetched the next image.
+        let stops_early = match state.named::<Service>(&service) {
+            Some(now) => {
+                now.spec
+                    .task
+                    .fixed_addresses()
+                    .is_some_and(|it| !it.is_empty())
+                    || discriminant(&now.spec.mode) != discriminant(&spec.mode)
+            }
+            None => {
+                step.prune
+                    && spec
+                        .endpoint
+                        .ports
+                        .iter()
+                        .filter_map(|it| it.published)
+                        .any(|port| {
+                            state
+                                .all::<Service>()
+                                .flat_map(|it| &it.endpoint.ports)
+                                .any(|it| it.port == port)
+                        })
+            }
+        };
         let container = spec.task.process.container.as_mut();
         let Some(container) = container.filter(|_| step.services.contains(&service)) else {
             continue;
@@ -50,25 +76,34 @@ pub(super) async fn pin(
             let key = name.short();
             let (_, login) = questions.entry(key.clone()).or_insert((name, None));
             *login = login.take().or_else(|| container.login.clone());
-            waiting.push((service, key, is_kept, container));
+            waiting.push((service, key, (is_kept, stops_early), container));
         }
     }
     let answers = look_up(agent, questions).await?;
-    let mut images = BTreeMap::new();
-    for (service, key, is_kept, container) in waiting {
+    let (mut images, mut failures) = (BTreeMap::new(), Vec::new());
+    for (service, key, (is_kept, stops_early), container) in waiting {
         match &answers[&key] {
             // A registry that is down must not replace tasks.
-            (_, Some(_)) if is_kept => warnings.push(format!(
+            (_, Some(_)) if is_kept => failures.push(format!(
                 "service {service} keeps its image, since the lookup of {key} failed"
             )),
             (pinned, _) => container.image.clone_from(pinned),
         }
         if container.image.contains('@') {
             images.insert(service, container.image.clone());
+        } else if stops_early && !is_kept {
+            failures.push(format!(
+                "service {service} would be down if no node can fetch {key}, whose lookup failed"
+            ));
         }
     }
     warnings.extend(answers.into_values().filter_map(|(_, warning)| warning));
-    Ok((warnings, images))
+    Ok(StackReport {
+        warnings,
+        failures,
+        images,
+        ..StackReport::default()
+    })
 }
 
 /// The image of a service, if it is the one with this name but for a digest that the name does not state.

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use api::StackStep;
 use api::cluster::DataSpec;
-use control::command::VERSION_LABEL;
+use control::command::{VERSION_LABEL, stack_members};
 use control::{Config, Draft, Meta, Network, Revision, STACK_LABEL, Secret, State, Stored};
 use model::spec::{Labels, PublishSpec, ServiceSpec};
 
@@ -57,6 +57,7 @@ pub(super) async fn revision(
             .configs
             .push(shadow(&mut draft, Config { id, meta, spec }));
     }
+    let members = stack_members::<control::Service>(state, name);
     for stated in &stack.services {
         if step.services.contains(&stated.name) {
             let checked = service::check_networks(agent, stated).await;
@@ -68,6 +69,25 @@ pub(super) async fn revision(
         if let Some(now) = state.named::<control::Service>(&stated.name) {
             service::keep_login(&mut spec, &now.spec);
             keep_restrictions(&mut spec, &now.spec);
+        }
+        // A port may pass to another service, as by a rename.
+        for other in members
+            .iter()
+            .filter(|it| it.spec.name.as_str() != stated.name)
+        {
+            for port in spec
+                .endpoint
+                .ports
+                .iter_mut()
+                .filter(|it| it.published.is_some())
+            {
+                let mut known = other.spec.endpoint.ports.iter();
+                if let Some(known) =
+                    known.find(|it| (it.published, it.protocol) == (port.published, port.protocol))
+                {
+                    restrict(port, known);
+                }
+            }
         }
         revision.services.push(spec);
     }
@@ -82,13 +102,16 @@ fn keep_restrictions(spec: &mut ServiceSpec, now: &ServiceSpec) {
             it.protocol == port.protocol
                 && (it.target == port.target || it.published.is_some() && is_same(it))
         });
-        let Some(known) = alike.max_by_key(|it| (is_same(it), !it.from.is_empty())) else {
-            continue;
-        };
-        port.rate = port.rate.or(known.rate);
-        if port.from.is_empty() && known.from.iter().any(|it| !it.ip().is_loopback()) {
-            port.from = known.from.clone();
+        if let Some(known) = alike.max_by_key(|it| (is_same(it), !it.from.is_empty())) {
+            restrict(port, known);
         }
+    }
+}
+
+fn restrict(port: &mut PublishSpec, known: &PublishSpec) {
+    port.rate = port.rate.or(known.rate);
+    if port.from.is_empty() && known.from.iter().any(|it| !it.ip().is_loopback()) {
+        port.from = known.from.clone();
     }
 }
 

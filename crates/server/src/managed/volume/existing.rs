@@ -115,9 +115,17 @@ pub(in crate::managed) async fn find(
                  `netctl volume rm --node {node} {name}`"
             ));
         }
-        // Any node may have a directory at the path of a bind, and only a task can tell what is in it.
+        // Every node may have been given a bind in advance, and only a task can tell what is in it.
+        let is_only = || {
+            answers
+                .values()
+                .flatten()
+                .filter(|it| it.name == *name)
+                .count()
+                == 1
+        };
         if new.contains(name)
-            && (volume.options.is_empty() || stated.iter().all(|(it, _)| *it != name))
+            && (volume.options.is_empty() || stated.iter().all(|(it, _)| *it != name) || is_only())
         {
             existing
                 .copies

@@ -6,7 +6,7 @@ use super::*;
 use crate::command::{Rollback, update_service};
 use crate::testing::with_volumes;
 
-fn newest() -> World {
+pub(super) fn newest() -> World {
     let mut world = world();
     world.decide(|draft| draft.raise(Format::NEWEST));
     world
@@ -63,7 +63,7 @@ fn a_renamed_writer_needs_a_prune() {
     assert_eq!(step(&mut world, &renamed, &pruning), [""; 0]);
 }
 
-fn revision(services: Vec<ServiceSpec>) -> Revision {
+pub(super) fn revision(services: Vec<ServiceSpec>) -> Revision {
     let own = |spec| ServiceSpec {
         labels: labels(),
         ..spec
@@ -165,7 +165,7 @@ fn a_rollback_gives_a_pruned_service_its_unnamed_volumes_again() {
     assert_eq!(web(&world).unnamed_volumes, ["/data"]);
 }
 
-fn release(name: &str) -> Revision {
+pub(super) fn release(name: &str) -> Revision {
     let mut web = spec("web");
     web.task.process.hostname = Some(name.to_owned());
     revision(vec![web])
@@ -358,4 +358,46 @@ fn a_failed_release_that_another_client_has_not_repaired_is_not_returned_to() {
     deploy(&mut world, &release("last"));
     roll_back_within(&mut world, RollbackScope::Any);
     assert_eq!(running_release(&world), "good");
+}
+
+#[test]
+fn docker_cannot_start_the_writer_of_another_stack_again_unless_a_label_says_so() {
+    let mut world = newest();
+    deploy(
+        &mut world,
+        &revision(vec![with_volumes("db", 1, &["data"])]),
+    );
+    let mut new = with_volumes("green_db", 1, &["data"]);
+    (new.docker, new.labels) = (
+        "{}".into(),
+        [(STACK_LABEL.to_owned(), "green".to_owned())].into(),
+    );
+    let (_, text) = world.refusal(|it| check_successor(it, &new, None));
+    assert!(text.contains("would write volume data beside db"), "{text}");
+    new.labels
+        .insert("netd.writers".to_owned(), "many".to_owned());
+    world.ask(|it| check_successor(it, &new, None)).unwrap();
+}
+
+#[test]
+fn a_secret_that_its_stack_has_rotated_is_warned_of_in_others() {
+    let mut world = newest();
+    deploy(&mut world, &shop("a"));
+    let mut reader = service(0, "reader", 1).spec;
+    reader.task.process.secrets = web(&world).spec.task.process.secrets.clone();
+    reader
+        .labels
+        .insert(STACK_LABEL.to_owned(), "other".to_owned());
+    let other = Revision {
+        services: vec![reader],
+        ..Revision::default()
+    };
+    let deploy_other = |world: &mut World| {
+        world
+            .ask(|it| deploy_stack(it, "other", &other, &whole(&other)))
+            .unwrap()
+    };
+    assert_eq!(deploy_other(&mut world), [""; 0]);
+    deploy(&mut world, &shop("b"));
+    assert!(deploy_other(&mut world)[0].contains("has rotated it to password.v2"));
 }

@@ -284,7 +284,10 @@ fn a_copy_that_a_recovery_has_replaced_is_no_contender() {
     lab.silence(N1);
     lab.pass(20 * SECOND);
     lab.command(|it| command::recover_volume(it, "data", Some(N2)).unwrap());
+    let assignment = Assignment::of(&lab.state, N1);
+    assert!(assignment.all::<Volume>().any(|it| it.has_superseded(old)));
     lab.silence(N2);
+    lab.leader.handle_leave(N2);
     lab.pass(20 * SECOND);
     let rejoined = Id::new(3);
     for (node, copy) in [(N1, old), (rejoined, lab.volume("data").copy)] {
@@ -313,4 +316,44 @@ fn names_that_hide_a_second_writer_or_an_empty_copy_are_warned_of() {
     let warning = |spec| command::volume_warnings(&lab.state, &spec, &[]).concat();
     assert!(warning(on_device("pg", "files")).contains("both write volume on device :/export"));
     assert!(warning(database("pg", &["data-{{.Node.Hostname}}"])).contains("has no owner"));
+}
+
+#[test]
+fn a_directory_to_which_a_service_is_tied_is_updated_stop_first() {
+    let (mut lab, mut spec) = (lab(), database("db", &["data"]));
+    let mount = &mut spec.task.process.container.as_mut().unwrap().mounts[0];
+    mount.source = Source::Bind {
+        path: "/srv/db".to_owned(),
+        propagation: None,
+    };
+    mount.creates_source = true;
+    spec.labels
+        .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
+    spec.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
+    spec.update.order = UpdateOrder::StartFirst;
+    let db = lab.start(spec);
+    lab.edit(db, |it| it.task.force += 1);
+    for _ in 0..30 {
+        lab.step();
+        let has_started =
+            |it: &&Arc<Task>| matches!(it.status.state, TaskState::Starting | TaskState::Running);
+        assert!(lab.state.tasks_of(db).filter(has_started).count() <= 1);
+    }
+    assert_eq!(lab.running(db)[0].spec.force, 1);
+}
+
+#[test]
+fn a_local_device_that_any_node_may_get_is_warned_of() {
+    let (lab, mut spec) = (lab(), database("db", &["data"]));
+    if let Source::Volume { options, .. } =
+        &mut spec.task.process.container.as_mut().unwrap().mounts[0].source
+    {
+        options.insert("device".to_owned(), "/srv/db".to_owned());
+    }
+    assert!(
+        command::volume_warnings(&lab.state, &spec, &[])[0]
+            .contains("/srv/db of the node that gets the first task")
+    );
+    spec.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
+    assert_eq!(command::volume_warnings(&lab.state, &spec, &[]), [""; 0]);
 }

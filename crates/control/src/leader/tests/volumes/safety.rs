@@ -211,11 +211,14 @@ fn move_is_undone_after(state: TaskState) {
 }
 
 #[test]
-fn a_node_gets_its_volume_back_unless_another_has_a_valid_copy() {
-    for has_contender in [false, true] {
+fn a_node_gets_its_volume_back_unless_it_may_be_a_clone_or_another_has_a_valid_copy() {
+    for (has_left, has_contender) in [(true, false), (true, true), (false, false)] {
         let mut lab = lab();
         lab.start(database("db", &["data"]));
         lab.silence(N1);
+        if has_left {
+            lab.leader.handle_leave(N1);
+        }
         lab.pass(20 * SECOND);
         let copy = lab.volume("data").copy;
         let found = [(N3, Id::new(77)), (N2, copy)];
@@ -229,7 +232,7 @@ fn a_node_gets_its_volume_back_unless_another_has_a_valid_copy() {
         }
         assert_eq!(
             lab.volume("data").owner,
-            Some(if has_contender { N1 } else { N2 })
+            Some(if has_left && !has_contender { N2 } else { N1 })
         );
     }
 }
@@ -425,6 +428,13 @@ fn a_directory_has_one_writer_after_a_scale_to_0_and_back() {
 
 #[test]
 fn a_migration_does_not_run_again_while_its_node_is_silent() {
+    migration_runs_again_after(|lab| {
+        lab.command(|it| command::remove_node(it, N1, Removal::Down).unwrap())
+    });
+    migration_runs_again_after(|lab| lab.leader.handle_leave(N1));
+}
+
+fn migration_runs_again_after(end: fn(&mut Lab)) {
     let (mut lab, mut job) = (lab(), spec("migrate", 1));
     job.mode = Mode::ReplicatedJob {
         concurrent: 1,
@@ -438,7 +448,7 @@ fn a_migration_does_not_run_again_while_its_node_is_silent() {
     lab.silence(N1);
     lab.pass(30 * SECOND);
     assert!(lab.reason(job).starts_with("the job may still run"));
-    lab.command(|it| command::remove_node(it, N1, Removal::Down).unwrap());
+    end(&mut lab);
     lab.pass(10 * SECOND);
     assert!(lab.nodes(job).iter().any(|it| *it != N1));
 }

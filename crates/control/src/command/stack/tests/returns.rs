@@ -1,0 +1,141 @@
+//! Services, jobs and rollbacks that come a second time.
+
+use super::others::{newest, release, revision};
+use super::*;
+use crate::object::{Update, UpdateState, VolumeFiles};
+use crate::testing::with_volumes;
+
+#[test]
+fn a_pruned_service_gets_its_unnamed_volume_again_from_a_later_deploy() {
+    let mut world = newest();
+    deploy(&mut world, &revision(vec![spec("web")]));
+    let first = web(&world).id;
+    world.decide(|it| {
+        it.change(first, |it: &mut Service| {
+            it.unnamed_volumes.push("/data".to_owned())
+        });
+        let name = crate::unnamed_volume("web", first, "/data");
+        crate::volumes::create(it, &name, Some(Id::new(1)), VolumeFiles::Marked);
+    });
+    for name in ["second", "third"] {
+        let wanted = revision(vec![spec(name)]);
+        step(
+            &mut world,
+            &wanted,
+            &DeployStep {
+                prune: true,
+                ..whole(&wanted)
+            },
+        );
+    }
+    let warnings = deploy(&mut world, &revision(vec![spec("third"), spec("web")]));
+    assert_eq!(
+        warnings,
+        ["service web gets the files again that it had in /data"]
+    );
+    assert_eq!(web(&world).volume_holder(), first);
+}
+
+#[test]
+fn a_repeated_rollback_resumes_one_that_is_paused() {
+    let mut world = newest();
+    deploy(&mut world, &release("good"));
+    deploy(&mut world, &release("bad"));
+    world
+        .ask(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease))
+        .unwrap();
+    let id = web(&world).id;
+    let pause = |it: &mut Update| it.state = UpdateState::RollbackPaused;
+    world.decide(|it| it.change(id, |it: &mut Service| it.update.iter_mut().for_each(pause)));
+    roll_back(&mut world);
+    assert_eq!(
+        world.wanted(id)[0].spec.process.hostname.as_deref(),
+        Some("good")
+    );
+}
+
+fn job(mut spec: ServiceSpec) -> ServiceSpec {
+    spec.mode = Mode::ReplicatedJob {
+        concurrent: 1,
+        total: 1,
+    };
+    spec.task.restart.condition = RestartCondition::None;
+    spec
+}
+
+/// Deploys, and leaves the jobs running.
+fn start(world: &mut World, wanted: &Revision, step: &DeployStep) {
+    world
+        .ask(|it| deploy_stack(it, SHOP, wanted, step))
+        .unwrap();
+    converge(world, TaskState::Running);
+}
+
+#[test]
+fn a_running_job_starts_again_when_its_dependency_was_replaced() {
+    let (mut world, mut migrate) = (newest(), job(spec("migrate")));
+    migrate
+        .labels
+        .insert(ServiceSpec::DEPENDS_ON.to_owned(), "web".to_owned());
+    for (name, iteration) in [("first", 0), ("first", 0), ("second", 1)] {
+        let wanted = revision([release(name).services, vec![migrate.clone()]].concat());
+        start(&mut world, &wanted, &only("web"));
+        start(
+            &mut world,
+            &wanted,
+            &DeployStep {
+                rerun: ["migrate".to_owned()].into(),
+                ..only("migrate")
+            },
+        );
+        assert_eq!(
+            world.state.named::<Service>("migrate").unwrap().iteration,
+            iteration
+        );
+    }
+}
+
+#[test]
+fn a_rollback_stops_an_unchanged_job_that_reads_its_node() {
+    let (mut world, mut migrate) = (newest(), job(with_volumes("migrate", 1, &["steps"])));
+    migrate.task.process.container.as_mut().unwrap().mounts[0].source = Source::Bind {
+        path: "/srv/steps".to_owned(),
+        propagation: None,
+    };
+    for name in ["first", "second"] {
+        let wanted = revision([release(name).services, vec![migrate.clone()]].concat());
+        start(&mut world, &wanted, &whole(&wanted));
+    }
+    let remarks = world
+        .ask(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease))
+        .unwrap();
+    assert_eq!(remarks.warnings, ["the run of job migrate is stopped"]);
+    assert_eq!(
+        world.wanted(world.state.named::<Service>("migrate").unwrap().id),
+        []
+    );
+}
+
+#[test]
+fn the_defaults_of_docker_do_not_restart_a_service_that_has_completed() {
+    let (mut world, mut seed) = (newest(), spec("web"));
+    seed.labels
+        .insert(ServiceSpec::COMPOSE.to_owned(), String::new());
+    seed.task.restart.condition = RestartCondition::OnFailure;
+    deploy(&mut world, &revision(vec![seed]));
+    let mut by_docker = ServiceSpec {
+        docker: "{}".into(),
+        ..spec("web")
+    };
+    assert_eq!(
+        keep_completed(&world.state, &web(&world), &mut by_docker),
+        None
+    );
+    let task = world.wanted(web(&world).id)[0].id;
+    world.decide(|it| it.change(task, |it: &mut Task| it.status.state = TaskState::Complete));
+    keep_completed(&world.state, &web(&world), &mut by_docker).unwrap();
+    assert_eq!(
+        by_docker.task.restart.condition,
+        RestartCondition::OnFailure
+    );
+}
