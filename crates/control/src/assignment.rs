@@ -88,6 +88,13 @@ impl Assignment {
         self.all()
     }
 
+    /// The volumes that the node has, is getting or may write. The others are those whose copy it has lost by a recovery.
+    pub fn volumes(&self) -> impl Iterator<Item = &Arc<Volume>> {
+        let node = self.all::<Node>().next().map(|it| it.id);
+        self.all::<Volume>()
+            .filter(move |it| node.is_some_and(|node| it.concerns(node)))
+    }
+
     /// Whether the predecessors of a task have released its volumes.
     #[must_use]
     pub fn may_start(&self, task: Id) -> bool {

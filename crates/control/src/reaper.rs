@@ -109,8 +109,17 @@ fn remove_histories(draft: &mut Draft) {
     let histories = draft.all::<StackHistory>();
     let stale = histories
         .filter(|it| !stacks.contains(it.name.as_str()) && it.held_at(draft.time()).is_none());
-    for id in stale.map(|it| it.id).collect::<Vec<_>>() {
-        draft.remove::<StackHistory>(id);
+    for history in stale.cloned().collect::<Vec<_>>() {
+        if history.removed_ties.is_empty() {
+            draft.remove::<StackHistory>(history.id);
+            continue;
+        }
+        let (meta, removed_ties) = (history.meta, history.removed_ties.clone());
+        draft.put(StackHistory {
+            meta,
+            removed_ties,
+            ..StackHistory::new(history.id, &history.name)
+        });
     }
 }
 

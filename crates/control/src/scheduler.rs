@@ -20,10 +20,12 @@ pub(crate) use node_info::Room;
 pub(crate) use predecessors::written_paths;
 
 use crate::draft::Draft;
-use crate::object::{Kind, Node, NodeState, Task, TaskState, TaskStatus, is_placed, is_wanted};
+use crate::object::{
+    Kind, Node, NodeState, Task, TaskState, TaskStatus, Volume, is_placed, is_wanted,
+};
 use crate::state::State;
 use crate::volumes;
-use crate::volumes::claim::claims;
+use crate::volumes::claim::{claims, data_mounts};
 use failures::Failures;
 use node_info::NodeSet;
 use ranking::Ranking;
@@ -57,7 +59,7 @@ impl Scheduler {
             groups.entry(key).or_default().push(task);
         }
         let mut hosts = NodeSet::of(draft);
-        for ((is_free, service, generation), group) in groups {
+        for ((is_free, service, generation), mut group) in groups {
             let failures = self.failures.of(service, generation);
             hosts.select_service(service, draft, failures);
             if is_free && !claims(draft, &group[0]).is_empty() {
@@ -65,6 +67,7 @@ impl Scheduler {
                     place_with_volumes(draft, &mut hosts, task);
                 }
             } else if is_free {
+                place_on_owner(draft, &mut hosts, &mut group);
                 place(draft, &mut hosts, &group);
             } else {
                 confirm(draft, &mut hosts, &group);
@@ -143,6 +146,41 @@ fn place(draft: &mut Draft, hosts: &mut NodeSet, group: &[Arc<Task>]) {
             reason => format!("no suitable node ({reason})"),
         };
         left.iter().for_each(|task| refuse(draft, task, &reason));
+    }
+}
+
+/// Keeps one replica with the data that its service has had as a single task, and takes it out of the group.
+fn place_on_owner(draft: &mut Draft, hosts: &mut NodeSet, group: &mut Vec<Arc<Task>>) {
+    let volumes = data_mounts(&group[0].spec).filter_map(|it| draft.named::<Volume>(it.name));
+    let owner = volumes
+        .filter(|it| it.services.is_empty())
+        .find_map(|it| it.owner);
+    let Some(host) = owner.and_then(|it| hosts.get_mut(it)) else {
+        return;
+    };
+    let (node, service) = (host.node.id, group[0].service);
+    let present: Vec<_> = draft
+        .tasks_on(node)
+        .filter(|it| it.service == service && it.is_wanted() && is_placed(it))
+        .collect();
+    // A task that is not yet to run waits for the one in its slot.
+    let is_next = |task: &Arc<Task>| {
+        present
+            .iter()
+            .all(|it| it.slot == task.slot && task.desired < TaskState::Running)
+    };
+    if let Some(index) = group
+        .iter()
+        .position(|it| is_next(it) && fit::misfit(it, host).is_none())
+    {
+        let task = group.remove(index);
+        host.take(&task);
+        assign(
+            draft,
+            &task,
+            node,
+            "scheduler assigned task to the node of its volume",
+        );
     }
 }
 

@@ -300,10 +300,13 @@ pub(crate) async fn remove(
         .client
         .remove_container(&container.id, parameters.is_set("force"))
         .await?;
-    if parameters.is_set("v") {
-        for name in anonymous_volumes(&container) {
-            // Another container may have it.
-            let _ = engine.client.remove_volume(name).await;
+    let names = anonymous_volumes(&container);
+    if parameters.is_set("v") && !names.is_empty() {
+        for volume in engine.client.volumes().await? {
+            if names.contains(&&volume.name) && volume.is_unused() {
+                // Another container may have taken it meanwhile.
+                let _ = engine.client.remove_volume(&volume.name).await;
+            }
         }
     }
     Ok(StatusCode::NO_CONTENT)

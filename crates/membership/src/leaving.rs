@@ -1,6 +1,6 @@
 //! Leaving a cluster without a running membership, and the reasons to refuse.
 
-use control::{Node, Reachability, Volume};
+use control::{Node, Reachability};
 use model::Id;
 use model::spec::Role;
 
@@ -30,7 +30,7 @@ pub(super) fn refusal(context: &NodeContext) -> Option<MembershipError> {
     of_manager(context).or_else(|| {
         let assignment = context.containers.assigned().get();
         let used = assignment
-            .all::<Volume>()
+            .volumes()
             .filter(|it| !it.users.is_empty() || it.moving.is_some());
         let names = Vec::from_iter(used.map(|it| it.name.as_str())).join(", ");
         (!names.is_empty()).then_some(MembershipError::Volumes(names))

@@ -162,6 +162,12 @@ enum MembershipRequest {
     Close(oneshot::Sender<()>),
 }
 
+/// Whether a state directory has a membership.
+#[must_use]
+pub fn is_member(state_dir: &std::path::Path) -> bool {
+    StateDir::of(state_dir).load_record().is_ok()
+}
+
 /// Resumes the membership on disk, if there is one, and accepts requests.
 pub fn start(
     (config, managed): (Config, Managed),
@@ -172,7 +178,7 @@ pub fn start(
     let (requests, received) = mpsc::channel(1);
     let tunnel_key = TunnelKey::open(&config.state_dir);
     let context = Arc::new(NodeContext {
-        is_resumed: StateDir::of(&config.state_dir).load_record().is_ok(),
+        is_resumed: is_member(&config.state_dir),
         config,
         managed,
         images,

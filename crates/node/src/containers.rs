@@ -96,7 +96,8 @@ struct Shared {
     agent: OnceLock<watch::Receiver<Arc<State>>>,
     /// Containers and tasks that exports have paused.
     paused: Mutex<Vec<Weak<archive::Paused>>>,
-    opened: std::time::Instant,
+    /// The end of the wait for the first assignment.
+    managers_due: OnceLock<std::time::Instant>,
 }
 
 impl Containers {
@@ -146,7 +147,7 @@ impl Containers {
             all: Mutex::new(all),
             agent: OnceLock::new(),
             paused: Mutex::default(),
-            opened: std::time::Instant::now(),
+            managers_due: OnceLock::new(),
         }));
         for container in containers.list() {
             let record = container.record();

@@ -44,6 +44,8 @@ const SETTINGS: &str = "volume.json";
 const OF_SERVICE: &str = "of-service";
 /// Key of a mount in a container's specification whose source is a subpath: the files of the whole volume.
 pub(crate) const VOLUME_KEY: &str = "netd.volume";
+/// Key in a container's specification: [`model::spec::Process::program`].
+pub(crate) const PROGRAM_KEY: &str = "netd.program";
 
 /// Runtimes mount volumes as root, so the users of containers need no access to the directories above.
 const PRIVATE_DIRECTORY: u32 = 0o700;

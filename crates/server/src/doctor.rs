@@ -58,7 +58,7 @@ fn stuck_volumes(agent: &Handle) -> Vec<Finding> {
     let mut nodes = assignment.all::<control::Node>();
     let drained = nodes.find(|it| it.spec.availability == model::spec::Availability::Drain);
     let used = assignment
-        .all::<control::Volume>()
+        .volumes()
         .filter(|it| it.moving.is_none() && !it.users.is_empty());
     let stuck = used.filter_map(|it| {
         Some(finding(

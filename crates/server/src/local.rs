@@ -55,7 +55,7 @@ fn volumes(spec: &ContainerSpec) -> Vec<String> {
     let named = volumes.filter(|it| {
         !it.volume_labels.contains_key(api::Volume::ANONYMOUS)
             && !is_own(&it.volume_labels)
-            && !control::is_shared_device(&it.volume_options, &it.volume_labels)
+            && it.volume_options.is_empty()
     });
     named.filter_map(|it| it.source.clone()).collect()
 }

@@ -299,7 +299,7 @@ pub(crate) async fn import(
     check_unless_routed(agent, name).await?;
     let assignment = agent.containers.assigned().get();
     let is_used = assignment
-        .all::<control::Volume>()
+        .volumes()
         .any(|it| it.name == name && !it.users.is_empty());
     if is_used && matches!(claims(agent, vec![name.to_owned()]).await, Claims::Unknown) {
         return Err(Refusal::Busy(format!(

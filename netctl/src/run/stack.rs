@@ -86,7 +86,16 @@ pub(super) async fn execute(
             format,
         } => {
             let format = Format::parse(format.as_deref())?;
-            let history = client.stack_history(&stack.name, show_values).await?;
+            let mut history = client.stack_history(&stack.name, show_values).await?;
+            // Without the files, any of it may come from a variable.
+            let fields = history
+                .rollback
+                .iter_mut()
+                .flat_map(|it| &mut it.changes)
+                .flat_map(|it| &mut it.fields);
+            fields
+                .filter(|it| !show_values && is_free_text(it))
+                .for_each(FieldChange::hide);
             Ok(single(&history, &format, describe_history, out)?)
         }
         StackVerb::Rm { names, format } => {
@@ -291,18 +300,21 @@ async fn diff(
 
 /// Whether a variable is part of free text. Images, ports and paths are no secrets.
 fn may_show_password(project: &compose::Project, field: &FieldChange) -> bool {
-    let is_text = ["Command", "Entrypoint", "Health", "Labels"]
-        .iter()
-        .any(|it| field.path.contains(it));
-    let mut texts = field
-        .new
-        .as_array()
-        .map_or(std::slice::from_ref(&field.new), Vec::as_slice)
-        .iter();
-    is_text
+    let values = [&field.old, &field.new].map(|it| {
+        it.as_array()
+            .map_or(std::slice::from_ref(it), Vec::as_slice)
+    });
+    let mut texts = values.into_iter().flatten();
+    is_free_text(field)
         && texts.any(|it| {
             project.shows_variable(&it.as_str().map_or_else(|| it.to_string(), str::to_owned))
         })
+}
+
+fn is_free_text(field: &FieldChange) -> bool {
+    ["Command", "Entrypoint", "Health", "Labels", "LogOptions"]
+        .iter()
+        .any(|it| field.path.contains(it))
 }
 
 async fn remove(

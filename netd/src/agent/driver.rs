@@ -65,6 +65,9 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         images.clone(),
         config.containers(),
     )?;
+    if managed.is_some() && membership::is_member(&config.state_dir) {
+        containers.expect_managers();
+    }
     inputs.local = containers.part();
     let local = inputs.local.borrow_and_update().clone();
     let (host, listeners) = (config.host(), config.listeners());

@@ -113,6 +113,22 @@ impl Lowering<'_> {
                 let volume = self.data_name(top);
                 self.check_volume(item, top, &volume)?;
                 self.warn_of_namesake(item, &volume);
+                if kept.is_some()
+                    && self.has_files(top)
+                    && self
+                        .site
+                        .services
+                        .values()
+                        .flat_map(mounts)
+                        .all(|it| it.source.as_ref() != Some(&volume))
+                {
+                    self.reader.warn(
+                        &item.at,
+                        format!(
+                            "tasks get the files of volume {volume}, and not those that are here"
+                        ),
+                    );
+                }
                 let below = source.strip_prefix(top).ok().and_then(Path::to_str);
                 mount.subpath = below.filter(|it| !it.is_empty()).map(escape);
                 mount.create_source = mount.subpath.is_some();

@@ -306,12 +306,13 @@ fn other_relative_binds_are_refused() {
     let many: String = (0..101).map(|it| format!("#> many/{it}\n")).collect();
     let large = "a".repeat(1000 << 10);
     let all = format!(
-        "#> keep/.gitkeep\n#> acme.json\n#> app.db\nx\n#> pg-data/a\nx\n#> dir/a\nx\n{many}#> large\n{large}"
+        "#> keep/.gitkeep\n#> blank\n#> acme.json\nx\n#> app.db\nx\n#> pg-data/a\nx\n#> dir/a\nx\n{many}#> large\n{large}"
     );
     for (bind, reason) in [
         ("./missing:/a:ro", "does not exist"),
         ("./keep:/a", "empty"),
-        ("./acme.json:/a", "empty"),
+        ("./acme.json:/a", "seems to hold data"),
+        ("./blank:/a", "empty"),
         ("./app.db:/a", "seems to hold data"),
         ("./pg-data:/a", "seems to hold data"),
         ("./dir:/var/lib/mysql", "seems to hold data"),

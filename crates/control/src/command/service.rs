@@ -16,7 +16,7 @@ use super::{CommandError, check_releases, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Network, Secret, Service, Stored, Update, UpdateState};
 use crate::template;
-use crate::volumes::unnamed;
+use crate::volumes::{directories, unnamed};
 
 pub use addresses::BadAddress;
 
@@ -37,7 +37,12 @@ pub fn create_service(draft: &mut Draft, spec: ServiceSpec) -> Result<Id, Comman
     let id = draft.new_id();
     check(draft, id, &spec)?;
     draft.check_name((Kind::Service, id), spec.name.as_str())?;
-    draft.put(Service::new(id, spec));
+    let earlier = unnamed::left_for(draft, &spec).cloned();
+    let mut service = Service::new(id, spec);
+    if let Some(earlier) = earlier {
+        (service.predecessor, service.unnamed_volumes) = (Some(earlier.holder), earlier.paths);
+    }
+    draft.put(service);
     Ok(id)
 }
 
@@ -141,6 +146,7 @@ pub fn roll_back_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> 
 pub fn remove_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
     let service = draft.existing::<Service>(id)?;
     unnamed::note_removal(draft, &service);
+    directories::note_removal(draft, &service);
     draft.remove::<Service>(id);
     Ok(())
 }

@@ -33,7 +33,7 @@ pub use data::VERSION_LABEL;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
 pub use losses::policy_losses;
 pub use service::{has_failed as has_job_failed, keep_completed};
-pub use writers::check_successor;
+pub use writers::{check_directories, check_successor};
 
 /// The first format with [`StackHistory`].
 const HISTORY_SINCE: Format = Format::new(8);
@@ -133,6 +133,10 @@ pub enum StackRefusal {
         new: String,
         data: String,
     },
+    #[error(
+        "the data of {path} is in volume {volume}, which only `netctl stack deploy` mounts in its place: use that, or remove the volume"
+    )]
+    InVolume { path: String, volume: String },
     /// That client shows no warnings, and has pruned the old service already.
     #[error(
         "service {new} would start without the files of {old}, which has run the same program: mount the external volume {volume}, or repeat the command to start without them"
@@ -158,6 +162,7 @@ impl StackRefusal {
             | Self::PartialRollback { .. }
             | Self::SecondWriter { .. }
             | Self::Twin { .. }
+            | Self::InVolume { .. }
             | Self::Renamed { .. } => CommandErrorKind::FailedPrecondition,
             Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
         }

@@ -18,7 +18,7 @@ pub fn stack_of(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
 }
 
-/// The history of a stack. It exists only while the stack has services, or a deploy holds it.
+/// The history of a stack. It exists only while the stack has services or removed ties, or a deploy holds it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StackHistory {
     pub id: Id,
@@ -44,6 +44,10 @@ pub struct StackHistory {
     /// Whether a deploy has begun, and has neither finished nor changed the release. There is then nothing of it to undo.
     #[serde(default)]
     pub is_stalled: bool,
+    /// The removed services that were tied to a directory, without their variables. `docker stack deploy --prune` removes a
+    /// renamed service first, and knows nothing of ties.
+    #[serde(default)]
+    pub removed_ties: Vec<ServiceSpec>,
 }
 
 impl StackHistory {
@@ -59,6 +63,7 @@ impl StackHistory {
             volume_groups: Vec::new(),
             is_rolling_back: false,
             is_stalled: false,
+            removed_ties: Vec::new(),
         }
     }
 

@@ -56,6 +56,7 @@ pub struct RemovedService {
     /// See [`Process::program`].
     pub program: String,
     pub time: Time,
+    pub volumes: super::UnnamedVolumes,
 }
 
 impl Volume {

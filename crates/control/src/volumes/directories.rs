@@ -1,12 +1,15 @@
 //! Directories such as `./data`, to whose node a constraint ties their service.
 
+use std::sync::Arc;
+
 use model::Id;
 use model::spec::{Mode, Mount, ServiceSpec, Source};
 
 use super::VOLUME_CHECKS_SINCE;
 use super::claim::{mounts, writes_any};
 use crate::draft::Draft;
-use crate::object::{Node, Service, StackHistory, Task};
+use crate::object::{Node, Service, StackHistory, Task, Volume, stack_of};
+use crate::state::State;
 
 /// Most directories of one service, with those of its earlier releases.
 const MAX_PATHS: usize = 64;
@@ -78,4 +81,80 @@ pub(crate) fn has_one_writer(service: &Service) -> bool {
         || spec.mode == (Mode::Replicated { replicas: 1 })
             && spec.tie().is_some()
             && mounts(&spec.task).any(writes)
+}
+
+/// Notes the tie of a service that is removed from its stack.
+pub(crate) fn note_removal(draft: &mut Draft, service: &Service) {
+    let history = stack_of(&service.spec.labels).and_then(|it| draft.named::<StackHistory>(it));
+    let Some(id) = history
+        .filter(|_| service.spec.tie().is_some() && draft.format() >= VOLUME_CHECKS_SINCE)
+        .map(|it| it.id)
+    else {
+        return;
+    };
+    let mut spec = service.spec.clone();
+    spec.task.process.environment.clear();
+    spec.task
+        .process
+        .container
+        .iter_mut()
+        .for_each(|it| it.login = None);
+    draft.change(id, |it: &mut StackHistory| {
+        it.removed_ties.retain(|it| it.name != spec.name);
+        it.removed_ties.insert(0, spec);
+        it.removed_ties.truncate(MAX_PATHS);
+    });
+}
+
+/// Ties a new service of `docker stack deploy` to the node on which its stack has had its directories.
+pub fn inherit_tie(state: &State, spec: &mut ServiceSpec) {
+    let Some(stack) = stack_of(&spec.labels)
+        .filter(|_| !spec.docker.is_empty())
+        .map(str::to_owned)
+    else {
+        return;
+    };
+    let members = state
+        .all::<Service>()
+        .map(|it| &it.spec)
+        .filter(|it| stack_of(&it.labels) == Some(&stack));
+    let removed = state
+        .named::<StackHistory>(&stack)
+        .into_iter()
+        .flat_map(|it| &it.removed_ties);
+    members.chain(removed).for_each(|it| spec.keep_tie(it));
+}
+
+/// The volume that `netctl stack deploy` has made of a directory which a service of `docker stack deploy` is new to bind.
+pub(crate) fn volume_in_place<'a>(
+    state: &'a State,
+    spec: &'a ServiceSpec,
+) -> Option<(&'a str, &'a str)> {
+    let stack = stack_of(&spec.labels).filter(|_| !spec.docker.is_empty())?;
+    let now = state.named::<Service>(spec.name.as_str());
+    let mut binds = mounts(&spec.task).filter_map(|mount| match &mount.source {
+        Source::Bind { path, .. }
+            if now.is_none_or(|it| {
+                mounts(&it.spec.task)
+                    .all(|it| it.target != mount.target || it.volume_name().is_some())
+            }) =>
+        {
+            Some(path.as_str())
+        }
+        Source::Bind { .. } | Source::Volume { .. } | Source::Memory { .. } => None,
+    });
+    binds.find_map(|path| {
+        let is_made_of = |volume: &&Arc<Volume>| {
+            let name = volume
+                .name
+                .strip_prefix(stack)
+                .and_then(|it| it.strip_prefix('_')?.rsplit_once('-'));
+            name.is_some_and(|(directory, hash)| {
+                hash.len() == 8
+                    && u32::from_str_radix(hash, 16).is_ok()
+                    && path.rsplit('/').next() == Some(directory)
+            })
+        };
+        Some((path, state.all::<Volume>().find(is_made_of)?.name.as_str()))
+    })
 }

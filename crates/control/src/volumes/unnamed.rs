@@ -10,7 +10,9 @@ use model::spec::{Mode, ServiceSpec, Source, TaskSpec};
 use super::VOLUME_CHECKS_SINCE;
 use super::claim::{ScopeLabel, mounts};
 use crate::draft::Draft;
-use crate::object::{RemovedService, Service, Task, TaskState, Volume, stack_of};
+use crate::object::{
+    RemovedService, Service, StackHistory, Task, TaskState, UnnamedVolumes, Volume, stack_of,
+};
 use crate::state::State;
 
 /// Most paths of one service, and the longest one.
@@ -115,23 +117,55 @@ pub(crate) fn follow_update(draft: &mut Draft, before: &Service, spec: &ServiceS
     }
 }
 
-/// Notes with the volumes of a stack's service that it is removed, which may be the first half of a rename.
+/// Notes with the volumes of a stack's service that it is removed, which may be the first half of a rename, or of a return.
 pub(crate) fn note_removal(draft: &mut Draft, service: &Service) {
     let spec = &service.spec;
-    let Some((stack, program)) = stack_of(&spec.labels).zip(spec.task.process.program()) else {
+    let (Some(stack), Some(volumes)) = (stack_of(&spec.labels), UnnamedVolumes::of(service)) else {
         return;
     };
     let removed = RemovedService {
         name: spec.name.to_string(),
         stack: stack.to_owned(),
-        program,
+        program: spec.task.process.program().unwrap_or_default(),
         time: draft.time(),
+        volumes,
     };
     for name in claimed(service, &spec.task) {
         if let Some(id) = draft.named::<Volume>(&name).map(|it| it.id) {
             draft.change(id, |it: &mut Volume| it.left_by = Some(removed.clone()));
         }
     }
+}
+
+/// The unnamed volumes that a new service has had before it was taken out of its stack. After the removal of the whole
+/// stack it starts anew, as in Compose.
+pub(crate) fn left_for<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a UnnamedVolumes> {
+    let stack = stack_of(&spec.labels).filter(|_| passes_on(spec))?;
+    let removed = state.all::<Volume>().filter_map(|it| it.left_by.as_ref());
+    let last = removed
+        .filter(|it| it.name == spec.name.as_str() && it.stack == stack)
+        .max_by_key(|it| it.time)?;
+    let members = state
+        .all::<Service>()
+        .filter(|it| stack_of(&it.spec.labels) == Some(stack));
+    let history = state
+        .named::<StackHistory>(stack)
+        .filter(|it| it.previous.is_some());
+    let mut all = members.map(|it| it.meta).chain(history.map(|it| it.meta));
+    all.any(|it| it.version > 0 && it.created <= last.time)
+        .then_some(&last.volumes)
+}
+
+/// A warning for a new service that does not start empty.
+pub(crate) fn return_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let paths = left_for(state, spec)
+        .filter(|_| state.named::<Service>(spec.name.as_str()).is_none())?
+        .paths
+        .join(", ");
+    Some(format!(
+        "service {} gets the files again that it had in {paths}",
+        spec.name
+    ))
 }
 
 /// Notes the paths that a node reports for a task of the service, once the format has them. Returns whether any is new.

@@ -65,7 +65,33 @@ impl Process {
     /// Whether both run the same command in some version of the same image, as after a rename.
     #[must_use]
     pub fn is_twin_of(&self, other: &Self) -> bool {
-        self.program() == other.program()
+        match (self.program(), other.program()) {
+            (Some(one), Some(other)) => Self::is_same_program(&one, &other),
+            (one, other) => one == other,
+        }
+    }
+
+    /// Whether two [`Self::program`]s are equal, but for options that one of them adds.
+    #[must_use]
+    pub fn is_same_program(one: &str, other: &str) -> bool {
+        // `postgres` is the usual command of the image `postgres`.
+        let words = |program: &str| {
+            let image = program.lines().next().unwrap_or_default().to_owned();
+            let rest = program
+                .split(['\n', '\0'])
+                .filter(|it| !it.is_empty() && *it != image)
+                .map(str::to_owned);
+            Vec::from_iter([image.clone()].into_iter().chain(rest))
+        };
+        let extends = |long: &str, short: &str| {
+            let (long, short) = (words(long), words(short));
+            let mut rest = short.iter().peekable();
+            let mut added = long.iter().filter(|word| rest.next_if_eq(word).is_none());
+            let is_option = added.next().is_none_or(|it| it.starts_with('-'));
+            let is_script = added.any(|it| it.contains(' '));
+            is_option && !is_script && rest.next().is_none()
+        };
+        extends(one, other) || extends(other, one)
     }
 
     /// The image without its registry and version, the entrypoint and the command.
@@ -199,4 +225,27 @@ pub enum RestartCondition {
     /// Always; of a job, when it has failed.
     #[default]
     Any,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn added_options_make_no_other_program() {
+        let is_same = |one: &str, other: &str| {
+            let [one, other] =
+                [one, other].map(|it| format!("postgres\n\n{}", it.replace(',', "\0")));
+            Process::is_same_program(&one, &other) && Process::is_same_program(&other, &one)
+        };
+        assert!(
+            is_same("", "postgres,-c,fsync=on") && is_same("httpd,-f,/www", "httpd,-v,-f,/www")
+        );
+        assert!(
+            !is_same("", "pg_dump,-a")
+                && !is_same("", "-c,sleep 1")
+                && !is_same("app,-q,web", "app,-q,worker")
+        );
+        assert!(!Process::is_same_program("one\n\n", "other\n\n"));
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::ContainerSpec;
 use api::cluster::{Mount, MountKind};
@@ -165,13 +165,20 @@ impl Containers {
         }
     }
 
+    /// Notes, before [`Self::start`], that the node is in a cluster.
+    pub fn expect_managers(&self) {
+        self.0
+            .managers_due
+            .get_or_init(|| Instant::now() + OWNERS_TIMEOUT);
+    }
+
     /// Gives managers time to say who has the volumes of a container that starts by itself, after a start of netd. If they
     /// are later, a task waits for the container instead.
     pub(super) async fn await_owners(&self, process: &Process) {
         let mounts = process.container.iter().flat_map(|it| &it.mounts);
         let has_owner = mounts
             .filter_map(|it| it.volume_name())
-            .any(|it| self.0.volumes.marker(it).is_some());
+            .any(|it| self.0.volumes.marker(it).is_some() || self.0.volumes.find(it).is_err());
         let is_known = || {
             self.0
                 .assigned
@@ -180,7 +187,14 @@ impl Containers {
                 .next()
                 .is_some()
         };
-        while has_owner && !is_known() && self.0.opened.elapsed() < OWNERS_TIMEOUT {
+        while has_owner
+            && !is_known()
+            && self
+                .0
+                .managers_due
+                .get()
+                .is_some_and(|it| Instant::now() < *it)
+        {
             sleep(Duration::from_millis(100)).await;
         }
     }
@@ -243,12 +257,19 @@ impl Containers {
         Ok(Some(reservation))
     }
 
-    /// Removes the anonymous volumes of a container that was removed at its end, unless another one has them.
+    /// Removes the anonymous volumes of a container that was removed at its end, unless another one or a service has them.
     pub(super) async fn remove_anonymous_volumes(&self, spec: ContainerSpec) {
         let settings = spec.task.container.filter(|_| spec.auto_remove);
         let mounts = settings.into_iter().flat_map(|it| it.mounts);
         let mounts = mounts.filter(|it| it.volume_labels.contains_key(api::Volume::ANONYMOUS));
-        for name in mounts.filter_map(|it| it.source) {
+        let store = &self.0.volumes;
+        let is_of_service = |it: &String| {
+            store.has_had_task(it) || store.marker(it).is_some() || self.owned_volume(it).is_some()
+        };
+        for name in mounts
+            .filter_map(|it| it.source)
+            .filter(|it| !is_of_service(it))
+        {
             match self.remove_volume(name.clone()).await {
                 Ok(_) => self.0.events.object("volume", "destroy", (&name, &name)),
                 Err(VolumeError::NotFound(_) | VolumeError::InUse { .. }) => {}

@@ -12,7 +12,7 @@ use super::{Host, unnamed};
 /// A standalone container that writes a volume which is meant for one task.
 struct Writer {
     container: Id,
-    command: Vec<String>,
+    program: Option<String>,
     volume: String,
 }
 
@@ -27,9 +27,9 @@ fn standalone(host: &Host, task: Id) -> Vec<Writer> {
             .is_ok_and(|it| !has_many_writers(&it.settings.labels))
     });
     let writers = own.flat_map(|volume| {
-        let writer = |(container, command)| Writer {
+        let writer = |(container, program)| Writer {
             container,
-            command,
+            program,
             volume: volume.name.clone(),
         };
         volumes
@@ -48,14 +48,14 @@ pub(super) fn check(
 ) -> Result<()> {
     for Writer {
         container,
-        command,
+        program,
         volume,
     } in standalone(host, task)
     {
-        let process = runtime::with_image(process.clone(), image);
-        let entrypoint = process.container.and_then(|it| it.entrypoint);
-        // An init process comes first.
-        if command.ends_with(&[entrypoint.unwrap_or_default(), process.command].concat()) {
+        if program
+            .zip(runtime::with_image(process.clone(), image).program())
+            .is_some_and(|(one, other)| Process::is_same_program(&one, &other))
+        {
             bail!(
                 "container {:.12} runs the same program on volume {volume}: stop it",
                 container.container_id()

@@ -15,6 +15,7 @@ use super::runtimes::{Hierarchy, OciRuntime, find_init};
 use super::volumes::{bind, resolve};
 use super::{BadContainer, ROOT, apparmor, cdi, devices, namespaces, seccomp, tmpfs, to};
 use crate::executor::TaskFiles;
+use crate::volumes::PROGRAM_KEY;
 
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Process 1 of containers that have one besides their program.
@@ -106,6 +107,7 @@ pub(super) fn spec(parts: &Parts<'_>) -> Result<Value, BadContainer> {
         "mounts": mounts,
         "annotations": settings.annotations,
         GROUPS_KEY: settings.groups,
+        PROGRAM_KEY: task.process.program(),
         "linux": {
             "namespaces": namespaces::of(task, access, parts.runtime.groups),
             "cgroupsPath": shim::cgroup::container_path(&task.group()),

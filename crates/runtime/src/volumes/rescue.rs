@@ -10,7 +10,7 @@ use mounts::remove_tree;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2, renameat};
 use serde_json::Value;
 
-use super::{DATA, STANDALONE, VolumeError, VolumeSettings, Volumes, to};
+use super::{DATA, PROGRAM_KEY, STANDALONE, VolumeError, VolumeSettings, Volumes, to};
 
 /// A volume in a container's specification.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,9 +46,9 @@ impl Volumes {
         mounts.filter_map(volume).collect()
     }
 
-    /// The running standalone containers that write a volume, with their command lines.
+    /// The running standalone containers that write a volume, with their programs, if those are known.
     #[must_use]
-    pub fn standalone_writers(&self, name: &str) -> Vec<(Id, Vec<String>)> {
+    pub fn standalone_writers(&self, name: &str) -> Vec<(Id, Option<String>)> {
         let all = fs::read_dir(self.0.with_file_name(STANDALONE))
             .into_iter()
             .flatten()
@@ -59,9 +59,9 @@ impl Volumes {
                 .any(|it| it.name.as_deref() == Some(name))
         };
         let describe = |it: fs::DirEntry| {
-            let mut spec: Value = shim::read(&it.path().join(shim::SPEC)).ok()?;
-            let command = serde_json::from_value(spec["process"]["args"].take()).ok()?;
-            Some((it.file_name().to_str()?.parse().ok()?, command))
+            let spec: Value = shim::read(&it.path().join(shim::SPEC)).ok()?;
+            let program = spec[PROGRAM_KEY].as_str().map(str::to_owned);
+            Some((it.file_name().to_str()?.parse().ok()?, program))
         };
         all.filter(writes).filter_map(describe).collect()
     }

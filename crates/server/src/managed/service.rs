@@ -145,6 +145,8 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     check_networks(agent, wanted).await?;
     let stated = wanted;
     let mut wanted = accept(agent, &state, stated)?;
+    control::inherit_tie(&state, &mut wanted);
+    command::check_directories(&state, &wanted).map_err(raft::NotDone::from)?;
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
     let existing = existing::find(agent, &manager.state(), &[&wanted]).await;
@@ -210,6 +212,7 @@ pub(crate) async fn update(
     }
     keep_login(&mut wanted, &found.spec);
     wanted.keep_tie(&found.spec);
+    command::check_directories(&state, &wanted).map_err(raft::NotDone::from)?;
     let kept = [
         wanted.keep_addresses(&found.spec),
         command::keep_completed(&state, &found, &mut wanted),

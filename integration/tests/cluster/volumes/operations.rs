@@ -201,6 +201,12 @@ fn containers_beside_a_task_do_no_harm(lab: &Lab) -> Result<()> {
         not netctl volume import kept -i good.tar 2>part.log; grep -q 'lacks sub' part.log; docker rm -f part
         docker run -d --name bound --stop-signal KILL -v $(docker volume inspect -f '{{.Mountpoint}}' kept):/kept db:1 sleep 1d
         not netctl volume rm kept; docker rm -f bound
+        docker run -d --rm --name first --stop-signal KILL db:1 sh -c 'touch /db/first; exec sleep 1d'; docker run --name second db:1 touch /db/second
+        for name in first second; do
+            soon test -e n1/volumes/*/_data/$name; volume=$(echo n1/volumes/*/_data/$name | cut -d/ -f3)
+            netctl service create --name $name --replicas 0 --mount src=$volume,dst=/db --image db:1; soon test -e n1/volumes/$volume/copy.json
+            docker rm -fv $name; netctl service rm $name; test -e n1/volumes/$volume/_data/$name
+        done
         netctl run --name once db:1 touch /db/once; netctl container rm once; ls n1/volumes/*/_data/once"#;
     run_in(lab, script).map(drop)
 }
@@ -274,7 +280,10 @@ fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<(
     refused(lab, "node rm n2", "notes")?;
     refused(lab, "volume recover notes n3", "has no files")?;
     netctl(lab, "volume recover notes n3 --empty")?;
-    let import = format!("volume import share -i {}", lab.file("good.tar").display());
+    let import = format!(
+        "volume import share --node n1 -i {}",
+        lab.file("good.tar").display()
+    );
     refused(lab, &import, "is a mount")?;
     run_in(
         lab,

@@ -68,7 +68,14 @@ pub(super) async fn provide(
                     tag(build)
                 ));
             }
-            return Ok(true);
+            let is_own = |it: &api::cluster::Service| {
+                it.spec
+                    .task
+                    .container
+                    .iter()
+                    .any(|it| it.image.ends_with(&image.digest))
+            };
+            return Ok(!before.service(name).is_some_and(is_own));
         }
         if builds == Builds::None || build.has_image && is_published(client, build).await {
             return Ok(false);

@@ -13,7 +13,7 @@ use super::plan::Plan;
 use super::snapshot::Snapshot;
 use crate::args::stack::Waiting;
 use crate::failure::Failure;
-use crate::judge::{Convergence, Judge, Status, describe, is_job};
+use crate::judge::{Convergence, Judge, Status, describe, has_ended, is_job};
 use crate::noun::stack::done;
 use crate::run::progress::SILENCE;
 
@@ -95,7 +95,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
     ) -> Self {
         let mut rollout = Self::new(client, console);
         rollout.step.hold = hold;
-        for (name, (service, _)) in &now.services {
+        for (name, (service, tasks)) in &now.services {
             // The failed run of a job is a usual reason for a rollback, and does not hinder it.
             let is_same_run = before
                 .service(name)
@@ -104,7 +104,9 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 .service(name)
                 .is_some_and(|it| it.spec == service.spec)
                 && before.is_stuck(name)
-                && service.running == 0
+                && tasks.iter().all(|it| {
+                    it.desired_state != "running" && it.desired_state != "ready" || has_ended(it)
+                })
                 && service.spec.task.restart.condition != api::cluster::RestartCondition::Any;
             if is_left && !is_job(service) {
                 let text = format!(

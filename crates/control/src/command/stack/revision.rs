@@ -1,6 +1,5 @@
 //! The revision that a rollback restores.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::spec::ServiceSpec;
@@ -12,7 +11,6 @@ use super::{
 use crate::encoded;
 use crate::object::{Network, Revision, Service, StackHistory, UnnamedVolumes};
 use crate::state::State;
-use crate::volumes::unnamed::unnamed_volume;
 
 /// Maximum size of a saved revision, which may have several versions of a secret or config.
 const MAX_SAVED_BYTES: usize = 2 * MAX_BYTES;
@@ -74,8 +72,7 @@ impl Transition<'_> {
         }
         let services = stack_members::<Service>(state, self.name);
         let unnamed = |it: &Arc<Service>| Some((it.spec.name.to_string(), UnnamedVolumes::of(it)?));
-        let mut unnamed_volumes = unnamed_volumes_left(state, self.name);
-        unnamed_volumes.extend(services.iter().filter_map(unnamed));
+        let unnamed_volumes = services.iter().filter_map(unnamed).collect();
         let is_done =
             |it: &&Arc<Service>| state.format() >= HOLDS_SINCE && service::is_done(state, it);
         let completed = services
@@ -119,23 +116,4 @@ impl Transition<'_> {
             ..known
         });
     }
-}
-
-/// The unnamed volumes of services that deploys and rollbacks have removed from a stack, as long as they exist.
-pub(super) fn unnamed_volumes_left(state: &State, stack: &str) -> BTreeMap<String, UnnamedVolumes> {
-    let previous = state
-        .named::<StackHistory>(stack)
-        .and_then(|it| it.previous.as_ref());
-    let mut all = previous
-        .map(|it| it.unnamed_volumes.clone())
-        .unwrap_or_default();
-    all.retain(|service, it| {
-        let mut names = it
-            .paths
-            .iter()
-            .map(|path| unnamed_volume(service, it.holder, path));
-        state.named::<Service>(service).is_none()
-            && names.any(|it| state.volume_owner(&it).is_some())
-    });
-    all
 }

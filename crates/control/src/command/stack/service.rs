@@ -7,13 +7,12 @@ use std::sync::Arc;
 use model::spec::{Mode, RegistryLogin, RestartCondition, ServiceSpec, Source};
 use model::{Id, Port, Protocol};
 
-use super::revision::unnamed_volumes_left;
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
 use crate::command::volume::has_tasks;
 use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes, is_placed};
 use crate::state::State;
-use crate::volumes::{VOLUMES_SINCE, claim};
+use crate::volumes::{VOLUMES_SINCE, claim, unnamed};
 
 impl<'a> Transition<'a> {
     /// The stack's services that the wanted revision lacks.
@@ -26,6 +25,7 @@ impl<'a> Transition<'a> {
 
     pub(super) fn prune_services(&mut self, services: Vec<Arc<Service>>) {
         for service in services {
+            unnamed::note_removal(&mut self.draft, &service);
             self.draft.remove::<Service>(service.id);
             self.is_revised = true;
             self.warn_of_volumes(&service);
@@ -128,10 +128,17 @@ impl<'a> Transition<'a> {
             now if self.direction == Direction::Rollback && spec.mode.is_job() => {
                 self.restore_job(now.as_deref(), spec)
             }
-            _ if self.wanted.completed.iter().any(|it| it == name) => {
+            now if self.wanted.completed.iter().any(|it| it == name) => {
+                let later = now.filter(|it| !is_done(&self.draft, it));
+                let fate = if later.is_some() {
+                    "removed"
+                } else {
+                    "not restored"
+                };
                 self.warn(format!(
-                    "service {name} had completed, and is not restored, since that would run it again"
+                    "service {name} had completed, and is {fate}, since it would run again"
                 ));
+                self.prune_services(Vec::from_iter(later));
                 Ok(())
             }
             now => self.put(now.as_deref(), spec),
@@ -193,16 +200,9 @@ impl<'a> Transition<'a> {
     fn put(&mut self, now: Option<&Service>, mut spec: ServiceSpec) -> Result<(), CommandError> {
         self.is_revised = true;
         let Some(now) = now else {
-            let name = spec.name.as_str();
-            let earlier = self.wanted.unnamed_volumes.get(name).cloned().or_else(|| {
-                let earlier = unnamed_volumes_left(&self.draft, self.name).remove(name)?;
-                self.warn(format!(
-                    "service {name} gets the files again that it had in {}",
-                    earlier.paths.join(", ")
-                ));
-                Some(earlier)
-            });
-            return self.create(spec, earlier);
+            let earlier = self.wanted.unnamed_volumes.get(spec.name.as_str());
+
+            return self.create(spec, earlier.cloned());
         };
         if discriminant(&now.spec.mode) != discriminant(&spec.mode) {
             let name = &spec.name;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::spec::ServiceSpec;
+use model::spec::{Process, ServiceSpec};
 
 use super::service::{is_live, last_run, ports};
 use super::{DeployStep, StackRefusal, Transition, stack_members};
@@ -16,6 +16,7 @@ use crate::object::{Service, Volume, stack_of};
 use crate::state::State;
 use crate::time::Time;
 use crate::volumes::claim::mounts;
+use crate::volumes::directories::volume_in_place;
 
 /// Most time between the requests of one `docker stack deploy`.
 const GAP: Duration = Duration::from_secs(5);
@@ -75,6 +76,17 @@ pub fn check_successor(
     Ok(())
 }
 
+/// Refuses a service of `docker stack deploy` that would return to a directory whose data is in a volume.
+///
+/// # Errors
+/// With the names of both.
+pub fn check_directories(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
+    volume_in_place(state, spec).map_or(Ok(()), |(path, volume)| {
+        let (path, volume) = (path.to_owned(), volume.to_owned());
+        Err(StackRefusal::InVolume { path, volume }.into())
+    })
+}
+
 fn check_pruned(
     draft: &Draft,
     (stack, spec): (&str, &ServiceSpec),
@@ -88,7 +100,11 @@ fn check_pruned(
         if let Some(old) = &volume.left_by
             && old.stack == stack
             && draft.time().since(old.time) <= within
-            && spec.task.process.program().as_ref() == Some(&old.program)
+            && spec
+                .task
+                .process
+                .program()
+                .is_some_and(|it| Process::is_same_program(&it, &old.program))
             && mounts(&spec.task).all(|it| it.volume_name() != Some(&volume.name))
         {
             let (old, new) = (old.name.clone(), spec.name.to_string());

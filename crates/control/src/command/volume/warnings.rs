@@ -21,11 +21,12 @@ pub fn volume_warnings(state: &State, spec: &ServiceSpec, together: &[ServiceSpe
         .named::<Service>(spec.name.as_str())
         .map(AsRef::as_ref);
     let has_places = |it: &Service| !places(it).is_empty() || !it.unnamed_volumes.is_empty();
+    let mut warnings = Vec::from_iter(unnamed::return_warning(state, spec));
     if mounts(&spec.task).next().is_none() && !before.is_some_and(has_places) {
-        return Vec::new();
+        return warnings;
     }
     let service = state.service_with(spec);
-    let mut warnings = of_scale(state, before, &service);
+    warnings.extend(of_scale(state, before, &service));
     if let Some(before) = before {
         warnings.extend(of_places(state, before, &service));
         warnings.extend(of_slots(state, before, &service));

@@ -7,6 +7,7 @@ use api::StackStep;
 use api::cluster::DataSpec;
 use control::command::{VERSION_LABEL, stack_members};
 use control::{Config, Draft, Meta, Network, Revision, STACK_LABEL, Secret, State, Stored};
+use model::Port;
 use model::spec::{Labels, PublishSpec, ServiceSpec};
 
 use crate::ThisNode;
@@ -82,9 +83,15 @@ pub(super) async fn revision(
                 .filter(|it| it.published.is_some())
             {
                 let mut known = other.spec.endpoint.ports.iter();
-                if let Some(known) =
-                    known.find(|it| (it.published, it.protocol) == (port.published, port.protocol))
-                {
+                let mut stated = stack
+                    .services
+                    .iter()
+                    .filter(|it| it.name == other.spec.name.as_str())
+                    .flat_map(|it| &it.ports);
+                let is_kept = stated.any(|it| it.port == port.published.map(Port::get));
+                if let Some(known) = known.find(|it| {
+                    !is_kept && (it.published, it.protocol) == (port.published, port.protocol)
+                }) {
                     restrict(port, known);
                 }
             }

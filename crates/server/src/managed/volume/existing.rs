@@ -123,6 +123,9 @@ pub(in crate::managed) async fn find(
                 .filter(|it| it.name == *name)
                 .count()
                 == 1
+                && specs.iter().all(|it| {
+                    it.task.placement.constraints.is_empty() || devices(it).all(|it| it.0 != name)
+                })
         };
         if new.contains(name)
             && (volume.options.is_empty() || stated.iter().all(|(it, _)| *it != name) || is_only())
@@ -136,8 +139,11 @@ pub(in crate::managed) async fn find(
     }
     let silent = state
         .all::<Node>()
-        .filter(|it| !answers.contains_key(&it.id));
-    let silent: Vec<_> = silent.map(|it| it.description.hostname.as_str()).collect();
+        .map(|it| it.description.hostname.as_str());
+    // A machine that has joined again answers under another ID.
+    let silent: Vec<_> = silent
+        .filter(|name| answers.keys().all(|it| state.node_name(*it) != *name))
+        .collect();
     if !silent.is_empty() && !new.is_empty() {
         let (nodes, names) = (silent.join(", "), Vec::from_iter(new).join(", "));
         existing.warnings.push(format!(

@@ -36,7 +36,11 @@ async fn a_stack_is_planned_deployed_rotated_and_rolled_back() {
     );
     same.resolve.push("web".to_owned());
     let report = client.apply_stack("shop", &same).await.unwrap();
-    assert!(report.changes.is_empty() && report.failures[0].contains("keeps its image"));
+    assert!(report.changes.is_empty() && report.warnings[0].contains("keeps its image"));
+    assert_eq!(
+        client.plan_stack("shop", &same).await.unwrap().failures,
+        report.warnings[..1]
+    );
 
     let second = shop("second password", IMAGE, 0);
     let report = client.apply_stack("shop", &second).await.unwrap();

@@ -28,6 +28,9 @@ fn a_pruned_service_gets_its_unnamed_volume_again_from_a_later_deploy() {
             },
         );
     }
+    let mut by_docker = Draft::new(&world.state, world.time, 7);
+    let id = crate::command::create_service(&mut by_docker, spec("web")).unwrap();
+    assert_eq!(by_docker.get::<Service>(id).unwrap().volume_holder(), first);
     let warnings = deploy(&mut world, &revision(vec![spec("third"), spec("web")]));
     assert_eq!(
         warnings,
@@ -137,5 +140,74 @@ fn the_defaults_of_docker_do_not_restart_a_service_that_has_completed() {
     assert_eq!(
         by_docker.task.restart.condition,
         RestartCondition::OnFailure
+    );
+}
+
+#[test]
+fn a_rollback_removes_a_one_shot_that_keeps_failing() {
+    let mut world = newest();
+    let with_seed = |name| {
+        let mut seed = ServiceSpec {
+            name: "seed".parse().unwrap(),
+            ..release(name).services.remove(0)
+        };
+        seed.task.restart.condition = RestartCondition::OnFailure;
+        revision(vec![spec("web"), seed])
+    };
+    deploy(&mut world, &with_seed("good"));
+    let task = world.wanted(world.state.named::<Service>("seed").unwrap().id)[0].id;
+    world.decide(|it| it.change(task, |it: &mut Task| it.status.state = TaskState::Complete));
+    step(&mut world, &with_seed("bad"), &only("seed"));
+    roll_back(&mut world);
+    assert_eq!(names::<Service>(&world), ["web"]);
+}
+
+fn with_directory(name: &str) -> ServiceSpec {
+    let mut spec = ServiceSpec {
+        labels: labels(),
+        docker: "{}".into(),
+        ..with_volumes(name, 1, &["data"])
+    };
+    spec.task.process.container.as_mut().unwrap().mounts[0].source = Source::Bind {
+        path: "/srv/data".to_owned(),
+        propagation: None,
+    };
+    spec
+}
+
+#[test]
+fn a_rename_by_docker_keeps_the_tie_to_a_directory() {
+    let (mut world, mut tied) = (newest(), with_directory("web"));
+    tied.labels
+        .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
+    tied.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
+    deploy(&mut world, &revision(vec![spec("old")]));
+    world
+        .ask(|it| crate::command::create_service(it, tied.clone()))
+        .unwrap();
+    for service in stack_members::<Service>(&world.state, SHOP) {
+        world
+            .ask(|it| crate::command::remove_service(it, service.id))
+            .unwrap();
+    }
+    converge(&mut world, TaskState::Complete);
+    let mut renamed = with_directory("front");
+    crate::inherit_tie(&world.state, &mut renamed);
+    assert_eq!(renamed.tie(), tied.tie());
+}
+
+#[test]
+fn docker_cannot_bind_a_directory_that_has_become_a_volume() {
+    let mut world = newest();
+    check_directories(&world.state, &with_directory("web")).unwrap();
+    deploy(
+        &mut world,
+        &revision(vec![with_volumes("web", 1, &["shop_data-0123abcd"])]),
+    );
+    let refusal = check_directories(&world.state, &with_directory("web")).unwrap_err();
+    assert!(
+        refusal
+            .to_string()
+            .contains("is in volume shop_data-0123abcd")
     );
 }

@@ -357,3 +357,17 @@ fn a_local_device_that_any_node_may_get_is_warned_of() {
     spec.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
     assert_eq!(command::volume_warnings(&lab.state, &spec, &[]), [""; 0]);
 }
+
+#[test]
+fn one_of_several_replicas_stays_with_the_data() {
+    let mut lab = lab();
+    let db = lab.start(database("db", &["data"]));
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 2 });
+    let mut neighbours = spec("web", 3);
+    neighbours.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
+    lab.start(neighbours);
+    lab.edit(db, |it| it.task.force += 1);
+    lab.pass(10 * SECOND);
+    assert!(lab.running(db).iter().all(|it| it.spec.force == 1));
+    assert_eq!(lab.nodes(db).iter().filter(|it| **it == N1).count(), 1);
+}
