@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{NodeSummary, NodeWork, Overview, ServiceSummary};
-use control::{Node, Service, State, Task, TaskState, Time, Volume, stack_of};
+use control::{
+    Node, NodeState, Service, State, Task, TaskState, Time, Volume, VolumeUsers, stack_of,
+};
 use model::spec::Mode;
 use tokio::time::timeout;
 
@@ -51,9 +53,21 @@ pub(crate) async fn node_work(agent: &ThisNode, name: &str) -> Result<NodeWork, 
     let owned = state
         .all::<Volume>()
         .filter(|it| it.owner == Some(node) || returns(it));
+    // Also the volume of a slot that is scaled away stays behind.
+    let users = VolumeUsers::of(&state);
+    let is_up = state
+        .get::<Node>(node)
+        .is_some_and(|it| it.status.state != NodeState::Down);
+    let services = |it: &Volume| {
+        if is_up && it.services.is_empty() {
+            users.naming(&it.name)
+        } else {
+            it.services.clone()
+        }
+    };
     let owned = owned.map(|it| api::Volume {
         name: it.name.clone(),
-        ownership: volume::ownership(&state, it.services.clone(), &it.name).ok(),
+        ownership: volume::ownership(&state, services(it), &it.name).ok(),
         ..api::Volume::default()
     });
     Ok(NodeWork {

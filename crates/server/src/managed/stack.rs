@@ -139,7 +139,7 @@ pub(crate) async fn apply(
     let mut report = deploying.await?;
     report
         .warnings
-        .extend([pinned.warnings, pinned.failures].concat());
+        .extend([pinned.failures, pinned.warnings].concat());
     if step.wait {
         report
             .warnings

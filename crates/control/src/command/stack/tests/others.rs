@@ -64,9 +64,9 @@ fn a_renamed_writer_needs_a_prune() {
 }
 
 pub(super) fn revision(services: Vec<ServiceSpec>) -> Revision {
-    let own = |spec| ServiceSpec {
-        labels: labels(),
-        ..spec
+    let own = |mut spec: ServiceSpec| {
+        spec.labels.extend(labels());
+        spec
     };
     Revision {
         services: services.into_iter().map(own).collect(),

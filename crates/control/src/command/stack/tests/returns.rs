@@ -63,6 +63,7 @@ fn job(mut spec: ServiceSpec) -> ServiceSpec {
         total: 1,
     };
     spec.task.restart.condition = RestartCondition::None;
+    spec.update = self::spec("job").update;
     spec
 }
 
