@@ -19,6 +19,12 @@ pub const DATA_DIRS_LABEL: &str = model::spec::ServiceSpec::DATA_DIRS;
 /// The label with the services that a node has to reach before it starts a task.
 pub const DEPENDS_ON_LABEL: &str = model::spec::ServiceSpec::DEPENDS_ON;
 
+/// See [`model::spec::ServiceSpec::directory_hash`].
+#[must_use]
+pub fn directory_hash(stack: &str, up: usize, relative: &std::path::Path) -> String {
+    model::spec::ServiceSpec::directory_hash(stack, up, relative)
+}
+
 /// All objects of a stack, with their names in the cluster and with [`STACK_LABEL`]. External objects are not listed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields, default)]
@@ -105,6 +111,9 @@ pub struct StackHistory {
     pub changed_by_others: Vec<String>,
     /// The effect of a rollback; `null` without a previous revision.
     pub rollback: Option<StackReport>,
+    /// The constraints for the nodes on which removed services have left directories, by their paths.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub directories: BTreeMap<String, String>,
 }
 
 /// The effect of a step, a rollback or a removal.

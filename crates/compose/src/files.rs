@@ -24,6 +24,11 @@ pub trait Files {
     /// # Errors
     /// As for [`Self::read`].
     fn list(&self, path: &Path) -> io::Result<Vec<OsString>>;
+
+    /// Whether two paths lead to one file, as through a link.
+    fn is_same(&self, one: &Path, other: &Path) -> bool {
+        one == other
+    }
 }
 
 /// The kind and permissions of a file.

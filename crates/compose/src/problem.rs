@@ -192,13 +192,23 @@ pub enum Cause {
     },
     /// Probably the files are deployed from another checkout.
     #[error(
-        "{path} is empty, and the service has its data in {earlier}: deploy from there, or confirm with --force"
+        "the service has its data in {earlier}, not in {path}: deploy from there, or confirm with --force"
     )]
     OtherDirectory {
         /// The source in the file.
         path: String,
         /// The deployed one.
         earlier: String,
+    },
+    /// A directory is to become a volume, which would lack what tasks write after the import.
+    #[error(
+        "{service} still writes {path}: run `netctl service scale {service}=0`, and import its files only then"
+    )]
+    InUse {
+        /// The directory.
+        path: String,
+        /// The name of a deployed service.
+        service: String,
     },
     /// A directory is to become a volume, which would start without its files.
     #[error(

@@ -13,7 +13,9 @@ pub struct Site {
     pub is_only_node: bool,
     /// The user's choice.
     pub data_directories: Option<DataDirectories>,
-    /// Whether a service may get an empty directory in place of another one.
+    /// The constraints for the nodes on which removed services of the stack have left directories, by their paths.
+    pub left: BTreeMap<String, String>,
+    /// Whether the data of a directory may get another place, and leave its files behind.
     pub is_forced: bool,
     /// The stack's services by their names. Those that are deployed keep the meaning that they have.
     pub services: BTreeMap<String, ServiceSpec>,

@@ -44,7 +44,7 @@ pub use service::{
 };
 pub use stack::{
     DeployStep, HoldRequest, RollbackScope, StackMember, StackRefusal, StackRemarks, VERSION_LABEL,
-    check_directories, check_hold, check_successor, deploy_stack, has_job_failed, hold_stack,
+    check_docker_deploy, check_hold, check_successor, deploy_stack, has_job_failed, hold_stack,
     keep_completed, note_other_client, policy_losses, release_stack, remove_stack_resources,
     remove_stack_services, renew_hold, roll_back_stack, stack_members,
 };

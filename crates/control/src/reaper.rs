@@ -11,6 +11,7 @@ use crate::object::{
     Kind, Node, NodeContainers, NodeState, Service, Slot, StackHistory, Task, TaskState, stack_of,
 };
 use crate::time::Time;
+use crate::volumes::directories::clear_history;
 use crate::volumes::is_only_trace;
 
 /// Time after which the tasks of a node that is down count as lost.
@@ -110,16 +111,7 @@ fn remove_histories(draft: &mut Draft) {
     let stale = histories
         .filter(|it| !stacks.contains(it.name.as_str()) && it.held_at(draft.time()).is_none());
     for history in stale.cloned().collect::<Vec<_>>() {
-        if history.removed_ties.is_empty() {
-            draft.remove::<StackHistory>(history.id);
-            continue;
-        }
-        let (meta, removed_ties) = (history.meta, history.removed_ties.clone());
-        draft.put(StackHistory {
-            meta,
-            removed_ties,
-            ..StackHistory::new(history.id, &history.name)
-        });
+        clear_history(draft, &history);
     }
 }
 

@@ -155,7 +155,10 @@ fn place_on_owner(draft: &mut Draft, hosts: &mut NodeSet, group: &mut Vec<Arc<Ta
     let owner = volumes
         .filter(|it| it.services.is_empty())
         .find_map(|it| it.owner);
-    let Some(host) = owner.and_then(|it| hosts.get_mut(it)) else {
+    let Some(host) = owner
+        .and_then(|it| hosts.get_mut(it))
+        .filter(|it| it.rank().0 == 0)
+    else {
         return;
     };
     let (node, service) = (host.node.id, group[0].service);

@@ -56,6 +56,24 @@ pub struct Root {
     pub defaults: ProcessDefaults,
 }
 
+impl Root {
+    /// Whether a layer has anything but an empty directory at an absolute path. A link counts as a file, also above it.
+    #[must_use]
+    pub fn has_files(&self, path: &str) -> bool {
+        self.names.iter().any(|layer| {
+            let mut place = self.layers.join(layer);
+            for part in path.split('/').filter(|it| !it.is_empty()) {
+                place.push(part);
+                match place.symlink_metadata() {
+                    Ok(it) if it.is_dir() => {}
+                    found => return found.is_ok(),
+                }
+            }
+            place.read_dir().is_ok_and(|mut it| it.next().is_some())
+        })
+    }
+}
+
 /// The content of [`IMAGE`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ImageFile {

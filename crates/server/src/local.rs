@@ -60,14 +60,22 @@ fn volumes(spec: &ContainerSpec) -> Vec<String> {
     named.filter_map(|it| it.source.clone()).collect()
 }
 
+/// Refuses a container that would not get the data of its volumes, and returns warnings.
+async fn check_volumes(
+    agent: &crate::ThisNode,
+    spec: &ContainerSpec,
+) -> Result<Vec<String>, Refusal> {
+    for name in volumes(spec) {
+        agent.containers.check_owned_volume(&name).await?;
+    }
+    crate::volume::check_copies(agent, volumes(spec)).await
+}
+
 pub(crate) async fn create(
     agent: &crate::ThisNode,
     spec: &ContainerSpec,
 ) -> Result<Accepted, Refusal> {
-    let of_volumes = crate::volume::check_copies(agent, volumes(spec)).await?;
-    for name in volumes(spec) {
-        agent.containers.check_owned_volume(&name).await?;
-    }
+    let of_volumes = check_volumes(agent, spec).await?;
     let (container, mut warnings) = agent.containers.create(spec.clone()).await?;
     warnings.extend(of_volumes);
     let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);

@@ -34,6 +34,9 @@ pub(crate) enum StackVerb {
     Diff {
         #[command(flatten)]
         wanted: Wanted,
+        /// Show the changes of `deploy --force`
+        #[arg(long)]
+        force: bool,
         /// Exit with status 3 if there are changes
         #[arg(long)]
         exit_code: bool,
@@ -199,7 +202,7 @@ pub(crate) struct Waiting {
     /// Maximum time to wait for services; 0 for no limit
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = millis)]
     pub(crate) timeout: u64,
-    /// Take over from another deploy of the stack; give a service an empty directory in place of its data; roll back over the changes of other clients, and even if only a part can run
+    /// Take over from another deploy of the stack; give a directory such as ./data another place; roll back over the changes of other clients, and even if only a part can run
     #[arg(long)]
     pub(crate) force: bool,
     /// Show only warnings and errors

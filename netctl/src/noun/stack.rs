@@ -123,6 +123,7 @@ fn entry(value: &Value) -> String {
 impl Shown for StackHistory {
     fn example() -> Self {
         Self {
+            directories: [(String::new(), String::new())].into(),
             name: "shop".to_owned(),
             holder: Some("ann@laptop, process 4711".to_owned()),
             held_since: Some(SystemTime::UNIX_EPOCH.into()),

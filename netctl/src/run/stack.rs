@@ -61,12 +61,13 @@ pub(super) async fn execute(
         }
         StackVerb::Diff {
             wanted,
+            force,
             exit_code,
             show_values,
             format,
         } => {
             let format = Format::parse(format.as_deref())?;
-            if diff(client, &wanted, show_values, &format, out).await? && exit_code {
+            if diff(client, (&wanted, force), show_values, &format, out).await? && exit_code {
                 return Err(Failure::Exit(HAS_CHANGES));
             }
             Ok(())
@@ -255,7 +256,7 @@ async fn roll_back(
 /// Shows the plan, and returns whether it has changes.
 async fn diff(
     client: &Client,
-    wanted: &Wanted,
+    (wanted, force): (&Wanted, bool),
     show_values: bool,
     format: &Format,
     mut out: &mut dyn Write,
@@ -263,7 +264,7 @@ async fn diff(
     let mut console = Console::new(format, out);
     let project = source::load(&wanted.source, &wanted.services)?;
     console.outcome.name.clone_from(&project.name);
-    let (mut plan, before) = Plan::load(client, &project, (wanted, true), &mut console).await?;
+    let (mut plan, before) = Plan::load(client, &project, (wanted, force), &mut console).await?;
     plan.step.show_values = show_values;
     for service in plan.services.iter().filter(|it| it.build.is_some()) {
         let name = &service.name;

@@ -208,15 +208,12 @@ impl Lowering<'_> {
         let mut bases = self.directory.ancestors().enumerate();
         let relative = bases.find_map(|(up, base)| Some((up, path.strip_prefix(base).ok()?)));
         let (up, relative) = relative.unwrap_or((0, path));
-        let identity = format!("{}/{up}/{}", self.stack, relative.display());
-        // FNV-1a, which unlike the standard library's hash is the same in every release.
-        let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-        let hash = identity.bytes().fold(0x811c_9dc5, step);
+        let hash = api::directory_hash(self.stack, up, relative);
         let file = path.file_name().unwrap_or_default().to_string_lossy();
         let mut name = format!("{}_{file}", self.stack);
         name.retain(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
         name.truncate(48);
-        format!("{name}-{hash:08x}")
+        format!("{name}-{hash}")
     }
 }
 

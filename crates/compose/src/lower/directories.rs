@@ -61,7 +61,9 @@ impl Lowering<'_> {
         });
         let is_tied = self.site.is_only_node || self.tie(|_| true).is_some();
         let implied = (is_tied && !is_sent).then_some(DataDirectories::Node);
-        let chosen = match self.site.data_directories {
+        let is_placed =
+            is_bound || with_volume.is_some_and(|it| self.is_mounted(&self.data_name(it)));
+        let chosen = match self.stated_place(item, kept.filter(|_| is_placed)) {
             // Also what is too large to be sent. A proxy on all nodes is not tied to one for its settings.
             Some(DataDirectories::Node)
                 if (!is_spread || self.site.is_only_node) && !self.is_settings_file(item) =>
@@ -110,30 +112,7 @@ impl Lowering<'_> {
                         "it holds data, and tasks on several nodes cannot share a volume",
                     ));
                 }
-                let volume = self.data_name(top);
-                self.check_volume(item, top, &volume)?;
-                self.warn_of_namesake(item, &volume);
-                if kept.is_some()
-                    && self.has_files(top)
-                    && self
-                        .site
-                        .services
-                        .values()
-                        .flat_map(mounts)
-                        .all(|it| it.source.as_ref() != Some(&volume))
-                {
-                    self.reader.warn(
-                        &item.at,
-                        format!(
-                            "tasks get the files of volume {volume}, and not those that are here"
-                        ),
-                    );
-                }
-                let below = source.strip_prefix(top).ok().and_then(Path::to_str);
-                mount.subpath = below.filter(|it| !it.is_empty()).map(escape);
-                mount.create_source = mount.subpath.is_some();
-                (mount.kind, mount.source) = (MountKind::Volume, Some(volume));
-                mount.volume_labels = self.labels(&Node::default());
+                self.mount_volume(item, mount, top)?;
             }
             (Some(DataDirectories::Volume), _) => {
                 let path = self.reader.shown(source).display().to_string();
@@ -141,6 +120,53 @@ impl Lowering<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// The place that the user has chosen, unless the directory is in use at another one.
+    fn stated_place(
+        &mut self,
+        item: &Node,
+        present: Option<DataDirectories>,
+    ) -> Option<DataDirectories> {
+        let stated = self.site.data_directories?;
+        if present.is_none_or(|it| it == stated) || self.site.is_forced {
+            return Some(stated);
+        }
+        self.reader.warn(
+            &item.at,
+            "it keeps its place: --data-dirs gives it another one only with --force".to_owned(),
+        );
+        None
+    }
+
+    /// Mounts the volume of the directory `top`, in which the source of a bind is.
+    fn mount_volume(&mut self, item: &Node, mount: &mut Mount, top: &Path) -> Result<()> {
+        let volume = self.data_name(top);
+        self.check_volume(item, top, &volume)?;
+        self.warn_of_namesake(item, &volume);
+        if self.has_files(top) && !self.is_mounted(&volume) {
+            self.reader.warn(
+                &item.at,
+                format!("tasks get the files of volume {volume}, and not those that are here"),
+            );
+        }
+        let below = Path::new(item["source"].as_str())
+            .strip_prefix(top)
+            .ok()
+            .and_then(Path::to_str);
+        mount.subpath = below.filter(|it| !it.is_empty()).map(escape);
+        mount.create_source = mount.subpath.is_some();
+        (mount.kind, mount.source) = (MountKind::Volume, Some(volume));
+        mount.volume_labels = self.labels(&Node::default());
+        Ok(())
+    }
+
+    fn is_mounted(&self, volume: &str) -> bool {
+        self.site
+            .services
+            .values()
+            .flat_map(mounts)
+            .any(|it| it.source.as_deref() == Some(volume))
     }
 
     /// The directories and files at, above and below `source` in which some service keeps data.
@@ -172,8 +198,7 @@ impl Lowering<'_> {
 
     fn has_volume(&self, directory: &Path) -> bool {
         let name = self.data_name(directory);
-        let mut deployed = self.site.services.values().flat_map(mounts);
-        self.site.volumes.contains(&name) || deployed.any(|it| it.source.as_ref() == Some(&name))
+        self.site.volumes.contains(&name) || self.is_mounted(&name)
     }
 
     /// The constraint for the node on which the stack has one of these directories. A later deploy may come from another manager.
@@ -196,7 +221,12 @@ impl Lowering<'_> {
         match self.tie(|it| it.starts_with(source) || source.starts_with(it)) {
             tie if !is_pinned(task) => {
                 let own = || format!("{}{}", PINS[0], self.site.node);
-                let tie = tie.or_else(|| self.tie(|_| true)).cloned();
+                let left = self
+                    .site
+                    .left
+                    .get(item["source"].as_str())
+                    .filter(|_| !self.site.is_forced);
+                let tie = tie.or(left).or_else(|| self.tie(|_| true)).cloned();
                 task.placement.constraints.push(tie.unwrap_or_else(own));
             }
             // Services of one file may have a directory of this name on a node each.
@@ -244,17 +274,21 @@ impl Lowering<'_> {
         bound.any(|(it, _)| it.task.placement.constraints == task.placement.constraints)
     }
 
-    /// Refuses an empty directory in place of one that the files no longer have.
+    /// Refuses another directory in place of one that the files no longer have. One with code may change with each release.
     fn check_directory(&self, item: &Node, target: &str) -> Result<()> {
-        let is_lost = |source: &&String| self.data_around(Path::new(source)).is_empty();
+        let (files, path) = (self.reader.files, Path::new(item["source"].as_str()));
+        let is_lost = |source: &&String| {
+            self.data_around(Path::new(source)).is_empty()
+                && !files.is_same(Path::new(source), path)
+        };
         let same = self
             .deployed_binds()
             .filter(|(_, it)| it.target == target && !it.read_only);
         let earlier = same.filter_map(|(_, it)| it.source.as_ref()).find(is_lost);
-        let path = item["source"].as_str().to_owned();
-        match earlier.filter(|_| !self.site.is_forced && !self.has_files(Path::new(&path))) {
+        let is_data = is_for_data(path, target, true) || !self.has_files(path);
+        match earlier.filter(|_| is_data && !self.site.is_forced) {
             Some(earlier) => Err(item.problem(Cause::OtherDirectory {
-                path,
+                path: path.display().to_string(),
                 earlier: earlier.clone(),
             })),
             None => Ok(()),
@@ -291,7 +325,8 @@ impl Lowering<'_> {
         match self.reader.files.list(directory) {
             Ok(names) => names
                 .iter()
-                .any(|it| !it.to_string_lossy().starts_with(".git")),
+                .map(|it| it.to_string_lossy())
+                .any(|it| !it.starts_with(".git") && it != ".keep"),
             Err(error) => error.kind() != std::io::ErrorKind::NotFound,
         }
     }
@@ -304,18 +339,11 @@ impl Lowering<'_> {
                 && hash.len() == 8
                 && u32::from_str_radix(hash, 16).is_ok()
         };
-        let is_used = |name: &String| {
-            self.site
-                .services
-                .values()
-                .flat_map(mounts)
-                .any(|it| it.source.as_ref() == Some(name))
-        };
         let mut others = self
             .site
             .volumes
             .iter()
-            .filter(|it| is_for_directory(it) && !is_used(it));
+            .filter(|it| is_for_directory(it) && !self.is_mounted(it));
         if let Some(other) = others
             .next()
             .filter(|_| !self.site.volumes.contains(volume))
@@ -338,11 +366,23 @@ impl Lowering<'_> {
                 "it is writable (no :ro), and only a directory can become a volume",
             ));
         }
-        let mut deployed = self.site.services.values().flat_map(mounts);
+        let writes = |(service, mount): (&ServiceSpec, &Mount)| {
+            service.mode != Mode::Replicated { replicas: 0 }
+                && !mount.read_only
+                && !matches!(service.mode, Mode::ReplicatedJob { .. } | Mode::GlobalJob)
+                && Path::new(mount.source.as_deref().unwrap_or_default()).starts_with(top)
+        };
+        if let Some((service, _)) = self.deployed_binds().find(|it| writes(*it)) {
+            let (path, service) = (
+                self.reader.shown(top).display().to_string(),
+                service.name.clone(),
+            );
+            return Err(item.problem(Cause::InUse { path, service }));
+        }
         if self.site.data_directories.is_none()
             && self.has_files(top)
             && self.has_volume(top)
-            && deployed.all(|it| it.source.as_deref() != Some(volume))
+            && !self.is_mounted(volume)
         {
             return Err(self.refusal(
                 item,

@@ -59,7 +59,11 @@ fn another_checkout_does_not_give_a_service_an_empty_directory() {
     let mut site = site(true, Some(DataDirectories::Node));
     let first = lower(&service("volumes: ['../old/data:/data']"), &site).unwrap();
     site.services.insert(first.name.clone(), first);
-    let refusal = lower(&service("volumes: ['./data:/data']"), &site).unwrap_err();
+    let refusal = lower(
+        &(service("volumes: ['./data:/data']") + "#> data/README\nx\n"),
+        &site,
+    )
+    .unwrap_err();
     assert!(refusal.contains("has its data in"), "{refusal}");
     site.is_forced = true;
     lower(&service("volumes: ['./data:/data']"), &site).unwrap();
@@ -199,4 +203,36 @@ fn a_service_on_all_nodes_is_not_tied_for_its_settings_and_gets_no_volume_for_da
         &site(false, Some(DataDirectories::Volume)),
     );
     assert!(refusal.unwrap_err().contains("cannot share a volume"));
+}
+
+#[test]
+fn a_directory_in_use_changes_its_place_only_by_force_and_without_a_writer() {
+    let text = service("volumes: ['./data:/data']");
+    let mut site = site(false, Some(DataDirectories::Node));
+    let mut first = lower(&text, &site).unwrap();
+    site.services.insert(first.name.clone(), first.clone());
+    site.data_directories = Some(DataDirectories::Volume);
+    assert_eq!(lower(&text, &site).unwrap(), first);
+    site.is_forced = true;
+    assert!(lower(&text, &site).unwrap_err().contains("still writes"));
+    first.mode = api::cluster::Mode::Replicated { replicas: 0 };
+    site.services.insert(first.name.clone(), first);
+    let second = lower(&text, &site).unwrap();
+    assert_eq!(place(&second).0, MountKind::Volume);
+    site.services.insert(second.name.clone(), second.clone());
+    (site.is_forced, site.data_directories) = (false, Some(DataDirectories::Node));
+    assert_eq!(lower(&text, &site).unwrap(), second);
+}
+
+#[test]
+fn a_directory_keeps_its_node_after_the_removal_of_its_service() {
+    let (text, mut site) = (
+        service("volumes: ['./data:/data']"),
+        site(false, Some(DataDirectories::Node)),
+    );
+    let first = lower(&text, &site).unwrap();
+    site.node = "n2".to_owned();
+    site.left
+        .insert(place(&first).1.to_owned(), place(&first).2[0].clone());
+    assert_eq!(lower(&text, &site).unwrap(), first);
 }

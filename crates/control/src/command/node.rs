@@ -130,6 +130,11 @@ pub fn update_node(
     }
     check_version(&*node, version)?;
     if spec.availability == model::spec::Availability::Drain {
+        let services = crate::volumes::directories::tied_to(draft, id);
+        if node.is_present() && !services.is_empty() {
+            let node = draft.node_name(id);
+            return Err(super::VolumeRefusal::Tied { node, services }.into());
+        }
         super::volume::forget_failures(draft, id);
     }
     draft.change(id, |node: &mut Node| node.spec = spec);

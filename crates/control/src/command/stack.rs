@@ -4,6 +4,7 @@
 //! matched by their names. Both are made of the commands for single objects, and change the draft wholly or not at all.
 
 mod data;
+mod docker;
 mod hold;
 mod losses;
 mod network;
@@ -25,15 +26,17 @@ use crate::object::{
     Config, Kind, Network, Revision, Secret, Service, StackHistory, Stored, UpdateState, stack_of,
 };
 use crate::state::State;
+use crate::volumes::directories;
 use crate::volumes::usage::joined_by;
 use data::Data;
 use revision::Progress;
 
 pub use data::VERSION_LABEL;
+pub use docker::check_docker_deploy;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
 pub use losses::policy_losses;
 pub use service::{has_failed as has_job_failed, keep_completed};
-pub use writers::{check_directories, check_successor};
+pub use writers::check_successor;
 
 /// The first format with [`StackHistory`].
 const HISTORY_SINCE: Format = Format::new(8);
@@ -133,10 +136,11 @@ pub enum StackRefusal {
         new: String,
         data: String,
     },
+    /// Docker's client reads the same file without a part of its meaning.
     #[error(
-        "the data of {path} is in volume {volume}, which only `netctl stack deploy` mounts in its place: use that, or remove the volume"
+        "service {service} has {what}, which `docker stack deploy` would lose: use `netctl stack deploy`"
     )]
-    InVolume { path: String, volume: String },
+    NeedsNetctl { service: String, what: String },
     /// That client shows no warnings, and has pruned the old service already.
     #[error(
         "service {new} would start without the files of {old}, which has run the same program: mount the external volume {volume}, or repeat the command to start without them"
@@ -162,7 +166,7 @@ impl StackRefusal {
             | Self::PartialRollback { .. }
             | Self::SecondWriter { .. }
             | Self::Twin { .. }
-            | Self::InVolume { .. }
+            | Self::NeedsNetctl { .. }
             | Self::Renamed { .. } => CommandErrorKind::FailedPrecondition,
             Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
         }
@@ -337,10 +341,11 @@ pub fn note_other_client(draft: &mut Draft, before: &State) {
 pub fn remove_stack_services(draft: &mut Draft, name: &str) -> Vec<String> {
     let services = stack_members::<Service>(draft, name);
     for service in &services {
+        directories::note_removal(draft, service);
         draft.remove::<Service>(service.id);
     }
-    if let Some(id) = draft.named::<StackHistory>(name).map(|it| it.id) {
-        draft.remove::<StackHistory>(id);
+    if let Some(history) = draft.named::<StackHistory>(name).cloned() {
+        directories::clear_history(draft, &history);
     }
     services
         .iter()
@@ -432,6 +437,9 @@ impl<'a> Transition<'a> {
             self.provide_unused_data::<Config>()?;
         }
         self.sweep(step);
+        if step.finish {
+            self.warn_of_silent_nodes();
+        }
         Ok(())
     }
 

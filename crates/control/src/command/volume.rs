@@ -21,7 +21,7 @@ use crate::scheduler::meets;
 use crate::state::{FindError, Refusal, State};
 use crate::volumes::claim::{self, ScopeLabel};
 use crate::volumes::usage::joined_by;
-use crate::volumes::{self, VOLUME_CHECKS_SINCE, VOLUMES_SINCE};
+use crate::volumes::{self, VOLUME_CHECKS_SINCE, VOLUMES_SINCE, unnamed};
 
 pub use obstacles::{check_obstacles, obstacles};
 pub use warnings::volume_warnings;
@@ -65,6 +65,8 @@ pub enum VolumeRefusal {
         names.join(", ")
     )]
     NodeHas { node: String, names: Vec<String> },
+    #[error("services have their directories on {node}, and cannot leave ({}): scale them to 0 first, or use --availability pause", services.join(", "))]
+    Tied { node: String, services: Vec<String> },
     #[error("the volume label netd.scope can only be `node` or `shared`, not `{0}`")]
     Scope(String),
     #[error("{}", .0.join("; "))]
@@ -340,6 +342,10 @@ fn pick(
 /// Gives a volume whose owner is down to the node that has its valid copy: the same machine has joined again.
 fn take_back(draft: &mut Draft, node: Id, name: &str, copy: Id) {
     let Some(volume) = draft.named::<Volume>(name).cloned() else {
+        // A backup from before the service's first task does not know the volume.
+        if draft.all::<Service>().any(|it| unnamed::may_have(it, name)) {
+            volumes::create(draft, name, Some(node), VolumeFiles::Adopted);
+        }
         return;
     };
     if volume.has_superseded(copy) {

@@ -44,10 +44,9 @@ pub struct StackHistory {
     /// Whether a deploy has begun, and has neither finished nor changed the release. There is then nothing of it to undo.
     #[serde(default)]
     pub is_stalled: bool,
-    /// The removed services that were tied to a directory, without their variables. `docker stack deploy --prune` removes a
-    /// renamed service first, and knows nothing of ties.
+    /// The nodes of the directories that removed services have written, by their paths.
     #[serde(default)]
-    pub removed_ties: Vec<ServiceSpec>,
+    pub removed_ties: BTreeMap<String, model::spec::Constraint>,
 }
 
 impl StackHistory {
@@ -63,7 +62,16 @@ impl StackHistory {
             volume_groups: Vec::new(),
             is_rolling_back: false,
             is_stalled: false,
-            removed_ties: Vec::new(),
+            removed_ties: BTreeMap::new(),
+        }
+    }
+
+    /// The part that outlasts the stack's services.
+    pub(crate) fn emptied(&self) -> Self {
+        Self {
+            meta: self.meta,
+            removed_ties: self.removed_ties.clone(),
+            ..Self::new(self.id, &self.name)
         }
     }
 

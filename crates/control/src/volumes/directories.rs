@@ -1,14 +1,15 @@
 //! Directories such as `./data`, to whose node a constraint ties their service.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use model::Id;
-use model::spec::{Mode, Mount, ServiceSpec, Source};
+use model::spec::{Constraint, Mode, Mount, ServiceSpec, Source};
 
 use super::VOLUME_CHECKS_SINCE;
 use super::claim::{mounts, writes_any};
 use crate::draft::Draft;
-use crate::object::{Node, Service, StackHistory, Task, Volume, stack_of};
+use crate::object::{Node, Service, StackHistory, Task, TaskState, stack_of};
+use crate::scheduler::written_paths;
 use crate::state::State;
 
 /// Most directories of one service, with those of its earlier releases.
@@ -59,7 +60,11 @@ pub(crate) fn follow_rename(draft: &mut Draft, old: &str, new: &str) {
             it.generation += 1;
         });
     }
-    let has_tied = |it: &StackHistory| it.previous.iter().flat_map(|it| &it.services).any(is_tied);
+    let is_old = |it: &Constraint| it.value.eq_ignore_ascii_case(old);
+    let has_tied = |it: &StackHistory| {
+        it.previous.iter().flat_map(|it| &it.services).any(is_tied)
+            || it.removed_ties.values().any(is_old)
+    };
     let stacks = draft.all::<StackHistory>().filter(|it| has_tied(it));
     for id in stacks.map(|it| it.id).collect::<Vec<Id>>() {
         draft.change(id, |it: &mut StackHistory| {
@@ -67,6 +72,10 @@ pub(crate) fn follow_rename(draft: &mut Draft, old: &str, new: &str) {
                 .iter_mut()
                 .flat_map(|it| &mut it.services)
                 .for_each(rename);
+            it.removed_ties
+                .values_mut()
+                .filter(|it| is_old(it))
+                .for_each(|it| new.clone_into(&mut it.value));
         });
     }
 }
@@ -83,78 +92,42 @@ pub(crate) fn has_one_writer(service: &Service) -> bool {
             && mounts(&spec.task).any(writes)
 }
 
-/// Notes the tie of a service that is removed from its stack.
+/// Notes the nodes of the directories of a service that is removed from its stack.
 pub(crate) fn note_removal(draft: &mut Draft, service: &Service) {
     let history = stack_of(&service.spec.labels).and_then(|it| draft.named::<StackHistory>(it));
-    let Some(id) = history
-        .filter(|_| service.spec.tie().is_some() && draft.format() >= VOLUME_CHECKS_SINCE)
-        .map(|it| it.id)
-    else {
+    let Some((id, tie)) = history.map(|it| it.id).zip(service.spec.tie()) else {
         return;
     };
-    let mut spec = service.spec.clone();
-    spec.task.process.environment.clear();
-    spec.task
-        .process
-        .container
-        .iter_mut()
-        .for_each(|it| it.login = None);
+    let paths = service
+        .data_dirs
+        .iter()
+        .filter(|path| written_paths(&service.spec.task).any(|it| it == *path));
     draft.change(id, |it: &mut StackHistory| {
-        it.removed_ties.retain(|it| it.name != spec.name);
-        it.removed_ties.insert(0, spec);
-        it.removed_ties.truncate(MAX_PATHS);
+        let room = MAX_PATHS.saturating_sub(it.removed_ties.len());
+        let (known, new): (Vec<_>, Vec<_>) =
+            paths.partition(|path| it.removed_ties.contains_key(*path));
+        let paths = known.into_iter().chain(new.into_iter().take(room));
+        it.removed_ties
+            .extend(paths.map(|it| (it.clone(), tie.clone())));
     });
 }
 
-/// Ties a new service of `docker stack deploy` to the node on which its stack has had its directories.
-pub fn inherit_tie(state: &State, spec: &mut ServiceSpec) {
-    let Some(stack) = stack_of(&spec.labels)
-        .filter(|_| !spec.docker.is_empty())
-        .map(str::to_owned)
-    else {
-        return;
-    };
-    let members = state
-        .all::<Service>()
-        .map(|it| &it.spec)
-        .filter(|it| stack_of(&it.labels) == Some(&stack));
-    let removed = state
-        .named::<StackHistory>(&stack)
-        .into_iter()
-        .flat_map(|it| &it.removed_ties);
-    members.chain(removed).for_each(|it| spec.keep_tie(it));
+/// The services that a drain of a node would stop, since they are tied to it.
+pub(crate) fn tied_to(state: &State, node: Id) -> Vec<String> {
+    let tasks = state
+        .tasks_on(node)
+        .filter(|it| it.is_wanted() && it.status.state == TaskState::Running);
+    let services = tasks.filter_map(|it| state.get::<Service>(it.service));
+    let tied = services
+        .filter(|it| it.spec.tie().is_some() && matches!(it.spec.mode, Mode::Replicated { .. }));
+    Vec::from_iter(BTreeSet::from_iter(tied.map(|it| it.spec.name.to_string())))
 }
 
-/// The volume that `netctl stack deploy` has made of a directory which a service of `docker stack deploy` is new to bind.
-pub(crate) fn volume_in_place<'a>(
-    state: &'a State,
-    spec: &'a ServiceSpec,
-) -> Option<(&'a str, &'a str)> {
-    let stack = stack_of(&spec.labels).filter(|_| !spec.docker.is_empty())?;
-    let now = state.named::<Service>(spec.name.as_str());
-    let mut binds = mounts(&spec.task).filter_map(|mount| match &mount.source {
-        Source::Bind { path, .. }
-            if now.is_none_or(|it| {
-                mounts(&it.spec.task)
-                    .all(|it| it.target != mount.target || it.volume_name().is_some())
-            }) =>
-        {
-            Some(path.as_str())
-        }
-        Source::Bind { .. } | Source::Volume { .. } | Source::Memory { .. } => None,
-    });
-    binds.find_map(|path| {
-        let is_made_of = |volume: &&Arc<Volume>| {
-            let name = volume
-                .name
-                .strip_prefix(stack)
-                .and_then(|it| it.strip_prefix('_')?.rsplit_once('-'));
-            name.is_some_and(|(directory, hash)| {
-                hash.len() == 8
-                    && u32::from_str_radix(hash, 16).is_ok()
-                    && path.rsplit('/').next() == Some(directory)
-            })
-        };
-        Some((path, state.all::<Volume>().find(is_made_of)?.name.as_str()))
-    })
+/// Removes the history of a stack that is gone, but for the nodes of its directories.
+pub(crate) fn clear_history(draft: &mut Draft, history: &StackHistory) {
+    if history.removed_ties.is_empty() {
+        draft.remove::<StackHistory>(history.id);
+    } else {
+        draft.put(history.emptied());
+    }
 }

@@ -42,6 +42,15 @@ pub fn unnamed_volume(service: &str, holder: Id, path: &str) -> String {
     format!("{stem}_{hash:08x}")
 }
 
+/// Whether a name has the form of those of a service that is not known to have any.
+pub(crate) fn may_have(service: &Service, name: &str) -> bool {
+    let rest = name
+        .strip_prefix(service.spec.name.as_str())
+        .and_then(|it| it.strip_prefix('_')?.split_once('_'));
+    let is_hash = |(_, it): (&str, &str)| it.len() == 8 && u32::from_str_radix(it, 16).is_ok();
+    service.unnamed_volumes.is_empty() && passes_on(&service.spec) && rest.is_some_and(is_hash)
+}
+
 /// The names of all that tasks of a service have passed on.
 pub(super) fn all(service: &Service) -> impl Iterator<Item = String> {
     let paths = service.unnamed_volumes.iter();
@@ -130,7 +139,7 @@ pub(crate) fn note_removal(draft: &mut Draft, service: &Service) {
         time: draft.time(),
         volumes,
     };
-    for name in claimed(service, &spec.task) {
+    for name in all(service) {
         if let Some(id) = draft.named::<Volume>(&name).map(|it| it.id) {
             draft.change(id, |it: &mut Volume| it.left_by = Some(removed.clone()));
         }

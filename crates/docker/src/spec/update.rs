@@ -29,7 +29,10 @@ impl ServiceSpec {
         let labels = &mut shown.labels;
         labels.retain(|name, text| name != AFFINITY || text.parse::<u32>().is_ok());
         let shown = shown.wire(None)?;
-        let merged = merge(&json!(current), &json!(shown), json!(sent));
+        let mut merged = merge(&json!(current), &json!(shown), json!(sent));
+        if std::mem::discriminant(&sent.mode) != std::mem::discriminant(&current.mode) {
+            merged["Mode"] = json!(sent.mode);
+        }
         let merged = serde_json::from_value(merged);
         let mut merged: wire::ServiceSpec =
             merged.map_err(|error| Error::invalid(error.to_string()))?;
@@ -174,6 +177,12 @@ mod tests {
             (changed.ports[1].target, &changed.ports[1].from),
             (8080, &current().ports[1].from)
         );
+    }
+
+    #[test]
+    fn another_mode_is_left_to_managers_to_refuse() {
+        let changed = updated(|it| it["Mode"] = json!({"ReplicatedJob": {}}));
+        assert!(matches!(changed.mode, wire::Mode::ReplicatedJob { .. }));
     }
 
     #[test]

@@ -100,6 +100,14 @@ impl Steps for ContainerSteps {
         *lock(&self.files) = Some(files);
         let record = container.record();
         self.containers.check_volumes(&process)?;
+        for name in process
+            .container
+            .iter()
+            .flat_map(|it| &it.mounts)
+            .filter_map(spec::Mount::volume_name)
+        {
+            self.containers.check_owned_volume(name).await?;
+        }
         let uses = &record.spec.task.networks;
         if Connection::of(&record) != Connection::Networks || shared.network.shared(uses).is_empty()
         {

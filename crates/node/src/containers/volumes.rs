@@ -127,6 +127,8 @@ impl Containers {
         settings: VolumeSettings,
     ) -> Result<(Volume, Vec<String>), VolumeError> {
         let name = name.unwrap_or_else(random_name);
+        // An empty directory would pass for the missing files.
+        self.check_owned_volume(&name).await?;
         self.blocking(move |it| {
             let volume = it.0.volumes.create(&name, &settings)?;
             Ok((volume, it.users()?.remove(&name).unwrap_or_default()))
@@ -228,7 +230,7 @@ impl Containers {
             let mut tasks = writers.filter_map(|(id, _)| assignment.get::<control::Task>(*id));
             let name = &volume.name;
             anyhow::ensure!(
-                !tasks.any(|it| it.spec.process.is_twin_of(process))
+                !tasks.any(|it| it.spec.process.program() == process.program())
                     || self
                         .0
                         .volumes

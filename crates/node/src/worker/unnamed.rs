@@ -57,12 +57,18 @@ pub(super) fn name(
         .iter_mut()
         .filter_map(|it| name_one(it, service, task));
     let mut paths: Vec<_> = stated.collect();
+    // A volume that a new image no longer declares stays, unless it would cover files of that.
+    let is_free = |path: &&String| {
+        root.as_ref()
+            .is_some_and(|root| is_passed && !root.has_files(path))
+    };
+    let earlier = Vec::from_iter(service.unnamed_volumes.iter().filter(is_free).cloned());
     let declared = root.and_then(|it| it.defaults.volumes.as_mut()).into_iter();
     let absolute = |path: &str| format!("/{}", path.trim_matches('/'));
     let declared =
         declared.flat_map(|all| all.extract_if(.., |path, _| holds_data(&absolute(path))));
     // Outer ones first.
-    for path in BTreeSet::from_iter(declared.map(|(path, _)| absolute(&path))) {
+    for path in BTreeSet::from_iter(declared.map(|(path, _)| absolute(&path)).chain(earlier)) {
         let path = path.as_str();
         let above = mounts
             .iter()

@@ -12,7 +12,9 @@ use super::{Host, unnamed};
 /// A standalone container that writes a volume which is meant for one task.
 struct Writer {
     container: Id,
+    /// `None` if a release before 0.10.0 has started it.
     program: Option<String>,
+    command: Vec<String>,
     volume: String,
 }
 
@@ -27,9 +29,10 @@ fn standalone(host: &Host, task: Id) -> Vec<Writer> {
             .is_ok_and(|it| !has_many_writers(&it.settings.labels))
     });
     let writers = own.flat_map(|volume| {
-        let writer = |(container, program)| Writer {
+        let writer = |(container, program, command)| Writer {
             container,
             program,
+            command,
             volume: volume.name.clone(),
         };
         volumes
@@ -49,13 +52,25 @@ pub(super) fn check(
     for Writer {
         container,
         program,
+        command,
         volume,
     } in standalone(host, task)
     {
-        if program
-            .zip(runtime::with_image(process.clone(), image).program())
-            .is_some_and(|(one, other)| Process::is_same_program(&one, &other))
-        {
+        let process = runtime::with_image(process.clone(), image);
+        let is_same = match program.zip(process.program()) {
+            Some((one, other)) => Process::is_same_program(&one, &other),
+            None => command.ends_with(
+                &[
+                    process
+                        .container
+                        .and_then(|it| it.entrypoint)
+                        .unwrap_or_default(),
+                    process.command,
+                ]
+                .concat(),
+            ),
+        };
+        if is_same {
             bail!(
                 "container {:.12} runs the same program on volume {volume}: stop it",
                 container.container_id()

@@ -46,9 +46,9 @@ impl Volumes {
         mounts.filter_map(volume).collect()
     }
 
-    /// The running standalone containers that write a volume, with their programs, if those are known.
+    /// The running standalone containers that write a volume, with their programs, if those are known, and their command lines.
     #[must_use]
-    pub fn standalone_writers(&self, name: &str) -> Vec<(Id, Option<String>)> {
+    pub fn standalone_writers(&self, name: &str) -> Vec<(Id, Option<String>, Vec<String>)> {
         let all = fs::read_dir(self.0.with_file_name(STANDALONE))
             .into_iter()
             .flatten()
@@ -59,9 +59,10 @@ impl Volumes {
                 .any(|it| it.name.as_deref() == Some(name))
         };
         let describe = |it: fs::DirEntry| {
-            let spec: Value = shim::read(&it.path().join(shim::SPEC)).ok()?;
+            let mut spec: Value = shim::read(&it.path().join(shim::SPEC)).ok()?;
+            let command = serde_json::from_value(spec["process"]["args"].take()).ok()?;
             let program = spec[PROGRAM_KEY].as_str().map(str::to_owned);
-            Some((it.file_name().to_str()?.parse().ok()?, program))
+            Some((it.file_name().to_str()?.parse().ok()?, program, command))
         };
         all.filter(writes).filter_map(describe).collect()
     }

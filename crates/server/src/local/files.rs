@@ -8,7 +8,7 @@ use hyper::body::Bytes;
 use runtime::FilesError;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
-use crate::Handle;
+use crate::ThisNode;
 use crate::refusal::Refusal;
 use node::containers::{ContainerError, Entry, OpenFiles};
 
@@ -31,8 +31,19 @@ fn failed(path: &str, container: &str) -> impl Fn(FilesError) -> Refusal {
     }
 }
 
-pub(crate) async fn stat(agent: &Handle, name: &str, path: &str) -> Result<FileStat, Refusal> {
+/// The volumes of a container that does not run are mounted for the copy, and pass the checks of a start.
+async fn lookup(agent: &ThisNode, name: &str) -> Result<Entry, Refusal> {
     let container = agent.containers.lookup(name)?;
+    if container.process().is_err()
+        && let Ok(own) = agent.containers.own(name)
+    {
+        super::check_volumes(agent, &agent.containers.describe(&own).spec).await?;
+    }
+    Ok(container)
+}
+
+pub(crate) async fn stat(agent: &ThisNode, name: &str, path: &str) -> Result<FileStat, Refusal> {
+    let container = lookup(agent, name).await?;
     let open = container.files().await?;
     let stat = open.files.stat(path).await;
     let stat = stat.map_err(failed(path, container.name()))?;
@@ -45,8 +56,8 @@ pub(crate) async fn stat(agent: &Handle, name: &str, path: &str) -> Result<FileS
     })
 }
 
-pub(crate) async fn read(agent: &Handle, name: &str, path: &str) -> Result<Archive, Refusal> {
-    let container = agent.containers.lookup(name)?;
+pub(crate) async fn read(agent: &ThisNode, name: &str, path: &str) -> Result<Archive, Refusal> {
+    let container = lookup(agent, name).await?;
     let open = container.files().await?;
     // Report a missing path before the archive begins.
     let stat = open.files.stat(path).await;
@@ -84,21 +95,21 @@ pub(super) fn send(path: &str, container: &str, open: OpenFiles) -> Result<Archi
 }
 
 pub(crate) async fn write(
-    agent: &Handle,
+    agent: &ThisNode,
     name: &str,
     path: &str,
     body: Archive,
 ) -> Result<Reference, Refusal> {
-    unpack(&agent.containers.lookup(name)?, path, body, None).await
+    unpack(&lookup(agent, name).await?, path, body, None).await
 }
 
 pub(crate) async fn write_own(
-    agent: &Handle,
+    agent: &ThisNode,
     name: &str,
     path: &str,
     body: Archive,
 ) -> Result<Reference, Refusal> {
-    let container = agent.containers.lookup(name)?;
+    let container = lookup(agent, name).await?;
     let user = container.describe()?.spec.task.user;
     unpack(&container, path, body, user.as_deref()).await
 }

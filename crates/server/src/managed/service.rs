@@ -145,8 +145,8 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     check_networks(agent, wanted).await?;
     let stated = wanted;
     let mut wanted = accept(agent, &state, stated)?;
-    control::inherit_tie(&state, &mut wanted);
-    command::check_directories(&state, &wanted).map_err(raft::NotDone::from)?;
+
+    command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
     let existing = existing::find(agent, &manager.state(), &[&wanted]).await;
@@ -211,12 +211,9 @@ pub(crate) async fn update(
         wanted.task.process.capabilities = changed;
     }
     keep_login(&mut wanted, &found.spec);
-    wanted.keep_tie(&found.spec);
-    command::check_directories(&state, &wanted).map_err(raft::NotDone::from)?;
-    let kept = [
-        wanted.keep_addresses(&found.spec),
-        command::keep_completed(&state, &found, &mut wanted),
-    ];
+
+    command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
+    let kept = command::keep_completed(&state, &found, &mut wanted);
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
     let existing = existing::find(agent, &state, &[&wanted]).await;
     let updating = manager.command(|draft| {
@@ -227,9 +224,7 @@ pub(crate) async fn update(
         Ok(conclude(draft, &before, id))
     });
     let mut accepted = updating.await?;
-    accepted
-        .warnings
-        .extend(warning.into_iter().chain(kept.into_iter().flatten()));
+    accepted.warnings.extend(warning.into_iter().chain(kept));
     accepted
         .warnings
         .extend(command::label_warnings(&state, &wanted, &[]));

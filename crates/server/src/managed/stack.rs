@@ -198,13 +198,22 @@ pub(crate) async fn history(
     let state = manager.latest().await?;
     let history = state.named::<StackHistory>(name);
     let hold = history.and_then(|it| it.held_at(manager.now()));
-    if hold.is_none() && stack_members::<Service>(&state, name).is_empty() {
+    let ties = history.iter().flat_map(|it| &it.removed_ties);
+    let ties = ties.filter(|(_, tie)| {
+        state
+            .all::<Node>()
+            .any(|it| control::meets(it, std::slice::from_ref(tie)))
+    });
+    let directories = BTreeMap::from_iter(ties.map(|(path, tie)| (path.clone(), tie.to_string())));
+    if hold.is_none() && directories.is_empty() && stack_members::<Service>(&state, name).is_empty()
+    {
         return Err(not_found(name));
     }
     let mut draft = Draft::new(&state, manager.now(), fastrand::u128(..));
     let rollback = command::roll_back_stack(&mut draft, name, RollbackScope::Any).ok();
     Ok(api::StackHistory {
         name: name.to_owned(),
+        directories,
         holder: hold.map(|it| it.holder.clone()),
         held_since: hold.map(|it| timestamp(it.since)),
         is_unfinished: history.is_some_and(|it| it.is_deploying || it.is_rolling_back),

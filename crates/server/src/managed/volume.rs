@@ -156,9 +156,25 @@ pub(super) fn ownership(
 /// As [`ownership`], also for a name without an owner.
 fn claim(state: &State, users: &VolumeUsers<'_>, name: &str) -> VolumeOwner {
     ownership(state, users.naming(name), name).unwrap_or_else(|_| VolumeOwner {
-        services: users.naming(name),
+        services: [users.naming(name), in_reserve_for(state, name)].concat(),
         ..VolumeOwner::default()
     })
+}
+
+/// The services that may need the copy which a move has left behind: the owner is down, or their tasks have yet to start.
+fn in_reserve_for(state: &State, name: &str) -> Vec<String> {
+    let volume = name
+        .rsplit_once(".old-")
+        .and_then(|(it, _)| state.named::<Volume>(it));
+    let is_up = |id| {
+        state
+            .get::<Node>(id)
+            .is_some_and(|it| it.status.state != NodeState::Down)
+    };
+    let doubtful = volume.filter(|it| it.arrival.is_some() || !it.owner.is_none_or(is_up));
+    doubtful
+        .map(|it| VolumeUsers::of(state).naming(&it.name))
+        .unwrap_or_default()
 }
 
 fn is_on_device(state: &State, name: &str) -> bool {

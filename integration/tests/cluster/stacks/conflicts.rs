@@ -57,7 +57,7 @@ END
     netctl exec $(netctl service ps -q s_web) ip address | has 10.77.0.9/
     echo 'services: {web: {image: "web:1", stop_signal: SIGKILL, networks: [fixed]}}
 networks: {fixed: {}}' >more.yaml
-    docker stack deploy --detach=true --resolve-image never -c more.yaml s 2>&1 | has 'keeps its address 10.77.0.9'
+    docker stack deploy --detach=true --resolve-image never -c more.yaml s 2>&1 | has 'has the fixed address 10.77.0.9'
     is_done() { netctl service ps s_seed | grep -qi complete; }; soon is_done
     export DISK=two; not deploy; has 'volume s_disk exists on n1 with other options' <err
     echo 'services: {quits: {image: "web:1", command: "true", ports: ["8098:80"]}}' >more.yaml
@@ -70,10 +70,12 @@ networks: {fixed: {}}' >more.yaml
 const OTHER_IMAGE: &str = r#"
     tar -xOf web.tar layer.tar | netctl image import --change 'VOLUME /data' - db:1
     release() { echo "services: {db: {image: '$1', command: sh -c 'mkdir -p /data; echo row >>/data/rows; sleep 1d', stop_signal: SIGKILL}}" >compose.yaml; deploy; }
-    release db:1; release web:1; has 'started without volume s_db_data_' <err
+    mkdir -p covered/data; touch covered/data/code; tar -xOf web.tar layer.tar >covered.tar; tar -C covered -rf covered.tar data
+    netctl image import covered.tar db:0
+    release db:1; release web:1; release db:0; has 'started without volume s_db_data_' <err
     netctl service scale s_db=0; netctl image prune --all
     netctl stack rollback s
-    test $(netctl exec $(netctl service ps -q s_db | head -n 1) grep -c row /data/rows) = 2
+    test $(netctl exec $(netctl service ps -q s_db | head -n 1) grep -c row /data/rows) = 3
     docker run --rm -v $(netctl volume ls -q | grep s_db_data):/data web:1 true 2>&1 | has 'service s_db writes volume'
     netctl stack rm s
 "#;

@@ -237,7 +237,8 @@ fn import_outlasts_slow_stops_and_netd(lab: &mut Lab) -> Result<()> {
 fn wiped_volume_is_restored_from_an_archive(lab: &Lab) -> Result<()> {
     let expected = tree::describe(&lab.volume_files("n3", "data").join("tree"))?;
     refused(lab, "volume recover data n1 --empty", "has files on n3")?;
-    fs::rename(lab.volumes_directory("n3").join("data"), lab.file("wiped"))?;
+    fs::rename(lab.volume_files("n3", "data"), lab.file("wiped"))?;
+    run_in(lab, "not netctl --socket n3.sock volume create data")?;
     netctl(lab, "service update --detach --force data")?;
     wait_error(lab, "data", "is missing on this node")?;
     refused(lab, "volume recover data n1", "--empty")?;
@@ -258,7 +259,9 @@ fn wiped_volume_is_restored_from_an_archive(lab: &Lab) -> Result<()> {
 
 /// n2 has a volume of its own, `notes`, and the writer of a volume on shared storage.
 fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<()> {
+    run_in(lab, "docker create --name helper -v notes:/notes web:1")?;
     lab.netctl("n2", &["volume", "create", "notes"])?;
+    fs::write(lab.volume_files("n2", "notes").join("note"), "1")?;
     let options = "--mount source=notes,target=/data --stop-signal KILL --image web:1";
     create_service(lab, "notes", options, "touch /data/note; exec sleep 1d")?;
     fs::create_dir(lab.file("storage"))?;
@@ -271,12 +274,15 @@ fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<(
     runs_on(lab, "notes", "n2")?;
     runs_on(lab, "share", "n2")?;
     lab.netctl("n3", &["volume", "create", "notes"])?;
-
     lab.kill("n2")?;
     netctl(lab, "service rm share")?;
     create_service(lab, "share", &format!("{share}==n3"), WRITER)?;
     wait_down(lab, "n2")?;
     wait_error(lab, "share", "may still be written on n2")?;
+    run_in(
+        lab,
+        "not docker cp helper:/notes copied 2>cp.log; grep -q 'is on n2' cp.log; docker rm helper",
+    )?;
     refused(lab, "node rm n2", "notes")?;
     refused(lab, "volume recover notes n3", "has no files")?;
     netctl(lab, "volume recover notes n3 --empty")?;

@@ -68,14 +68,22 @@ pub(super) async fn provide(
                     tag(build)
                 ));
             }
-            let is_own = |it: &api::cluster::Service| {
+            // A lookup would fail without the registry, and is needless if all services with the tag have the image.
+            let own = before.service(name).and_then(|it| {
                 it.spec
                     .task
                     .container
-                    .iter()
-                    .any(|it| it.image.ends_with(&image.digest))
-            };
-            return Ok(!before.service(name).is_some_and(is_own));
+                    .as_ref()?
+                    .image
+                    .strip_suffix(&image.digest)
+            });
+            let mut all = before
+                .services
+                .values()
+                .flat_map(|(it, _)| &it.spec.task.container);
+            return Ok(own.is_none_or(|tag| {
+                all.any(|it| it.image.starts_with(tag) && !it.image.ends_with(&image.digest))
+            }));
         }
         if builds == Builds::None || build.has_image && is_published(client, build).await {
             return Ok(false);

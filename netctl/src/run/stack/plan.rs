@@ -31,8 +31,13 @@ impl Plan {
         console: &mut Console<'_>,
     ) -> Result<(Self, Snapshot), Failure> {
         let before = Snapshot::read(client, &project.name).await?;
+        let history = client
+            .stack_history(&project.name, false)
+            .await
+            .unwrap_or_default();
         let site = Site {
             is_forced,
+            left: history.directories,
             ..site(client, (project, wanted), &before).await?
         };
         let mut deployment = project.deployment(&source::Disk, &site)?;
@@ -63,8 +68,7 @@ impl Plan {
         let pulled = services
             .iter()
             .filter(|it| wanted.pull || it.pull == Pull::Always);
-        let history = client.stack_history(name, false).await;
-        let is_repeated = history.is_ok_and(|it| it.is_unfinished);
+        let is_repeated = history.is_unfinished;
         // Some services of a release that has failed do not make it one to return to.
         let mut others = before
             .services

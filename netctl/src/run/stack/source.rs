@@ -79,6 +79,12 @@ impl Files for Disk {
         })
     }
 
+    fn is_same(&self, one: &Path, other: &Path) -> bool {
+        let [one, other] =
+            [one, other].map(|it| fs::metadata(it).ok().map(|it| (it.dev(), it.ino())));
+        one.is_some() && one == other
+    }
+
     fn list(&self, path: &Path) -> io::Result<Vec<OsString>> {
         fs::read_dir(path)?.map(|it| Ok(it?.file_name())).collect()
     }

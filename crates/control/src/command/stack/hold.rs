@@ -47,10 +47,7 @@ pub fn hold_stack(
             StackHistory::clone(&known)
         }
         // That of a removed stack, which the leader has yet to remove.
-        Some(known) => StackHistory {
-            meta: known.meta,
-            ..StackHistory::new(known.id, name)
-        },
+        Some(known) => known.emptied(),
         None => StackHistory::new(draft.new_id(), name),
     };
     history.hold = Some(StackHold {

@@ -5,7 +5,7 @@ use model::spec::{PublishSpec, ServiceSpec, policy};
 use super::{Transition, stack_members};
 use crate::command::unknown_volumes;
 use crate::command::volume::{data_paths, has_tasks, is_twin};
-use crate::object::Service;
+use crate::object::{Node, Service, StackHistory};
 use crate::volumes::claim::{self, data_mounts};
 use crate::volumes::unnamed;
 
@@ -101,6 +101,21 @@ impl Transition<'_> {
                 warnings.extend(policy_losses(&now.spec, spec));
             }
             warnings.into_iter().for_each(|it| self.warn(it));
+        }
+    }
+
+    /// A node that managers do not reach may still serve clients.
+    pub(super) fn warn_of_silent_nodes(&mut self) {
+        let history = self.draft.named::<StackHistory>(self.name);
+        let has_changed = history
+            .is_some_and(|it| it.previous.is_some() && (it.is_deploying || it.is_rolling_back));
+        let silent = self
+            .draft
+            .all::<Node>()
+            .filter(|it| has_changed && it.is_silent());
+        let nodes = Vec::from_iter(silent.map(|it| it.description.hostname.as_str())).join(", ");
+        if !nodes.is_empty() {
+            self.warn(format!("nodes that are down keep the earlier tasks, ports and restrictions until managers reach them: {nodes}"));
         }
     }
 

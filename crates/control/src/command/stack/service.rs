@@ -12,7 +12,7 @@ use crate::command::volume::has_tasks;
 use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes, is_placed};
 use crate::state::State;
-use crate::volumes::{VOLUMES_SINCE, claim, unnamed};
+use crate::volumes::{VOLUMES_SINCE, claim, directories, unnamed};
 
 impl<'a> Transition<'a> {
     /// The stack's services that the wanted revision lacks.
@@ -26,6 +26,7 @@ impl<'a> Transition<'a> {
     pub(super) fn prune_services(&mut self, services: Vec<Arc<Service>>) {
         for service in services {
             unnamed::note_removal(&mut self.draft, &service);
+            directories::note_removal(&mut self.draft, &service);
             self.draft.remove::<Service>(service.id);
             self.is_revised = true;
             self.warn_of_volumes(&service);

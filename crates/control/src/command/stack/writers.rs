@@ -16,7 +16,6 @@ use crate::object::{Service, Volume, stack_of};
 use crate::state::State;
 use crate::time::Time;
 use crate::volumes::claim::mounts;
-use crate::volumes::directories::volume_in_place;
 
 /// Most time between the requests of one `docker stack deploy`.
 const GAP: Duration = Duration::from_secs(5);
@@ -74,17 +73,6 @@ pub fn check_successor(
         }
     }
     Ok(())
-}
-
-/// Refuses a service of `docker stack deploy` that would return to a directory whose data is in a volume.
-///
-/// # Errors
-/// With the names of both.
-pub fn check_directories(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
-    volume_in_place(state, spec).map_or(Ok(()), |(path, volume)| {
-        let (path, volume) = (path.to_owned(), volume.to_owned());
-        Err(StackRefusal::InVolume { path, volume }.into())
-    })
 }
 
 fn check_pruned(

@@ -1,10 +1,10 @@
 //! Labels for what Compose files state, and Swarm's specs lack.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::path::Path;
 
 use super::{ServiceSpec, TaskSpec};
-use crate::spec::{Constraint, Operator, Source};
+use crate::spec::{Constraint, Operator};
 
 impl ServiceSpec {
     /// The container's label with [`TaskSpec::fixed_addresses`].
@@ -28,42 +28,19 @@ impl ServiceSpec {
         tie.filter(|_| self.labels.contains_key(Self::DATA_DIRS))
     }
 
-    /// Keeps the tie of `before` to its directories, if this spec is from a client that knows nothing of it.
-    pub fn keep_tie(&mut self, before: &Self) {
-        let binds = |spec: &Self| {
-            let mounts = spec.task.process.container.iter().flat_map(|it| &it.mounts);
-            let paths = mounts.filter_map(|it| match &it.source {
-                Source::Bind { path, .. } => Some(path.clone()),
-                Source::Volume { .. } | Source::Memory { .. } => None,
-            });
-            paths.collect::<BTreeSet<_>>()
-        };
-        if let Some((label, tie)) = before.labels.get(Self::DATA_DIRS).zip(before.tie())
-            && !self.labels.contains_key(Self::DATA_DIRS)
-            && !binds(self).is_disjoint(&binds(before))
-            && !self.task.placement.constraints.iter().any(names_node)
-        {
-            self.labels
-                .insert(Self::DATA_DIRS.to_owned(), label.clone());
-            self.task.placement.constraints.push(tie.clone());
-        }
+    /// Whether a constraint leaves it one node.
+    #[must_use]
+    pub fn is_pinned(&self) -> bool {
+        self.task.placement.constraints.iter().any(names_node)
     }
 
-    /// Keeps the fixed addresses of `before`, if this spec is from `docker stack deploy`, which drops them. Returns a warning.
-    pub fn keep_addresses(&mut self, before: &Self) -> Option<String> {
-        let addresses = before.task.process.labels.get(Self::ADDRESSES)?;
-        let labels = &mut self.task.process.labels;
-        if self.docker.is_empty()
-            || !labels.contains_key(crate::spec::STACK_LABEL)
-            || labels.contains_key(Self::ADDRESSES)
-        {
-            return None;
-        }
-        labels.insert(Self::ADDRESSES.to_owned(), addresses.clone());
-        Some(format!(
-            "service {} keeps its address {addresses}: only `netctl stack deploy` takes it away",
-            self.name
-        ))
+    /// The end of the name of the volume for a stack's directory, which is at `relative` from `up` levels above the project's.
+    #[must_use]
+    pub fn directory_hash(stack: &str, up: usize, relative: &Path) -> String {
+        let identity = format!("{stack}/{up}/{}", relative.display());
+        // FNV-1a, which unlike the standard library's hash is the same in every release.
+        let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        format!("{:08x}", identity.bytes().fold(0x811c_9dc5, step))
     }
 
     /// The services that a node is given a moment to reach before it starts a task of this one.

@@ -1,5 +1,7 @@
 //! Services, jobs and rollbacks that come a second time.
 
+use model::spec::{Availability, NodeSpec};
+
 use super::others::{newest, release, revision};
 use super::*;
 use crate::object::{Update, UpdateState, VolumeFiles};
@@ -177,38 +179,60 @@ fn with_directory(name: &str) -> ServiceSpec {
 }
 
 #[test]
-fn a_rename_by_docker_keeps_the_tie_to_a_directory() {
+fn a_tie_to_a_directory_holds_against_docker_drains_and_removals() {
     let (mut world, mut tied) = (newest(), with_directory("web"));
     tied.labels
         .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
     tied.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
-    deploy(&mut world, &revision(vec![spec("old")]));
-    world
-        .ask(|it| crate::command::create_service(it, tied.clone()))
-        .unwrap();
-    for service in stack_members::<Service>(&world.state, SHOP) {
-        world
-            .ask(|it| crate::command::remove_service(it, service.id))
-            .unwrap();
-    }
+    tied.task.process.container.as_mut().unwrap().mounts[0].creates_source = true;
+    deploy(&mut world, &revision(vec![tied.clone()]));
+    let task = world.wanted(web(&world).id).remove(0);
+    world.decide(|it| directories::note(it, &task));
+    check_docker_deploy(&world.state, &tied).unwrap();
+    let refusal = |world: &World, name| {
+        check_docker_deploy(&world.state, &with_directory(name))
+            .unwrap_err()
+            .to_string()
+    };
+    assert!(refusal(&world, "web").contains("has directories on n1"));
+    let node = world.state.all::<crate::Node>().next().unwrap().clone();
+    let drained = NodeSpec {
+        availability: Availability::Drain,
+        ..node.spec.clone()
+    };
+    let (_, text) =
+        world.refusal(|it| crate::command::update_node(it, node.id, node.meta.version, drained));
+    assert!(text.contains("cannot leave (web)"), "{text}");
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
     converge(&mut world, TaskState::Complete);
-    let mut renamed = with_directory("front");
-    crate::inherit_tie(&world.state, &mut renamed);
-    assert_eq!(renamed.tie(), tied.tie());
+    assert!(refusal(&world, "front").contains("has /srv/data on n1"));
+}
+
+#[test]
+fn a_deploy_names_the_nodes_that_it_has_not_reached() {
+    let mut world = newest();
+    deploy(&mut world, &release("first"));
+    step(&mut world, &release("second"), &only("web"));
+    let mut silent = node(2);
+    silent.set_silent(world.time);
+    world.put(silent);
+    assert!(
+        step(&mut world, &release("second"), &finish())[0]
+            .ends_with("until managers reach them: n2")
+    );
 }
 
 #[test]
 fn docker_cannot_bind_a_directory_that_has_become_a_volume() {
     let mut world = newest();
-    check_directories(&world.state, &with_directory("web")).unwrap();
-    deploy(
-        &mut world,
-        &revision(vec![with_volumes("web", 1, &["shop_data-0123abcd"])]),
+    check_docker_deploy(&world.state, &with_directory("web")).unwrap();
+    let name = format!(
+        "shop_data-{}",
+        ServiceSpec::directory_hash(SHOP, 0, "data".as_ref())
     );
-    let refusal = check_directories(&world.state, &with_directory("web")).unwrap_err();
-    assert!(
-        refusal
-            .to_string()
-            .contains("is in volume shop_data-0123abcd")
-    );
+    let mut spec = with_volumes("web", 1, &[&name]);
+    "/4".clone_into(&mut spec.task.process.container.as_mut().unwrap().mounts[0].target);
+    deploy(&mut world, &revision(vec![spec]));
+    let refusal = check_docker_deploy(&world.state, &with_directory("web")).unwrap_err();
+    assert!(refusal.to_string().contains(&format!("in volume {name}")));
 }

@@ -371,3 +371,29 @@ fn one_of_several_replicas_stays_with_the_data() {
     assert!(lab.running(db).iter().all(|it| it.spec.force == 1));
     assert_eq!(lab.nodes(db).iter().filter(|it| **it == N1).count(), 1);
 }
+
+#[test]
+fn an_unnamed_volume_that_a_backup_does_not_know_gets_its_task() {
+    let mut lab = lab();
+    let db = lab.start(with_volumes("db", 0, &[]));
+    let (copy, event) = (
+        Id::new(77),
+        VolumeEvent::Found(crate::unnamed_volume("db", db, "/data")),
+    );
+    lab.command(|it| {
+        command::report_volume(
+            it,
+            N2,
+            &VolumeReport {
+                volume: copy,
+                copy,
+                event,
+            },
+        )
+    });
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
+    lab.pass(SECOND);
+    lab.command(|it| crate::volumes::unnamed::note(it, db, &["/data".to_owned()]));
+    lab.pass(2 * SECOND);
+    assert_eq!(lab.nodes(db), [N2]);
+}
