@@ -21,6 +21,8 @@ pub struct Site {
     pub services: BTreeMap<String, ServiceSpec>,
     /// The names of the cluster's volumes; needed only if [`crate::Project::has_written_binds`].
     pub volumes: BTreeSet<String>,
+    /// Those of them that no service names.
+    pub idle_volumes: BTreeSet<String>,
 }
 
 /// The place of what a service writes to a relative bind, such as `./data:/data`.

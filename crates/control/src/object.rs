@@ -30,7 +30,7 @@ pub use task::{Attachment, Slot, Task, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
 pub use token::{ApiToken, TokenRole};
 pub use volume::{
-    Arrival, Move, MoveFailure, MoveProgress, MoveState, RemovedService, SupersededCopy, Volume,
+    Arrival, Move, MoveFailure, MoveProgress, MoveState, NodeCopy, RemovedService, Volume,
     VolumeEvent, VolumeFiles, VolumeReport, VolumeUser,
 };
 

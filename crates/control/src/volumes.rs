@@ -179,7 +179,7 @@ fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, St
         };
     };
     if let Some(other) = volume.contender.filter(|_| state.is_down(owner)) {
-        let [owner, other] = [owner, other].map(|it| state.node_name(it));
+        let [owner, other] = [owner, other.node].map(|it| state.node_name(it));
         return Err(format!(
             "volume data is on {owner} ({name}), and {other} has a copy that may be older or newer: see `netctl volume recover --help`"
         ));

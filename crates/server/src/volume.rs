@@ -50,7 +50,7 @@ async fn claims(agent: &ThisNode, names: Vec<String>) -> Claims {
 
 impl Claims {
     /// That of the name at `index`. A copy may hold a service's data if it has had an owner of which managers know nothing, as
-    /// after a restore or an import. Without their word so may any named one, and outside a cluster one that a task has written.
+    /// after a restore or an import. Without their word so may one that a task has had, and in a cluster any named one.
     fn of(&self, agent: &Handle, index: usize, name: &str) -> Option<VolumeOwner> {
         let store = agent.containers.volume_store();
         let is_named = || {
@@ -63,8 +63,8 @@ impl Claims {
                 Some(claim) => return Some(claim.clone()),
                 None => false,
             },
-            Self::Unknown => is_named(),
-            Self::NoCluster => store.has_had_task(name) && is_named(),
+            Self::Unknown => is_named() || store.has_had_task(name),
+            Self::NoCluster => store.has_had_task(name),
         };
         let is_doubtful = may_be_used
             || store.is_replaced(name)
@@ -266,8 +266,30 @@ async fn check_unless_routed(agent: &ThisNode, name: &str) -> Result<(), Refusal
     let own = Some(std::process::id());
     if !matches!(Caller::current(), Caller::Process { pid, .. } if pid == own) {
         check_copies(agent, vec![name.to_owned()]).await?;
+        check_tasks(agent, name)?;
     }
     Ok(())
+}
+
+/// On a manager, refuses its copy of a volume without an owner if all tasks with that volume are on other nodes.
+fn check_tasks(agent: &ThisNode, name: &str) -> Result<(), Refusal> {
+    let Ok(state) = agent.manager().map(|it| it.state()) else {
+        return Ok(());
+    };
+    let assignment = agent.containers.assigned().get();
+    let nodes = control::VolumeUsers::nodes(&state, name);
+    if nodes.is_empty()
+        || state.named::<control::Volume>(name).is_some()
+        || assignment
+            .all::<control::Node>()
+            .any(|it| nodes.contains(&it.id))
+    {
+        return Ok(());
+    }
+    let nodes = Vec::from_iter(nodes.into_iter().map(|it| state.node_name(it))).join(", ");
+    Err(Refusal::Busy(format!(
+        "the tasks with volume {name} have copies of their own on {nodes}: name a node with --node"
+    )))
 }
 
 pub(crate) async fn export(agent: &ThisNode, name: &str) -> Result<Archive, Refusal> {
@@ -309,7 +331,12 @@ pub(crate) async fn import(
     let mut import = agent.containers.import_volume(name.to_owned()).await?;
     while let Some(frame) = archive.frame().await {
         let frame = frame.map_err(|error| VolumeError::Archive(error.to_string()))?;
-        import.write(&frame.into_data().unwrap_or_default()).await?;
+        if let Err(error) = import.write(&frame.into_data().unwrap_or_default()).await {
+            drop(import);
+            // A client that still sends would see a reset instead of the answer.
+            while archive.frame().await.is_some_and(|it| it.is_ok()) {}
+            return Err(error.into());
+        }
     }
     // It is completed without the client: containers are stopped.
     let finished = tokio::spawn(import.finish()).await;

@@ -59,7 +59,9 @@ impl Lowering<'_> {
             let deployed = self.site.services.get(&self.service_name(key));
             deployed.is_some_and(|it| has_copy(it, item["target"].as_str()))
         });
-        let is_tied = self.site.is_only_node || self.tie(|_| true).is_some();
+        let is_tied = self.site.is_only_node
+            || self.tie(|_| true).is_some()
+            || self.site.left.contains_key(item["source"].as_str());
         let implied = (is_tied && !is_sent).then_some(DataDirectories::Node);
         let is_placed =
             is_bound || with_volume.is_some_and(|it| self.is_mounted(&self.data_name(it)));
@@ -218,19 +220,22 @@ impl Lowering<'_> {
             one.replace(' ', "")
                 .eq_ignore_ascii_case(&other.replace(' ', ""))
         };
-        match self.tie(|it| it.starts_with(source) || source.starts_with(it)) {
+        let left = self
+            .site
+            .left
+            .get(item["source"].as_str())
+            .filter(|_| !self.site.is_forced);
+        match self
+            .tie(|it| it.starts_with(source) || source.starts_with(it))
+            .or(left)
+        {
             tie if !is_pinned(task) => {
                 let own = || format!("{}{}", PINS[0], self.site.node);
-                let left = self
-                    .site
-                    .left
-                    .get(item["source"].as_str())
-                    .filter(|_| !self.site.is_forced);
-                let tie = tie.or(left).or_else(|| self.tie(|_| true)).cloned();
+                let tie = tie.or_else(|| self.tie(|_| true)).cloned();
                 task.placement.constraints.push(tie.unwrap_or_else(own));
             }
             // Services of one file may have a directory of this name on a node each.
-            Some(_) if self.is_bound_for(source, task) => {}
+            Some(_) if self.site.is_forced || self.is_bound_for(source, task) => {}
             Some(tie) if !task.placement.constraints.iter().any(|it| is_same(it, tie)) => {
                 let (path, tie) = (item["source"].as_str().to_owned(), tie.clone());
                 return Err(item.problem(Cause::OtherNode { path, tie }));
@@ -333,9 +338,11 @@ impl Lowering<'_> {
 
     /// Warns of a new volume beside an unused one for another directory, as after a move of the files.
     fn warn_of_namesake(&mut self, item: &Node, volume: &str) {
+        let directory = |name: &str| Some(name.rsplit_once('-')?.0.rsplit_once('_')?.1.to_owned());
         let is_for_directory = |name: &str| {
             let hash = name.rsplit_once('-').map_or("", |it| it.1);
-            name.starts_with(&format!("{}_", self.stack))
+            (name.starts_with(&format!("{}_", self.stack))
+                || self.site.idle_volumes.contains(name) && directory(name) == directory(volume))
                 && hash.len() == 8
                 && u32::from_str_radix(hash, 16).is_ok()
         };
@@ -349,7 +356,7 @@ impl Lowering<'_> {
             .filter(|_| !self.site.volumes.contains(volume))
         {
             let text = format!(
-                "tasks get the new volume {volume}, and not the files of {other}, which was for another path"
+                "tasks get the new volume {volume}, and not the files of {other}, which was for another path or stack"
             );
             self.reader.warn(&item.at, text);
         }
@@ -372,7 +379,10 @@ impl Lowering<'_> {
                 && !matches!(service.mode, Mode::ReplicatedJob { .. } | Mode::GlobalJob)
                 && Path::new(mount.source.as_deref().unwrap_or_default()).starts_with(top)
         };
-        if let Some((service, _)) = self.deployed_binds().find(|it| writes(*it)) {
+        let mut deployed = self.site.services.values();
+        if let Some(service) = deployed.find(|service| {
+            mounts(service).any(|it| it.kind == MountKind::Bind && writes((service, it)))
+        }) {
             let (path, service) = (
                 self.reader.shown(top).display().to_string(),
                 service.name.clone(),

@@ -236,3 +236,13 @@ fn a_directory_keeps_its_node_after_the_removal_of_its_service() {
         .insert(place(&first).1.to_owned(), place(&first).2[0].clone());
     assert_eq!(lower(&text, &site).unwrap(), first);
 }
+
+#[test]
+fn a_directory_that_any_service_writes_does_not_become_a_volume() {
+    let text = service("volumes: ['./data:/data']");
+    let mut by_docker = lower(&text, &site(true, None)).unwrap();
+    by_docker.task.placement.constraints.clear();
+    let mut site = site(false, Some(DataDirectories::Volume));
+    site.services.insert(by_docker.name.clone(), by_docker);
+    assert!(lower(&text, &site).unwrap_err().contains("still writes"));
+}

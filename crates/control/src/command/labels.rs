@@ -5,7 +5,7 @@ use model::spec::{ServiceSpec, policy};
 use crate::{API_LABEL, ScopeLabel};
 
 /// The labels of services that netd reads. `netd.tags.PORT` is the only family.
-const KNOWN: [&str; 16] = [
+const KNOWN: [&str; 17] = [
     ServiceSpec::ADDRESSES,
     "netd.affinity",
     "netd.algorithm",
@@ -22,6 +22,7 @@ const KNOWN: [&str; 16] = [
     ServiceSpec::RATE,
     ScopeLabel::NAME,
     "netd.tags",
+    "netd.writers",
 ];
 
 pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {

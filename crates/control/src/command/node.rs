@@ -5,7 +5,9 @@ use model::spec::{NodeSpec, Role};
 
 use super::{CommandError, check_version, revoke_keys};
 use crate::draft::Draft;
-use crate::object::{Kind, Manager, Node, NodeState, Reachability, Task, TaskState, TaskStatus};
+use crate::object::{
+    Kind, Manager, Node, NodeState, Reachability, Task, TaskState, TaskStatus, Volume,
+};
 use crate::state::Refusal;
 
 /// Restricts which nodes are removed.
@@ -85,6 +87,15 @@ pub fn remove_other_managers(draft: &mut Draft, but: Id) -> Result<(), CommandEr
 
 /// Sets all nodes but one to down: they are in the cluster from which the state was backed up.
 pub fn reset_other_nodes(draft: &mut Draft, but: Id) {
+    // A service may have taken such a volume again since the backup, so the record is no proof that it is unused.
+    let users = crate::VolumeUsers::of(draft);
+    let unused = draft
+        .all::<Volume>()
+        .filter(|it| users.naming(&it.name).is_empty());
+    for id in unused.map(|it| it.id).collect::<Vec<_>>() {
+        draft.remove::<Volume>(id);
+    }
+
     let now = draft.time();
     let others = draft.all::<Node>().filter(|it| it.id != but);
     let others: Vec<Id> = others.map(|it| it.id).collect();
@@ -131,7 +142,8 @@ pub fn update_node(
     check_version(&*node, version)?;
     if spec.availability == model::spec::Availability::Drain {
         let services = crate::volumes::directories::tied_to(draft, id);
-        if node.is_present() && !services.is_empty() {
+        if node.is_present() && node.spec.availability != spec.availability && !services.is_empty()
+        {
             let node = draft.node_name(id);
             return Err(super::VolumeRefusal::Tied { node, services }.into());
         }

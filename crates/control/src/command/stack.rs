@@ -87,6 +87,10 @@ pub enum StackRefusal {
     /// It was deployed only once, by another client, or before the cluster's format had revisions.
     #[error("stack {0} has no previous revision")]
     NoRevision(String),
+    #[error(
+        "the previous revision of stack {0} is the one that runs, as after a failed deploy that was undone: deploy the files that you want"
+    )]
+    SameRevision(String),
     #[error("pruning would leave stack {0} without services: run `netctl stack rm {0}`")]
     PruneAll(String),
     #[error(
@@ -138,7 +142,7 @@ pub enum StackRefusal {
     },
     /// Docker's client reads the same file without a part of its meaning.
     #[error(
-        "service {service} has {what}, which `docker stack deploy` would lose: use `netctl stack deploy`"
+        "service {service} has {what}: `docker stack deploy` would not keep that place, so use `netctl stack deploy`"
     )]
     NeedsNetctl { service: String, what: String },
     /// That client shows no warnings, and has pruned the old service already.
@@ -158,6 +162,7 @@ impl StackRefusal {
             Self::Object { error, .. } => error.kind(),
             Self::Foreign { .. } => CommandErrorKind::AlreadyExists,
             Self::NoRevision(_)
+            | Self::SameRevision(_)
             | Self::NotInternal
             | Self::Held { .. }
             | Self::HoldLost(_)
@@ -283,6 +288,14 @@ pub fn roll_back_stack(
         let name = name.to_owned();
         return Err(StackRefusal::PartialRollback { name, reasons }.into());
     }
+    let is_unfinished = history.as_ref().is_some_and(|it| it.is_deploying);
+    if !change.is_revised
+        && !is_unfinished
+        && change.remarks == StackRemarks::default()
+        && scope == RollbackScope::OneRelease
+    {
+        return Err(StackRefusal::SameRevision(name.to_owned()).into());
+    }
     if change.remarks.failures.is_empty() {
         let replaced = change.snapshot(draft);
         change.save(replaced, Progress::RollingBack);
@@ -314,7 +327,7 @@ fn resume_rollbacks(draft: &mut Draft, name: &str) {
 }
 
 /// Notes that a command for a single service has given its stack another release since `before`. Other labels, numbers of
-/// replicas and restarts make none.
+/// replicas and restarts make none, and a rollback keeps them unless the last deploy has changed them, too.
 pub fn note_other_client(draft: &mut Draft, before: &State) {
     for id in draft.changed(Kind::Service) {
         let (old, new) = (before.get::<Service>(id), draft.get::<Service>(id));
@@ -329,10 +342,17 @@ pub fn note_other_client(draft: &mut Draft, before: &State) {
         let is_same = old
             .zip(new)
             .is_some_and(|(old, new)| service::runs_same(&old.spec, &new.spec));
-        if !is_same && !history.changed_by_others.contains(&name) {
-            draft.change(history.id, |it: &mut StackHistory| {
-                it.changed_by_others.push(name)
+        let (id, is_noted) = (history.id, history.changed_by_others.contains(&name));
+        if let Some((old, new)) = old.zip(new).filter(|_| is_same) {
+            let specs = (old.spec.clone(), new.spec.clone());
+            draft.change(id, |it: &mut StackHistory| {
+                let saved = it.previous.iter_mut().flat_map(|it| &mut it.services);
+                saved
+                    .filter(|it| it.name == specs.1.name)
+                    .for_each(|it| service::follow(it, (&specs.0, &specs.1)));
             });
+        } else if !is_noted {
+            draft.change(id, |it: &mut StackHistory| it.changed_by_others.push(name));
         }
     }
 }

@@ -13,7 +13,7 @@ use model::spec::{Availability, ServiceSpec};
 use super::CommandError;
 use crate::draft::Draft;
 use crate::object::{
-    MoveProgress, MoveState, Node, Service, SupersededCopy, Task, TaskState, Volume, VolumeEvent,
+    MoveProgress, MoveState, Node, NodeCopy, Service, Task, TaskState, Volume, VolumeEvent,
     VolumeFiles, VolumeReport, is_placed,
 };
 use crate::ownership::moves;
@@ -184,7 +184,12 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
         {
             let copy = volume.copy;
             draft.change(volume.id, |it: &mut Volume| {
-                it.superseded.insert(0, SupersededCopy { node, copy });
+                it.superseded.splice(
+                    ..0,
+                    [NodeCopy { node, copy }]
+                        .into_iter()
+                        .chain(volume.contender),
+                );
                 it.superseded.truncate(MAX_SUPERSEDED);
             });
         }
@@ -356,17 +361,21 @@ fn take_back(draft: &mut Draft, node: Id, name: &str, copy: Id) {
                 .for_each(|it| it.node = node);
         });
     }
-    let lost = volume
-        .owner
-        .filter(|owner| *owner != node && draft.is_down(*owner));
-    let Some(owner) = lost.filter(|_| volume.moving.is_none() && volume.contender.is_none()) else {
+    let is_settled = volume.moving.is_none() && volume.contender.is_none();
+    let Some(owner) = volume.owner.filter(|it| *it != node && is_settled) else {
         return;
     };
+    // An owner that has left may not be down yet.
+    if volume.copy == copy && !draft.is_down(owner) {
+        return;
+    }
     // The node may be a clone of an owner that still writes.
     let is_other =
         |it: &Arc<Node>| it.is_silent() && it.description.hostname != draft.node_name(node);
     if volume.copy != copy || draft.get::<Node>(owner).is_some_and(is_other) {
-        return draft.change(volume.id, |it: &mut Volume| it.contender = Some(node));
+        return draft.change(volume.id, |it: &mut Volume| {
+            it.contender = Some(NodeCopy { node, copy })
+        });
     }
     for task in volume.users.keys() {
         give_up(

@@ -31,19 +31,20 @@ pub struct Volume {
     /// From the end of a move until its tasks have started.
     #[serde(default)]
     pub arrival: Option<Arrival>,
-    /// A node that has shown another valid copy while the owner was down. After a restore that may be the newer one.
+    /// Another valid copy that a node has shown. After a restore that may be the newer one.
     #[serde(default)]
-    pub contender: Option<Id>,
+    pub contender: Option<NodeCopy>,
     /// The last copies that recoveries have replaced. They are no contenders, and their nodes set them aside.
     #[serde(default)]
-    pub superseded: Vec<SupersededCopy>,
+    pub superseded: Vec<NodeCopy>,
     /// For an unnamed volume: the service of a stack that has had it.
     #[serde(default)]
     pub left_by: Option<RemovedService>,
 }
 
+/// A [`Volume::copy`] on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SupersededCopy {
+pub struct NodeCopy {
     pub node: Id,
     pub copy: Id,
 }

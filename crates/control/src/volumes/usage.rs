@@ -38,6 +38,19 @@ impl<'a> VolumeUsers<'a> {
         users
     }
 
+    /// The nodes of the tasks that have a volume with this name.
+    #[must_use]
+    pub fn nodes(state: &State, volume: &str) -> BTreeSet<Id> {
+        let services = state
+            .all::<Service>()
+            .filter(|it| data_mounts(&it.spec.task).any(|it| it.name == volume));
+        let tasks = services.flat_map(|it| state.tasks_of(it.id));
+        tasks
+            .filter(|it| it.is_wanted())
+            .filter_map(|it| it.node)
+            .collect()
+    }
+
     /// The names of those that name a volume.
     #[must_use]
     pub fn naming(&self, volume: &str) -> Vec<String> {

@@ -75,8 +75,19 @@ impl Create {
     ) -> Result<()> {
         let declared = image.map(|it| it.volumes.clone()).unwrap_or_default();
         for mounts in spec.task.container.iter_mut().map(|it| &mut it.mounts) {
-            for target in &declared {
-                add_volume(mounts, target);
+            for target in declared
+                .iter()
+                .map(|it| format!("/{}", it.trim_start_matches('/')))
+            {
+                // The node knows whether a service keeps these files in the outer volume.
+                let is_above = |it: &Mount| {
+                    it.kind == MountKind::Volume
+                        && it.source.is_some()
+                        && std::path::Path::new(&target).starts_with(&it.target)
+                };
+                if !mounts.iter().any(is_above) {
+                    add_volume(mounts, &target);
+                }
             }
             let driver = self.host().volume_driver.as_str();
             let has_volumes = mounts.iter().any(|it| it.kind == MountKind::Volume);

@@ -230,7 +230,7 @@ impl Containers {
             let mut tasks = writers.filter_map(|(id, _)| assignment.get::<control::Task>(*id));
             let name = &volume.name;
             anyhow::ensure!(
-                !tasks.any(|it| it.spec.process.program() == process.program())
+                !tasks.any(|it| it.spec.process.is_twin_of(process))
                     || self
                         .0
                         .volumes

@@ -15,6 +15,8 @@ use runtime::{Executor, MountedVolume, Root, VolumeError, VolumeSettings, Volume
 /// Labels of a task's own volume: the task, and the service, slot and path.
 const TASK: &str = "netd.task";
 const PLACE: &str = "netd.place";
+/// The label of a volume that an image has declared, and no spec states.
+const OF_IMAGE: &str = "netd.of-image";
 /// Tasks that fail within [`CRASH`] leave no more volumes than this for each place on a node.
 const KEPT: usize = 5;
 const CRASH: Duration = Duration::from_secs(60);
@@ -59,8 +61,14 @@ pub(super) fn name(
     let mut paths: Vec<_> = stated.collect();
     // A volume that a new image no longer declares stays, unless it would cover files of that.
     let is_free = |path: &&String| {
-        root.as_ref()
-            .is_some_and(|root| is_passed && !root.has_files(path))
+        let volume = volumes.find(&unnamed_volume(
+            service.spec.name.as_str(),
+            service.volume_holder(),
+            path,
+        ));
+        is_passed
+            && volume.is_ok_and(|it| it.settings.labels.contains_key(OF_IMAGE))
+            && root.as_ref().is_some_and(|it| !it.has_files(path))
     };
     let earlier = Vec::from_iter(service.unnamed_volumes.iter().filter(is_free).cloned());
     let declared = root.and_then(|it| it.defaults.volumes.as_mut()).into_iter();
@@ -94,6 +102,9 @@ pub(super) fn name(
             }
             _ => {
                 let mut own = Mount::unnamed_volume(path);
+                if let Source::Volume { labels, .. } = &mut own.source {
+                    labels.insert(OF_IMAGE.to_owned(), String::new());
+                }
                 let path = name_one(&mut own, service, task);
                 paths.extend(path.filter(|_| is_passed || outer.is_none()));
                 own

@@ -38,14 +38,22 @@ fn last_good_copy_stays_through_moves_archives_and_recovery() -> Result<()> {
 }
 
 fn prune_spares_what_tasks_have_written_after_a_leave(lab: &Lab) -> Result<()> {
-    let options = "--mode global --stop-signal KILL --image web:1 --mount source=each,target=/data";
-    create_service(lab, "each", options, "echo 1 >/data/row; exec sleep 1d")?;
+    let options = "--mode global --constraint node.role==worker --stop-signal KILL --image web:1 --mount source=each,target=/data --mount target=/own";
+    create_service(
+        lab,
+        "each",
+        options,
+        "echo 1 >/own/own; echo 1 >/data/row; exec sleep 1d",
+    )?;
     runs_on(lab, "each", "n2")?;
+    netctl(lab, "volume create each")?;
+    refused(lab, "volume export each -o /dev/null", "name a node")?;
     let script = "export DOCKER_HOST=unix://$PWD/n2.sock
         soon test -s n2/volumes/each/_data/row
         netctl node update --availability drain n2 2>drain.log; grep -q 'files of volume each stay on n2' drain.log
         docker swarm leave --force; docker volume create spare
-        docker volume prune --all --force; test -e n2/volumes/each/_data/row; test ! -e n2/volumes/spare";
+        docker volume prune --all --force; test -e n2/volumes/each/_data/row; test ! -e n2/volumes/spare
+        test -e n2/volumes/each_own_*/_data/own";
     run_in(lab, script).map(drop)
 }
 
@@ -64,6 +72,10 @@ fn second_move_is_refused_and_the_first_is_cancelled(lab: &Lab) -> Result<()> {
 fn full_disk_fails_a_move(lab: &Lab) -> Result<()> {
     let _disk = lab.mount_disk("n1", &["-t", "tmpfs", "-o", "size=1m", "small"])?;
     refused(lab, "volume move data n1", "space")?;
+    run_in(
+        lab,
+        "tar -C n2/volumes/data/_data -cf ballast.tar ballast; not netctl volume import large --node n1 -i ballast.tar 2>large.log; grep -qi space large.log",
+    )?;
     netctl(lab, "node update --availability pause n3")?;
     refused(
         lab,
@@ -305,7 +317,7 @@ fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<(
         tasks.is_ok_and(|it| it.is_empty())
     })?;
     let old = old_copy(lab, "n2", "notes")?;
-    lab.netctl("n2", &["volume", "prune"])?;
+    lab.netctl("n2", &["volume", "prune", "--all"])?;
     ensure!(
         lab.volume_files("n2", &old).join("note").exists(),
         "n2 has deleted its copy"

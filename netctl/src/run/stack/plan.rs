@@ -254,13 +254,11 @@ async fn site(
         _ => client.host().await?.node,
     };
     if project.has_written_binds() {
-        site.volumes.extend(
-            client
-                .cluster_volumes()
-                .await?
-                .into_iter()
-                .map(|it| it.name),
-        );
+        for volume in client.cluster_volumes().await? {
+            site.idle_volumes
+                .extend(volume.is_unused().then(|| volume.name.clone()));
+            site.volumes.insert(volume.name);
+        }
     }
     Ok(site)
 }

@@ -6,8 +6,8 @@ use model::spec::{Mount, ServiceSpec, Source};
 
 use super::{StackRefusal, stack_members};
 use crate::command::CommandError;
-use crate::object::{Service, StackHistory, Volume, stack_of};
-use crate::scheduler::written_paths;
+use crate::object::{Node, Service, StackHistory, Volume, stack_of};
+use crate::scheduler::{meets, written_paths};
 use crate::state::State;
 use crate::volumes::claim::mounts;
 
@@ -75,7 +75,10 @@ fn on_node(state: &State, stack: &str, path: &str) -> Option<String> {
         .filter(|it| written_paths(&it.spec.task).any(|it| it == path));
     let removed = || state.named::<StackHistory>(stack)?.removed_ties.get(path);
     let tie = writers.find_map(|it| it.spec.tie()).or_else(removed)?;
-    Some(format!("{path} on {}", tie.value))
+    let exists = state
+        .all::<Node>()
+        .any(|it| meets(it, std::slice::from_ref(tie)));
+    exists.then(|| format!("{path} on {}, and no constraint for that node", tie.value))
 }
 
 /// The volume that has the files of a bind.

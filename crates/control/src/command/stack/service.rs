@@ -249,6 +249,7 @@ impl<'a> Transition<'a> {
         spec: ServiceSpec,
     ) -> Result<(), CommandError> {
         if let Some(job) = now.filter(|it| it.spec.mode.is_job()) {
+            self.is_revised = true;
             self.stop_job(job);
         }
         let is_alike =
@@ -412,6 +413,21 @@ pub(super) fn runs_same(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let mut like_old = new.clone();
     (like_old.mode, like_old.labels) = (old.mode, old.labels.clone());
     is_same(old, &like_old) || is_same(&like_old, old)
+}
+
+/// Applies the change from `old` to `new` to the labels and replicas of a saved spec, where that is like `old`.
+pub(super) fn follow(saved: &mut ServiceSpec, (old, new): (&ServiceSpec, &ServiceSpec)) {
+    if saved.mode == old.mode {
+        saved.mode = new.mode;
+    }
+    for name in old.labels.keys().chain(new.labels.keys()) {
+        if saved.labels.get(name) == old.labels.get(name) {
+            saved.labels.remove(name);
+            saved
+                .labels
+                .extend(new.labels.get(name).map(|it| (name.clone(), it.clone())));
+        }
+    }
 }
 
 fn login(spec: &ServiceSpec) -> Option<&RegistryLogin> {

@@ -77,10 +77,7 @@ fn of_availability(state: &State, service: &Service) -> Option<String> {
     let mut allowed = state.all::<Node>().filter(|it| meets(it, constraints));
     let is_closed = allowed
         .all(|it| it.spec.availability != Availability::Active && !state.is_down(it.id))
-        && !spec.mode.is_job()
-        && !state.tasks_of(service.id).any(|it| {
-            it.status.state >= TaskState::Assigned && it.status.state <= TaskState::Complete
-        });
+        && service.meta.version == 0;
     (is_closed || state.tasks_of(service.id).any(is_stopped)).then(|| {
         format!("all nodes that meet the constraints of {} are paused, drained or down: see `netctl node ls`", spec.name)
     })

@@ -401,3 +401,32 @@ fn a_secret_that_its_stack_has_rotated_is_warned_of_in_others() {
     deploy(&mut world, &shop("b"));
     assert!(deploy_other(&mut world)[0].contains("has rotated it to password.v2"));
 }
+
+#[test]
+fn a_rollback_keeps_the_replicas_and_labels_that_other_clients_have_set() {
+    let mut world = newest();
+    deploy(&mut world, &release("first"));
+    deploy(&mut world, &release("second"));
+    change_web(&mut world, |it| {
+        it.mode = Mode::Replicated { replicas: 2 };
+        it.labels
+            .insert("netd.allow.from".to_owned(), "api".to_owned());
+    });
+    let before = web(&world).spec.clone();
+    roll_back(&mut world);
+    assert_eq!(running_release(&world), "first");
+    assert_eq!(
+        (web(&world).spec.mode, &web(&world).spec.labels),
+        (before.mode, &before.labels)
+    );
+}
+
+#[test]
+fn a_rollback_to_the_running_release_is_refused() {
+    let mut world = newest();
+    deploy(&mut world, &release("good"));
+    step(&mut world, &release("failed"), &only("web"));
+    deploy(&mut world, &release("good"));
+    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
+    assert!(text.contains("is the one that runs"), "{text}");
+}

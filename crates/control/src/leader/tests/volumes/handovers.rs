@@ -397,3 +397,38 @@ fn an_unnamed_volume_that_a_backup_does_not_know_gets_its_task() {
     lab.pass(2 * SECOND);
     assert_eq!(lab.nodes(db), [N2]);
 }
+
+#[test]
+fn another_valid_copy_is_noted_until_a_recovery_sets_it_aside() {
+    let mut lab = lab();
+    lab.start(database("db", &["data"]));
+    let (copy, event) = (Id::new(77), VolumeEvent::Found("data".to_owned()));
+    lab.command(|it| {
+        command::report_volume(
+            it,
+            N2,
+            &VolumeReport {
+                volume: copy,
+                copy,
+                event,
+            },
+        )
+    });
+    assert_eq!(lab.volume("data").contender.unwrap().node, N2);
+    lab.command(|it| command::recover_volume(it, "data", Some(N1)).unwrap());
+    assert!(lab.volume("data").contender.is_none() && lab.volume("data").has_superseded(copy));
+}
+
+#[test]
+fn a_restore_forgets_the_volumes_that_no_service_names() {
+    let mut lab = lab();
+    let old = lab.start(database("old", &["left"]));
+    lab.start(database("db", &["data"]));
+    lab.command(|it| command::remove_service(it, old).unwrap());
+    lab.pass(SECOND);
+    lab.command(|it| command::reset_other_nodes(it, N2));
+    assert_eq!(
+        Vec::from_iter(lab.state.all::<Volume>().map(|it| &it.name)),
+        ["data"]
+    );
+}
