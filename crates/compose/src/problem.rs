@@ -182,7 +182,7 @@ pub enum Cause {
     },
     /// A constraint would take a service away from its directory.
     #[error(
-        "the stack has {path} on another node: constrain the service with {tie}, or copy the files and remove the stack first"
+        "the stack has {path} on another node: constrain the service with {tie}, or copy the files and use --force"
     )]
     OtherNode {
         /// The source.

@@ -28,6 +28,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
         .chain(store)
         .chain([containers])
         .chain(stuck_volumes(agent))
+        .chain(contested_volumes(agent))
         .chain(carriers(&state))
         .chain(encryption::check(agent))
         .chain(found.into_iter().map(|it| finding(&names, it)));
@@ -38,6 +39,34 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
             ..finding
         });
     Ok(numbered.collect())
+}
+
+/// On a manager, the volumes of which another node has shown a valid copy, as after a restore.
+fn contested_volumes(agent: &Handle) -> Vec<Finding> {
+    let Some(state) = agent.manager.borrow().as_ref().map(raft::Manager::state) else {
+        return Vec::new();
+    };
+    let finding = |volume: &control::Volume| {
+        let (name, other) = (
+            &volume.name,
+            state.get::<control::Node>(volume.contender?.node)?,
+        );
+        let message = format!(
+            "{} has another copy than the owner {}, which may be newer",
+            other.description.hostname,
+            state.node_name(volume.owner?)
+        );
+        Some(failed(
+            "volume",
+            name,
+            message,
+            format!("pick one with `netctl volume recover {name} NODE`"),
+        ))
+    };
+    state
+        .all::<control::Volume>()
+        .filter_map(|it| finding(it))
+        .collect()
 }
 
 /// Drains that are stuck: on a manager those of all nodes, elsewhere that of this one.

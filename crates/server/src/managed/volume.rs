@@ -199,7 +199,7 @@ pub(crate) async fn claims(
         .collect())
 }
 
-/// The reasons why volumes stay on a node that they have to leave, and the doubts about its copies.
+/// The reasons why volumes stay on a node that they have to leave.
 pub(crate) fn stuck_on(state: &State, node: Id) -> Vec<String> {
     let owned = state
         .all::<Volume>()
@@ -207,14 +207,9 @@ pub(crate) fn stuck_on(state: &State, node: Id) -> Vec<String> {
     let stuck = owned
         .filter_map(|it| Some((it, it.failure.as_ref()?)))
         .filter(|(it, _)| state.has_to_leave(it));
-    let stuck =
-        stuck.map(|(it, failure)| format!("volume {} cannot leave: {}", it.name, failure.reason));
-    let owned = state.all::<Volume>().filter(|it| it.owner == Some(node));
-    let contested = owned.filter_map(|it| {
-  let (name, other) = (&it.name, state.get::<Node>(it.contender?.node)?);
-  Some(format!("{} has another copy of volume {name}, which may be newer: pick one with `netctl volume recover {name} NODE`", other.description.hostname))
-});
-    stuck.chain(contested).collect()
+    stuck
+        .map(|(it, failure)| format!("volume {} cannot leave: {}", it.name, failure.reason))
+        .collect()
 }
 
 /// The reason why a task stays on a node that its constraints exclude.
