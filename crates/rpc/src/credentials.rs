@@ -67,6 +67,12 @@ pub enum BadCredentials {
     Unusable(#[source] rustls::Error),
 }
 
+/// A key on P-256, as in Swarm. rcgen's default is P-384, for which ring has no assembly code: each handshake pays for that.
+pub(crate) fn generate_key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .expect("the operating system has random numbers")
+}
+
 impl Key {
     /// Generates a key.
     ///
@@ -74,8 +80,7 @@ impl Key {
     /// When the operating system has no random numbers.
     #[must_use]
     pub fn generate() -> Self {
-        let key = KeyPair::generate().expect("the operating system has random numbers");
-        Self(Arc::new(key))
+        Self(Arc::new(generate_key()))
     }
 
     /// A certificate signing request for the key.

@@ -45,7 +45,7 @@ impl RootCa {
     /// When the operating system has no random numbers.
     #[must_use]
     pub fn new(now: Time) -> Self {
-        let key = KeyPair::generate().expect("the operating system has random numbers");
+        let key = crate::credentials::generate_key();
         let params = root(now);
         let certificate = params.self_signed(&key);
         let certificate = certificate.expect("everything in it can be written");

@@ -56,11 +56,10 @@ pub(crate) fn delete(table: &str) -> Result<(), NftError> {
 /// Reads netd's table; unreadable fields are left empty, so that they differ from any desired
 /// value.
 pub(crate) fn observe(table: &str) -> Result<Option<Firewall>, NftError> {
-    if !tables()?.iter().any(|name| name == table) {
-        return Ok(None);
+    match list(&["list", "table", "inet", table]) {
+        Err(NftError::Refused(_)) if !tables()?.iter().any(|name| name == table) => Ok(None),
+        answer => Ok(Some(read(table, &answer?))),
     }
-    let answer = list(&["list", "table", "inet", table])?;
-    Ok(Some(read(table, &answer)))
 }
 
 /// Names of the tables of family inet.
