@@ -33,7 +33,7 @@ mod tests;
 
 pub use deployment::{Build, Condition, Dependency, Deployment, Externals, Pull, Service};
 pub use files::{FileKind, Files, Metadata};
-pub use load::{Options, load};
+pub use load::{Options, load, project_name};
 pub use problem::{Cause, Error, Location, Problem, Warning};
 pub use project::Project;
 pub use site::{DataDirectories, Site};

@@ -63,6 +63,46 @@ pub fn load(options: &Options, files: &dyn Files) -> Result<Project, Error> {
     })
 }
 
+/// The name of a project that [`load`] may refuse. Files that cannot be parsed are left out.
+#[must_use]
+pub fn project_name(options: &Options, files: &dyn Files) -> Option<String> {
+    let mut reader = Reader::new(files, &options.directory);
+    let (paths, directory, variables) = locate(&mut reader, options).ok()?;
+    let parsed = paths
+        .iter()
+        .filter_map(|it| documents::parse(&mut reader, &Location::default(), it).ok());
+    let documents = Vec::from_iter(parsed.flatten());
+    name(
+        &mut reader,
+        options,
+        &Vec::from_iter(&documents),
+        (&directory, &variables),
+    )
+    .ok()
+}
+
+fn name(
+    reader: &mut Reader<'_>,
+    options: &Options,
+    documents: &[&Node],
+    (directory, variables): (&Path, &Variables),
+) -> Result<String> {
+    let given = options.name.as_ref().or(variables.get(NAME_VARIABLE));
+    if let Some(name) = given.filter(|it| !it.is_empty()) {
+        return Ok(name.clone());
+    }
+    let stated = documents
+        .iter()
+        .map(|it| &it["name"])
+        .rfind(|it| !it.is_null());
+    let mut stated = stated.cloned().unwrap_or_default();
+    interpolate(reader, &mut stated, variables)?;
+    let last = directory.file_name().unwrap_or_default().to_string_lossy();
+    Ok(normalize(
+        &stated.stated().unwrap_or_else(|| last.into_owned()),
+    ))
+}
+
 fn read(reader: &mut Reader<'_>, options: &Options) -> Result<Project> {
     let (paths, directory, mut variables) = locate(reader, options)?;
     let mut files = Vec::new();
@@ -70,18 +110,13 @@ fn read(reader: &mut Reader<'_>, options: &Options) -> Result<Project> {
         let documents = documents::parse(reader, &Location::default(), &path)?;
         files.push((path, documents));
     }
-    let stated = files.iter().flat_map(|(_, documents)| documents);
-    let stated = stated.map(|it| &it["name"]).rfind(|it| !it.is_null());
-    let mut stated = stated.cloned().unwrap_or_default();
-    let given = options.name.as_ref().or(variables.get(NAME_VARIABLE));
-    let name = match given.filter(|it| !it.is_empty()) {
-        Some(name) => name.clone(),
-        None => {
-            interpolate(reader, &mut stated, &variables)?;
-            let last = directory.file_name().unwrap_or_default().to_string_lossy();
-            normalize(&stated.stated().unwrap_or_else(|| last.into_owned()))
-        }
-    };
+    let documents = files.iter().flat_map(|(_, documents)| documents);
+    let name = name(
+        reader,
+        options,
+        &Vec::from_iter(documents),
+        (&directory, &variables),
+    )?;
     if name.is_empty() || name.len() > 61 || normalize(&name) != name.to_ascii_lowercase() {
         let expected = "up to 61 letters, digits, `_` and `-`, beginning with a letter or digit";
         let name = Node::new(&Location::default(), name.as_str());

@@ -51,9 +51,9 @@ pub use stack::{
 pub use standalone::report_containers;
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 pub use volume::{
-    FoundCopy, VolumeRefusal, adopt_volumes, check_obstacles, forget_volume, has_many_writers,
-    move_volume, obstacles, own_imported, recover_volume, report_volume, unknown_volumes,
-    volume_warnings,
+    FoundCopy, VolumeRefusal, adopt_volumes, awaited_volumes, check_obstacles, forget_contender,
+    forget_volume, has_many_writers, move_volume, obstacles, own_imported, recover_volume,
+    report_volume, unknown_volumes, volume_warnings,
 };
 
 use model::spec::ServiceSpec;

@@ -95,7 +95,9 @@ fn note_services(draft: &mut Draft) {
         let mut services = names.remove(&volume.name).unwrap_or_default();
         services.sort();
         if services != volume.services {
-            draft.change(volume.id, |it: &mut Volume| it.services = services);
+            draft.change(volume.id, |it: &mut Volume| {
+                (it.services, it.is_restored) = (services, false)
+            });
         }
     }
 }

@@ -82,6 +82,7 @@ pub(crate) fn create(draft: &mut Draft, name: &str, owner: Option<Id>, files: Vo
         contender: None,
         superseded: Vec::new(),
         left_by: None,
+        is_restored: false,
     };
     draft.put(volume);
 }

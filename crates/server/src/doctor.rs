@@ -47,6 +47,21 @@ fn contested_volumes(agent: &Handle) -> Vec<Finding> {
         return Vec::new();
     };
     let finding = |volume: &control::Volume| {
+        let mut services = state
+            .all::<control::Service>()
+            .filter(|it| volume.is_restored && control::may_have(it, &volume.name));
+        if let Some(service) = services.next() {
+            let message = format!(
+                "it may have newer files of {} than the volumes in the backup",
+                service.spec.name
+            );
+            return Some(failed(
+                "volume",
+                &volume.name,
+                message,
+                "mount it by its name, or remove it".to_owned(),
+            ));
+        }
         let (name, other) = (
             &volume.name,
             state.get::<control::Node>(volume.contender?.node)?,

@@ -68,7 +68,7 @@ async fn check_volumes(
     for name in volumes(spec) {
         agent.containers.check_owned_volume(&name).await?;
     }
-    crate::volume::check_copies(agent, volumes(spec)).await
+    crate::volume::check_copies(agent, volumes(spec), crate::volume::Use::Container).await
 }
 
 pub(crate) async fn create(
@@ -96,8 +96,12 @@ pub(crate) async fn create(
 pub(crate) async fn start(agent: &crate::ThisNode, name: &str) -> Result<api::Container, Refusal> {
     let container = agent.containers.own(name)?;
     // A service may have taken the name of a volume since.
-    crate::volume::check_copies(agent, volumes(&agent.containers.describe(&container).spec))
-        .await?;
+    crate::volume::check_copies(
+        agent,
+        volumes(&agent.containers.describe(&container).spec),
+        crate::volume::Use::Container,
+    )
+    .await?;
     agent.containers.run(&container).await?;
     Ok(agent.containers.describe(&container))
 }
@@ -126,8 +130,12 @@ pub(crate) async fn restart(
 ) -> Result<api::Container, Refusal> {
     let stop = read_stop(stop)?;
     if let Ok(container) = agent.containers.own(name) {
-        crate::volume::check_copies(agent, volumes(&agent.containers.describe(&container).spec))
-            .await?;
+        crate::volume::check_copies(
+            agent,
+            volumes(&agent.containers.describe(&container).spec),
+            crate::volume::Use::Container,
+        )
+        .await?;
     }
     Ok(agent.containers.lookup(name)?.restart(stop).await?)
 }

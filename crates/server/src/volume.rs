@@ -23,7 +23,7 @@ const CLAIMS_TIMEOUT: Duration = Duration::from_secs(2);
 const QUEUE: usize = 4;
 
 /// In place of the services of a volume that a prune has to spare.
-const UNKNOWN: &str = "(unknown)";
+pub(crate) const UNKNOWN: &str = "(unknown)";
 
 /// The managers' answer about names.
 enum Claims {
@@ -89,7 +89,7 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<api::Volume>, Refusal> 
 }
 
 pub(crate) async fn check(agent: &ThisNode, name: &str) -> Result<Accepted, Refusal> {
-    let mut warnings = check_copies(agent, vec![name.to_owned()]).await?;
+    let mut warnings = check_copies(agent, vec![name.to_owned()], Use::Archive).await?;
     if let Claims::Known(all) = claims(agent, vec![name.to_owned()]).await {
         let unowned = all
             .iter()
@@ -103,10 +103,18 @@ pub(crate) async fn check(agent: &ThisNode, name: &str) -> Result<Accepted, Refu
     Ok(Accepted { id, warnings })
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Use {
+    /// An import makes its node the owner of a volume that has none.
+    Archive,
+    Container,
+}
+
 /// Refuses this node's copies of volumes whose data is on another node, and returns warnings.
 pub(crate) async fn check_copies(
     agent: &ThisNode,
     names: Vec<String>,
+    by: Use,
 ) -> Result<Vec<String>, Refusal> {
     let claims = claims(agent, names.clone()).await;
     let assignment = agent.containers.assigned().get();
@@ -133,6 +141,11 @@ pub(crate) async fn check_copies(
         let is_elsewhere = !claim.owner_id.is_empty() && Some(&claim.owner_id) != node.as_ref();
         let owner = &claim.owner;
         match (&claims, own) {
+            _ if claim.is_awaited && by == Use::Container => {
+                return Err(Refusal::Busy(format!(
+                    "a task waits for a node, and will get volume {name} there: fill it with `netctl volume import` on a manager, or scale its service to 0 first"
+                )));
+            }
             (_, own)
                 if claim.is_on_device
                     && own.as_ref().is_none_or(|it| it.settings.options.is_empty()) =>
@@ -265,7 +278,7 @@ async fn forget(agent: &ThisNode, name: &str) -> Result<bool, Refusal> {
 async fn check_unless_routed(agent: &ThisNode, name: &str) -> Result<(), Refusal> {
     let own = Some(std::process::id());
     if !matches!(Caller::current(), Caller::Process { pid, .. } if pid == own) {
-        check_copies(agent, vec![name.to_owned()]).await?;
+        check_copies(agent, vec![name.to_owned()], Use::Archive).await?;
         check_tasks(agent, name)?;
     }
     Ok(())
@@ -334,7 +347,8 @@ pub(crate) async fn import(
         if let Err(error) = import.write(&frame.into_data().unwrap_or_default()).await {
             drop(import);
             // A client that still sends would see a reset instead of the answer.
-            while archive.frame().await.is_some_and(|it| it.is_ok()) {}
+            let rest = async { while archive.frame().await.is_some_and(|it| it.is_ok()) {} };
+            let _ = timeout(STALL_TIMEOUT, rest).await;
             return Err(error.into());
         }
     }

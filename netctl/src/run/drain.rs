@@ -93,7 +93,13 @@ async fn unowned(client: &Client, nodes: &[String]) -> Result<Vec<String>, Clien
     }
     let warning = |volume: Volume| {
         let node = volume.node.filter(|it| {
-            names.contains(it) && volume.options.is_empty() && volume.size_bytes != Some(0)
+            names.contains(it)
+                && volume
+                    .labels
+                    .get("netd.scope")
+                    .is_none_or(|it| it != "node")
+                && volume.options.is_empty()
+                && volume.size_bytes != Some(0)
         })?;
         let services = volume
             .ownership

@@ -132,9 +132,11 @@ async fn deploy(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let mut has_begun = false;
-    console.outcome.name = wanted.source.name.clone().unwrap_or_default();
+
     let result = async {
-        let project = source::load(&wanted.source, &wanted.services)?;
+        let project = source::load(&wanted.source, &wanted.services).inspect_err(|_| {
+            console.outcome.name = source::name(&wanted.source).unwrap_or_default()
+        })?;
         console.outcome.name.clone_from(&project.name);
         let work = async |hold: Hold, console: &mut _| {
             let (mut plan, before) =

@@ -225,13 +225,10 @@ impl Lowering<'_> {
             .left
             .get(item["source"].as_str())
             .filter(|_| !self.site.is_forced);
-        match self
-            .tie(|it| it.starts_with(source) || source.starts_with(it))
-            .or(left)
-        {
+        match self.tie(|it| it.starts_with(source) || source.starts_with(it)) {
             tie if !is_pinned(task) => {
                 let own = || format!("{}{}", PINS[0], self.site.node);
-                let tie = tie.or_else(|| self.tie(|_| true)).cloned();
+                let tie = tie.or(left).or_else(|| self.tie(|_| true)).cloned();
                 task.placement.constraints.push(tie.unwrap_or_else(own));
             }
             // Services of one file may have a directory of this name on a node each.
@@ -240,7 +237,18 @@ impl Lowering<'_> {
                 let (path, tie) = (item["source"].as_str().to_owned(), tie.clone());
                 return Err(item.problem(Cause::OtherNode { path, tie }));
             }
-            Some(_) | None => {}
+            Some(_) => {}
+            None => {
+                if let Some(left) = left.filter(|left| {
+                    !task
+                        .placement
+                        .constraints
+                        .iter()
+                        .any(|it| is_same(it, left))
+                }) {
+                    self.reader.warn(&item.at, format!("a removed service has left its files with {left}, and tasks do not see them"));
+                }
+            }
         }
         Ok(())
     }
@@ -286,10 +294,21 @@ impl Lowering<'_> {
             self.data_around(Path::new(source)).is_empty()
                 && !files.is_same(Path::new(source), path)
         };
-        let same = self
-            .deployed_binds()
-            .filter(|(_, it)| it.target == target && !it.read_only);
-        let earlier = same.filter_map(|(_, it)| it.source.as_ref()).find(is_lost);
+        let is_namesake = |it: &&String| Path::new(it).file_name() == path.file_name();
+        let same = self.deployed_binds().filter(|(service, it)| {
+            let is_tied = service.labels.contains_key(DATA_DIRS_LABEL);
+            !it.read_only
+                && (it.target == target || is_tied && it.source.iter().any(|it| is_namesake(&it)))
+        });
+        let left = self
+            .site
+            .left
+            .keys()
+            .filter(|it| is_namesake(it) && !self.has_files(path));
+        let earlier = same
+            .filter_map(|(_, it)| it.source.as_ref())
+            .chain(left)
+            .find(is_lost);
         let is_data = is_for_data(path, target, true) || !self.has_files(path);
         match earlier.filter(|_| is_data && !self.site.is_forced) {
             Some(earlier) => Err(item.problem(Cause::OtherDirectory {

@@ -246,3 +246,12 @@ fn a_directory_that_any_service_writes_does_not_become_a_volume() {
     site.services.insert(by_docker.name.clone(), by_docker);
     assert!(lower(&text, &site).unwrap_err().contains("still writes"));
 }
+
+#[test]
+fn another_checkout_is_refused_after_the_removal_of_the_stack() {
+    let mut site = site(true, None);
+    site.left
+        .insert("/old/data".to_owned(), "node.hostname==n1".to_owned());
+    let refusal = lower(&service("volumes: ['./data:/other']"), &site).unwrap_err();
+    assert!(refusal.contains("has its data in /old/data"), "{refusal}");
+}

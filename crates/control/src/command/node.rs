@@ -87,15 +87,12 @@ pub fn remove_other_managers(draft: &mut Draft, but: Id) -> Result<(), CommandEr
 
 /// Sets all nodes but one to down: they are in the cluster from which the state was backed up.
 pub fn reset_other_nodes(draft: &mut Draft, but: Id) {
-    // A service may have taken such a volume again since the backup, so the record is no proof that it is unused.
-    let users = crate::VolumeUsers::of(draft);
     let unused = draft
         .all::<Volume>()
-        .filter(|it| users.naming(&it.name).is_empty());
+        .filter(|it| it.services.is_empty() && draft.format() >= crate::VOLUME_CHECKS_SINCE);
     for id in unused.map(|it| it.id).collect::<Vec<_>>() {
-        draft.remove::<Volume>(id);
+        draft.change(id, |it: &mut Volume| it.is_restored = true);
     }
-
     let now = draft.time();
     let others = draft.all::<Node>().filter(|it| it.id != but);
     let others: Vec<Id> = others.map(|it| it.id).collect();
@@ -180,6 +177,7 @@ pub fn remove_node(draft: &mut Draft, id: Id, removal: Removal) -> Result<(), Co
         draft.change(task, |task: &mut Task| task.status = lost.clone());
     }
     draft.remove::<Node>(id);
+    super::volume::forget_contender(draft, id, None);
     revoke_keys(draft);
     Ok(())
 }

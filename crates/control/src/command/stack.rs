@@ -122,6 +122,10 @@ pub enum StackRefusal {
         reasons.join("; ")
     )]
     PartialRollback { name: String, reasons: Vec<String> },
+    #[error(
+        "the previous release gives {service} other files at {target}, without what it has written since: see `netctl stack history`, and use --force"
+    )]
+    OtherData { service: String, target: String },
     /// Probably a service was renamed.
     #[error(
         "service {old} is not in the files, and would write {data} beside {new}: use --prune to stop it first, or keep it in the files"
@@ -163,6 +167,7 @@ impl StackRefusal {
             Self::Foreign { .. } => CommandErrorKind::AlreadyExists,
             Self::NoRevision(_)
             | Self::SameRevision(_)
+            | Self::OtherData { .. }
             | Self::NotInternal
             | Self::Held { .. }
             | Self::HoldLost(_)
@@ -283,6 +288,12 @@ pub fn roll_back_stack(
         });
     }
     let mut change = Transition::new(draft, name, wanted, Direction::Rollback);
+    if let Some((service, target)) = change
+        .other_data()
+        .filter(|_| scope == RollbackScope::OneRelease)
+    {
+        return Err(StackRefusal::OtherData { service, target }.into());
+    }
     let reasons = change.roll_back();
     if scope == RollbackScope::OneRelease && !reasons.is_empty() {
         let name = name.to_owned();

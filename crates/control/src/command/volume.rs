@@ -216,6 +216,16 @@ pub fn forget_volume(draft: &mut Draft, name: &str) -> bool {
     lost.inspect(|id| draft.remove::<Volume>(*id)).is_some()
 }
 
+/// Notes that a node's copies are gone: all, or that of one volume.
+pub fn forget_contender(draft: &mut Draft, node: Id, name: Option<&str>) {
+    let all = draft.all::<Volume>().filter(|it| {
+        it.contender.is_some_and(|it| it.node == node) && name.is_none_or(|name| it.name == name)
+    });
+    for id in all.map(|it| it.id).collect::<Vec<_>>() {
+        draft.change(id, |it: &mut Volume| it.contender = None);
+    }
+}
+
 /// Makes the node that has imported a volume its owner, if a service claims it and no task writes it yet.
 pub fn own_imported(draft: &mut Draft, name: &str, node: Id) {
     let is_awaited = |it: &Arc<Service>| unknown_volumes(draft, it).iter().any(|it| it == name);
@@ -248,6 +258,23 @@ pub fn unknown_volumes(state: &State, service: &Service) -> Vec<String> {
     let new = claims.filter(|it| !it.is_device);
     let new = new.filter(|it| state.named::<Volume>(&it.name).is_none());
     new.map(|it| it.name).collect()
+}
+
+/// Those of them whose tasks wait for one of several nodes. Nothing looks for copies when such a wait ends.
+#[must_use]
+pub fn awaited_volumes(state: &State) -> Vec<String> {
+    let waits = |it: &&Arc<Service>| {
+        state
+            .tasks_of(it.id)
+            .any(|it| it.is_wanted() && it.node.is_none())
+    };
+    let services = state
+        .all::<Service>()
+        .filter(|it| state.nodes.len() > 1 && claim::writes_any(it));
+    services
+        .filter(waits)
+        .flat_map(|it| unknown_volumes(state, it))
+        .collect()
 }
 
 /// A node's directory with the name of a volume that has no record.
@@ -347,9 +374,12 @@ fn pick(
 /// Gives a volume whose owner is down to the node that has its valid copy: the same machine has joined again.
 fn take_back(draft: &mut Draft, node: Id, name: &str, copy: Id) {
     let Some(volume) = draft.named::<Volume>(name).cloned() else {
-        // A backup from before the service's first task does not know the volume.
+        // A backup may be from before the service's first task, or of an earlier service with its name.
         if draft.all::<Service>().any(|it| unnamed::may_have(it, name)) {
             volumes::create(draft, name, Some(node), VolumeFiles::Adopted);
+            if let Some(id) = draft.named::<Volume>(name).map(|it| it.id) {
+                draft.change(id, |it: &mut Volume| it.is_restored = true);
+            }
         }
         return;
     };

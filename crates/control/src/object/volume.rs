@@ -40,6 +40,9 @@ pub struct Volume {
     /// For an unnamed volume: the service of a stack that has had it.
     #[serde(default)]
     pub left_by: Option<RemovedService>,
+    /// Whether no service has claimed it since a restore. One that the backup lacks may have.
+    #[serde(default)]
+    pub is_restored: bool,
 }
 
 /// A [`Volume::copy`] on a node.

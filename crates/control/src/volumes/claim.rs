@@ -88,6 +88,11 @@ pub(crate) fn mounts(task: &TaskSpec) -> impl Iterator<Item = &Mount> {
 
 /// The named volumes of a task, but for caches.
 pub(crate) fn data_mounts(task: &TaskSpec) -> impl Iterator<Item = DataMount<'_>> {
+    named_mounts(task).filter(|it| ScopeLabel::of(it.labels) != Some(ScopeLabel::Node))
+}
+
+/// Those with the caches.
+pub(super) fn named_mounts(task: &TaskSpec) -> impl Iterator<Item = DataMount<'_>> {
     mounts(task).filter_map(|mount| {
         let Source::Volume {
             name,
@@ -98,8 +103,7 @@ pub(crate) fn data_mounts(task: &TaskSpec) -> impl Iterator<Item = DataMount<'_>
         else {
             return None;
         };
-        let is_scratch = ScopeLabel::of(labels) == Some(ScopeLabel::Node)
-            || options.get("type").is_some_and(|it| it == "tmpfs");
+        let is_scratch = options.get("type").is_some_and(|it| it == "tmpfs");
         let name = name.as_deref().filter(|_| !is_scratch)?;
         let writes = !mount.is_read_only;
         Some(DataMount {

@@ -11,7 +11,8 @@ use super::VOLUME_CHECKS_SINCE;
 use super::claim::{ScopeLabel, mounts};
 use crate::draft::Draft;
 use crate::object::{
-    RemovedService, Service, StackHistory, Task, TaskState, UnnamedVolumes, Volume, stack_of,
+    Network, RemovedService, Service, StackHistory, Task, TaskState, UnnamedVolumes, Volume,
+    stack_of,
 };
 use crate::state::State;
 
@@ -42,13 +43,14 @@ pub fn unnamed_volume(service: &str, holder: Id, path: &str) -> String {
     format!("{stem}_{hash:08x}")
 }
 
-/// Whether a name has the form of those of a service that is not known to have any.
-pub(crate) fn may_have(service: &Service, name: &str) -> bool {
+/// Whether a name has the form of those of a service, or of an earlier or later one with its name.
+#[must_use]
+pub fn may_have(service: &Service, name: &str) -> bool {
     let rest = name
         .strip_prefix(service.spec.name.as_str())
         .and_then(|it| it.strip_prefix('_')?.split_once('_'));
     let is_hash = |(_, it): (&str, &str)| it.len() == 8 && u32::from_str_radix(it, 16).is_ok();
-    service.unnamed_volumes.is_empty() && passes_on(&service.spec) && rest.is_some_and(is_hash)
+    rest.is_some_and(is_hash)
 }
 
 /// The names of all that tasks of a service have passed on.
@@ -160,7 +162,14 @@ pub(crate) fn left_for<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a U
     let history = state
         .named::<StackHistory>(stack)
         .filter(|it| it.previous.is_some());
-    let mut all = members.map(|it| it.meta).chain(history.map(|it| it.meta));
+    // A prune leaves the networks.
+    let networks = state
+        .all::<Network>()
+        .filter(|it| stack_of(&it.spec.labels) == Some(stack));
+    let mut all = members
+        .map(|it| it.meta)
+        .chain(history.map(|it| it.meta))
+        .chain(networks.map(|it| it.meta));
     all.any(|it| it.version > 0 && it.created <= last.time)
         .then_some(&last.volumes)
 }

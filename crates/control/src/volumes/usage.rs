@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::Id;
+use model::spec::Mode;
 
 use super::claim::{self, Claim, DataMount, data_mounts};
 use super::unnamed;
@@ -14,6 +15,8 @@ use crate::state::State;
 pub struct VolumeUsers<'a> {
     by_name: BTreeMap<String, Vec<&'a Service>>,
     by_template: Vec<(DataMount<'a>, &'a Service)>,
+    /// Services without tasks, whose replicas may have left unnamed volumes.
+    stopped: Vec<&'a Service>,
 }
 
 impl<'a> VolumeUsers<'a> {
@@ -24,7 +27,10 @@ impl<'a> VolumeUsers<'a> {
             let specs = [&service.spec]
                 .into_iter()
                 .chain(service.previous.as_deref());
-            let mounts = specs.flat_map(|it| data_mounts(&it.task));
+            let mounts = specs.flat_map(|it| claim::named_mounts(&it.task));
+            if service.spec.mode == (Mode::Replicated { replicas: 0 }) {
+                users.stopped.push(service);
+            }
             let (templates, plain): (Vec<_>, Vec<_>) =
                 mounts.partition(|it| it.name.contains("{{"));
             users
@@ -63,7 +69,12 @@ impl<'a> VolumeUsers<'a> {
             .get(volume)
             .into_iter()
             .flatten()
-            .chain(templated.map(|(_, it)| it));
+            .chain(templated.map(|(_, it)| it))
+            .chain(
+                self.stopped
+                    .iter()
+                    .filter(|it| unnamed::may_have(it, volume)),
+            );
         Vec::from_iter(BTreeSet::from_iter(all.map(|it| it.spec.name.to_string())))
     }
 }

@@ -15,8 +15,8 @@ use runtime::{Executor, MountedVolume, Root, VolumeError, VolumeSettings, Volume
 /// Labels of a task's own volume: the task, and the service, slot and path.
 const TASK: &str = "netd.task";
 const PLACE: &str = "netd.place";
-/// The label of a volume that an image has declared, and no spec states.
-const OF_IMAGE: &str = "netd.of-image";
+/// The label of a volume that a spec has stated, and not only an image.
+const STATED: &str = "netd.stated";
 /// Tasks that fail within [`CRASH`] leave no more volumes than this for each place on a node.
 const KEPT: usize = 5;
 const CRASH: Duration = Duration::from_secs(60);
@@ -55,9 +55,13 @@ pub(super) fn name(
         return Vec::new();
     };
     let (mounts, is_passed) = (&mut container.mounts, passes_on(&service.spec));
-    let stated = mounts
-        .iter_mut()
-        .filter_map(|it| name_one(it, service, task));
+    let stated = mounts.iter_mut().filter_map(|mount| {
+        let path = name_one(mount, service, task)?;
+        if let Source::Volume { labels, .. } = &mut mount.source {
+            labels.insert(STATED.to_owned(), String::new());
+        }
+        Some(path)
+    });
     let mut paths: Vec<_> = stated.collect();
     // A volume that a new image no longer declares stays, unless it would cover files of that.
     let is_free = |path: &&String| {
@@ -67,7 +71,7 @@ pub(super) fn name(
             path,
         ));
         is_passed
-            && volume.is_ok_and(|it| it.settings.labels.contains_key(OF_IMAGE))
+            && !volume.is_ok_and(|it| it.settings.labels.contains_key(STATED))
             && root.as_ref().is_some_and(|it| !it.has_files(path))
     };
     let earlier = Vec::from_iter(service.unnamed_volumes.iter().filter(is_free).cloned());
@@ -102,9 +106,6 @@ pub(super) fn name(
             }
             _ => {
                 let mut own = Mount::unnamed_volume(path);
-                if let Source::Volume { labels, .. } = &mut own.source {
-                    labels.insert(OF_IMAGE.to_owned(), String::new());
-                }
                 let path = name_one(&mut own, service, task);
                 paths.extend(path.filter(|_| is_passed || outer.is_none()));
                 own

@@ -51,7 +51,17 @@ async fn ask_all(
     {
         let (id, client, measures) = (node.id, client(agent, node.id), measures.clone());
         asked.spawn(async move {
-            let mut all = timeout(limit, client.volumes()).await.ok()?.ok()?;
+            // The way leads through the leader, which may be changing.
+            let listing = async {
+                for _ in 0..4 {
+                    if let Ok(all) = client.volumes().await {
+                        return Some(all);
+                    }
+                    sleep(ANSWER_TIMEOUT / 10).await;
+                }
+                None
+            };
+            let mut all = timeout(limit, listing).await.ok()??;
             let end = Instant::now() + ANSWER_TIMEOUT;
             for volume in all
                 .iter_mut()
@@ -150,12 +160,17 @@ pub(super) fn ownership(
         error: failure.map(|it| it.reason.clone()).or(lost),
         moving,
         is_on_device: false,
+        is_awaited: false,
     })
 }
 
 /// As [`ownership`], also for a name without an owner.
 fn claim(state: &State, users: &VolumeUsers<'_>, name: &str) -> VolumeOwner {
-    ownership(state, users.naming(name), name).unwrap_or_else(|_| VolumeOwner {
+    let mut services = users.naming(name);
+    if services.is_empty() && state.named::<Volume>(name).is_some_and(|it| it.is_restored) {
+        services.push(crate::volume::UNKNOWN.to_owned());
+    }
+    ownership(state, services, name).unwrap_or_else(|_| VolumeOwner {
         services: [users.naming(name), in_reserve_for(state, name)].concat(),
         ..VolumeOwner::default()
     })
@@ -188,12 +203,13 @@ pub(crate) async fn claims(
     names: &VolumeNames,
 ) -> Result<Vec<VolumeOwner>, Refusal> {
     let state = agent.manager()?.latest().await?;
-    let users = VolumeUsers::of(&state);
+    let (users, awaited) = (VolumeUsers::of(&state), command::awaited_volumes(&state));
     Ok(names
         .names
         .iter()
         .map(|it| VolumeOwner {
             is_on_device: is_on_device(&state, it),
+            is_awaited: awaited.contains(it),
             ..claim(&state, &users, it)
         })
         .collect())
@@ -323,6 +339,17 @@ pub(crate) async fn remove(
     let node = find_node(&state, node)?;
     let removed = client(agent, node).remove_volume(name).await;
     let removed = removed.map_err(refused(&state, node))?;
+    if state
+        .named::<Volume>(name)
+        .is_some_and(|it| it.contender.is_some())
+    {
+        manager
+            .command(|draft| {
+                command::forget_contender(draft, node, Some(name));
+                Ok(())
+            })
+            .await?;
+    }
     let is_owned = || {
         manager
             .state()

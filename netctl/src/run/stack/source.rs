@@ -15,6 +15,18 @@ use crate::failure::Failure;
 
 /// Reads a project. `services` are active whatever their profiles.
 pub(super) fn load(source: &Source, services: &[String]) -> Result<Project, Failure> {
+    Ok(compose::load(&options(source, services)?, &Disk)?)
+}
+
+/// The name of a stack whose files cannot be loaded.
+pub(super) fn name(source: &Source) -> Option<String> {
+    source
+        .name
+        .clone()
+        .or_else(|| compose::project_name(&options(source, &[]).ok()?, &Disk))
+}
+
+fn options(source: &Source, services: &[String]) -> Result<Options, Failure> {
     let directory = env::current_dir().map_err(|source| Failure::File {
         file: ".".into(),
         source,
@@ -22,7 +34,7 @@ pub(super) fn load(source: &Source, services: &[String]) -> Result<Project, Fail
     let text = |(name, value): (OsString, OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
     };
-    let options = Options {
+    Ok(Options {
         name: source.name.clone(),
         files: source.file.clone(),
         project_directory: source
@@ -34,8 +46,7 @@ pub(super) fn load(source: &Source, services: &[String]) -> Result<Project, Fail
         profiles: source.profile.clone(),
         services: services.to_vec(),
         environment: env::vars_os().filter_map(text).collect(),
-    };
-    Ok(compose::load(&options, &Disk)?)
+    })
 }
 
 /// The file system, with `-` for standard input.

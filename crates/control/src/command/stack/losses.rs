@@ -1,6 +1,6 @@
 //! Warnings of what a stack loses although no file says so.
 
-use model::spec::{PublishSpec, ServiceSpec, policy};
+use model::spec::{Mode, Mount, PublishSpec, ServiceSpec, Source, policy};
 
 use super::{Transition, stack_members};
 use crate::command::unknown_volumes;
@@ -54,7 +54,7 @@ pub fn policy_losses(now: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
 }
 
 /// The same for ports, which may pass to another service.
-fn port_losses(now: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
+fn port_losses(now: &ServiceSpec, spec: &ServiceSpec, is_successor: bool) -> Vec<String> {
     let (name, mut warnings) = (&spec.name, Vec::new());
     let key = |it: &PublishSpec| (it.published, it.protocol);
     for old in &now.endpoint.ports {
@@ -65,6 +65,15 @@ fn port_losses(now: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
             .find(|it| key(it) == key(old))
             .zip(old.published)
         else {
+            let is_kept = spec
+                .endpoint
+                .ports
+                .iter()
+                .any(|it| (&it.from, it.rate) == (&old.from, old.rate));
+            let is_stated = old.from.iter().all(|it| it.ip().is_loopback()) && old.rate.is_none();
+            if !is_kept && !is_stated && is_successor {
+                warnings.push(format!("the list of clients and the rate limit of {}'s port to {} go away with it: other ports are open to all", now.name, old.target));
+            }
             continue;
         };
         if new.from.is_empty() && !old.from.is_empty() {
@@ -96,8 +105,9 @@ impl Transition<'_> {
                     && is_twin(spec, &now.spec)
                     && surplus.iter().any(|it| it.id == now.id)
             };
-            let mut warnings = port_losses(&now.spec, spec);
-            if now.spec.name == spec.name || is_renamed() {
+            let is_successor = now.spec.name == spec.name || is_renamed();
+            let mut warnings = port_losses(&now.spec, spec, is_successor);
+            if is_successor {
                 warnings.extend(policy_losses(&now.spec, spec));
             }
             warnings.into_iter().for_each(|it| self.warn(it));
@@ -117,6 +127,37 @@ impl Transition<'_> {
         if !nodes.is_empty() {
             self.warn(format!("nodes that are down keep the earlier tasks, ports and restrictions until managers reach them: {nodes}"));
         }
+    }
+
+    /// A single task that a rollback would return to other files, with their path.
+    pub(super) fn other_data(&self) -> Option<(String, String)> {
+        let place = |it: &Mount| match &it.source {
+            Source::Bind { path, .. } => Some(path.clone()),
+            Source::Volume { name, .. } => Some(name.clone().unwrap_or_default()),
+            Source::Memory { .. } => None,
+        };
+        self.wanted
+            .services
+            .iter()
+            .filter(|it| it.mode == Mode::Replicated { replicas: 1 })
+            .find_map(|spec| {
+                let now = self.draft.named::<Service>(spec.name.as_str())?;
+                let is_data = |it: &&Mount| {
+                    !it.is_read_only
+                        && (it.volume_name().is_some()
+                            || now.spec.tie().is_some() && it.creates_source)
+                };
+                let differs = |mount: &&Mount| match claim::mounts(&spec.task)
+                    .find(|it| it.target == mount.target)
+                {
+                    Some(earlier) => place(earlier) != place(mount),
+                    None => now.unnamed_volumes.contains(&mount.target),
+                };
+                let mount = claim::mounts(&now.spec.task)
+                    .filter(is_data)
+                    .find(differs)?;
+                Some((spec.name.to_string(), mount.target.clone()))
+            })
     }
 
     /// The tasks and files that a rollback does not bring back.

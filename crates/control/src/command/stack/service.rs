@@ -129,6 +129,16 @@ impl<'a> Transition<'a> {
             now if self.direction == Direction::Rollback && spec.mode.is_job() => {
                 self.restore_job(now.as_deref(), spec)
             }
+            // With the same generation its task stays up to date, and it does not run again.
+            Some(now)
+                if self.wanted.completed.iter().any(|it| it == name)
+                    && is_done(&self.draft, &now)
+                    && now.spec.mode == spec.mode =>
+            {
+                self.is_revised = true;
+                self.draft.change(now.id, |it: &mut Service| it.spec = spec);
+                Ok(())
+            }
             now if self.wanted.completed.iter().any(|it| it == name) => {
                 let later = now.filter(|it| !is_done(&self.draft, it));
                 let fate = if later.is_some() {
@@ -360,20 +370,25 @@ pub(super) fn is_done(state: &State, service: &Service) -> bool {
         && !tasks().any(|it| is_live(it))
 }
 
-/// Whether a service is a job, or its present spec runs without a crash.
+/// Whether a service is a job that has not failed, or its present spec runs without a crash.
 pub(super) fn works(state: &State, service: &Service) -> bool {
     let mut current = state
         .tasks_of(service.id)
         .filter(|it| it.generation == service.generation);
     let has_crashed =
         current.any(|it| matches!(it.status.state, TaskState::Failed | TaskState::Rejected));
-    let runs = state
+    let mut wanted = state
         .tasks_of(service.id)
-        .any(|it| it.status.state == TaskState::Running);
-    service.spec.mode.is_job()
+        .filter(|it| it.is_wanted())
+        .peekable();
+    let runs = wanted.peek().is_some()
+        && wanted.all(|it| {
+            it.status.state == TaskState::Running && !crate::is_outdated(state, service, it)
+        });
+    service.spec.mode.is_job() && !has_failed(state, service)
         || !has_tasks(&service.spec)
         || is_done(state, service)
-        || runs && !has_crashed
+        || !service.spec.mode.is_job() && runs && !has_crashed
 }
 
 /// Whether a slot of a job has used up its attempts in the last run.
@@ -417,7 +432,8 @@ pub(super) fn runs_same(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 
 /// Applies the change from `old` to `new` to the labels and replicas of a saved spec, where that is like `old`.
 pub(super) fn follow(saved: &mut ServiceSpec, (old, new): (&ServiceSpec, &ServiceSpec)) {
-    if saved.mode == old.mode {
+    // A bad release is often stopped first.
+    if saved.mode == old.mode && (has_tasks(new) || is_same(saved, old)) {
         saved.mode = new.mode;
     }
     for name in old.labels.keys().chain(new.labels.keys()) {

@@ -8,7 +8,7 @@ use api::cluster::DataSpec;
 use control::command::{VERSION_LABEL, stack_members};
 use control::{Config, Draft, Meta, Network, Revision, STACK_LABEL, Secret, State, Stored};
 use model::Port;
-use model::spec::{Labels, PublishSpec, ServiceSpec};
+use model::spec::{Labels, PublishSpec, ServiceSpec, Source};
 
 use crate::ThisNode;
 use crate::managed::data::{config_spec, secret_spec};
@@ -70,6 +70,7 @@ pub(super) async fn revision(
         if let Some(now) = state.named::<control::Service>(&stated.name) {
             service::keep_login(&mut spec, &now.spec);
             keep_restrictions(&mut spec, &now.spec);
+            keep_tie(&mut spec, &now.spec);
         }
         // A port may pass to another service, as by a rename.
         for other in members
@@ -99,6 +100,28 @@ pub(super) async fn revision(
         revision.services.push(spec);
     }
     Ok(revision)
+}
+
+/// Keeps a service on the node of its directories when the files name those by their absolute paths, as `stack config` does.
+fn keep_tie(spec: &mut ServiceSpec, now: &ServiceSpec) {
+    let written = |spec: &ServiceSpec| {
+        let mounts = spec.task.process.container.iter().flat_map(|it| &it.mounts);
+        let paths = mounts
+            .filter(|it| it.creates_source)
+            .filter_map(|it| match &it.source {
+                Source::Bind { path, .. } => Some(path.clone()).filter(|it| !it.ends_with(".sock")),
+                Source::Volume { .. } | Source::Memory { .. } => None,
+            });
+        BTreeSet::from_iter(paths)
+    };
+    if let Some((tie, label)) = now.tie().zip(now.labels.get(ServiceSpec::DATA_DIRS))
+        && !spec.is_pinned()
+        && !written(spec).is_disjoint(&written(now))
+    {
+        spec.task.placement.constraints.push(tie.clone());
+        spec.labels
+            .insert(ServiceSpec::DATA_DIRS.to_owned(), label.clone());
+    }
 }
 
 /// Keeps the lists of allowed clients and the rate limits of ports, which a file cannot state but for the node itself.

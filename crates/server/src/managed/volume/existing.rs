@@ -70,7 +70,12 @@ pub(in crate::managed) async fn find(
         let now = state
             .named::<Service>(spec.name.as_str())
             .map(|it| &it.spec);
-        if now.is_none_or(|it| mounts(it) != mounts(spec) || it.mode != spec.mode) {
+        let waits = || {
+            state
+                .named::<Service>(spec.name.as_str())
+                .is_some_and(|it| state.tasks_of(it.id).any(|it| it.node.is_none()))
+        };
+        if now.is_none_or(|it| mounts(it) != mounts(spec) || it.mode != spec.mode) || waits() {
             new.extend(command::unknown_volumes(
                 state,
                 &Service::new(Id::new(0), (*spec).clone()),

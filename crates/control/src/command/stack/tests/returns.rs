@@ -236,3 +236,71 @@ fn docker_cannot_bind_a_directory_that_has_become_a_volume() {
     let refusal = check_docker_deploy(&world.state, &with_directory("web")).unwrap_err();
     assert!(refusal.to_string().contains(&format!("in volume {name}")));
 }
+
+#[test]
+fn a_rollback_to_other_files_needs_force() {
+    let mut world = newest();
+    for volume in ["old", "new"] {
+        deploy(
+            &mut world,
+            &revision(vec![with_volumes("web", 1, &[volume])]),
+        );
+    }
+    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
+    assert!(text.contains("gives web other files at /3"), "{text}");
+    assert_eq!(roll_back_within(&mut world, RollbackScope::Any), [""; 0]);
+}
+
+#[test]
+fn a_release_that_has_outlasted_its_deploy_is_returned_to() {
+    let mut world = newest();
+    deploy(&mut world, &release("first"));
+    step(&mut world, &release("slow"), &only("web"));
+    world.wait(Duration::from_secs(1));
+    let request = HoldRequest {
+        id: Id::new(7),
+        holder: String::new(),
+        takes_over: false,
+    };
+    world.ask(|it| hold_stack(it, SHOP, &request)).unwrap();
+    deploy(&mut world, &release("last"));
+    roll_back(&mut world);
+    assert_eq!(
+        web(&world).spec.task.process.hostname.as_deref(),
+        Some("slow")
+    );
+}
+
+#[test]
+fn a_rollback_gives_a_completed_service_its_spec_and_no_task() {
+    let mut world = newest();
+    for name in ["first", "second"] {
+        let mut wanted = release(name);
+        wanted.services[0].task.restart.condition = RestartCondition::OnFailure;
+        deploy(&mut world, &wanted);
+        let task = world.wanted(web(&world).id)[0].id;
+        world.decide(|it| it.change(task, |it: &mut Task| it.status.state = TaskState::Complete));
+        converge(&mut world, TaskState::Complete);
+    }
+    roll_back(&mut world);
+    assert_eq!(
+        web(&world).spec.task.process.hostname.as_deref(),
+        Some("first")
+    );
+    assert_eq!(world.wanted(web(&world).id), []);
+}
+
+#[test]
+fn a_list_of_clients_that_goes_with_its_port_is_warned_of() {
+    let (mut world, mut first) = (newest(), release("first"));
+    let mut ingress = NetworkSpec::named("ingress".parse().unwrap());
+    ingress.ingress = true;
+    world
+        .ask(|it| crate::command::create_network(it, ingress))
+        .unwrap();
+    let mut restricted = port(80);
+    restricted.from = "192.0.2.0/24".parse().unwrap();
+    first.services[0].endpoint.ports.push(restricted);
+    deploy(&mut world, &first);
+    assert!(deploy(&mut world, &release("first"))[0].contains("port to 80 go away"));
+}

@@ -420,15 +420,39 @@ fn another_valid_copy_is_noted_until_a_recovery_sets_it_aside() {
 }
 
 #[test]
-fn a_restore_forgets_the_volumes_that_no_service_names() {
+fn a_restore_doubts_that_a_volume_is_unused_until_a_service_has_had_it() {
     let mut lab = lab();
     let old = lab.start(database("old", &["left"]));
     lab.start(database("db", &["data"]));
     lab.command(|it| command::remove_service(it, old).unwrap());
     lab.pass(SECOND);
     lab.command(|it| command::reset_other_nodes(it, N2));
+    assert!(lab.volume("left").is_restored && !lab.volume("data").is_restored);
+    lab.start(database("new", &["left"]));
+    assert!(!lab.volume("left").is_restored);
+}
+
+#[test]
+fn a_stopped_service_names_its_caches_and_the_volumes_of_its_replicas() {
+    let mut lab = lab();
+    let db = lab.start(with(database("db", &["own"]), ("netd.scope", "node")));
+    let of_task = crate::unnamed_volume("db", Id::new(77), "/data");
+    assert_eq!(crate::VolumeUsers::of(&lab.state).naming(&of_task), [""; 0]);
+    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 0 });
+    let users = crate::VolumeUsers::of(&lab.state);
     assert_eq!(
-        Vec::from_iter(lab.state.all::<Volume>().map(|it| &it.name)),
-        ["data"]
+        [users.naming("own"), users.naming(&of_task)],
+        [["db"], ["db"]]
     );
+}
+
+#[test]
+fn the_volume_of_a_task_that_finds_no_node_is_awaited() {
+    let (mut lab, mut spec) = (lab(), database("db", &["data"]));
+    spec.task.placement.constraints = vec!["node.hostname==far".parse().unwrap()];
+    let db = lab.start(spec);
+    assert_eq!(command::awaited_volumes(&lab.state), ["data"]);
+    lab.edit(db, |it| it.task.placement.constraints.clear());
+    lab.pass(SECOND);
+    assert_eq!(command::awaited_volumes(&lab.state), [""; 0]);
 }
