@@ -47,9 +47,15 @@ fn contested_volumes(agent: &Handle) -> Vec<Finding> {
         return Vec::new();
     };
     let finding = |volume: &control::Volume| {
-        let mut services = state
-            .all::<control::Service>()
-            .filter(|it| volume.is_restored && control::may_have(it, &volume.name));
+        let mut services = state.all::<control::Service>().filter(|it| {
+            let is_own = |path: &String| {
+                control::unnamed_volume(it.spec.name.as_str(), it.volume_holder(), path)
+                    == volume.name
+            };
+            volume.is_restored
+                && control::may_have(it, &volume.name)
+                && !it.unnamed_volumes.iter().any(is_own)
+        });
         if let Some(service) = services.next() {
             let message = format!(
                 "it may have newer files of {} than the volumes in the backup",

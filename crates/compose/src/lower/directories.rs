@@ -294,7 +294,11 @@ impl Lowering<'_> {
             self.data_around(Path::new(source)).is_empty()
                 && !files.is_same(Path::new(source), path)
         };
-        let is_namesake = |it: &&String| Path::new(it).file_name() == path.file_name();
+        let relative = path.strip_prefix(self.directory).unwrap_or(path);
+        let is_namesake = |it: &&String| {
+            Path::new(it).ends_with(relative) && !Path::new(it).starts_with(self.directory)
+        };
+        let is_known = self.site.left.contains_key(item["source"].as_str());
         let same = self.deployed_binds().filter(|(service, it)| {
             let is_tied = service.labels.contains_key(DATA_DIRS_LABEL);
             !it.read_only
@@ -304,7 +308,7 @@ impl Lowering<'_> {
             .site
             .left
             .keys()
-            .filter(|it| is_namesake(it) && !self.has_files(path));
+            .filter(|it| is_namesake(it) && !is_known && !self.has_files(path));
         let earlier = same
             .filter_map(|(_, it)| it.source.as_ref())
             .chain(left)

@@ -26,7 +26,7 @@ use crate::volumes::{self, VOLUME_CHECKS_SINCE, VOLUMES_SINCE, unnamed};
 pub use obstacles::{check_obstacles, obstacles};
 pub use warnings::volume_warnings;
 pub use writers::has_many_writers;
-pub(super) use writers::{data_paths, has_tasks, is_twin, rivals, shared_data};
+pub(super) use writers::{data_paths, has_tasks, is_cache, is_twin, rivals, shared_data};
 
 /// Maximum length of a node's reason in bytes; the rest is cut off.
 const MAX_REASON: usize = 1024;
@@ -421,7 +421,9 @@ fn take_back(draft: &mut Draft, node: Id, name: &str, copy: Id) {
 
 /// Takes a node's report. One that is late, or not that node's to make, changes nothing.
 pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
-    if let VolumeEvent::Found(name) = &report.event {
+    if let VolumeEvent::Found(name) = &report.event
+        && draft.format() >= VOLUME_CHECKS_SINCE
+    {
         return take_back(draft, node, name, report.copy);
     }
     let Some(volume) = draft.get::<Volume>(report.volume).cloned() else {

@@ -20,10 +20,13 @@ pub(super) fn load(source: &Source, services: &[String]) -> Result<Project, Fail
 
 /// The name of a stack whose files cannot be loaded.
 pub(super) fn name(source: &Source) -> Option<String> {
-    source
-        .name
-        .clone()
-        .or_else(|| compose::project_name(&options(source, &[]).ok()?, &Disk))
+    // Standard input has been read.
+    let is_unknown = source.name.is_none() && source.file.iter().all(|it| it != Path::new("-"));
+    if is_unknown {
+        compose::project_name(&options(source, &[]).ok()?, &Disk)
+    } else {
+        source.name.clone()
+    }
 }
 
 fn options(source: &Source, services: &[String]) -> Result<Options, Failure> {

@@ -4,7 +4,7 @@ use model::spec::{Mode, Mount, PublishSpec, ServiceSpec, Source, policy};
 
 use super::{Transition, stack_members};
 use crate::command::unknown_volumes;
-use crate::command::volume::{data_paths, has_tasks, is_twin};
+use crate::command::volume::{data_paths, has_tasks, is_cache, is_twin};
 use crate::object::{Node, Service, StackHistory};
 use crate::volumes::claim::{self, data_mounts};
 use crate::volumes::unnamed;
@@ -132,7 +132,8 @@ impl Transition<'_> {
     /// A single task that a rollback would return to other files, with their path.
     pub(super) fn other_data(&self) -> Option<(String, String)> {
         let place = |it: &Mount| match &it.source {
-            Source::Bind { path, .. } => Some(path.clone()),
+            // Each release may have its code in another checkout.
+            Source::Bind { path, .. } => path.rsplit('/').next().map(str::to_owned),
             Source::Volume { name, .. } => Some(name.clone().unwrap_or_default()),
             Source::Memory { .. } => None,
         };
@@ -153,9 +154,18 @@ impl Transition<'_> {
                     Some(earlier) => place(earlier) != place(mount),
                     None => now.unnamed_volumes.contains(&mount.target),
                 };
+                let is_written = |mount: &&Mount| {
+                    let mut tasks = self
+                        .draft
+                        .tasks_of(now.id)
+                        .filter(|it| it.status.running.is_some());
+                    !is_cache(mount)
+                        && tasks.any(|it| claim::mounts(&it.spec).any(|it| it == *mount))
+                };
                 let mount = claim::mounts(&now.spec.task)
                     .filter(is_data)
-                    .find(differs)?;
+                    .filter(differs)
+                    .find(is_written)?;
                 Some((spec.name.to_string(), mount.target.clone()))
             })
     }

@@ -30,21 +30,14 @@ impl Transition<'_> {
         } else {
             Progress::Deploying
         };
-        // After a failed deploy, another client's release is the one to return to if it works, and so is its own.
+        // After a failed deploy, another client's release is the one to return to if it works.
         let is_overtaken = |it: &StackHistory| {
             let works = || {
                 stack_members::<Service>(before, self.name)
                     .iter()
                     .all(|it| service::works(before, it))
             };
-            let is_first_change = it.hold.as_ref().is_some_and(|hold| {
-                stack_members::<Service>(before, self.name)
-                    .iter()
-                    .all(|it| it.meta.updated < hold.since)
-            });
-            self.is_revised
-                && (!it.changed_by_others.is_empty() || is_first_change && !it.is_rolling_back)
-                && works()
+            self.is_revised && !it.changed_by_others.is_empty() && works()
         };
         let is_continued = |it: &Arc<StackHistory>| it.is_deploying && !is_overtaken(it);
         if self.draft.format() < HISTORY_SINCE {

@@ -129,13 +129,17 @@ impl<'a> Transition<'a> {
             now if self.direction == Direction::Rollback && spec.mode.is_job() => {
                 self.restore_job(now.as_deref(), spec)
             }
-            // With the same generation its task stays up to date, and it does not run again.
+            // Its tasks get that spec, too, or the updater would run it again.
             Some(now)
                 if self.wanted.completed.iter().any(|it| it == name)
                     && is_done(&self.draft, &now)
                     && now.spec.mode == spec.mode =>
             {
                 self.is_revised = true;
+                for id in Vec::from_iter(self.draft.tasks_of(now.id).map(|it| it.id)) {
+                    self.draft
+                        .change(id, |it: &mut Task| it.spec = Arc::new(spec.task.clone()));
+                }
                 self.draft.change(now.id, |it: &mut Service| it.spec = spec);
                 Ok(())
             }

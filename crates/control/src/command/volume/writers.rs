@@ -25,7 +25,7 @@ pub fn has_many_writers(labels: &Labels) -> bool {
         .is_some_and(|it| it == MANY_WRITERS.1)
 }
 
-pub(super) fn is_cache(mount: &Mount) -> bool {
+pub(in crate::command) fn is_cache(mount: &Mount) -> bool {
     matches!(&mount.source, Source::Volume { labels, .. } if ScopeLabel::of(labels) == Some(ScopeLabel::Node))
 }
 

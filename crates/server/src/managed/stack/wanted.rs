@@ -104,12 +104,14 @@ pub(super) async fn revision(
 
 /// Keeps a service on the node of its directories when the files name those by their absolute paths, as `stack config` does.
 fn keep_tie(spec: &mut ServiceSpec, now: &ServiceSpec) {
+    const OF_SYSTEM: [&str; 6] = ["/dev", "/etc/", "/proc", "/run/", "/sys", "/var/run/"];
     let written = |spec: &ServiceSpec| {
         let mounts = spec.task.process.container.iter().flat_map(|it| &it.mounts);
         let paths = mounts
-            .filter(|it| it.creates_source)
+            .filter(|it| it.creates_source && !it.is_read_only)
             .filter_map(|it| match &it.source {
-                Source::Bind { path, .. } => Some(path.clone()).filter(|it| !it.ends_with(".sock")),
+                Source::Bind { path, .. } => Some(path.clone())
+                    .filter(|path| OF_SYSTEM.iter().all(|it| !path.starts_with(it))),
                 Source::Volume { .. } | Source::Memory { .. } => None,
             });
         BTreeSet::from_iter(paths)

@@ -183,6 +183,7 @@ fn the_fix_of_another_client_is_the_release_to_return_to() {
     change_web(&mut world, |it| {
         it.task.process.hostname = Some("fix".to_owned())
     });
+    converge(&mut world, TaskState::Complete);
     deploy(&mut world, &release("last"));
     roll_back(&mut world);
     assert_eq!(running_release(&world), "fix");

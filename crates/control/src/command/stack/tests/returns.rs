@@ -252,26 +252,6 @@ fn a_rollback_to_other_files_needs_force() {
 }
 
 #[test]
-fn a_release_that_has_outlasted_its_deploy_is_returned_to() {
-    let mut world = newest();
-    deploy(&mut world, &release("first"));
-    step(&mut world, &release("slow"), &only("web"));
-    world.wait(Duration::from_secs(1));
-    let request = HoldRequest {
-        id: Id::new(7),
-        holder: String::new(),
-        takes_over: false,
-    };
-    world.ask(|it| hold_stack(it, SHOP, &request)).unwrap();
-    deploy(&mut world, &release("last"));
-    roll_back(&mut world);
-    assert_eq!(
-        web(&world).spec.task.process.hostname.as_deref(),
-        Some("slow")
-    );
-}
-
-#[test]
 fn a_rollback_gives_a_completed_service_its_spec_and_no_task() {
     let mut world = newest();
     for name in ["first", "second"] {
