@@ -17,7 +17,6 @@ use model::Id;
 
 pub use constraint::meets;
 pub(crate) use node_info::Room;
-pub(crate) use predecessors::written_paths;
 
 use crate::draft::Draft;
 use crate::object::{

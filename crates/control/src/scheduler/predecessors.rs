@@ -1,15 +1,14 @@
 //! Tasks that must not run beside one that is still ending. Volumes have a fence of their own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 
 use model::Id;
-use model::spec::{Mode, Source, TaskSpec};
+use model::spec::Mode;
 
 use crate::object::{Node, Service, Slot, Task, TaskState, is_placed, stack_of};
 use crate::state::State;
-use crate::volumes::claim::mounts;
+use crate::volumes::claim::written_paths;
 
 /// The tasks that are ending, as far as one decision has asked. On a node that is down, only a stack's single job is waited for.
 #[derive(Debug, Default)]
@@ -88,16 +87,4 @@ impl Predecessors {
         (stack.is_some() && dismissed.iter().any(|it| is_removed(it)))
             .then_some("tasks of the stack's removed services are ending")
     }
-}
-
-/// The sources of a task's writable binds, but for devices, sockets and the like.
-pub(crate) fn written_paths(task: &TaskSpec) -> impl Iterator<Item = &str> {
-    const OF_SYSTEM: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
-    let paths = mounts(task).filter_map(|mount| match &mount.source {
-        Source::Bind { path, .. } if !mount.is_read_only => Some(path.as_str()),
-        Source::Bind { .. } | Source::Volume { .. } | Source::Memory { .. } => None,
-    });
-    paths.filter(|path| {
-        *path != "/tmp" && !OF_SYSTEM.iter().any(|it| Path::new(path).starts_with(it))
-    })
 }

@@ -1,6 +1,7 @@
 //! The mounts of a task that tie it to a volume.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use model::spec::{
     Labels, MAX_REPLICAS, Mode, Mount, ServiceSpec, Source, TaskSpec, is_volume_name,
@@ -84,6 +85,18 @@ pub(crate) struct DataMount<'a> {
 
 pub(crate) fn mounts(task: &TaskSpec) -> impl Iterator<Item = &Mount> {
     task.process.container.iter().flat_map(|it| &it.mounts)
+}
+
+/// The sources of a task's writable binds, but for devices, sockets and the like.
+pub(crate) fn written_paths(task: &TaskSpec) -> impl Iterator<Item = &str> {
+    const OF_SYSTEM: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
+    let paths = mounts(task).filter_map(|mount| match &mount.source {
+        Source::Bind { path, .. } if !mount.is_read_only => Some(path.as_str()),
+        Source::Bind { .. } | Source::Volume { .. } | Source::Memory { .. } => None,
+    });
+    paths.filter(|path| {
+        *path != "/tmp" && !OF_SYSTEM.iter().any(|it| Path::new(path).starts_with(it))
+    })
 }
 
 /// The named volumes of a task, but for caches.

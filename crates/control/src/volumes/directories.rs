@@ -6,10 +6,10 @@ use model::Id;
 use model::spec::{Constraint, Mode, Mount, ServiceSpec, Source};
 
 use super::VOLUME_CHECKS_SINCE;
-use super::claim::{mounts, writes_any};
+use super::claim::{mounts, writes_any, written_paths};
 use crate::draft::Draft;
 use crate::object::{Node, Service, StackHistory, Task, TaskState, stack_of};
-use crate::scheduler::written_paths;
+
 use crate::state::State;
 
 /// Most directories of one service, with those of its earlier releases.

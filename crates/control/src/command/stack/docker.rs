@@ -7,9 +7,9 @@ use model::spec::{Mount, ServiceSpec, Source};
 use super::{StackRefusal, stack_members};
 use crate::command::CommandError;
 use crate::object::{Node, Service, StackHistory, Volume, stack_of};
-use crate::scheduler::{meets, written_paths};
+use crate::scheduler::meets;
 use crate::state::State;
-use crate::volumes::claim::mounts;
+use crate::volumes::claim::{mounts, written_paths};
 
 /// Most `..` in the path of a directory that is recognised in the name of its volume.
 const MAX_UP: usize = 3;

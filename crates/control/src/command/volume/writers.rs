@@ -6,9 +6,11 @@ use std::path::Path;
 use model::spec::{Labels, MAX_REPLICAS, Mount, ServiceSpec, Source};
 
 use crate::object::{Node, Service, Slot};
-use crate::scheduler::{meets, written_paths};
+use crate::scheduler::meets;
 use crate::state::State;
-use crate::volumes::claim::{ScopeLabel, data_mounts, device_of, is_shared_device, mounts};
+use crate::volumes::claim::{
+    ScopeLabel, data_mounts, device_of, is_shared_device, mounts, written_paths,
+};
 use crate::volumes::unnamed;
 
 /// The label of a volume that several services are meant to write, with its value.
