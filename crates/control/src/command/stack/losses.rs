@@ -72,7 +72,7 @@ fn port_losses(now: &ServiceSpec, spec: &ServiceSpec, is_successor: bool) -> Vec
                 .any(|it| (&it.from, it.rate) == (&old.from, old.rate));
             let is_stated = old.from.iter().all(|it| it.ip().is_loopback()) && old.rate.is_none();
             if !is_kept && !is_stated && is_successor {
-                warnings.push(format!("the list of clients and the rate limit of {}'s port to {} go away with it: other ports are open to all", now.name, old.target));
+                warnings.push(format!("{} loses its port to {}, with the list of clients and the rate limit: a new port has neither", now.name, old.target));
             }
             continue;
         };

@@ -282,5 +282,5 @@ fn a_list_of_clients_that_goes_with_its_port_is_warned_of() {
     restricted.from = "192.0.2.0/24".parse().unwrap();
     first.services[0].endpoint.ports.push(restricted);
     deploy(&mut world, &first);
-    assert!(deploy(&mut world, &release("first"))[0].contains("port to 80 go away"));
+    assert!(deploy(&mut world, &release("first"))[0].contains("web loses its port to 80"));
 }
