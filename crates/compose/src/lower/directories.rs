@@ -85,6 +85,14 @@ impl Lowering<'_> {
                     .filter(|_| !is_bound)
                     .map(|it| self.data_name(it))
                 {
+                    let path = item["source"].as_str().to_owned();
+                    if !self.site.is_forced
+                        && !self.site.left.contains_key(&path)
+                        && !self.has_files(source)
+                    {
+                        let earlier = format!("volume {volume}");
+                        return Err(item.problem(Cause::OtherDirectory { path, earlier }));
+                    }
                     self.reader.warn(&item.at, format!("the files of an earlier deploy stay in volume {volume}, and tasks do not see them"));
                 }
                 mount.source = Some(escape(item["source"].as_str()));

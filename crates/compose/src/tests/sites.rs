@@ -255,3 +255,19 @@ fn another_checkout_is_refused_after_the_removal_of_the_stack() {
     let refusal = lower(&service("volumes: ['./data:/other']"), &site).unwrap_err();
     assert!(refusal.contains("has its data in /old/data"), "{refusal}");
 }
+
+#[test]
+fn an_empty_directory_does_not_replace_its_volume_after_the_removal_of_the_stack() {
+    let (text, mut site) = (
+        service("volumes: ['./data:/data']"),
+        site(false, Some(DataDirectories::Volume)),
+    );
+    let volume = place(&lower(&text, &site).unwrap()).1.to_owned();
+    site.volumes.insert(volume);
+    site.data_directories = Some(DataDirectories::Node);
+    assert!(
+        lower(&text, &site)
+            .unwrap_err()
+            .contains("has its data in volume")
+    );
+}

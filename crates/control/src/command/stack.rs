@@ -144,6 +144,10 @@ pub enum StackRefusal {
         new: String,
         data: String,
     },
+    #[error(
+        "service {service} has {what}: state that directory by a relative path, or mount the volume"
+    )]
+    Absolute { service: String, what: String },
     /// Docker's client reads the same file without a part of its meaning.
     #[error(
         "service {service} has {what}: `docker stack deploy` would not keep that place, so use `netctl stack deploy`"
@@ -177,6 +181,7 @@ impl StackRefusal {
             | Self::SecondWriter { .. }
             | Self::Twin { .. }
             | Self::NeedsNetctl { .. }
+            | Self::Absolute { .. }
             | Self::Renamed { .. } => CommandErrorKind::FailedPrecondition,
             Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
         }
@@ -460,6 +465,9 @@ impl<'a> Transition<'a> {
         self.warn_of_shared_volumes();
         self.warn_of_labels();
         for spec in self.hand_over_ports(self.listed(step)) {
+            if let Some(now) = self.draft.named::<Service>(spec.name.as_str()) {
+                docker::check_absolute(&self.draft, self.name, (&now.spec, spec))?;
+            }
             self.provide_service(spec, step)?;
         }
         if step.finish {

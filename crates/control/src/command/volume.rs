@@ -355,7 +355,7 @@ fn pick(
         _ if copies.len() > 1 && with_data.len() != 1 && !claim::writes_any(service) => Ok(None),
         ([], _) => Ok(copies.iter().filter(fits).find(is_open).map(|it| it.node)),
         (_, [only]) => Ok(Some(only.node)),
-        (_, []) if !claim::writes_any(service) => Ok(None),
+
         _ => {
             let describe = |it: &&FoundCopy| {
                 let remark = if fits(it) {

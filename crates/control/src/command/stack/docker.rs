@@ -44,6 +44,27 @@ pub fn check_docker_deploy(state: &State, spec: &ServiceSpec) -> Result<(), Comm
         })
 }
 
+/// Refuses the absolute path of a directory in place of its volume, as in the output of `netctl stack config`.
+pub(super) fn check_absolute(
+    state: &State,
+    stack: &str,
+    (now, spec): (&ServiceSpec, &ServiceSpec),
+) -> Result<(), StackRefusal> {
+    let was_volume = |mount: &&Mount| {
+        mounts(&now.task).any(|it| it.target == mount.target && it.volume_name().is_some())
+    };
+    let what = mounts(&spec.task)
+        .filter(was_volume)
+        .find_map(|it| in_volume(state, stack, it));
+    what.filter(|_| spec.tie().is_none())
+        .map_or(Ok(()), |what| {
+            Err(StackRefusal::Absolute {
+                service: spec.name.to_string(),
+                what,
+            })
+        })
+}
+
 fn bound(mount: &Mount) -> Option<&str> {
     match &mount.source {
         Source::Bind { path, .. } => Some(path),

@@ -235,6 +235,9 @@ fn docker_cannot_bind_a_directory_that_has_become_a_volume() {
     deploy(&mut world, &revision(vec![spec]));
     let refusal = check_docker_deploy(&world.state, &with_directory("web")).unwrap_err();
     assert!(refusal.to_string().contains(&format!("in volume {name}")));
+    let absolute = revision(vec![with_directory("web")]);
+    let (_, text) = world.refusal(|it| deploy_stack(it, SHOP, &absolute, &whole(&absolute)));
+    assert!(text.contains("by a relative path"), "{text}");
 }
 
 #[test]

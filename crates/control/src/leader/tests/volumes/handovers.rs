@@ -456,3 +456,20 @@ fn the_volume_of_a_task_that_finds_no_node_is_awaited() {
     lab.pass(SECOND);
     assert_eq!(command::awaited_volumes(&lab.state), [""; 0]);
 }
+
+#[test]
+fn a_reader_that_excludes_the_only_copy_is_refused() {
+    let (mut lab, mut reader) = (lab(), database("web", &["data"]));
+    reader.task.process.container.as_mut().unwrap().mounts[0].is_read_only = true;
+    reader.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
+    let copies = [("data".to_owned(), vec![found(N2, false)])].into();
+    let refusal = lab.command(|draft| {
+        let id = command::create_service(draft, reader).unwrap();
+        command::adopt_volumes(draft, id, &copies).unwrap_err()
+    });
+    assert!(
+        refusal
+            .to_string()
+            .contains("n2: 3 bytes, excluded by the constraints")
+    );
+}
