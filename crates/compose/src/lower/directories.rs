@@ -85,15 +85,7 @@ impl Lowering<'_> {
                     .filter(|_| !is_bound)
                     .map(|it| self.data_name(it))
                 {
-                    let path = item["source"].as_str().to_owned();
-                    if !self.site.is_forced
-                        && !self.site.left.contains_key(&path)
-                        && !self.has_files(source)
-                    {
-                        let earlier = format!("volume {volume}");
-                        return Err(item.problem(Cause::OtherDirectory { path, earlier }));
-                    }
-                    self.reader.warn(&item.at, format!("the files of an earlier deploy stay in volume {volume}, and tasks do not see them"));
+                    self.leave_volume(item, &volume)?;
                 }
                 mount.source = Some(escape(item["source"].as_str()));
                 mount.create_source =
@@ -147,6 +139,25 @@ impl Lowering<'_> {
             "it keeps its place: --data-dirs gives it another one only with --force".to_owned(),
         );
         None
+    }
+
+    /// Refuses a directory without files in place of the volume that an earlier deploy has made of it, and warns of one with files.
+    fn leave_volume(&mut self, item: &Node, volume: &str) -> Result<()> {
+        let path = item["source"].as_str().to_owned();
+        if !self.site.is_forced
+            && !self.site.left.contains_key(&path)
+            && !self.has_files(Path::new(&path))
+        {
+            let earlier = format!("volume {volume}");
+            return Err(item.problem(Cause::OtherDirectory { path, earlier }));
+        }
+        self.reader.warn(
+            &item.at,
+            format!(
+                "the files of an earlier deploy stay in volume {volume}, and tasks do not see them"
+            ),
+        );
+        Ok(())
     }
 
     /// Mounts the volume of the directory `top`, in which the source of a bind is.
