@@ -77,7 +77,7 @@ pub struct VolumeOwner {
     /// Whether the files are on a device that any node may mount. Only managers' answers to nodes have this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_on_device: bool,
-    /// Whether a task waits for a node, which then becomes the owner. Likewise.
+    /// Whether a task waits for a node, which then becomes the owner. Only managers' answers to nodes have this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_awaited: bool,
 }

@@ -96,12 +96,7 @@ pub(crate) async fn create(
 pub(crate) async fn start(agent: &crate::ThisNode, name: &str) -> Result<api::Container, Refusal> {
     let container = agent.containers.own(name)?;
     // A service may have taken the name of a volume since.
-    crate::volume::check_copies(
-        agent,
-        volumes(&agent.containers.describe(&container).spec),
-        crate::volume::Use::Container,
-    )
-    .await?;
+    check_volumes(agent, &agent.containers.describe(&container).spec).await?;
     agent.containers.run(&container).await?;
     Ok(agent.containers.describe(&container))
 }
@@ -130,12 +125,7 @@ pub(crate) async fn restart(
 ) -> Result<api::Container, Refusal> {
     let stop = read_stop(stop)?;
     if let Ok(container) = agent.containers.own(name) {
-        crate::volume::check_copies(
-            agent,
-            volumes(&agent.containers.describe(&container).spec),
-            crate::volume::Use::Container,
-        )
-        .await?;
+        check_volumes(agent, &agent.containers.describe(&container).spec).await?;
     }
     Ok(agent.containers.lookup(name)?.restart(stop).await?)
 }

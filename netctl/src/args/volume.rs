@@ -76,8 +76,9 @@ pub(crate) enum VolumeVerb {
     },
     /// Remove all unused volumes and their data
     ///
-    /// On this node only. This includes volumes of removed services, and the copies that moves and imports have
-    /// kept. A volume that a service names stays, and without the managers' answer any with a name.
+    /// On this node only. This includes volumes of removed services, and the copies that moves have left behind.
+    /// A volume that a service names stays, and so do the files that an import or a recovery has replaced. Without the
+    /// managers' answer, any volume stays that has a name or has had a task.
     Prune {
         /// Include named volumes; every volume of netd has a name
         #[arg(short, long, required = true)]

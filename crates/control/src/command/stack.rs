@@ -4,10 +4,10 @@
 //! matched by their names. Both are made of the commands for single objects, and change the draft wholly or not at all.
 
 mod data;
-mod docker;
 mod hold;
 mod losses;
 mod network;
+mod places;
 mod revision;
 mod service;
 mod writers;
@@ -32,9 +32,9 @@ use data::Data;
 use revision::Progress;
 
 pub use data::VERSION_LABEL;
-pub use docker::check_docker_deploy;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
 pub use losses::policy_losses;
+pub use places::check_docker_deploy;
 pub use service::{has_failed as has_job_failed, keep_completed};
 pub use writers::check_successor;
 
@@ -466,7 +466,7 @@ impl<'a> Transition<'a> {
         self.warn_of_labels();
         for spec in self.hand_over_ports(self.listed(step)) {
             if let Some(now) = self.draft.named::<Service>(spec.name.as_str()) {
-                docker::check_absolute(&self.draft, self.name, (&now.spec, spec))?;
+                places::check_absolute(&self.draft, self.name, (&now.spec, spec))?;
             }
             self.provide_service(spec, step)?;
         }

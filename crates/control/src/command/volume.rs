@@ -260,7 +260,7 @@ pub fn unknown_volumes(state: &State, service: &Service) -> Vec<String> {
     new.map(|it| it.name).collect()
 }
 
-/// Those of them whose tasks wait for one of several nodes. Nothing looks for copies when such a wait ends.
+/// The volumes without a record whose tasks wait for one of several nodes. Nothing looks for copies when such a wait ends.
 #[must_use]
 pub fn awaited_volumes(state: &State) -> Vec<String> {
     let waits = |it: &&Arc<Service>| {
@@ -355,7 +355,6 @@ fn pick(
         _ if copies.len() > 1 && with_data.len() != 1 && !claim::writes_any(service) => Ok(None),
         ([], _) => Ok(copies.iter().filter(fits).find(is_open).map(|it| it.node)),
         (_, [only]) => Ok(Some(only.node)),
-
         _ => {
             let describe = |it: &&FoundCopy| {
                 let remark = if fits(it) {

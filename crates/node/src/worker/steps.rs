@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-
 use control::{Service, Slot, Task, TaskState, TaskStatus};
 use model::{BackendState, Id, spec};
 use runtime::{Condition, Executor, Exit, MountedVolume, Root, Running, TaskFiles};

@@ -145,7 +145,6 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     check_networks(agent, wanted).await?;
     let stated = wanted;
     let mut wanted = accept(agent, &state, stated)?;
-
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
@@ -211,7 +210,6 @@ pub(crate) async fn update(
         wanted.task.process.capabilities = changed;
     }
     keep_login(&mut wanted, &found.spec);
-
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
     let kept = command::keep_completed(&state, &found, &mut wanted);
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;

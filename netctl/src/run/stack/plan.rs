@@ -31,10 +31,11 @@ impl Plan {
         console: &mut Console<'_>,
     ) -> Result<(Self, Snapshot), Failure> {
         let before = Snapshot::read(client, &project.name).await?;
-        let history = client
-            .stack_history(&project.name, false)
-            .await
-            .unwrap_or_default();
+        let history = match client.stack_history(&project.name, false).await {
+            // The stack is new, or netd is of a release without the route.
+            Err(error) if error.status() == Some(404) => api::StackHistory::default(),
+            history => history?,
+        };
         let site = Site {
             is_forced,
             left: history.directories,

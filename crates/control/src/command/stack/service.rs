@@ -216,7 +216,6 @@ impl<'a> Transition<'a> {
         self.is_revised = true;
         let Some(now) = now else {
             let earlier = self.wanted.unnamed_volumes.get(spec.name.as_str());
-
             return self.create(spec, earlier.cloned());
         };
         if discriminant(&now.spec.mode) != discriminant(&spec.mode) {

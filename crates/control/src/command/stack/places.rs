@@ -1,4 +1,4 @@
-//! The places of directories and the fixed addresses that netctl has given a stack. `docker stack deploy` knows neither.
+//! Refuses specs that lack the place of a directory, or a fixed address, which netctl has given their stack.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,7 @@ use crate::volumes::claim::{mounts, written_paths};
 /// Most `..` in the path of a directory that is recognised in the name of its volume.
 const MAX_UP: usize = 3;
 
-/// Refuses a spec from Docker's client that would lose one of them.
+/// Refuses a spec from Docker's client that would lose such a place or address: `docker stack deploy` knows neither.
 ///
 /// # Errors
 /// With what would be lost.
@@ -72,7 +72,7 @@ fn bound(mount: &Mount) -> Option<&str> {
     }
 }
 
-/// `docker service update` keeps the labels that show them.
+/// The fixed address or tie that a spec drops. `docker service update` keeps the labels that show them.
 fn dropped(now: &ServiceSpec, spec: &ServiceSpec) -> Option<String> {
     let addresses = |it: &ServiceSpec| it.task.process.labels.get(ServiceSpec::ADDRESSES).cloned();
     if let (Some(addresses), None) = (addresses(now), addresses(spec)) {
