@@ -56,6 +56,9 @@ pub struct StackStep {
     pub prune: bool,
     /// Whether the deploy is complete: unused versions of secrets and configs are removed, and the next deploy starts a revision.
     pub finish: bool,
+    /// Whether this step applies the last services. If they then run, the deploy counts as complete without `finish`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub last: bool,
     /// The ID of the deploy's [`StackHold`]. A step without one is refused while the stack is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<String>,

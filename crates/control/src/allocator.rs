@@ -151,7 +151,8 @@ impl Allocator {
             | Kind::ApiToken
             | Kind::StackHistory
             | Kind::Edge
-            | Kind::NodeContainers => Ok(()),
+            | Kind::NodeContainers
+            | Kind::NodeVolumes => Ok(()),
         };
         let freed = self.ledger.trim(holder, &claims::of(draft, holder));
         // An object that gets nothing releases what it has tried to get: retrying others for that would never end.

@@ -45,15 +45,15 @@ pub use service::{
 pub use stack::{
     DeployStep, HoldRequest, RollbackScope, StackMember, StackRefusal, StackRemarks, VERSION_LABEL,
     check_docker_deploy, check_hold, check_successor, deploy_stack, has_job_failed, hold_stack,
-    keep_completed, note_other_client, policy_losses, release_stack, remove_stack_resources,
-    remove_stack_services, renew_hold, roll_back_stack, stack_members,
+    inherit, inherit_ports, keep_completed, note_other_client, policy_losses, release_stack,
+    remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack, stack_members,
 };
 pub use standalone::report_containers;
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 pub use volume::{
     FoundCopy, VolumeRefusal, adopt_volumes, awaited_volumes, check_obstacles, forget_contender,
     forget_volume, has_many_writers, move_volume, obstacles, own_imported, recover_volume,
-    report_volume, unknown_volumes, volume_warnings,
+    report_volume, report_volume_names, unknown_volumes, volume_warnings,
 };
 
 use model::spec::ServiceSpec;

@@ -54,10 +54,10 @@ pub use object::{
     ApiToken, Arrival, Attachment, BadGenericResource, CONTAINERS_SINCE, Cluster, Config,
     Description, Edge, Endpoint, FloatingAddress, GenericResources, Kind, Manager, Meta, Move,
     MoveFailure, MoveProgress, MoveState, Network, Node, NodeContainers, NodeCopy, NodeState,
-    NodeStatus, Object, Origin, Published, Reachability, RemovedService, Revision, STACK_LABEL,
-    Secret, Service, Slot, StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored,
-    Task, TaskState, TaskStatus, TokenRole, UnnamedVolumes, Update, UpdateState, Vip, Volume,
-    VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
+    NodeStatus, NodeVolumes, Object, Origin, Published, Reachability, RemovedService, Revision,
+    STACK_LABEL, Secret, Service, Slot, StackHistory, StackHold, StandaloneContainer,
+    StandalonePort, Stored, Task, TaskState, TaskStatus, TokenRole, UnnamedVolumes, Update,
+    UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use roles::{Step, next_step};
 pub use scheduler::meets;

@@ -30,8 +30,8 @@ pub use task::{Attachment, Slot, Task, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
 pub use token::{ApiToken, TokenRole};
 pub use volume::{
-    Arrival, Move, MoveFailure, MoveProgress, MoveState, NodeCopy, RemovedService, Volume,
-    VolumeEvent, VolumeFiles, VolumeReport, VolumeUser,
+    Arrival, Move, MoveFailure, MoveProgress, MoveState, NodeCopy, NodeVolumes, RemovedService,
+    Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser,
 };
 
 use crate::Time;
@@ -191,6 +191,8 @@ objects! {
     NodeContainers containers "list of containers" |_| None;
     /// Floating addresses and blocked clients; there is at most one.
     Edge edges "list of addresses and blocks" |_| None;
+    /// The names of a node's volumes.
+    NodeVolumes inventories "list of volumes" |_| None;
 }
 
 /// Settings of the whole cluster.

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::Id;
+use model::spec::Availability;
 
 pub use constraint::meets;
 pub(crate) use node_info::Room;
@@ -151,13 +152,19 @@ fn place(draft: &mut Draft, hosts: &mut NodeSet, group: &[Arc<Task>]) {
 /// Keeps one replica with the data that its service has had as a single task, and takes it out of the group.
 fn place_on_owner(draft: &mut Draft, hosts: &mut NodeSet, group: &mut Vec<Arc<Task>>) {
     let volumes = data_mounts(&group[0].spec).filter_map(|it| draft.named::<Volume>(it.name));
-    let owner = volumes
+    let owned = volumes
         .filter(|it| it.services.is_empty())
-        .find_map(|it| it.owner);
-    let Some(host) = owner
-        .and_then(|it| hosts.get_mut(it))
-        .filter(|it| it.rank().0 == 0)
-    else {
+        .find_map(|it| Some((it.owner?, it.name.clone())));
+    let Some((owner, name)) = owned else {
+        return;
+    };
+    if let Some(index) = group.iter().position(|it| awaits_return(draft, it, owner)) {
+        let owner = draft.node_name(owner);
+        let reason =
+            format!("volume data is on {owner} ({name}): drain that node to run on another copy");
+        return refuse(draft, &group.remove(index), &reason);
+    }
+    let Some(host) = hosts.get_mut(owner).filter(|it| it.rank().0 == 0) else {
         return;
     };
     let (node, service) = (host.node.id, group[0].service);
@@ -184,6 +191,20 @@ fn place_on_owner(draft: &mut Draft, hosts: &mut NodeSet, group: &mut Vec<Arc<Ta
             "scheduler assigned task to the node of its volume",
         );
     }
+}
+
+/// Whether a task takes the place of one on a silent node. If it ran elsewhere, none would return there.
+fn awaits_return(state: &State, task: &Task, node: Id) -> bool {
+    let may_return = |it: &Arc<Node>| {
+        it.is_silent()
+            && it.spec.availability == Availability::Active
+            && meets(it, &task.spec.placement.constraints)
+    };
+    let slot = state.tasks_in(task.service, task.slot);
+    let last = slot
+        .filter(|it| it.node.is_some())
+        .max_by_key(|it| it.age());
+    last.is_some_and(|it| it.node == Some(node)) && state.get(node).is_some_and(may_return)
 }
 
 /// Places a task on the node that has its data, or anywhere if there is none yet.

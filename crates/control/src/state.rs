@@ -8,8 +8,8 @@ use model::Id;
 use serde::{Deserialize, Serialize};
 
 use crate::object::{
-    ApiToken, Cluster, Config, Edge, Kind, Meta, Network, Node, NodeContainers, Object, Secret,
-    Service, Slot, StackHistory, Stored, Task, Volume,
+    ApiToken, Cluster, Config, Edge, Kind, Meta, Network, Node, NodeContainers, NodeVolumes,
+    Object, Secret, Service, Slot, StackHistory, Stored, Task, Volume,
 };
 use crate::time::Time;
 
@@ -38,6 +38,7 @@ pub struct State {
     pub(crate) stacks: Table<StackHistory>,
     pub(crate) containers: Table<NodeContainers>,
     pub(crate) edges: Table<Edge>,
+    pub(crate) inventories: Table<NodeVolumes>,
     names: OrdMap<(Kind, Arc<str>), Id>,
     tasks_of_services: OrdSet<(Id, Slot, Id)>,
     tasks_on_nodes: OrdSet<(Id, Id)>,
@@ -147,6 +148,7 @@ impl State {
             .chain(each(&self.stacks))
             .chain(each(&self.containers))
             .chain(each(&self.edges))
+            .chain(each(&self.inventories))
     }
 
     /// The cluster's settings, once it is created.
@@ -273,6 +275,7 @@ impl State {
             Kind::StackHistory => self.get(id).cloned().map(StackHistory::wrap),
             Kind::NodeContainers => self.get(id).cloned().map(NodeContainers::wrap),
             Kind::Edge => self.get(id).cloned().map(Edge::wrap),
+            Kind::NodeVolumes => self.get(id).cloned().map(NodeVolumes::wrap),
         }
     }
 
@@ -303,6 +306,7 @@ impl State {
             Object::StackHistory(_) => drop(self.stacks.remove(&id)),
             Object::NodeContainers(_) => drop(self.containers.remove(&id)),
             Object::Edge(_) => drop(self.edges.remove(&id)),
+            Object::NodeVolumes(_) => drop(self.inventories.remove(&id)),
             Object::Task(task) => {
                 self.tasks.remove(&id);
                 self.tasks_of_services
@@ -331,6 +335,7 @@ impl State {
             Object::StackHistory(it) => drop(self.stacks.insert(id, it.clone())),
             Object::NodeContainers(it) => drop(self.containers.insert(id, it.clone())),
             Object::Edge(it) => drop(self.edges.insert(id, it.clone())),
+            Object::NodeVolumes(it) => drop(self.inventories.insert(id, it.clone())),
             Object::Task(task) => {
                 self.tasks.insert(id, task.clone());
                 self.tasks_of_services.insert((task.service, task.slot, id));
@@ -401,7 +406,8 @@ impl From<State> for Contents {
             .chain(each(state.tokens))
             .chain(each(state.stacks))
             .chain(each(state.containers))
-            .chain(each(state.edges));
+            .chain(each(state.edges))
+            .chain(each(state.inventories));
         Self {
             objects: objects.collect(),
             recent,

@@ -5,11 +5,12 @@ use std::fs;
 use std::time::Duration;
 
 use control::command::{
-    attach_container, register_manager, report_containers, report_volume, rotate_keys,
+    attach_container, register_manager, report_containers, report_volume, report_volume_names,
+    rotate_keys,
 };
 use control::{
     Assignment, CONTAINERS_SINCE, ENCRYPTION_SINCE, Encryption, GossipKey, Node, NodeState, Origin,
-    StandaloneContainer, State,
+    StandaloneContainer, State, VOLUME_CHECKS_SINCE,
 };
 use formats::Format;
 use members::KeyRing;
@@ -62,6 +63,7 @@ pub(super) async fn attend(
         keys: None,
         kept_logs: None,
         containers: None,
+        volumes: None,
     };
     let mut leadership = manager.leadership();
     let (mut index, mut resume) = (0, Instant::now());
@@ -142,6 +144,8 @@ struct NodeSession<'a> {
     kept_logs: Option<BTreeSet<Id>>,
     /// The node's report about its standalone containers, until it is committed.
     containers: Option<Vec<StandaloneContainer>>,
+    /// The names of its volumes, likewise.
+    volumes: Option<BTreeSet<String>>,
 }
 
 impl NodeSession<'_> {
@@ -157,6 +161,11 @@ impl NodeSession<'_> {
                 self.manager.report(report).await;
                 self.sender.send(&FromManager::Heartbeat).await?;
                 self.store_containers().await;
+                self.store_volumes().await;
+            }
+            FromNode::VolumeNames(names) => {
+                self.volumes = Some(names);
+                self.store_volumes().await;
             }
             FromNode::Containers(containers) => {
                 self.containers = Some(containers);
@@ -219,6 +228,23 @@ impl NodeSession<'_> {
         match reporting.await {
             Ok(()) => self.containers = None,
             Err(error) => debug!(node = %self.node, %error, "containers are not stored yet"),
+        }
+    }
+
+    /// The same for the names of volumes.
+    async fn store_volumes(&mut self) {
+        let names = self.volumes.as_ref();
+        let Some(names) = names.filter(|_| self.manager.state().format() >= VOLUME_CHECKS_SINCE)
+        else {
+            return;
+        };
+        let reporting = self.manager.command(|draft| {
+            report_volume_names(draft, self.node, names.clone());
+            Ok(())
+        });
+        match reporting.await {
+            Ok(()) => self.volumes = None,
+            Err(error) => debug!(node = %self.node, %error, "volumes are not stored yet"),
         }
     }
 

@@ -247,6 +247,7 @@ impl LeaderSession {
         let issuer = self.tls.issuer();
         let attachments = self.context.containers.attachments();
         let (mut changes, mut attached) = (attachments.changes(), BTreeSet::new());
+        let mut volume_names = super::volume_names::watch(self.context.containers.volume_store());
         let mut containers = ContainerReports::new(self.context.containers.clone());
         loop {
             for wanted in attachments.requested() {
@@ -290,6 +291,9 @@ impl LeaderSession {
                     if !is_newer || sender.format() >= VOLUME_CHECKS_SINCE {
                         sender.send(&FromNode::Volume(report)).await?;
                     }
+                }
+                Some(all) = volume_names.recv(), if sender.format() >= VOLUME_CHECKS_SINCE => {
+                    sender.send(&FromNode::VolumeNames(all)).await?;
                 }
                 all = containers.next(), if sender.format() >= CONTAINERS_SINCE => {
                     sender.send(&FromNode::Containers(all)).await?;

@@ -36,6 +36,7 @@ mod standalone;
 mod state_dir;
 mod task_logs;
 mod tunnels;
+mod volume_names;
 
 pub use address::{RequestedAddresses, parse_address};
 pub use control::GenericResources;

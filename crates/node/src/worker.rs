@@ -12,7 +12,7 @@ mod part;
 mod policy;
 mod steps;
 mod unnamed;
-mod writers;
+pub(crate) mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

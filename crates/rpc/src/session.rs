@@ -59,6 +59,8 @@ pub enum FromNode {
     Volume(VolumeReport),
     /// All its standalone containers with published ports, repeated when they change.
     Containers(Vec<control::StandaloneContainer>),
+    /// The names of its volumes, repeated when they change.
+    VolumeNames(BTreeSet<String>),
 }
 
 /// Messages of a manager.

@@ -277,6 +277,12 @@ impl Volumes {
             .try_for_each(|(path, mode)| fs::set_permissions(path, Permissions::from_mode(mode)))
     }
 
+    /// The time at which one was last created, renamed or removed.
+    #[must_use]
+    pub fn modified(&self) -> Option<SystemTime> {
+        fs::metadata(&self.0).ok()?.modified().ok()
+    }
+
     /// All of them, by name.
     ///
     /// # Errors

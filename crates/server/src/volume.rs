@@ -284,25 +284,14 @@ async fn check_unless_routed(agent: &ThisNode, name: &str) -> Result<(), Refusal
     Ok(())
 }
 
-/// On a manager, refuses its copy of a volume without an owner if all tasks with that volume are on other nodes.
+/// On a manager, refuses its copy of a volume if all tasks with that volume are on other nodes.
 fn check_tasks(agent: &ThisNode, name: &str) -> Result<(), Refusal> {
     let Ok(state) = agent.manager().map(|it| it.state()) else {
         return Ok(());
     };
     let assignment = agent.containers.assigned().get();
-    let nodes = control::VolumeUsers::nodes(&state, name);
-    if nodes.is_empty()
-        || state.named::<control::Volume>(name).is_some()
-        || assignment
-            .all::<control::Node>()
-            .any(|it| nodes.contains(&it.id))
-    {
-        return Ok(());
-    }
-    let nodes = Vec::from_iter(nodes.into_iter().map(|it| state.node_name(it))).join(", ");
-    Err(Refusal::Busy(format!(
-        "the tasks with volume {name} have copies of their own on {nodes}: name a node with --node"
-    )))
+    let mut this = assignment.all::<control::Node>();
+    this.try_for_each(|it| crate::managed::volume::check_in_use(&state, name, it.id))
 }
 
 pub(crate) async fn export(agent: &ThisNode, name: &str) -> Result<Archive, Refusal> {

@@ -27,6 +27,9 @@ pub(crate) enum StackVerb {
         /// Build no image
         #[arg(long)]
         no_build: bool,
+        /// Roll back if the deploy fails after it has changed the release; the exit status stays 1
+        #[arg(long)]
+        rollback_on_failure: bool,
         #[command(flatten)]
         waiting: Waiting,
     },
@@ -193,7 +196,7 @@ pub(crate) enum DataDirs {
 }
 
 /// Waiting for a stack, and its output.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Waiting {
     /// Return once managers have all changes; dependencies are still waited for
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value = "false",

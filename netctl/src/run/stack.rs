@@ -34,7 +34,7 @@ use crate::output::{Format, single};
 
 /// Exit status of `diff --exit-code` for changes; 1 and 2 are errors.
 const HAS_CHANGES: u8 = 3;
-/// Time for managers to note a deploy that has failed before its first step.
+/// Time for managers to answer about a deploy that has failed.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) async fn execute(
@@ -47,6 +47,7 @@ pub(super) async fn execute(
             wanted,
             build,
             no_build,
+            rollback_on_failure,
             waiting,
         } => {
             let builds = match (build, no_build) {
@@ -56,7 +57,11 @@ pub(super) async fn execute(
             };
             let format = Format::parse(waiting.format.as_deref())?;
             let mut console = Console::new(&format, out).quiet_if(waiting.quiet);
-            let result = deploy(client, &wanted, builds, &waiting, &mut console).await;
+            let options = DeployOptions {
+                builds,
+                rollback_on_failure,
+            };
+            let result = deploy(client, &wanted, options, &waiting, &mut console).await;
             console.conclude(result)
         }
         StackVerb::Diff {
@@ -124,10 +129,16 @@ pub(super) async fn execute(
     }
 }
 
+#[derive(Clone, Copy)]
+struct DeployOptions {
+    builds: Builds,
+    rollback_on_failure: bool,
+}
+
 async fn deploy(
     client: &Client,
     wanted: &Wanted,
-    builds: Builds,
+    options: DeployOptions,
     waiting: &Waiting,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
@@ -141,17 +152,33 @@ async fn deploy(
         let work = async |hold: Hold, console: &mut _| {
             let (mut plan, before) =
                 Plan::load(client, &project, (wanted, waiting.force), console).await?;
-            plan.hold(hold.id)?;
+            plan.hold(hold.id.clone())?;
             let report = prepare(
                 client,
                 (&mut plan, &before),
-                (builds, wanted.pull),
+                (options.builds, wanted.pull),
                 waiting,
                 console,
             )
             .await?;
             has_begun = true;
-            roll_out(client, (plan, before), report, waiting, console).await
+            let is_new = before.services.is_empty();
+            let Err(failure) = roll_out(client, (plan, before), report, waiting, console).await else {
+                return Ok(());
+            };
+            let name = &project.name;
+            let stacks = timeout(NOTE_TIMEOUT, client.stacks()).await;
+            let mut stacks = stacks.into_iter().flatten().flatten();
+            let next = if is_new {
+                format!("Repeat the deploy to continue, or remove the stack with `netctl stack rm {name}`.")
+            } else if options.rollback_on_failure {
+                undo(client, hold, waiting, console).await
+            } else if stacks.any(|it| it.name == *name && it.can_roll_back) {
+                format!("Repeat the deploy to continue, or undo it with `netctl stack rollback {name}`.")
+            } else {
+                "Repeat the deploy to continue.".to_owned()
+            };
+            Err(Failure::Over(format!("{}\n{next}", failure.explanation())))
         };
         holding(client, waiting, console, work).await
     }
@@ -214,6 +241,27 @@ async fn roll_out(
     Ok(())
 }
 
+/// Rolls a failed deploy back, before another one can begin. Returns the outcome, for the message.
+async fn undo(client: &Client, hold: Hold, waiting: &Waiting, console: &mut Console<'_>) -> String {
+    let history = client.stack_history(&console.outcome.name, false).await;
+    if history.is_ok_and(|it| !it.is_unfinished) {
+        return "The release has not changed, and is not rolled back.".to_owned();
+    }
+    console.note("the deploy has failed: rolling back");
+    let hold = Hold {
+        has_waited: false,
+        ..hold
+    };
+    let waiting = Waiting {
+        force: false,
+        ..waiting.clone()
+    };
+    match roll_back(client, hold, &waiting, console).await {
+        Ok(()) => "The stack is rolled back.".to_owned(),
+        Err(second) => format!("The rollback has failed, too: {}", second.explanation()),
+    }
+}
+
 async fn roll_back(
     client: &Client,
     Hold {
@@ -238,7 +286,12 @@ async fn roll_back(
     let now = Snapshot::read(client, &name).await?;
     let mut rollout = Rollout::of_rollback(client, hold, &before, &now, console);
     rollout.finish_if(failures.is_empty());
-    let result = rollout.run(now, waiting).await;
+    let result = rollout.run(now, waiting).await.map_err(|failure| {
+        let reason = failure.explanation();
+        Failure::Over(format!(
+            "{reason}\nThe stack has its previous specification: see `netctl stack ps {name}`."
+        ))
+    });
     if !failures.is_empty() {
         let list = failures.join("\n  ");
         let rest = result

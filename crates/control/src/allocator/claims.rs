@@ -27,7 +27,8 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
         | Kind::ApiToken
         | Kind::StackHistory
         | Kind::Edge
-        | Kind::NodeContainers => Vec::new(),
+        | Kind::NodeContainers
+        | Kind::NodeVolumes => Vec::new(),
     }
 }
 

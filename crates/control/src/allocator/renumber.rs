@@ -212,6 +212,7 @@ fn move_user(
         | Kind::ApiToken
         | Kind::StackHistory
         | Kind::Edge
-        | Kind::NodeContainers => {}
+        | Kind::NodeContainers
+        | Kind::NodeVolumes => {}
     }
 }

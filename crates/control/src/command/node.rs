@@ -6,7 +6,7 @@ use model::spec::{NodeSpec, Role};
 use super::{CommandError, check_version, revoke_keys};
 use crate::draft::Draft;
 use crate::object::{
-    Kind, Manager, Node, NodeState, Reachability, Task, TaskState, TaskStatus, Volume,
+    Kind, Manager, Node, NodeState, NodeVolumes, Reachability, Task, TaskState, TaskStatus, Volume,
 };
 use crate::state::Refusal;
 
@@ -180,6 +180,7 @@ pub fn remove_node(draft: &mut Draft, id: Id, removal: Removal) -> Result<(), Co
         draft.change(task, |task: &mut Task| task.status = lost.clone());
     }
     draft.remove::<Node>(id);
+    draft.remove::<NodeVolumes>(id);
     super::volume::forget_contender(draft, id, None);
     revoke_keys(draft);
     Ok(())

@@ -145,10 +145,16 @@ pub fn roll_back_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> 
 /// When it does not exist.
 pub fn remove_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
     let service = draft.existing::<Service>(id)?;
-    unnamed::note_removal(draft, &service);
-    directories::note_removal(draft, &service);
-    draft.remove::<Service>(id);
+    remove(draft, &service);
     Ok(())
+}
+
+/// Removes a service, and notes what a successor in its stack gets from it.
+pub(super) fn remove(draft: &mut Draft, service: &Service) {
+    unnamed::note_removal(draft, service);
+    directories::note_removal(draft, service);
+    super::stack::note_ports(draft, &service.spec);
+    draft.remove::<Service>(service.id);
 }
 
 /// First release whose nodes take the test of a health check from the image: major and minor version.

@@ -5,9 +5,11 @@
 
 mod data;
 mod hold;
+mod inheritance;
 mod losses;
 mod network;
 mod places;
+mod refusal;
 mod revision;
 mod service;
 mod writers;
@@ -19,7 +21,7 @@ use formats::Format;
 use model::Id;
 use model::spec::{Labels, ServiceSpec};
 
-use super::{CommandError, CommandErrorKind, obstacles, remove_network, volume_warnings};
+use super::{CommandError, obstacles, remove_network, volume_warnings};
 use crate::draft::Draft;
 use crate::encoded;
 use crate::object::{
@@ -33,8 +35,11 @@ use revision::Progress;
 
 pub use data::VERSION_LABEL;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
+pub(super) use inheritance::{forget_ports, note_ports};
+pub use inheritance::{inherit, inherit_ports};
 pub use losses::policy_losses;
 pub use places::check_docker_deploy;
+pub use refusal::StackRefusal;
 pub use service::{has_failed as has_job_failed, keep_completed};
 pub use writers::check_successor;
 
@@ -56,6 +61,8 @@ pub struct DeployStep {
     pub prune: bool,
     /// Whether this step completes the deploy.
     pub finish: bool,
+    /// Whether all services of the stack are applied after this step.
+    pub is_last: bool,
 }
 
 /// The remarks on a change of a stack that has been made.
@@ -64,128 +71,6 @@ pub struct StackRemarks {
     pub warnings: Vec<String>,
     /// A sentence for each object that was left out.
     pub failures: Vec<String>,
-}
-
-/// The reason why a command about a stack was refused.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StackRefusal {
-    /// The command for one of its objects was refused.
-    #[error("{} {name}: {error}", kind.as_str())]
-    Object {
-        kind: Kind,
-        name: String,
-        error: Box<CommandError>,
-    },
-    /// A later removal of the stack would take the object with it.
-    #[error("{} {name} exists and belongs to {owner}: remove it, or use another name", kind.as_str())]
-    Foreign {
-        kind: Kind,
-        name: String,
-        /// `no stack`, or `stack` and a name.
-        owner: String,
-    },
-    /// It was deployed only once, by another client, or before the cluster's format had revisions.
-    #[error("stack {0} has no previous revision")]
-    NoRevision(String),
-    #[error(
-        "the previous revision of stack {0} is the one that runs, as after a failed deploy that was undone: deploy the files that you want"
-    )]
-    SameRevision(String),
-    #[error("pruning would leave stack {0} without services: run `netctl stack rm {0}`")]
-    PruneAll(String),
-    #[error(
-        "it exists, and cannot become internal: give it another name, or remove the stack first"
-    )]
-    NotInternal,
-    /// Another deploy or rollback is under way.
-    #[error("stack {name} is being deployed by {holder}, for {seconds} s now")]
-    Held {
-        name: String,
-        holder: String,
-        seconds: u64,
-    },
-    /// The client's hold has ended.
-    #[error("another deploy has taken stack {0} over, or the stack was removed")]
-    HoldLost(String),
-    /// The previous revision is more than one release old.
-    #[error(
-        "another client has changed {} since the last deploy of stack {name}, so a rollback would skip a release: deploy the files that you want, or see `netctl stack history {name}` and use --force",
-        services.join(", ")
-    )]
-    ChangedByOthers { name: String, services: Vec<String> },
-    #[error(
-        "the last deploy of stack {0} has ended before it changed the release: to return to the release before, see `netctl stack history {0}` and use --force"
-    )]
-    NothingToUndo(String),
-    #[error(
-        "the previous release of stack {name} cannot run ({}): correct that, or restore the rest with --force",
-        reasons.join("; ")
-    )]
-    PartialRollback { name: String, reasons: Vec<String> },
-    #[error(
-        "the previous release gives {service} other files at {target}, without what it has written since: see `netctl stack history`, and use --force"
-    )]
-    OtherData { service: String, target: String },
-    /// Probably a service was renamed.
-    #[error(
-        "service {old} is not in the files, and would write {data} beside {new}: use --prune to stop it first, or keep it in the files"
-    )]
-    SecondWriter {
-        old: String,
-        new: String,
-        data: String,
-    },
-    /// The same for a client that does not show its file.
-    #[error(
-        "service {new} would write {data} beside {old}, and runs the same program: if it was renamed, use --prune; if both are meant, label the volume or the service netd.writers=many, or use `netctl stack deploy`"
-    )]
-    Twin {
-        old: String,
-        new: String,
-        data: String,
-    },
-    #[error(
-        "service {service} has {what}: state that directory by a relative path, or mount the volume"
-    )]
-    Absolute { service: String, what: String },
-    /// Docker's client reads the same file without a part of its meaning.
-    #[error(
-        "service {service} has {what}: `docker stack deploy` would not keep that place, so use `netctl stack deploy`"
-    )]
-    NeedsNetctl { service: String, what: String },
-    /// That client shows no warnings, and has pruned the old service already.
-    #[error(
-        "service {new} would start without the files of {old}, which has run the same program: mount the external volume {volume}, or repeat the command to start without them"
-    )]
-    Renamed {
-        old: String,
-        new: String,
-        volume: String,
-    },
-}
-
-impl StackRefusal {
-    pub(super) const fn kind(&self) -> CommandErrorKind {
-        match self {
-            Self::Object { error, .. } => error.kind(),
-            Self::Foreign { .. } => CommandErrorKind::AlreadyExists,
-            Self::NoRevision(_)
-            | Self::SameRevision(_)
-            | Self::OtherData { .. }
-            | Self::NotInternal
-            | Self::Held { .. }
-            | Self::HoldLost(_)
-            | Self::ChangedByOthers { .. }
-            | Self::NothingToUndo(_)
-            | Self::PartialRollback { .. }
-            | Self::SecondWriter { .. }
-            | Self::Twin { .. }
-            | Self::NeedsNetctl { .. }
-            | Self::Absolute { .. }
-            | Self::Renamed { .. } => CommandErrorKind::FailedPrecondition,
-            Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
-        }
-    }
 }
 
 /// An object that can belong to a stack.
@@ -245,8 +130,11 @@ pub fn deploy_stack(
         return Err(StackRefusal::PruneAll(name.to_owned()).into());
     }
     let mut change = Transition::new(draft, name, wanted, Direction::Deploy);
+    change.conclude_earlier(step);
+    let before = State::clone(&change.draft);
     change.deploy(step)?;
-    change.record_deploy(draft, step);
+    change.record_deploy(&before, step);
+    change.record_applied(step);
     change.record_volumes();
     *draft = change.draft;
     Ok(change.remarks.warnings)
@@ -380,6 +268,7 @@ pub fn remove_stack_services(draft: &mut Draft, name: &str) -> Vec<String> {
         directories::note_removal(draft, service);
         draft.remove::<Service>(service.id);
     }
+    forget_ports(draft, name);
     if let Some(history) = draft.named::<StackHistory>(name).cloned() {
         directories::clear_history(draft, &history);
     }

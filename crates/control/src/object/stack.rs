@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::Id;
-use model::spec::{Labels, ServiceSpec};
+use model::spec::{Labels, PublishSpec, ServiceSpec};
 use serde::{Deserialize, Serialize};
 
 use super::{Config, Meta, Network, Secret, Service};
@@ -18,7 +18,7 @@ pub fn stack_of(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
 }
 
-/// The history of a stack. It exists only while the stack has services or removed ties, or a deploy holds it.
+/// The history of a stack. It exists only while the stack has services, removed ties or ports, or a deploy holds it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StackHistory {
     pub id: Id,
@@ -47,6 +47,12 @@ pub struct StackHistory {
     /// The nodes of the directories that removed services have written, by their paths.
     #[serde(default)]
     pub removed_ties: BTreeMap<String, model::spec::Constraint>,
+    /// The ports of removed services that have had a list of clients or a rate limit.
+    #[serde(default)]
+    pub removed_ports: Vec<PublishSpec>,
+    /// The start of an unfinished deploy that has applied all its services, and so may succeed without its client.
+    #[serde(default)]
+    pub applied_since: Option<Time>,
 }
 
 impl StackHistory {
@@ -63,6 +69,8 @@ impl StackHistory {
             is_rolling_back: false,
             is_stalled: false,
             removed_ties: BTreeMap::new(),
+            removed_ports: Vec::new(),
+            applied_since: None,
         }
     }
 
@@ -71,6 +79,7 @@ impl StackHistory {
         Self {
             meta: self.meta,
             removed_ties: self.removed_ties.clone(),
+            removed_ports: self.removed_ports.clone(),
             ..Self::new(self.id, &self.name)
         }
     }

@@ -1,6 +1,6 @@
 //! Volumes that have one writer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use model::Id;
@@ -43,6 +43,16 @@ pub struct Volume {
     /// Whether no service has claimed it since a restore. One that the backup lacks may have.
     #[serde(default)]
     pub is_restored: bool,
+}
+
+/// The named volumes on a node's disk, at its last report. They answer for the node while it is down.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeVolumes {
+    /// Identifier of the node.
+    pub id: Id,
+    pub meta: Meta,
+    /// Never empty.
+    pub names: BTreeSet<String>,
 }
 
 /// A [`Volume::copy`] on a node.

@@ -46,19 +46,13 @@ impl Predecessors {
                     .node
                     .is_some_and(|it| state.get::<Node>(it).is_some_and(|it| !it.has_left()))
         };
-        if stack.is_some()
-            && matches!(service.spec.mode, Mode::ReplicatedJob { total: 1, .. })
-            && state.tasks_of(service.id).any(may_run)
-        {
-            return Some("the job may still run: if its node is off, see `netctl node rm`");
-        }
         if stack.is_none() && written_paths(&task.spec).next().is_none() {
             return None;
         }
         let dismissed = self.dismissed.get_or_insert_with(|| {
             let all = state
                 .all::<Task>()
-                .filter(|it| it.desired == TaskState::Remove && runs(it));
+                .filter(|it| it.desired == TaskState::Remove && may_run(it));
             all.cloned().collect()
         });
         let is_single = service.spec.mode == (Mode::Replicated { replicas: 1 });
@@ -67,6 +61,16 @@ impl Predecessors {
                 && stack_of(&it.spec.process.labels) == own_stack
                 && state.get::<Service>(it.service).is_none()
         };
+        let is_earlier_run = |it: &Arc<Task>| {
+            !runs(it) && is_removed(it) && it.spec.process.is_twin_of(&task.spec.process)
+        };
+        if stack.is_some()
+            && matches!(service.spec.mode, Mode::ReplicatedJob { total: 1, .. })
+            && (state.tasks_of(service.id).any(may_run) || dismissed.iter().any(is_earlier_run))
+        {
+            return Some("the job may still run: if its node is off, see `netctl node rm`");
+        }
+        let ending = || dismissed.iter().filter(|it| runs(it));
         // Different programs share a directory of the host on purpose.
         let is_predecessor = |it: &Task| {
             is_removed(it)
@@ -81,10 +85,10 @@ impl Predecessors {
                 && written_paths(&it.spec)
                     .any(|path| written_paths(&task.spec).any(|own| is_renamed || own == path))
         };
-        if dismissed.iter().any(shares_path) {
+        if ending().any(shares_path) {
             return Some("a task that is ending still writes its directory");
         }
-        (stack.is_some() && dismissed.iter().any(|it| is_removed(it)))
+        (stack.is_some() && ending().any(|it| is_removed(it)))
             .then_some("tasks of the stack's removed services are ending")
     }
 }

@@ -53,7 +53,8 @@ impl Object {
             | Self::ApiToken(_)
             | Self::StackHistory(_)
             | Self::Edge(_)
-            | Self::NodeContainers(_) => {}
+            | Self::NodeContainers(_)
+            | Self::NodeVolumes(_) => {}
         }
     }
 }

@@ -44,9 +44,13 @@ impl<'a> VolumeUsers<'a> {
         users
     }
 
-    /// The nodes of the tasks that have a volume with this name.
+    /// The nodes of the tasks that have a volume with this name, if each node has its own: no service claims it.
     #[must_use]
-    pub fn nodes(state: &State, volume: &str) -> BTreeSet<Id> {
+    pub fn replica_nodes(state: &State, volume: &str) -> BTreeSet<Id> {
+        let record = state.named::<Volume>(volume);
+        if record.is_some_and(|it| !it.services.is_empty() || it.owner.is_none()) {
+            return BTreeSet::new();
+        }
         let services = state
             .all::<Service>()
             .filter(|it| data_mounts(&it.spec.task).any(|it| it.name == volume));

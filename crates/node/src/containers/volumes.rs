@@ -230,7 +230,8 @@ impl Containers {
             let mut tasks = writers.filter_map(|(id, _)| assignment.get::<control::Task>(*id));
             let name = &volume.name;
             anyhow::ensure!(
-                !tasks.any(|it| it.spec.process.is_twin_of(process))
+                !tasks.any(|it| it.spec.process.is_twin_of(process)
+                    && !worker::writers::shares_volumes(&assignment, it))
                     || self
                         .0
                         .volumes

@@ -93,7 +93,8 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
         | Object::ApiToken(_)
         | Object::StackHistory(_)
         | Object::Edge(_)
-        | Object::NodeContainers(_) => return None,
+        | Object::NodeContainers(_)
+        | Object::NodeVolumes(_) => return None,
         Object::Volume(now) => {
             let before = before
                 .and_then(Volume::unwrap)

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use control::command::has_many_writers;
-use control::{Task, Volume};
+use control::{Assignment, Service, Task, Volume};
 use images::ProcessDefaults;
 use model::Id;
 use model::spec::Process;
@@ -20,6 +20,12 @@ struct Writer {
 
 fn standalone(host: &Host, task: Id) -> Vec<Writer> {
     let (assignment, volumes) = (host.assigned.get(), &host.volumes);
+    if assignment
+        .get::<Task>(task)
+        .is_some_and(|it| shares_volumes(&assignment, it))
+    {
+        return Vec::new();
+    }
     let written = assignment
         .all::<Volume>()
         .filter(|it| it.users.get(&task).is_some_and(|it| it.writes));
@@ -41,6 +47,12 @@ fn standalone(host: &Host, task: Id) -> Vec<Writer> {
             .map(writer)
     });
     writers.collect()
+}
+
+/// Whether the service of a task states that others write its volumes, too.
+pub(crate) fn shares_volumes(assignment: &Assignment, task: &Task) -> bool {
+    let service = assignment.get::<Service>(task.service);
+    service.is_some_and(|it| has_many_writers(&it.spec.labels))
 }
 
 /// Refuses a task that would run the program of a container on that container's files, as one that is to replace it.

@@ -160,6 +160,7 @@ fn deploy(
         rerun: step.rerun.iter().cloned().collect(),
         prune: step.prune,
         finish: step.finish,
+        is_last: step.last,
     };
     let warnings = command::deploy_stack(draft, name, wanted, &step)?;
     for service in &step.services {

@@ -78,13 +78,15 @@ const FAILURES: &str = r#"
     has 'update of s_app has failed' <err; has '  app-3-one' <err; has 'netctl stack rollback s' <err
     netctl stack rollback --timeout 60s s
     test "$(tail -n 1 shared/events)" = app-2-one
+    export RELEASE=3 END='exit 7'; not deploy --rollback-on-failure; unset RELEASE END
+    has 'The stack is rolled back' <err; test "$(tail -n 1 shared/events)" = app-2-one
 
     before=$(tasks)
     echo 'services: {new: {image: "web:1"}, app: {networks: [n]}}
 networks: {n: {external: true}}' >more.yaml
     not deploy -f compose.yaml -f more.yaml; has 'external network n does not exist' <err
     echo 'services: {new: {image: "web:1"}, app: {image: "No Name"}}' >more.yaml
-    not deploy -f compose.yaml -f more.yaml; has 'No Name' <err
+    not deploy --rollback-on-failure -f compose.yaml -f more.yaml; has 'No Name' <err
     test "$(tasks)" = "$before"
 "#;
 

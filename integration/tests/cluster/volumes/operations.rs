@@ -200,12 +200,14 @@ fn containers_beside_a_task_do_no_harm(lab: &Lab) -> Result<()> {
         docker run -d --name other --stop-signal KILL -v kept:/kept db:1 sleep 2d
         netctl service create -d --name new --stop-signal KILL --restart-delay 200ms --update-monitor 10ms --mount src=kept,dst=/kept --image db:1 sleep 1d
         says() { netctl service ps --no-trunc --format json new | grep -q "$1"; }; soon says 'runs the same program on volume kept'
-        docker stop old; soon says 'beside container'; not docker start old; docker rm -f old other
+        docker stop old; soon says 'beside container'; not docker start old
+        netctl service update --label-add netd.writers=many new; soon docker start old; docker rm -f old other
         task=$(docker ps -q --filter name=new.1); docker exec $task touch /db/row
         docker run --rm --volumes-from $task:ro db:1 test -e /db/row
         head -c 48M /dev/urandom >n1/volumes/kept/_data/large
         mkfifo stalled; $netctl volume export kept >stalled & exporting=$!; exec 3<stalled
         is_paused() { netctl container ls --tasks | grep -qi paused; }; soon is_paused
+        not flock locked.tar.part $netctl volume export kept -o locked.tar 2>lock.log; grep -q 'another export' lock.log
         netctl service scale new=0; cat <&3 >/dev/null; not wait $exporting
         netctl service rm new; soon netctl volume rm kept
         docker run --rm -v kept:/kept db:1 mkdir /kept/sub
@@ -271,6 +273,7 @@ fn wiped_volume_is_restored_from_an_archive(lab: &Lab) -> Result<()> {
 
 /// n2 has a volume of its own, `notes`, and the writer of a volume on shared storage.
 fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<()> {
+    lab.netctl("n2", &["volume", "create", "early"])?;
     run_in(lab, "docker create --name helper -v notes:/notes web:1")?;
     lab.netctl("n2", &["volume", "create", "notes"])?;
     fs::write(lab.volume_files("n2", "notes").join("note"), "1")?;
@@ -286,11 +289,23 @@ fn node_that_is_down_keeps_its_volumes_until_recovery(lab: &mut Lab) -> Result<(
     runs_on(lab, "notes", "n2")?;
     runs_on(lab, "share", "n2")?;
     lab.netctl("n3", &["volume", "create", "notes"])?;
+    run_in(
+        lab,
+        "is_known() { rm -f state; netctl cluster backup state; grep -q '\"early\"' state; }; soon is_known",
+    )?;
     lab.kill("n2")?;
     netctl(lab, "service rm share")?;
     create_service(lab, "share", &format!("{share}==n3"), WRITER)?;
     wait_down(lab, "n2")?;
     wait_error(lab, "share", "may still be written on n2")?;
+    create_service(
+        lab,
+        "early",
+        "--mount source=early,target=/data --image web:1",
+        "true",
+    )?;
+    wait_error(lab, "early", "volume data is on n2")?;
+    netctl(lab, "service rm early")?;
     run_in(
         lab,
         "not docker cp helper:/notes copied 2>cp.log; grep -q 'is on n2' cp.log; docker rm helper",

@@ -78,7 +78,7 @@ impl Plan {
         let finish = !is_repeated || services.len() == count || others.all(|it| before.works(it));
         if is_repeated && !before.services.is_empty() {
             console.warn(format!(
-                "the last deploy or rollback of {name} has not finished, so a rollback will not return to it unless it has been repaired: see `netctl stack history {name}`"
+                "the last deploy or rollback of {name} has not finished, so a rollback returns to it only if all of it runs by now: see `netctl stack history {name}`"
             ));
         }
         let step = StackStep {

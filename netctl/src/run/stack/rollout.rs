@@ -39,8 +39,6 @@ pub(super) struct Rollout<'a, 'b> {
     optional: BTreeSet<String>,
     /// The task that explains the failure.
     culprit: Option<Task>,
-    /// Whether the stack has had no service before.
-    is_new: bool,
 }
 
 impl<'a, 'b> Rollout<'a, 'b> {
@@ -54,7 +52,6 @@ impl<'a, 'b> Rollout<'a, 'b> {
             statuses: BTreeMap::new(),
             optional: BTreeSet::new(),
             culprit: None,
-            is_new: false,
         }
     }
 
@@ -79,7 +76,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
         for required in dependencies().filter(|it| it.is_required) {
             rollout.optional.remove(&required.service);
         }
-        (rollout.step, rollout.is_new) = (plan.step, before.services.is_empty());
+        rollout.step = plan.step;
         if has_work {
             rollout.pending = plan.services;
         }
@@ -237,6 +234,10 @@ impl<'a, 'b> Rollout<'a, 'b> {
             spec: self.step.spec.clone(),
             resolve: among(&self.step.resolve),
             rerun: among(&self.step.rerun),
+            // A netd without holds does not know it.
+            last: self.step.finish
+                && self.step.hold.is_some()
+                && services.len() == self.pending.len(),
             services,
             prune: self.step.prune,
             finish: false,
@@ -331,7 +332,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
         format!("{reason}{}", states.collect::<String>())
     }
 
-    /// Adds the last output, the state of the stack and the next commands to the reason of a failure.
+    /// Adds the last output and the state of the stack to the reason of a failure.
     async fn report(&self, reason: String) -> String {
         let mut lines = vec![reason];
         let mut list = |title: String, items: Vec<String>| {
@@ -355,22 +356,6 @@ impl<'a, 'b> Rollout<'a, 'b> {
             "Not deployed:".to_owned(),
             self.pending.iter().map(|it| it.name.clone()).collect(),
         );
-        let name = &outcome.name;
-        let stacks = time::timeout(LOG_TIMEOUT, self.client.stacks()).await;
-        let mut stacks = stacks.into_iter().flatten().flatten();
-        lines.push(if self.step.services.is_empty() {
-            format!("The stack has its previous specification: see `netctl stack ps {name}`.")
-        } else if stacks.any(|it| it.name == *name && it.can_roll_back) {
-            format!(
-                "Repeat the deploy to continue, or undo it with `netctl stack rollback {name}`."
-            )
-        } else if !self.is_new {
-            "Repeat the deploy to continue.".to_owned()
-        } else {
-            format!(
-                "Repeat the deploy to continue, or remove the stack with `netctl stack rm {name}`."
-            )
-        });
         lines.join("\n")
     }
 }

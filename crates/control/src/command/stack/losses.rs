@@ -2,7 +2,7 @@
 
 use model::spec::{Mode, Mount, PublishSpec, ServiceSpec, Source, policy};
 
-use super::{Transition, stack_members};
+use super::{Transition, inheritance, stack_members};
 use crate::command::unknown_volumes;
 use crate::command::volume::{data_paths, has_tasks, is_cache, is_twin};
 use crate::object::{Node, Service, StackHistory};
@@ -70,8 +70,7 @@ fn port_losses(now: &ServiceSpec, spec: &ServiceSpec, is_successor: bool) -> Vec
                 .ports
                 .iter()
                 .any(|it| (&it.from, it.rate) == (&old.from, old.rate));
-            let is_stated = old.from.iter().all(|it| it.ip().is_loopback()) && old.rate.is_none();
-            if !is_kept && !is_stated && is_successor {
+            if !is_kept && inheritance::is_restricted(old) && is_successor {
                 warnings.push(format!("{} loses its port to {}, with the list of clients and the rate limit: a new port has neither", now.name, old.target));
             }
             continue;

@@ -9,7 +9,7 @@ use super::{
     service, stack_members,
 };
 use crate::encoded;
-use crate::object::{Network, Revision, Service, StackHistory, UnnamedVolumes};
+use crate::object::{Network, Revision, Service, StackHistory, UnnamedVolumes, UpdateState};
 use crate::state::State;
 
 /// Maximum size of a saved revision, which may have several versions of a secret or config.
@@ -23,6 +23,40 @@ pub(super) enum Progress {
 }
 
 impl Transition<'_> {
+    /// Finishes a deploy that has succeeded after its client gave up, so that a rollback of this one returns to it.
+    pub(super) fn conclude_earlier(&mut self, step: &DeployStep) {
+        let history = history(&self.draft, self.name).filter(|_| !step.services.is_empty());
+        let Some((id, start)) = history.and_then(|it| Some((it.id, it.applied_since?))) else {
+            return;
+        };
+        let has_succeeded = |it: &Arc<Service>| {
+            // Managers may have undone its update.
+            let update = it.update.as_ref().filter(|it| it.started >= start);
+            update
+                .is_none_or(|it| matches!(it.state, UpdateState::Updating | UpdateState::Completed))
+                && service::works(&self.draft, it)
+        };
+        let has_succeeded = stack_members(&self.draft, self.name)
+            .iter()
+            .all(has_succeeded);
+        self.draft.change(id, |it: &mut StackHistory| {
+            it.applied_since = None;
+            it.is_deploying &= !has_succeeded;
+        });
+    }
+
+    /// Notes that a deploy has nothing left to change.
+    pub(super) fn record_applied(&mut self, step: &DeployStep) {
+        let is_applied = step.is_last && (!step.prune || self.surplus().is_empty());
+        if let Some(history) =
+            history(&self.draft, self.name).filter(|it| is_applied && it.is_deploying)
+        {
+            self.draft.change(history.id, |it: &mut StackHistory| {
+                it.applied_since = it.hold.as_ref().map(|it| it.since)
+            });
+        }
+    }
+
     /// Saves the stack as it was `before` at the first change of a deploy.
     pub(super) fn record_deploy(&mut self, before: &State, step: &DeployStep) {
         let progress = if step.finish {
@@ -47,8 +81,9 @@ impl Transition<'_> {
             }
         } else if let Some(history) = history(before, self.name).filter(is_continued) {
             if step.finish {
-                self.draft
-                    .change(history.id, |it: &mut StackHistory| it.is_deploying = false);
+                self.draft.change(history.id, |it: &mut StackHistory| {
+                    (it.is_deploying, it.applied_since) = (false, None)
+                });
             }
         } else if self.is_revised {
             let previous = self.snapshot(before);
@@ -113,6 +148,7 @@ impl Transition<'_> {
                 && self.draft.format() >= HOLDS_SINCE,
             changed_by_others: Vec::new(),
             is_stalled: false,
+            applied_since: None,
             ..known
         });
     }

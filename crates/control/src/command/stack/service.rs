@@ -12,7 +12,7 @@ use crate::command::volume::has_tasks;
 use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes, is_placed};
 use crate::state::State;
-use crate::volumes::{VOLUMES_SINCE, claim, directories, unnamed};
+use crate::volumes::{VOLUMES_SINCE, claim};
 
 impl<'a> Transition<'a> {
     /// The stack's services that the wanted revision lacks.
@@ -25,9 +25,7 @@ impl<'a> Transition<'a> {
 
     pub(super) fn prune_services(&mut self, services: Vec<Arc<Service>>) {
         for service in services {
-            unnamed::note_removal(&mut self.draft, &service);
-            directories::note_removal(&mut self.draft, &service);
-            self.draft.remove::<Service>(service.id);
+            crate::command::service::remove(&mut self.draft, &service);
             self.is_revised = true;
             self.warn_of_volumes(&service);
             let placed = self.draft.tasks_of(service.id).filter(|it| is_placed(it));

@@ -9,6 +9,7 @@ use model::spec::{
 };
 
 use super::*;
+use crate::command::CommandErrorKind;
 use crate::testing::{World, node, port, service};
 use crate::{API_LABEL, Meta, STACK_LABEL, Task, TaskState};
 

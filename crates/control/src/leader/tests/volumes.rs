@@ -1,6 +1,7 @@
 //! Owners, fences and moves of volumes.
 
 mod handovers;
+mod outages;
 mod safety;
 
 use model::spec::{Availability, Mode, Source, UpdateOrder};

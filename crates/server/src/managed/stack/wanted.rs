@@ -5,10 +5,9 @@ use std::fmt::Display;
 
 use api::StackStep;
 use api::cluster::DataSpec;
-use control::command::{VERSION_LABEL, stack_members};
+use control::command::{self, VERSION_LABEL};
 use control::{Config, Draft, Meta, Network, Revision, STACK_LABEL, Secret, State, Stored};
-use model::Port;
-use model::spec::{Labels, PublishSpec, ServiceSpec, Source};
+use model::spec::Labels;
 
 use crate::ThisNode;
 use crate::managed::data::{config_spec, secret_spec};
@@ -58,7 +57,6 @@ pub(super) async fn revision(
             .configs
             .push(shadow(&mut draft, Config { id, meta, spec }));
     }
-    let members = stack_members::<control::Service>(state, name);
     for stated in &stack.services {
         if step.services.contains(&stated.name) {
             let checked = service::check_networks(agent, stated).await;
@@ -69,82 +67,11 @@ pub(super) async fn revision(
         own(&mut spec.labels);
         if let Some(now) = state.named::<control::Service>(&stated.name) {
             service::keep_login(&mut spec, &now.spec);
-            keep_restrictions(&mut spec, &now.spec);
-            keep_tie(&mut spec, &now.spec);
-        }
-        // A port may pass to another service, as by a rename.
-        for other in members
-            .iter()
-            .filter(|it| it.spec.name.as_str() != stated.name)
-        {
-            for port in spec
-                .endpoint
-                .ports
-                .iter_mut()
-                .filter(|it| it.published.is_some())
-            {
-                let mut known = other.spec.endpoint.ports.iter();
-                let mut stated = stack
-                    .services
-                    .iter()
-                    .filter(|it| it.name == other.spec.name.as_str())
-                    .flat_map(|it| &it.ports);
-                let is_kept = stated.any(|it| it.port == port.published.map(Port::get));
-                if let Some(known) = known.find(|it| {
-                    !is_kept && (it.published, it.protocol) == (port.published, port.protocol)
-                }) {
-                    restrict(port, known);
-                }
-            }
         }
         revision.services.push(spec);
     }
+    command::inherit(state, name, &mut revision.services);
     Ok(revision)
-}
-
-/// Keeps a service on the node of its directories when the files name those by their absolute paths, as `stack config` does.
-fn keep_tie(spec: &mut ServiceSpec, now: &ServiceSpec) {
-    const OF_SYSTEM: [&str; 6] = ["/dev", "/etc/", "/proc", "/run/", "/sys", "/var/run/"];
-    let written = |spec: &ServiceSpec| {
-        let mounts = spec.task.process.container.iter().flat_map(|it| &it.mounts);
-        let paths = mounts
-            .filter(|it| it.creates_source && !it.is_read_only)
-            .filter_map(|it| match &it.source {
-                Source::Bind { path, .. } => Some(path.clone())
-                    .filter(|path| OF_SYSTEM.iter().all(|it| !path.starts_with(it))),
-                Source::Volume { .. } | Source::Memory { .. } => None,
-            });
-        BTreeSet::from_iter(paths)
-    };
-    if let Some((tie, label)) = now.tie().zip(now.labels.get(ServiceSpec::DATA_DIRS))
-        && !spec.is_pinned()
-        && !written(spec).is_disjoint(&written(now))
-    {
-        spec.task.placement.constraints.push(tie.clone());
-        spec.labels
-            .insert(ServiceSpec::DATA_DIRS.to_owned(), label.clone());
-    }
-}
-
-/// Keeps the lists of allowed clients and the rate limits of ports, which a file cannot state but for the node itself.
-fn keep_restrictions(spec: &mut ServiceSpec, now: &ServiceSpec) {
-    for port in &mut spec.endpoint.ports {
-        let is_same = |it: &PublishSpec| it.published == port.published;
-        let alike = now.endpoint.ports.iter().filter(|it| {
-            it.protocol == port.protocol
-                && (it.target == port.target || it.published.is_some() && is_same(it))
-        });
-        if let Some(known) = alike.max_by_key(|it| (is_same(it), !it.from.is_empty())) {
-            restrict(port, known);
-        }
-    }
-}
-
-fn restrict(port: &mut PublishSpec, known: &PublishSpec) {
-    port.rate = port.rate.or(known.rate);
-    if port.from.is_empty() && known.from.iter().any(|it| !it.ip().is_loopback()) {
-        port.from = known.from.clone();
-    }
 }
 
 /// Puts an object into the draft in place of the one with its name.

@@ -38,6 +38,24 @@ impl Existing {
     pub(in crate::managed) fn into_warnings(self) -> Vec<String> {
         [self.warnings, self.other_options].concat()
     }
+
+    /// Adds the copies of new volumes on nodes that have not answered, by their last reports. Those may be outdated.
+    fn add_reported(&mut self, state: &State, silent: &[Id], new: BTreeSet<String>) {
+        if silent.is_empty() || new.is_empty() {
+            return;
+        }
+        for name in &new {
+            let copies = silent
+                .iter()
+                .filter_map(|it| FoundCopy::reported(state, *it, name));
+            self.copies.entry(name.clone()).or_default().extend(copies);
+        }
+        let nodes = Vec::from_iter(silent.iter().map(|it| state.node_name(*it))).join(", ");
+        let names = Vec::from_iter(new).join(", ");
+        self.warnings.push(format!(
+            "{nodes} did not answer, and may have data in the volumes {names}"
+        ));
+    }
 }
 
 /// Time for a busy node to list its volumes. Without its answer a task may start on an empty copy.
@@ -142,19 +160,12 @@ pub(in crate::managed) async fn find(
                 .push(copy(node, volume));
         }
     }
+    // A machine that has joined again answers under another ID.
+    let answering = BTreeSet::from_iter(answers.keys().map(|it| state.node_name(*it)));
     let silent = state
         .all::<Node>()
-        .map(|it| it.description.hostname.as_str());
-    // A machine that has joined again answers under another ID.
-    let silent: Vec<_> = silent
-        .filter(|name| answers.keys().all(|it| state.node_name(*it) != *name))
-        .collect();
-    if !silent.is_empty() && !new.is_empty() {
-        let (nodes, names) = (silent.join(", "), Vec::from_iter(new).join(", "));
-        existing.warnings.push(format!(
-            "{nodes} did not answer, and may have data in the volumes {names}"
-        ));
-    }
+        .filter(|it| !answering.contains(&it.description.hostname));
+    existing.add_reported(state, &Vec::from_iter(silent.map(|it| it.id)), new);
     existing
 }
 

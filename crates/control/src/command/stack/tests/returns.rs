@@ -273,8 +273,8 @@ fn a_rollback_gives_a_completed_service_its_spec_and_no_task() {
     assert_eq!(world.wanted(web(&world).id), []);
 }
 
-#[test]
-fn a_list_of_clients_that_goes_with_its_port_is_warned_of() {
+/// A stack whose service `web` has a port with a list of clients.
+fn restricted() -> World {
     let (mut world, mut first) = (newest(), release("first"));
     let mut ingress = NetworkSpec::named("ingress".parse().unwrap());
     ingress.ingress = true;
@@ -285,5 +285,71 @@ fn a_list_of_clients_that_goes_with_its_port_is_warned_of() {
     restricted.from = "192.0.2.0/24".parse().unwrap();
     first.services[0].endpoint.ports.push(restricted);
     deploy(&mut world, &first);
-    assert!(deploy(&mut world, &release("first"))[0].contains("web loses its port to 80"));
+    world
+}
+
+#[test]
+fn a_list_of_clients_that_goes_with_its_port_is_warned_of() {
+    assert!(deploy(&mut restricted(), &release("first"))[0].contains("web loses its port to 80"));
+}
+
+#[test]
+fn a_list_of_clients_follows_its_port_until_the_stack_is_removed() {
+    let mut world = restricted();
+    let is_inherited = |world: &World| {
+        let mut renamed = [spec("front")];
+        renamed[0].endpoint.ports.push(port(80));
+        inherit(&world.state, SHOP, &mut renamed);
+        !renamed[0].endpoint.ports[0].from.is_empty()
+    };
+    assert!(is_inherited(&world));
+    let id = web(&world).id;
+    world
+        .ask(|it| crate::command::remove_service(it, id))
+        .unwrap();
+    converge(&mut world, TaskState::Complete);
+    assert!(is_inherited(&world));
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
+    assert!(!is_inherited(&world));
+}
+
+#[test]
+fn the_absolute_path_of_a_directory_keeps_its_node() {
+    let (mut world, mut absolute) = (newest(), [with_directory("web")]);
+    absolute[0].task.process.container.as_mut().unwrap().mounts[0].creates_source = true;
+    let mut tied = absolute[0].clone();
+    tied.labels
+        .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
+    tied.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
+    deploy(&mut world, &revision(vec![tied.clone()]));
+    inherit(&world.state, SHOP, &mut absolute);
+    assert_eq!(absolute, [tied]);
+}
+
+#[test]
+fn a_rollback_returns_to_a_release_that_has_outlasted_its_client() {
+    for (is_last, expected) in [(true, "slow"), (false, "first")] {
+        let mut world = newest();
+        deploy(&mut world, &release("first"));
+        let hold = HoldRequest {
+            id: Id::new(1),
+            holder: String::new(),
+            takes_over: false,
+        };
+        world.ask(|it| hold_stack(it, SHOP, &hold)).unwrap();
+        step(
+            &mut world,
+            &release("slow"),
+            &DeployStep {
+                is_last,
+                ..only("web")
+            },
+        );
+        deploy(&mut world, &release("bad"));
+        roll_back(&mut world);
+        assert_eq!(
+            web(&world).spec.task.process.hostname.as_deref(),
+            Some(expected)
+        );
+    }
 }

@@ -1,0 +1,148 @@
+//! The settings that files cannot state, and that pass from one release to the next: the restrictions of a port, which
+//! follow it to another service, and the node of a directory.
+
+use std::sync::Arc;
+
+use model::spec::{PublishSpec, ServiceSpec, Source};
+
+use super::{HOLDS_SINCE, stack_members};
+use crate::draft::Draft;
+use crate::object::{Service, StackHistory, stack_of};
+use crate::state::State;
+use crate::volumes::claim::{mounts, written_paths};
+
+/// Adds them to all services of a stack's files.
+pub fn inherit(state: &State, stack: &str, specs: &mut [ServiceSpec]) {
+    let mut released = Vec::new();
+    for now in stack_members::<Service>(state, stack) {
+        let next = specs.iter().find(|it| it.name == now.spec.name);
+        let ports = now
+            .spec
+            .endpoint
+            .ports
+            .iter()
+            .filter(|it| is_restricted(it));
+        released.extend(
+            ports
+                .filter(|port| !next.is_some_and(|it| publishes(it, port)))
+                .cloned(),
+        );
+    }
+    for spec in specs {
+        if let Some(now) = state.named::<Service>(spec.name.as_str()) {
+            keep_restrictions(spec, &now.spec);
+            keep_tie(spec, &now.spec);
+        }
+        restrict_new_ports(state, spec, &released);
+        inherit_ports(state, spec);
+    }
+}
+
+/// Restricts the ports that a service takes over from removed ones of its stack, as in a rename by `docker stack deploy --prune`.
+pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) {
+    if let Some(history) = stack_of(&spec.labels).and_then(|it| state.named::<StackHistory>(it)) {
+        restrict_new_ports(state, spec, &history.removed_ports);
+    }
+}
+
+/// Notes the restricted ports of a service that is removed from its stack.
+pub(in crate::command) fn note_ports(draft: &mut Draft, spec: &ServiceSpec) {
+    let Some(stack) = stack_of(&spec.labels).filter(|_| draft.format() >= HOLDS_SINCE) else {
+        return;
+    };
+    let ports = spec.endpoint.ports.iter();
+    let ports = Vec::from_iter(
+        ports
+            .filter(|it| it.published.is_some() && is_restricted(it))
+            .cloned(),
+    );
+    let mut history = match draft.named::<StackHistory>(stack).cloned() {
+        Some(known) => Arc::unwrap_or_clone(known),
+        None if ports.is_empty() => return,
+        None => StackHistory::new(draft.new_id(), stack),
+    };
+    history.removed_ports.retain(|it| !publishes(spec, it));
+    history.removed_ports.extend(ports);
+    draft.put(history);
+}
+
+/// Forgets the ports of a stack that is removed as a whole.
+pub(in crate::command) fn forget_ports(draft: &mut Draft, stack: &str) {
+    let history = draft
+        .named::<StackHistory>(stack)
+        .filter(|it| !it.removed_ports.is_empty());
+    if let Some(id) = history.map(|it| it.id)
+        && stack_members::<Service>(draft, stack).is_empty()
+    {
+        draft.change(id, |it: &mut StackHistory| it.removed_ports.clear());
+    }
+}
+
+fn restrict_new_ports(state: &State, spec: &mut ServiceSpec, known: &[PublishSpec]) {
+    let now = state.named::<Service>(spec.name.as_str());
+    for port in &mut spec.endpoint.ports {
+        if let Some(known) = known.iter().find(|it| has_same_number(it, port))
+            && !now.is_some_and(|it| publishes(&it.spec, port))
+        {
+            restrict(port, known);
+        }
+    }
+}
+
+/// A port of one service stays the same one if it keeps its number or its target.
+fn keep_restrictions(spec: &mut ServiceSpec, now: &ServiceSpec) {
+    for port in &mut spec.endpoint.ports {
+        let alike = now.endpoint.ports.iter().filter(|it| {
+            (it.target, it.protocol) == (port.target, port.protocol) || has_same_number(it, port)
+        });
+        if let Some(known) =
+            alike.max_by_key(|it| (it.published == port.published, !it.from.is_empty()))
+        {
+            restrict(port, known);
+        }
+    }
+}
+
+fn restrict(port: &mut PublishSpec, known: &PublishSpec) {
+    port.rate = port.rate.or(known.rate);
+    if port.from.is_empty() && has_clients(known) {
+        port.from = known.from.clone();
+    }
+}
+
+pub(super) fn is_restricted(port: &PublishSpec) -> bool {
+    port.rate.is_some() || has_clients(port)
+}
+
+/// A file can state the node itself as the only client, and so also take that back.
+fn has_clients(port: &PublishSpec) -> bool {
+    port.from.iter().any(|it| !it.ip().is_loopback())
+}
+
+fn publishes(spec: &ServiceSpec, port: &PublishSpec) -> bool {
+    spec.endpoint
+        .ports
+        .iter()
+        .any(|it| has_same_number(it, port))
+}
+
+fn has_same_number(one: &PublishSpec, other: &PublishSpec) -> bool {
+    one.published.is_some() && (one.published, one.protocol) == (other.published, other.protocol)
+}
+
+/// Keeps a service on the node of its directories when the files name those by their absolute paths, as `stack config` does.
+fn keep_tie(spec: &mut ServiceSpec, now: &ServiceSpec) {
+    let creates = |spec: &ServiceSpec, directory: &str| {
+        let mut written = mounts(&spec.task).filter(|it| it.creates_source && !it.is_read_only);
+        written.any(|it| matches!(&it.source, Source::Bind { path, .. } if path == directory))
+    };
+    if let Some((tie, label)) = now.tie().zip(now.labels.get(ServiceSpec::DATA_DIRS))
+        && !spec.is_pinned()
+        && written_paths(&now.task)
+            .any(|it| !it.starts_with("/etc/") && creates(now, it) && creates(spec, it))
+    {
+        spec.task.placement.constraints.push(tie.clone());
+        spec.labels
+            .insert(ServiceSpec::DATA_DIRS.to_owned(), label.clone());
+    }
+}
