@@ -67,6 +67,6 @@ pub use time::Time;
 pub use updater::{awaits_move, is_outdated};
 pub use upgrade::held_back_by;
 pub use volumes::claim::{ScopeLabel, device_of, is_shared_device};
-pub use volumes::unnamed::{may_have, passes_on, unnamed_volume};
+pub use volumes::unnamed::{keeps_unnamed, may_have, passes_on, unnamed_volume};
 pub use volumes::usage::VolumeUsers;
 pub use volumes::{VOLUME_CHECKS_SINCE, VOLUMES_SINCE};

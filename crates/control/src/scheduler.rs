@@ -36,6 +36,8 @@ pub(crate) struct Scheduler {
     /// Tasks for which there was no node, or whose node is not committed yet.
     waiting: BTreeSet<Id>,
     failures: Failures,
+    /// The nodes with unnamed volumes that have no record during an upgrade, by service.
+    pub(crate) unrecorded: BTreeMap<Id, Id>,
 }
 
 impl Scheduler {
@@ -62,9 +64,10 @@ impl Scheduler {
         for ((is_free, service, generation), mut group) in groups {
             let failures = self.failures.of(service, generation);
             hosts.select_service(service, draft, failures);
-            if is_free && !claims(draft, &group[0]).is_empty() {
+            let unrecorded = self.unrecorded.get(&service).copied();
+            if is_free && (unrecorded.is_some() || !claims(draft, &group[0]).is_empty()) {
                 for task in &group {
-                    place_with_volumes(draft, &mut hosts, task);
+                    place_with_volumes(draft, &mut hosts, task, unrecorded);
                 }
             } else if is_free {
                 place_on_owner(draft, &mut hosts, &mut group);
@@ -208,10 +211,15 @@ fn awaits_return(state: &State, task: &Task, node: Id) -> bool {
 }
 
 /// Places a task on the node that has its data, or anywhere if there is none yet.
-fn place_with_volumes(draft: &mut Draft, hosts: &mut NodeSet, task: &Arc<Task>) {
+fn place_with_volumes(
+    draft: &mut Draft,
+    hosts: &mut NodeSet,
+    task: &Arc<Task>,
+    unrecorded: Option<Id>,
+) {
     let claims = claims(draft, task);
     let home = match volumes::home(draft, task, &claims) {
-        Ok(home) => home,
+        Ok(home) => home.or_else(|| volumes::Home::unrecorded(draft, unrecorded?)),
         Err(reason) => return refuse(draft, task, &reason),
     };
     let node = home.as_ref().map(|it| it.node);

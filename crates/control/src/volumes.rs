@@ -145,6 +145,18 @@ pub(crate) struct Home {
     pub(crate) text: String,
 }
 
+impl Home {
+    /// That of unnamed volumes during an upgrade. Without a record there is no recovery, so it ends with its node.
+    pub(crate) fn unrecorded(state: &State, node: Id) -> Option<Self> {
+        let name = &state.get::<Node>(node)?.description.hostname;
+        Some(Self {
+            node,
+            is_owner: true,
+            text: format!("unnamed volumes are on {name}"),
+        })
+    }
+}
+
 /// The node on which a task with these claims has to run, if any; the error is the reason to wait.
 pub(crate) fn home(state: &State, task: &Task, claims: &[Claim]) -> Result<Option<Home>, String> {
     let mut homes = Vec::new();

@@ -373,14 +373,14 @@ async fn run(context: Arc<NodeContext>, mut requests: mpsc::Receiver<MembershipR
                     Ok(()) => init::restore(&context, &dir, *restore).await,
                     Err(refusal) => Err(refusal),
                 };
-                let _ = answer.send(state.enter(restored));
+                let _ = answer.send(state.enter(&context, restored));
             }
             MembershipRequest::Join(join, answer) => {
                 let joined = match state.check_no_cluster() {
                     Ok(()) => join::join(&context, &dir, &join).await,
                     Err(refusal) => Err(refusal),
                 };
-                let _ = answer.send(state.enter(joined));
+                let _ = answer.send(state.enter(&context, joined));
             }
             MembershipRequest::Leave(forced, answer) => {
                 let _ = answer.send(state.leave(&context, &dir, forced).await);

@@ -65,11 +65,16 @@ impl MembershipState {
         }
     }
 
+    /// Begins a new membership.
     pub(super) fn enter(
         &mut self,
+        context: &NodeContext,
         entered: Result<Member, MembershipError>,
     ) -> Result<Id, MembershipError> {
         let member = entered?;
+        if let Err(error) = context.containers.volume_store().note_new_cluster() {
+            warn!(%error, "a prune may take the volumes of the former cluster's services");
+        }
         let node = member.node();
         *self = Self::Member(member);
         Ok(node)
@@ -92,7 +97,7 @@ impl MembershipState {
             before @ (Self::NoCluster | Self::Locked | Self::Failed(_) | Self::Member(_)) => {
                 *self = before;
                 self.check_no_cluster()?;
-                self.enter(init::init(context, dir, request).await)
+                self.enter(context, init::init(context, dir, request).await)
             }
         }
     }
@@ -148,7 +153,10 @@ impl MembershipState {
         })?;
         let node = node.ok_or(MembershipError::NoCluster)?;
         let member = Member::start(context, dir, node, None);
-        self.enter(member.map_err(MembershipError::Host))
+        let member = member.map_err(MembershipError::Host)?;
+        let node = member.node();
+        *self = Self::Member(member);
+        Ok(node)
     }
 }
 

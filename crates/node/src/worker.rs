@@ -11,7 +11,7 @@ mod files;
 mod part;
 mod policy;
 mod steps;
-mod unnamed;
+pub(crate) mod unnamed;
 pub(crate) mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,12 +5,13 @@
 //! | `NAME/_data/` | the files, as in Docker |
 //! | `NAME/volume.json` | options and labels, if there are any |
 //! | `NAME/copy.json` | the [`Marker`] of a volume that has an owner; `sent.json` after a move off a full disk |
-//! | `NAME/of-service` | shows that a task has written it |
+//! | `NAME/of-service` | shows that a task has written it; `of-former-cluster` once the node has entered another |
 //! | `NAME/on-disk` | shows that the directory of a bind needs a mounted file system |
 //! | `NAME.old-XXXXXX/moved` | shows that a move has left these files behind |
 //! | `.incoming/`, `.import/` | volumes that are not complete yet |
 
 mod copies;
+mod notes;
 mod rescue;
 mod sparse;
 
@@ -41,7 +42,6 @@ pub const TASKS: &str = "tasks";
 pub const STANDALONE: &str = "standalone";
 pub(crate) const DATA: &str = "_data";
 const SETTINGS: &str = "volume.json";
-const OF_SERVICE: &str = "of-service";
 /// Key of a mount in a container's specification whose source is a subpath: the files of the whole volume.
 pub(crate) const VOLUME_KEY: &str = "netd.volume";
 /// Key in a container's specification: [`model::spec::Process::program`].
@@ -434,36 +434,6 @@ impl Volumes {
     #[must_use]
     pub fn name_at(&self, path: &Path) -> Option<String> {
         name_at(&self.0, path)
-    }
-
-    /// Notes that a task writes a volume.
-    ///
-    /// # Errors
-    /// When the host refuses.
-    pub fn note_task(&self, name: &str) -> io::Result<()> {
-        File::create(self.0.join(name).join(OF_SERVICE)).map(drop)
-    }
-
-    /// Counts all volumes on devices as written by tasks, once: earlier releases kept no such note, and ignored changed options.
-    ///
-    /// # Errors
-    /// When the host refuses.
-    pub fn note_earlier_tasks(&self) -> io::Result<()> {
-        let done = self.0.with_file_name("volumes-noted");
-        if done.exists() {
-            return Ok(());
-        }
-        let all = self.list().map_err(io::Error::other)?;
-        all.iter()
-            .filter(|it| !it.settings.options.is_empty())
-            .try_for_each(|it| self.note_task(&it.name))?;
-        File::create(done).map(drop)
-    }
-
-    /// Whether a task has written a volume.
-    #[must_use]
-    pub fn has_had_task(&self, name: &str) -> bool {
-        self.0.join(name).join(OF_SERVICE).exists()
     }
 
     /// The volumes whose devices netd has mounted.

@@ -78,6 +78,8 @@ pub(crate) async fn create(
     let of_volumes = check_volumes(agent, spec).await?;
     let (container, mut warnings) = agent.containers.create(spec.clone()).await?;
     warnings.extend(of_volumes);
+    let created = agent.containers.describe(&container).spec;
+    warnings.extend(crate::volume::inner_volumes(spec, &created));
     let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);
     let written = mounts
         .filter(|it| !it.read_only)

@@ -1,11 +1,14 @@
 //! Volumes of this node.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::body::Channel;
-use api::{Accepted, Archive, Caller, DiskSize, VolumeNames, VolumeOwner, VolumeSpec};
+use api::cluster::{Mount, MountKind};
+use api::{
+    Accepted, Archive, Caller, ContainerSpec, DiskSize, VolumeNames, VolumeOwner, VolumeSpec,
+};
 use control::ScopeLabel;
 use http_body_util::BodyExt as _;
 use runtime::{CopyState, Volume, VolumeError, VolumeSettings, size_bytes};
@@ -61,7 +64,7 @@ impl Claims {
         let may_be_used = match self {
             Self::Known(all) => match all.get(index).filter(|it| **it != VolumeOwner::default()) {
                 Some(claim) => return Some(claim.clone()),
-                None => false,
+                None => store.is_of_former_cluster(name),
             },
             Self::Unknown => is_named() || store.has_had_task(name),
             Self::NoCluster => store.has_had_task(name),
@@ -182,6 +185,30 @@ pub(crate) async fn check_copies(
         }
     }
     Ok(warnings)
+}
+
+/// A warning for each unnamed volume of a container that is inside a named one, and that its image has declared.
+pub(crate) fn inner_volumes(stated: &ContainerSpec, created: &ContainerSpec) -> Vec<String> {
+    let [stated, all] =
+        [stated, created].map(|it| it.task.container.as_ref().map_or(&[][..], |it| &it.mounts));
+    let unnamed = all
+        .iter()
+        .filter(|it| it.volume_labels.contains_key(api::Volume::ANONYMOUS));
+    let warning = |inner: &Mount| {
+        let path = &inner.target;
+        let above = stated
+            .iter()
+            .filter(|it| Path::new(path).starts_with(&it.target));
+        let outer = above.max_by_key(|it| it.target.len())?;
+        let name = outer
+            .source
+            .as_ref()
+            .filter(|_| outer.kind == MountKind::Volume && outer.target != *path)?;
+        Some(format!(
+            "the image declares a volume at {path}, whose files are no part of volume {name} or of its backups: mount one at that path"
+        ))
+    };
+    unnamed.filter_map(warning).collect()
 }
 
 /// A warning if a container would write a volume beside a task of this node.

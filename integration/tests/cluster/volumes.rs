@@ -5,6 +5,7 @@
 
 mod database;
 mod interruptions;
+mod layouts;
 mod operations;
 mod sequences;
 mod tree;

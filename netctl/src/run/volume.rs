@@ -275,12 +275,27 @@ async fn export(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let is_routed = is_routed(client, &volume).await?;
+    // The links in /dev and /proc name open files, which a rename would not reach.
+    let is_link =
+        |it: &PathBuf| it.is_symlink() && !it.starts_with("/dev") && !it.starts_with("/proc");
+    let target = file
+        .clone()
+        .filter(is_link)
+        .and_then(|it| it.canonicalize().ok());
+    let file = target.or(file);
     let is_plain = |it: &PathBuf| fs::symlink_metadata(it).map_or(true, |it| it.is_file());
     let part = file
         .clone()
         .filter(is_plain)
         .map(|it| it.with_added_extension("part"));
-    let _lock = part.as_ref().map(|it| lock(it)).transpose()?;
+    let lock = part.as_ref().map(|it| lock(it)).transpose()?;
+    if let Some((part, old)) = lock
+        .as_ref()
+        .zip(file.as_ref().and_then(|it| it.metadata().ok()))
+    {
+        // Some file systems have no modes.
+        let _ = part.set_permissions(old.permissions());
+    }
     let written = write_archive(part.clone().or(file.clone()), out, async |mut to| {
         let archive = if is_routed {
             client.export_volume_on(&volume.name, volume.node)

@@ -7,6 +7,7 @@ use model::spec::{Constraint, Mode, Mount, ServiceSpec, Source};
 
 use super::VOLUME_CHECKS_SINCE;
 use super::claim::{mounts, writes_any, written_paths};
+use super::unnamed::keeps_unnamed;
 use crate::draft::Draft;
 use crate::object::{Node, Service, StackHistory, Task, TaskState, stack_of};
 
@@ -87,6 +88,7 @@ pub(crate) fn has_one_writer(service: &Service) -> bool {
         matches!(it.source, Source::Bind { .. }) && it.creates_source && !it.is_read_only
     };
     writes_any(service)
+        || spec.mode == Mode::Global && keeps_unnamed(spec) && !service.unnamed_volumes.is_empty()
         || spec.mode == (Mode::Replicated { replicas: 1 })
             && spec.tie().is_some()
             && mounts(&spec.task).any(writes)

@@ -29,6 +29,13 @@ pub fn passes_on(spec: &ServiceSpec) -> bool {
         && ScopeLabel::of(&spec.labels) != Some(ScopeLabel::Node)
 }
 
+/// Whether a task gets those that its service has on its node. For a global service they have no owner.
+#[must_use]
+pub fn keeps_unnamed(spec: &ServiceSpec) -> bool {
+    passes_on(spec)
+        || spec.mode == Mode::Global && ScopeLabel::of(&spec.labels) != Some(ScopeLabel::Node)
+}
+
 /// The name of the volume at `path` that belongs to the service or task `holder`: `db_var-lib-mysql_1f2e3d4c`.
 #[must_use]
 pub fn unnamed_volume(service: &str, holder: Id, path: &str) -> String {

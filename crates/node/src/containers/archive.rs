@@ -332,6 +332,11 @@ impl Containers {
                 .0
                 .volumes
                 .mounted_in(self.0.tasks.running(*id).directory());
+            let is_inside = |it: &runtime::MountedVolume| {
+                let outer = crate::worker::unnamed::outer(&mounted, it);
+                crate::worker::holds_data(&it.target)
+                    && outer.is_some_and(|it| it.name.as_deref() == Some(name))
+            };
             let mut own = mounted.iter().filter(|it| it.name.is_none());
             service.is_some_and(|service| {
                 own.any(|it| {
@@ -340,6 +345,7 @@ impl Containers {
                         service.volume_holder(),
                         &it.target,
                     ) == name
+                        || is_inside(it)
                 })
             })
         };

@@ -64,7 +64,8 @@ fn part_of(outer: &Mount, path: &str, volumes: &Volumes) -> Option<Mount> {
     let name = outer
         .source
         .as_ref()
-        .filter(|it| outer.kind == MountKind::Volume && volumes.has_had_task(it))?;
+        .filter(|_| outer.kind == MountKind::Volume)
+        .filter(|it| volumes.has_had_task(it) || volumes.marker(it).is_some())?;
     let below = Path::new(path).strip_prefix(&outer.target).ok()?;
     let subpath = Path::new(outer.subpath.as_deref().unwrap_or_default()).join(below);
     let _first_file = volumes

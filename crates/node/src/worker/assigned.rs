@@ -12,7 +12,7 @@ use api::ContainerPort;
 use control::{Assignment, Difference, Network, Object, Service, Task, TaskState};
 use model::spec::Process;
 use model::{Id, Protocol, PublishMode};
-use runtime::Running;
+use runtime::{Running, Volumes};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, watch};
 
 use super::full_name;
@@ -36,6 +36,7 @@ pub struct Assigned {
     supervision: Arc<RwLock<()>>,
     shutdown: watch::Sender<bool>,
     api_sockets: Arc<ApiSockets>,
+    volumes: Volumes,
     /// Tasks that netd stops for a client or an import, not for managers.
     interrupted: Arc<Mutex<BTreeMap<Id, Interruption>>>,
 }
@@ -48,6 +49,7 @@ impl Assigned {
             supervision: Arc::default(),
             shutdown: watch::Sender::default(),
             api_sockets: Arc::new(ApiSockets::open(state)),
+            volumes: Volumes::new(state),
             interrupted: Arc::default(),
         }
     }
@@ -124,7 +126,12 @@ impl Assigned {
     /// A task's container as it is now; `None` for a command of the host. Without an assignment, the
     /// stored description takes its place.
     pub(crate) fn describe(&self, id: Id, running: &Running) -> Option<api::Container> {
-        if let Some(container) = self.planned(id) {
+        if let Some(mut container) = self.planned(id) {
+            if let Some(settings) = &mut container.spec.task.container {
+                super::unnamed::describe_parts(&mut settings.mounts, || {
+                    self.volumes.mounted_in(running.directory())
+                });
+            }
             return Some(description::with_process(container, running));
         }
         let container = description::with_process(running.description()?, running);

@@ -1,13 +1,14 @@
 //! Gives names to a task's volumes that have none, so that they outlive it.
 //!
-//! Those of a service with one replica pass on to the next task. Any other task has its own, which stay if it has
-//! written to them.
+//! Those of a service with one replica pass on to the next task, and those of a global service to the next on their node.
+//! Any other task has its own, which stay if it has written to them.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::path::{Component, Path};
 use std::time::Duration;
 
-use control::{Assignment, Service, Task, Volume, passes_on, unnamed_volume};
+use control::{Assignment, Service, Task, Volume, keeps_unnamed, unnamed_volume};
 use model::Id;
 use model::spec::{Mount, Process, Source};
 use runtime::{Executor, MountedVolume, Root, VolumeError, VolumeSettings, Volumes};
@@ -54,7 +55,7 @@ pub(super) fn name(
     let Some(container) = &mut process.container else {
         return Vec::new();
     };
-    let (mounts, is_passed) = (&mut container.mounts, passes_on(&service.spec));
+    let (mounts, is_passed) = (&mut container.mounts, keeps_unnamed(&service.spec));
     let stated = mounts.iter_mut().filter_map(|mount| {
         let path = name_one(mount, service, task)?;
         if let Source::Volume { labels, .. } = &mut mount.source {
@@ -75,12 +76,16 @@ pub(super) fn name(
             && root.as_ref().is_some_and(|it| !it.has_files(path))
     };
     let earlier = Vec::from_iter(service.unnamed_volumes.iter().filter(is_free).cloned());
-    let declared = root.and_then(|it| it.defaults.volumes.as_mut()).into_iter();
+    let Some(root) = root else {
+        return paths;
+    };
     let absolute = |path: &str| format!("/{}", path.trim_matches('/'));
+    let declared = root.defaults.volumes.iter_mut();
     let declared =
         declared.flat_map(|all| all.extract_if(.., |path, _| holds_data(&absolute(path))));
     // Outer ones first.
-    for path in BTreeSet::from_iter(declared.map(|(path, _)| absolute(&path)).chain(earlier)) {
+    let all = BTreeSet::from_iter(declared.map(|(path, _)| absolute(&path)).chain(earlier));
+    for path in all {
         let path = path.as_str();
         let above = mounts
             .iter()
@@ -96,8 +101,14 @@ pub(super) fn name(
                 || paths.contains(&it.target)
                 || claimed.iter().any(|name| Some(&**name) == it.volume_name())
         };
-        // Files that the service has there already stay in sight.
-        let is_apart = is_passed && service.unnamed_volumes.iter().any(|it| it == path);
+        // Files stay in sight: first those of the mount above, unless they may be the image's, then the service's own.
+        let is_covered = nearest.is_some_and(|it| has_files(volumes, &part_of(it, path)))
+            && !root.has_files(path);
+        let has_own = is_passed && service.unnamed_volumes.iter().any(|it| it == path);
+        if is_covered && outer.is_none() && is_passed && !has_own {
+            continue;
+        }
+        let is_apart = has_own && !(is_covered && outer.is_some_and(|it| !it.is_read_only));
         let mount = match outer {
             // The usual slip with databases: the user means the outer volume to have the data.
             Some(it) if !it.is_read_only && is_only_writer(it) && !is_apart => part_of(it, path),
@@ -117,10 +128,15 @@ pub(super) fn name(
 }
 
 fn has_files(volumes: &Volumes, part: &Mount) -> bool {
-    let volume = part.volume_name().and_then(|it| volumes.find(it).ok());
-    let directory = volume
+    let top = match &part.source {
+        Source::Bind { path, .. } => Some(path.into()),
+        Source::Volume { .. } | Source::Memory { .. } => part
+            .volume_name()
+            .and_then(|it| Some(volumes.find(it).ok()?.directory)),
+    };
+    let directory = top
         .zip(part.subpath.as_ref())
-        .map(|(it, below)| it.directory.join(below));
+        .map(|(it, below)| it.join(below));
     directory
         .and_then(|it| it.read_dir().ok()?.next())
         .is_some()
@@ -142,7 +158,7 @@ fn name_one(mount: &mut Mount, service: &Service, task: &Task) -> Option<String>
     }
     let path = mount.target.trim_end_matches('/');
     labels.insert(api::Volume::ANONYMOUS.to_owned(), String::new());
-    let holder = if passes_on(&service.spec) {
+    let holder = if keeps_unnamed(&service.spec) {
         service.volume_holder()
     } else {
         labels.insert(TASK.to_owned(), task.id.to_string());
@@ -176,7 +192,7 @@ pub(super) fn missed(
 
 /// Adds those of a task to the mounts that its spec states: backup tools look for them there.
 pub(super) fn describe(mounts: &mut Vec<api::cluster::Mount>, service: &Service, task: &Task) {
-    let has_passed = passes_on(&service.spec) || task.generation <= service.passed_until;
+    let has_passed = keeps_unnamed(&service.spec) || task.generation <= service.passed_until;
     let holder = if has_passed {
         service.volume_holder()
     } else {
@@ -197,6 +213,38 @@ pub(super) fn describe(mounts: &mut Vec<api::cluster::Mount>, service: &Service,
                 target: path.clone(),
                 ..Default::default()
             }),
+        }
+    }
+}
+
+/// Corrects [`describe`] for a task that has found its files in the volume above, and so lacks the service's own.
+pub(super) fn describe_parts(
+    mounts: &mut [api::cluster::Mount],
+    mounted: impl FnOnce() -> Vec<MountedVolume>,
+) {
+    let mounted = LazyCell::new(mounted);
+    for index in 0..mounts.len() {
+        let (before, inner) = (&mounts[..index], &mounts[index]);
+        let above = before
+            .iter()
+            .filter_map(|it| Some((it, Path::new(&inner.target).strip_prefix(&it.target).ok()?)));
+        if let Some((outer, below)) = above.max_by_key(|(it, _)| it.target.len())
+            && inner.kind == outer.kind
+            && !inner.read_only
+            && inner.subpath.is_none()
+            && mounted
+                .iter()
+                .any(|it| it.name.is_some() && it.name == outer.source)
+            && mounted
+                .iter()
+                .all(|it| it.name != inner.source && it.target != inner.target)
+        {
+            let subpath = below.to_str().map(str::to_owned);
+            mounts[index] = api::cluster::Mount {
+                subpath,
+                target: inner.target.clone(),
+                ..outer.clone()
+            };
         }
     }
 }
@@ -222,7 +270,10 @@ pub(super) fn of_adopted(mounted: &[MountedVolume], service: &Service, task: Id)
 }
 
 /// The named volume in which another one is mounted.
-fn outer<'a>(all: &'a [MountedVolume], inner: &MountedVolume) -> Option<&'a MountedVolume> {
+pub(crate) fn outer<'a>(
+    all: &'a [MountedVolume],
+    inner: &MountedVolume,
+) -> Option<&'a MountedVolume> {
     let above = all.iter().filter(|it| {
         *it != inner && it.name.is_some() && Path::new(&inner.target).starts_with(&it.target)
     });
@@ -248,7 +299,7 @@ pub(super) fn rescue(
     {
         let keep =
             |holder| volumes.rescue(own, &unnamed_volume(stem, holder, &own.target), &settings);
-        let passing = service.filter(|it| passes_on(&it.spec));
+        let passing = service.filter(|it| keeps_unnamed(&it.spec));
         let is_joined = |it: &&MountedVolume| {
             passing.is_some()
                 || service.is_some_and(|it| it.spec.mode.is_global())

@@ -267,8 +267,15 @@ pub(crate) async fn scale(
         let mut spec = now.spec.clone();
         spec.mode = mode;
         let before = State::clone(draft);
-        command::update_service(draft, now.id, now.meta.version, spec, Rollback::None)?;
+        command::update_service(
+            draft,
+            now.id,
+            now.meta.version,
+            spec.clone(),
+            Rollback::None,
+        )?;
         existing.apply(draft, now.id)?;
+        command::check_obstacles(&before, draft, &spec)?;
         Ok(conclude(draft, &before, now.id))
     });
     let mut accepted = scaling.await?;

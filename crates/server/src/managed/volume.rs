@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use api::cluster::Reference;
 use api::{Archive, Client, ClientError, NodeApi as _, VolumeMove, VolumeNames, VolumeOwner};
-use control::{MoveProgress, MoveState, Node, NodeState, State, Volume, VolumeUsers, command};
+use control::{
+    MoveProgress, MoveState, Node, NodeState, State, Task, TaskState, Volume, VolumeUsers, command,
+};
 use model::Id;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -176,7 +178,7 @@ fn claim(state: &State, users: &VolumeUsers<'_>, name: &str) -> VolumeOwner {
     })
 }
 
-/// The services that may need the copy which a move has left behind: the owner is down, or their tasks have yet to start.
+/// The services that may need the copy which a move has left behind: only a task that runs shows that the owner has the files.
 fn in_reserve_for(state: &State, name: &str) -> Vec<String> {
     let volume = name
         .rsplit_once(".old-")
@@ -186,7 +188,14 @@ fn in_reserve_for(state: &State, name: &str) -> Vec<String> {
             .get::<Node>(id)
             .is_some_and(|it| it.status.state != NodeState::Down)
     };
-    let doubtful = volume.filter(|it| it.arrival.is_some() || !it.owner.is_none_or(is_up));
+    let runs = |id: &Id| {
+        state
+            .get::<Task>(*id)
+            .is_some_and(|it| it.status.state == TaskState::Running)
+    };
+    let doubtful = volume.filter(|it| {
+        it.arrival.is_some() || !it.users.keys().any(runs) || !it.owner.is_none_or(is_up)
+    });
     doubtful
         .map(|it| VolumeUsers::of(state).naming(&it.name))
         .unwrap_or_default()
@@ -258,13 +267,7 @@ pub(crate) async fn move_to(
     node: &str,
 ) -> Result<VolumeOwner, Refusal> {
     let manager = agent.manager()?;
-    let state = manager.state();
-    let is_user = |_: &_, task: &control::Task| {
-        state
-            .named::<Volume>(name)
-            .is_some_and(|it| it.users.contains_key(&task.id))
-    };
-    let unprotected = upgrade::Unprotected::find(agent, &state, is_user).await;
+    let unprotected = upgrade::Unprotected::of_volume(agent, &manager.state(), name).await;
     let moving = manager.command(|draft| {
         let to = find_node(draft, node)?;
         command::move_volume(draft, name, to)?;
@@ -447,6 +450,12 @@ pub(crate) async fn import(
     let before = owned(&state);
     if before.as_ref().is_some_and(|it| it.moving.is_some()) {
         return Err(Refusal::Busy(format!("volume {name} is moving")));
+    }
+    if before.is_some() {
+        let unprotected = upgrade::Unprotected::of_volume(agent, &state, name).await;
+        unprotected
+            .check_stop(&state)
+            .map_err(raft::NotDone::from)?;
     }
     let imported = client(agent, node).import_volume(name, archive).await;
     let imported = imported.map_err(refused(&state, node))?;

@@ -150,7 +150,7 @@ fn of_places(state: &State, before: &Service, service: &Service) -> Vec<String> 
             && !had.contains(outer)
         {
             warnings.push(format!(
-                "the files of {name} at {path} stay in {}, and are no part of {source} or of its backups",
+                "the files of {name} at {path} stay in {}, and are no part of {source} or of its backups, unless that has files there already",
                 inner.source
             ));
         }
@@ -422,7 +422,7 @@ fn of_order(state: &State, before: &Service, service: &Service) -> Vec<String> {
         return warnings;
     }
     let overlaps = spec.mode == Mode::Replicated { replicas: 1 } && !has_one_writer(service);
-    if gets_unnamed {
+    if gets_unnamed || spec.mode == Mode::Global && has_one_writer(service) {
         warnings.push(format!(
             "{name} is updated stop-first, for its volumes at {paths}: label it netd.scope=node if they hold no data"
         ));

@@ -45,6 +45,27 @@ impl Unprotected {
         Self(all)
     }
 
+    /// Looks at the tasks that have a volume.
+    pub(super) async fn of_volume(agent: &ThisNode, state: &State, name: &str) -> Self {
+        let volume = state.named::<Volume>(name);
+        Self::find(agent, state, |_, task| {
+            volume.is_some_and(|it| it.users.contains_key(&task.id))
+        })
+        .await
+    }
+
+    /// Refuses a command that ends those tasks.
+    pub(super) fn check_stop(&self, state: &State) -> Result<(), CommandError> {
+        let refusal = self.0.iter().find_map(|(task, path)| {
+            let service = state.get::<Service>(task.service)?.spec.name.to_string();
+            Some(VolumeRefusal::Upgrade {
+                service,
+                path: path.clone(),
+            })
+        });
+        refusal.map_or(Ok(()), |it| Err(it.into()))
+    }
+
     /// Refuses a change of a service, node or volume that replaces one of those tasks.
     pub(in crate::managed) fn check(&self, after: &State) -> Result<(), CommandError> {
         for (task, path) in &self.0 {
