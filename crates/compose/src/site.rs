@@ -13,7 +13,7 @@ pub struct Site {
     pub is_only_node: bool,
     /// The user's choice.
     pub data_directories: Option<DataDirectories>,
-    /// The constraints for the nodes on which removed services of the stack have left directories, by their paths.
+    /// The constraints for the nodes of directories without a tie, by their paths: those of removed services, or of another client.
     pub left: BTreeMap<String, String>,
     /// Whether the data of a directory may get another place, and leave its files behind.
     pub is_forced: bool,

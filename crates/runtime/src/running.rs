@@ -28,9 +28,6 @@ use crate::health::HealthLog;
 use crate::volumes::Use;
 use crate::{Error, Signal, to, tuning};
 
-/// A file in the directory of a process that was asked to end: its exit status is no result.
-const STOPPED: &str = "stopped";
-
 /// What tests of its health have shown, in its directory.
 const HEALTH: &str = "health";
 /// The caller's description of the task, for the next netd.
@@ -118,7 +115,7 @@ impl Running {
     /// As [`Self::signal`].
     pub async fn signal_end(&self, signal: Signal) -> Result<(), Error> {
         // A full disk must not prevent the stop.
-        let _ = fs::File::create(self.directory.join(STOPPED));
+        let _ = fs::File::create(self.directory.join(shim::STOPPED));
         self.signal(signal).await?;
         if self.is_frozen() {
             // It may have ended just now.
@@ -127,10 +124,10 @@ impl Running {
         Ok(())
     }
 
-    /// Whether it has got [`Self::signal_end`], from any netd.
+    /// Whether it has got [`Self::signal_end`], from any netd, or the signal of a power-off.
     #[must_use]
     pub fn was_stopped(&self) -> bool {
-        self.directory.join(STOPPED).exists()
+        self.directory.join(shim::STOPPED).exists()
     }
 
     /// Asks it to end, and kills it when it has not within `grace`.

@@ -35,6 +35,9 @@ pub const CONTROL: &str = "control.sock";
 /// The specification of a container, as its OCI runtime reads it.
 pub const SPEC: &str = "config.json";
 
+/// An empty file, which shows that the task was told to end.
+pub const STOPPED: &str = "stopped";
+
 /// A process on the host's file system, in namespaces and control groups of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -13,6 +13,7 @@ use anyhow::{Context, Error, Result, bail};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{close, setsid};
 use shim::{End, Exit, SocketPath, Status, Task, cgroup, stream};
 
@@ -80,6 +81,10 @@ pub(crate) fn execute(directory: &Path) -> Result<()> {
         Ok(supervisor) => supervisor.serve().unwrap_or_else(|error| failed(&error)),
         Err(error) => failed(error),
     };
+    if is_powering_off() {
+        // A full disk must not prevent the clean-up.
+        let _ = File::create(directory.join(shim::STOPPED));
+    }
     let code = match &exit {
         Exit::Code(code) => *code,
         Exit::Signal(signal) => 128 + signal,
@@ -107,6 +112,14 @@ pub(crate) fn execute(directory: &Path) -> Result<()> {
 /// The signals that init sends to all processes at power-off. A task that writes while it stops needs the reader of its pipes.
 pub(crate) fn ignored_signals() -> SigSet {
     Signal::SIGTERM | Signal::SIGHUP
+}
+
+/// Whether such a signal is pending. A task that has exited with 0 has then not completed its work.
+fn is_powering_off() -> bool {
+    let pending = SignalFd::with_flags(&Signal::SIGTERM.into(), SfdFlags::SFD_NONBLOCK);
+    pending
+        .and_then(|it| it.read_signal())
+        .is_ok_and(|it| it.is_some())
 }
 
 /// Closes files that netd has inherited from its parent, so that tasks do not inherit them.

@@ -94,7 +94,9 @@ impl Lowering<'_> {
                 mount.bind_recursive = item["bind"]["recursive"].as_str().parse().ok();
                 self.pin(item, task)?;
                 self.has_input |= !is_for_data(source, &mount.target, true);
-                if related.is_empty() && matches!(mode, Mode::Replicated { .. } | Mode::Global) {
+                if (related.is_empty() || self.is_settings_file(item))
+                    && matches!(mode, Mode::Replicated { .. } | Mode::Global)
+                {
                     let path = self.reader.shown(source).display();
                     let text = format!(
                         "tasks read {path} on their node, and a deploy does not restart them for its changes"
@@ -251,7 +253,7 @@ impl Lowering<'_> {
                 task.placement.constraints.push(tie.unwrap_or_else(own));
             }
             // Services of one file may have a directory of this name on a node each.
-            Some(_) if self.site.is_forced || self.is_bound_for(source, task) => {}
+            _ if self.site.is_forced || self.is_bound_for(source, task) => {}
             Some(tie) if !task.placement.constraints.iter().any(|it| is_same(it, tie)) => {
                 let (path, tie) = (item["source"].as_str().to_owned(), tie.clone());
                 return Err(item.problem(Cause::OtherNode { path, tie }));
@@ -265,6 +267,11 @@ impl Lowering<'_> {
                         .iter()
                         .any(|it| is_same(it, left))
                 }) {
+                    let mut deployed = self.site.services.values().flat_map(mounts);
+                    if deployed.any(|it| it.source.as_deref() == source.to_str()) {
+                        let (path, tie) = (item["source"].as_str().to_owned(), left.clone());
+                        return Err(item.problem(Cause::OtherNode { path, tie }));
+                    }
                     self.reader.warn(&item.at, format!("a removed service has left its files with {left}, and tasks do not see them"));
                 }
             }
@@ -340,6 +347,38 @@ impl Lowering<'_> {
             })),
             None => Ok(()),
         }
+    }
+
+    /// Refuses other files in place of those that the deployed service has at the target of a mount.
+    pub(super) fn check_place(&self, item: &Node, service: &str, mount: &Mount) -> Result<()> {
+        let deployed = self
+            .site
+            .services
+            .get(service)
+            .and_then(|it| mount_at(it, &mount.target));
+        let Some(deployed) = deployed.filter(|it| !it.read_only && !self.site.is_forced) else {
+            return Ok(());
+        };
+        let (path, earlier) = (
+            Path::new(item["source"].as_str()),
+            deployed.source.clone().unwrap_or_default(),
+        );
+        let is_kept = match (deployed.kind, mount.kind) {
+            _ if (&deployed.source, &deployed.subpath) == (&mount.source, &mount.subpath) => true,
+            (MountKind::Bind, MountKind::Bind) => {
+                let has_code = !is_for_data(path, &mount.target, true) && self.has_files(path);
+                has_code || self.reader.files.is_same(Path::new(&earlier), path)
+            }
+            // The user has brought the files over.
+            (_, MountKind::Bind) => self.has_files(path),
+            (MountKind::Bind, _) => path.ancestors().any(|it| self.has_volume(it)),
+            _ => false,
+        };
+        if is_kept || earlier.is_empty() {
+            return Ok(());
+        }
+        let path = path.display().to_string();
+        Err(item.problem(Cause::OtherDirectory { path, earlier }))
     }
 
     /// Whether a bind is of one file that can be sent, so that a deploy sees its changes.

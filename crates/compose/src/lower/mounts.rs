@@ -79,6 +79,7 @@ impl Lowering<'_> {
                 if !self.keep_data(item, &mut mount, (mode, task))? {
                     return self.send(item, targets, task);
                 }
+                self.check_place(item, service, &mount)?;
             }
             MountKind::Bind => {
                 let path = source
@@ -107,7 +108,7 @@ impl Lowering<'_> {
                 if source.stated().is_some() {
                     self.name_volume(&mut mount, source)?;
                     self.warn_of_copies(&mount, source, (mode, task));
-                } else if !matches!(mode, Mode::Replicated { replicas: 0 | 1 }) {
+                } else if !matches!(mode, Mode::Replicated { replicas: 0 | 1 } | Mode::Global) {
                     let text = format!(
                         "the volume at {} has no name, so each new task starts with an empty one",
                         mount.target
@@ -116,7 +117,19 @@ impl Lowering<'_> {
                 }
             }
         }
+        self.has_input |= mount.kind == MountKind::Bind && self.is_input(item, service);
         Ok(Some(mount))
+    }
+
+    /// Whether a bind has files of the project that no other service writes, such as migrations.
+    fn is_input(&self, item: &Node, service: &str) -> bool {
+        let source = item["source"].as_str();
+        let others = self.root["services"]
+            .entries()
+            .filter(|(key, _)| self.service_name(key) != service);
+        let mut items = others.flat_map(|(_, it)| it["volumes"].items());
+        Path::new(source).starts_with(self.directory)
+            && !items.any(|it| it["source"].as_str() == source && !it["read_only"].is_true())
     }
 
     /// Whether nodes create the missing source of a bind. One that nothing writes would stay an empty directory, where the

@@ -271,3 +271,32 @@ fn an_empty_directory_does_not_replace_its_volume_after_the_removal_of_the_stack
             .contains("has its data in volume")
     );
 }
+
+#[test]
+fn a_directory_gets_another_path_only_by_force() {
+    for place in [DataDirectories::Node, DataDirectories::Volume] {
+        for path in ["./data/db", "./pgdata"] {
+            let mut site = site(true, Some(place));
+            let first = lower(&service("volumes: ['./data:/data']"), &site).unwrap();
+            site.services.insert(first.name.clone(), first);
+            let text = service(&format!("volumes: ['{path}:/data']"));
+            assert!(lower(&text, &site).unwrap_err().contains("has its data in"));
+            site.is_forced = true;
+            lower(&text, &site).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_job_runs_always_for_a_directory_that_no_other_service_writes() {
+    for (of_app, runs_always) in [("./data", true), ("./db", false)] {
+        let text = format!(
+            "services:\n  a: {{image: x, volumes: ['./db:/sql']}}\n  \
+             b: {{image: x, volumes: ['{of_app}:/data'], depends_on: {{a: {{condition: service_completed_successfully}}}}}}\n"
+        );
+        let deployment = project(&text)
+            .unwrap()
+            .deployment(&files(&text), &site(true, None));
+        assert_eq!(deployment.unwrap().services[0].runs_always, runs_always);
+    }
+}

@@ -8,6 +8,7 @@ mod hold;
 mod inheritance;
 mod losses;
 mod network;
+mod other_data;
 mod places;
 mod refusal;
 mod revision;
@@ -63,6 +64,8 @@ pub struct DeployStep {
     pub finish: bool,
     /// Whether all services of the stack are applied after this step.
     pub is_last: bool,
+    /// Whether the client finishes without a look at the tasks.
+    pub is_detached: bool,
 }
 
 /// The remarks on a change of a stack that has been made.
@@ -162,7 +165,9 @@ pub fn roll_back_stack(
     let history = history(draft, name);
     let wanted = history.as_ref().and_then(|it| it.previous.as_ref());
     let wanted = wanted.ok_or_else(|| StackRefusal::NoRevision(name.to_owned()))?;
-    let services = history.iter().flat_map(|it| it.changed_by_others.clone());
+    let services = history
+        .iter()
+        .flat_map(|it| revision::changed_by_others(draft, it));
     let services: Vec<_> = services.collect();
     if scope == RollbackScope::OneRelease && !services.is_empty() {
         let name = name.to_owned();

@@ -50,9 +50,12 @@ pub struct StackHistory {
     /// The ports of removed services that have had a list of clients or a rate limit.
     #[serde(default)]
     pub removed_ports: Vec<PublishSpec>,
-    /// The start of an unfinished deploy that has applied all its services, and so may succeed without its client.
+    /// The start of a deploy that has applied all its services, and whose client has not seen the outcome.
     #[serde(default)]
     pub applied_since: Option<Time>,
+    /// Whether a step since `previous` was forced. Only then may another path of a directory have other files.
+    #[serde(default)]
+    pub was_forced: bool,
 }
 
 impl StackHistory {
@@ -71,6 +74,7 @@ impl StackHistory {
             removed_ties: BTreeMap::new(),
             removed_ports: Vec::new(),
             applied_since: None,
+            was_forced: false,
         }
     }
 
@@ -100,6 +104,9 @@ pub struct StackHold {
     pub holder: String,
     pub since: Time,
     pub until: Time,
+    /// Whether its command has `--force`.
+    #[serde(default)]
+    pub is_forced: bool,
 }
 
 /// The objects of a stack at one moment.

@@ -181,16 +181,25 @@ pub(crate) fn left_for<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a U
         .then_some(&last.volumes)
 }
 
-/// A warning for a new service that does not start empty.
+/// A warning for a new service whose stack has had one with its name, and with unnamed volumes.
 pub(crate) fn return_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
-    let paths = left_for(state, spec)
-        .filter(|_| state.named::<Service>(spec.name.as_str()).is_none())?
-        .paths
-        .join(", ");
-    Some(format!(
-        "service {} gets the files again that it had in {paths}",
-        spec.name
-    ))
+    let name = spec.name.as_str();
+    let stack = stack_of(&spec.labels).filter(|_| state.named::<Service>(name).is_none())?;
+    if let Some(left) = left_for(state, spec) {
+        return Some(format!(
+            "service {name} gets the files again that it had in {}",
+            left.paths.join(", ")
+        ));
+    }
+    let is_left = |it: &RemovedService| it.name == name && it.stack == stack;
+    let volume = &state
+        .all::<Volume>()
+        .find(|it| it.left_by.as_ref().is_some_and(is_left))?
+        .name;
+    let is_mounted = mounts(&spec.task).any(|it| it.volume_name() == Some(volume));
+    (!is_mounted).then(|| {
+        format!("service {name} starts without volume {volume}, which it had before its removal")
+    })
 }
 
 /// Notes the paths that a node reports for a task of the service, once the format has them. Returns whether any is new.

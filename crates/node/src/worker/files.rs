@@ -169,6 +169,9 @@ pub(super) fn open_volumes(
             && mounts.any(|it| it.volume_name() == Some(&volume.name))
     };
     for mount in container.iter().flat_map(|it| &it.mounts) {
+        if let Some(Err(error)) = mount.volume_name().map(|it| volumes.note_service(it)) {
+            tracing::warn!(%error, "cannot note that a service has a volume");
+        }
         // Docker would take the volume that exists, such as an empty one that a container has left.
         if let Source::Volume {
             name: Some(name),

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 
-use super::{DATA, Volumes, note_writer};
+use super::{Volumes, note_writer};
 
 const OF_SERVICE: &str = "of-service";
 const OF_FORMER_CLUSTER: &str = "of-former-cluster";
@@ -14,10 +14,16 @@ impl Volumes {
     /// # Errors
     /// When the host refuses.
     pub fn note_task(&self, name: &str) -> io::Result<()> {
-        let own = self.0.join(name);
-        // A service may read the copy that a move has left.
-        note_writer(&own.join(DATA))?;
-        File::create(own.join(OF_SERVICE)).map(drop)
+        File::create(self.0.join(name).join(OF_SERVICE)).map(drop)
+    }
+
+    /// Notes that a service names a volume. If a move has left that behind, no later one removes it.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn note_service(&self, name: &str) -> io::Result<()> {
+        self.find(name)
+            .map_or(Ok(()), |it| note_writer(&it.directory))
     }
 
     /// Counts all volumes on devices as written by tasks, once: earlier releases kept no such note, and ignored changed options.

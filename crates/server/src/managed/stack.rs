@@ -88,7 +88,7 @@ pub(crate) async fn plan(
                 .for_each(|it| draft.remove::<Task>(it.id));
         }
     }
-    let existing = existing(agent, &state, &wanted, step).await?;
+    let existing = existing(agent, &state, name, &wanted, step).await?;
     report
         .warnings
         .extend(deploy(&mut draft, name, (&wanted, step), &existing).map_err(NotDone::from)?);
@@ -127,7 +127,7 @@ pub(crate) async fn apply(
     let state = manager.latest().await?;
     let mut wanted = wanted::revision(agent, &state, name, step).await?;
     let pinned = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
-    let existing = existing(agent, &state, &wanted, step).await?;
+    let existing = existing(agent, &state, name, &wanted, step).await?;
     let hold = step.hold.as_deref().map(hold::id).transpose()?;
     let deploying = change(&manager, name, |draft| {
         command::check_hold(draft, name, hold)?;
@@ -161,6 +161,7 @@ fn deploy(
         prune: step.prune,
         finish: step.finish,
         is_last: step.last,
+        is_detached: !step.wait,
     };
     let warnings = command::deploy_stack(draft, name, wanted, &step)?;
     for service in &step.services {
@@ -175,9 +176,17 @@ fn deploy(
 async fn existing(
     agent: &ThisNode,
     state: &State,
+    name: &str,
     wanted: &Revision,
     step: &StackStep,
 ) -> Result<Existing, Refusal> {
+    let is_pruned = |it: &Service, _: &Task| {
+        step.prune
+            && stack_of(&it.spec.labels) == Some(name)
+            && wanted.services.iter().all(|spec| spec.name != it.spec.name)
+    };
+    let unprotected = Unprotected::find(agent, state, is_pruned).await;
+    unprotected.check_stop(state).map_err(NotDone::from)?;
     let specs = wanted
         .services
         .iter()
@@ -270,6 +279,10 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, 
     if report::changes(&before, &State::default(), name, Values::Hidden).is_empty() {
         return Err(not_found(name));
     }
+    let unprotected = Unprotected::find(agent, &before, |it, _| {
+        stack_of(&it.spec.labels) == Some(name)
+    })
+    .await;
     let removing = change(&manager, name, |draft| {
         Ok(StackRemarks {
             warnings: command::remove_stack_services(draft, name),
@@ -277,6 +290,7 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, 
         })
     });
     let mut report = removing.await?;
+    report.warnings.extend(unprotected.losses(&before));
     report
         .warnings
         .extend(wait_for_tasks(&manager, &before, name).await);

@@ -38,7 +38,11 @@ impl Plan {
         };
         let site = Site {
             is_forced,
-            left: history.directories,
+            left: history
+                .directories
+                .into_iter()
+                .chain(before.untied_directories())
+                .collect(),
             ..site(client, (project, wanted), &before).await?
         };
         let mut deployment = project.deployment(&source::Disk, &site)?;
@@ -165,6 +169,14 @@ impl Plan {
         };
         self.step.rerun = reruns(&self.services, &changed, is_due);
         self.step.rerun.retain(|it| self.step.services.contains(it));
+        let unchanged = self
+            .step
+            .services
+            .iter()
+            .filter(|it| !changed.contains(it.as_str()) && !self.step.rerun.contains(it));
+        for name in unchanged.filter(|it| before.has_exited(it)) {
+            console.warn(format!("{name} has exited with 0, and does not run again: see `netctl service update --force {name}`"));
+        }
         if !self.step.rerun.is_empty() {
             return Ok(client.plan_stack(&console.outcome.name, &self.step).await?);
         }

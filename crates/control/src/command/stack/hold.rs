@@ -54,6 +54,7 @@ pub fn hold_stack(
         id: request.id,
         holder: request.holder[..request.holder.floor_char_boundary(MAX_HOLDER)].to_owned(),
         since: draft.time(),
+        is_forced: request.takes_over,
         until: draft.time().after(LEASE),
     });
     draft.put(history);

@@ -53,7 +53,7 @@ pub(in crate::command) fn note_ports(draft: &mut Draft, spec: &ServiceSpec) {
     let ports = spec.endpoint.ports.iter();
     let ports = Vec::from_iter(
         ports
-            .filter(|it| it.published.is_some() && is_restricted(it))
+            .filter(|it| it.published.is_some() && (is_restricted(it) || !it.from.is_empty()))
             .cloned(),
     );
     let mut history = match draft.named::<StackHistory>(stack).cloned() {
@@ -85,6 +85,10 @@ fn restrict_new_ports(state: &State, spec: &mut ServiceSpec, known: &[PublishSpe
             && !now.is_some_and(|it| publishes(&it.spec, port))
         {
             restrict(port, known);
+            // Docker's client drops the address of a port.
+            if port.from.is_empty() && !spec.docker.is_empty() {
+                port.from = known.from.clone();
+            }
         }
     }
 }

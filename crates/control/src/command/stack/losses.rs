@@ -1,10 +1,10 @@
 //! Warnings of what a stack loses although no file says so.
 
-use model::spec::{Mode, Mount, PublishSpec, ServiceSpec, Source, policy};
+use model::spec::{PublishSpec, ServiceSpec, policy};
 
 use super::{Transition, inheritance, stack_members};
 use crate::command::unknown_volumes;
-use crate::command::volume::{data_paths, has_tasks, is_cache, is_twin};
+use crate::command::volume::{data_paths, has_tasks, is_twin};
 use crate::object::{Node, Service, StackHistory};
 use crate::volumes::claim::{self, data_mounts};
 use crate::volumes::unnamed;
@@ -126,47 +126,6 @@ impl Transition<'_> {
         if !nodes.is_empty() {
             self.warn(format!("nodes that are down keep the earlier tasks, ports and restrictions until managers reach them: {nodes}"));
         }
-    }
-
-    /// A single task that a rollback would return to other files, with their path.
-    pub(super) fn other_data(&self) -> Option<(String, String)> {
-        let place = |it: &Mount| match &it.source {
-            // Each release may have its code in another checkout.
-            Source::Bind { path, .. } => path.rsplit('/').next().map(str::to_owned),
-            Source::Volume { name, .. } => Some(name.clone().unwrap_or_default()),
-            Source::Memory { .. } => None,
-        };
-        self.wanted
-            .services
-            .iter()
-            .filter(|it| it.mode == Mode::Replicated { replicas: 1 })
-            .find_map(|spec| {
-                let now = self.draft.named::<Service>(spec.name.as_str())?;
-                let is_data = |it: &&Mount| {
-                    !it.is_read_only
-                        && (it.volume_name().is_some()
-                            || now.spec.tie().is_some() && it.creates_source)
-                };
-                let differs = |mount: &&Mount| match claim::mounts(&spec.task)
-                    .find(|it| it.target == mount.target)
-                {
-                    Some(earlier) => place(earlier) != place(mount),
-                    None => now.unnamed_volumes.contains(&mount.target),
-                };
-                let is_written = |mount: &&Mount| {
-                    let mut tasks = self
-                        .draft
-                        .tasks_of(now.id)
-                        .filter(|it| it.status.running.is_some());
-                    !is_cache(mount)
-                        && tasks.any(|it| claim::mounts(&it.spec).any(|it| it == *mount))
-                };
-                let mount = claim::mounts(&now.spec.task)
-                    .filter(is_data)
-                    .filter(differs)
-                    .find(is_written)?;
-                Some((spec.name.to_string(), mount.target.clone()))
-            })
     }
 
     /// The tasks and files that a rollback does not bring back.

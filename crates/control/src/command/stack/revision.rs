@@ -23,25 +23,24 @@ pub(super) enum Progress {
 }
 
 impl Transition<'_> {
-    /// Finishes a deploy that has succeeded after its client gave up, so that a rollback of this one returns to it.
+    /// Judges a deploy whose client has given up or detached: a rollback of this one returns to it only if it has succeeded.
     pub(super) fn conclude_earlier(&mut self, step: &DeployStep) {
         let history = history(&self.draft, self.name).filter(|_| !step.services.is_empty());
         let Some((id, start)) = history.and_then(|it| Some((it.id, it.applied_since?))) else {
             return;
         };
-        let has_succeeded = |it: &Arc<Service>| {
-            // Managers may have undone its update.
+        let has_failed = |it: &Arc<Service>| {
             let update = it.update.as_ref().filter(|it| it.started >= start);
-            update
-                .is_none_or(|it| matches!(it.state, UpdateState::Updating | UpdateState::Completed))
-                && service::works(&self.draft, it)
+            update.is_some_and(|it| {
+                !matches!(it.state, UpdateState::Updating | UpdateState::Completed)
+            })
         };
-        let has_succeeded = stack_members(&self.draft, self.name)
-            .iter()
-            .all(has_succeeded);
+        let services = stack_members(&self.draft, self.name);
+        let has_failed = services.iter().any(has_failed);
+        let works = services.iter().all(|it| service::works(&self.draft, it));
         self.draft.change(id, |it: &mut StackHistory| {
             it.applied_since = None;
-            it.is_deploying &= !has_succeeded;
+            it.is_deploying = has_failed || it.is_deploying && !works;
         });
     }
 
@@ -80,9 +79,13 @@ impl Transition<'_> {
                 self.warn(text.to_owned());
             }
         } else if let Some(history) = history(before, self.name).filter(is_continued) {
+            self.draft.change(history.id, |it: &mut StackHistory| {
+                it.was_forced |= is_forced(it)
+            });
             if step.finish {
                 self.draft.change(history.id, |it: &mut StackHistory| {
-                    (it.is_deploying, it.applied_since) = (false, None)
+                    it.is_deploying = false;
+                    it.applied_since.take_if(|_| !step.is_detached);
                 });
             }
         } else if self.is_revised {
@@ -148,8 +151,30 @@ impl Transition<'_> {
                 && self.draft.format() >= HOLDS_SINCE,
             changed_by_others: Vec::new(),
             is_stalled: false,
+            was_forced: is_forced(&known),
             applied_since: None,
             ..known
         });
     }
+}
+
+fn is_forced(history: &StackHistory) -> bool {
+    history.hold.as_ref().is_some_and(|it| it.is_forced)
+}
+
+/// The services that other clients have changed since the last deploy. Before format 9 only Docker's leave a trace.
+pub(super) fn changed_by_others(state: &State, history: &StackHistory) -> Vec<String> {
+    if state.format() >= HOLDS_SINCE {
+        return history.changed_by_others.clone();
+    }
+    let all = stack_members::<Service>(state, &history.name).into_iter();
+    let is_released = |it: &Service| {
+        it.previous
+            .as_ref()
+            .is_none_or(|old| !service::runs_same(old, &it.spec))
+    };
+    let changed = all.filter(|it| {
+        !it.spec.docker.is_empty() && it.meta.updated > history.meta.updated && is_released(it)
+    });
+    changed.map(|it| it.spec.name.to_string()).collect()
 }

@@ -122,6 +122,9 @@ impl<'a> Transition<'a> {
         }
         self.provide_files::<Secret>(&mut spec.task.process.secrets)?;
         self.provide_files::<Config>(&mut spec.task.process.configs)?;
+        // Until the upgrade is complete, a revision does not say which services have completed.
+        let is_unrecorded =
+            self.direction == Direction::Rollback && self.draft.format() < super::HOLDS_SINCE;
         let outcome = match now {
             Some(now) if is_same(&now.spec, &spec) => self.keep(&now, &spec, step),
             now if self.direction == Direction::Rollback && spec.mode.is_job() => {
@@ -129,7 +132,7 @@ impl<'a> Transition<'a> {
             }
             // Its tasks get that spec, too, or the updater would run it again.
             Some(now)
-                if self.wanted.completed.iter().any(|it| it == name)
+                if (self.wanted.completed.iter().any(|it| it == name) || is_unrecorded)
                     && is_done(&self.draft, &now)
                     && now.spec.mode == spec.mode =>
             {
@@ -366,6 +369,7 @@ pub(super) fn is_done(state: &State, service: &Service) -> bool {
     let last = tasks().max_by_key(|it| it.age());
     !spec.mode.is_job()
         && spec.endpoint.ports.is_empty()
+        && spec.task.process.health.is_none()
         && spec.task.restart.condition != RestartCondition::Any
         && last.is_some_and(|it| it.status.state == TaskState::Complete)
         && !tasks().any(|it| is_live(it))

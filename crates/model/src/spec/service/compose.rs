@@ -19,19 +19,24 @@ impl ServiceSpec {
     /// The constraint that keeps the service on the node with its directories.
     #[must_use]
     pub fn tie(&self) -> Option<&Constraint> {
-        let tie = self
-            .task
+        self.pin()
+            .filter(|_| self.labels.contains_key(Self::DATA_DIRS))
+    }
+
+    /// The constraint that leaves it one node.
+    #[must_use]
+    pub fn pin(&self) -> Option<&Constraint> {
+        self.task
             .placement
             .constraints
             .iter()
-            .rfind(|it| names_node(it));
-        tie.filter(|_| self.labels.contains_key(Self::DATA_DIRS))
+            .rfind(|it| names_node(it))
     }
 
     /// Whether a constraint leaves it one node.
     #[must_use]
     pub fn is_pinned(&self) -> bool {
-        self.task.placement.constraints.iter().any(names_node)
+        self.pin().is_some()
     }
 
     /// The end of the name of the volume for a stack's directory, which is at `relative` from `up` levels above the project's.

@@ -54,8 +54,19 @@ impl Unprotected {
         .await
     }
 
+    /// Warnings for the removal of their services.
+    pub(in crate::managed) fn losses(&self, state: &State) -> Vec<String> {
+        let warning = |(task, path): &(Arc<Task>, String)| {
+            let service = &state.get::<Service>(task.service)?.spec.name;
+            Some(format!(
+                "the files of {service} at {path} are deleted if its node runs a release before 0.10.0"
+            ))
+        };
+        self.0.iter().filter_map(warning).collect()
+    }
+
     /// Refuses a command that ends those tasks.
-    pub(super) fn check_stop(&self, state: &State) -> Result<(), CommandError> {
+    pub(in crate::managed) fn check_stop(&self, state: &State) -> Result<(), CommandError> {
         let refusal = self.0.iter().find_map(|(task, path)| {
             let service = state.get::<Service>(task.service)?.spec.name.to_string();
             Some(VolumeRefusal::Upgrade {

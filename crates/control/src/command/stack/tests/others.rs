@@ -12,7 +12,7 @@ pub(super) fn newest() -> World {
     world
 }
 
-fn change_web(world: &mut World, change: impl FnOnce(&mut ServiceSpec)) {
+pub(super) fn change_web(world: &mut World, change: impl FnOnce(&mut ServiceSpec)) {
     let (web, before) = (web(world), world.state.clone());
     let mut spec = web.spec.clone();
     change(&mut spec);

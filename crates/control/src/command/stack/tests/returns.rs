@@ -2,7 +2,7 @@
 
 use model::spec::{Availability, NodeSpec};
 
-use super::others::{newest, release, revision};
+use super::others::{change_web, newest, release, revision};
 use super::*;
 use crate::object::{Update, UpdateState, VolumeFiles};
 use crate::testing::with_volumes;
@@ -251,12 +251,20 @@ fn a_rollback_to_other_files_needs_force() {
     }
     let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
     assert!(text.contains("gives web other files at /3"), "{text}");
+    change_web(&mut world, |it| it.mode = Mode::Replicated { replicas: 0 });
+    converge(&mut world, TaskState::Complete);
+    world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
     assert_eq!(roll_back_within(&mut world, RollbackScope::Any), [""; 0]);
 }
 
 #[test]
 fn a_rollback_gives_a_completed_service_its_spec_and_no_task() {
-    let mut world = newest();
+    [newest(), world()]
+        .into_iter()
+        .for_each(completed_service_is_rolled_back);
+}
+
+fn completed_service_is_rolled_back(mut world: World) {
     for name in ["first", "second"] {
         let mut wanted = release(name);
         wanted.services[0].task.restart.condition = RestartCondition::OnFailure;
@@ -329,14 +337,7 @@ fn the_absolute_path_of_a_directory_keeps_its_node() {
 #[test]
 fn a_rollback_returns_to_a_release_that_has_outlasted_its_client() {
     for (is_last, expected) in [(true, "slow"), (false, "first")] {
-        let mut world = newest();
-        deploy(&mut world, &release("first"));
-        let hold = HoldRequest {
-            id: Id::new(1),
-            holder: String::new(),
-            takes_over: false,
-        };
-        world.ask(|it| hold_stack(it, SHOP, &hold)).unwrap();
+        let mut world = held();
         step(
             &mut world,
             &release("slow"),
@@ -352,4 +353,89 @@ fn a_rollback_returns_to_a_release_that_has_outlasted_its_client() {
             Some(expected)
         );
     }
+}
+
+#[test]
+fn a_rollback_to_another_directory_needs_force_if_its_deploy_did() {
+    for takes_over in [false, true] {
+        let mut world = newest();
+        for path in ["/srv/16/data", "/srv/17/data"] {
+            let mut tied = with_directory("web");
+            tied.labels
+                .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
+            tied.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
+            let mount = &mut tied.task.process.container.as_mut().unwrap().mounts[0];
+            (mount.source, mount.creates_source) = (
+                Source::Bind {
+                    path: path.to_owned(),
+                    propagation: None,
+                },
+                true,
+            );
+            let hold = HoldRequest {
+                id: Id::new(1),
+                holder: String::new(),
+                takes_over,
+            };
+            world.ask(|it| hold_stack(it, SHOP, &hold)).unwrap();
+            deploy(&mut world, &revision(vec![tied]));
+        }
+        let result = world.ask(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
+        assert_eq!(result.is_err(), takes_over);
+    }
+}
+
+#[test]
+fn a_rollback_during_an_upgrade_does_not_skip_the_release_of_docker() {
+    let mut world = world();
+    deploy(&mut world, &release("first"));
+    deploy(&mut world, &release("second"));
+    change_web(&mut world, |it| {
+        (it.docker, it.task.process.hostname) = ("{}".into(), None)
+    });
+    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
+    assert!(text.starts_with("another client has changed web"), "{text}");
+}
+
+#[test]
+fn a_rollback_does_not_return_to_a_detached_release_that_has_failed() {
+    let mut world = held();
+    step(
+        &mut world,
+        &release("bad"),
+        &DeployStep {
+            is_last: true,
+            ..only("web")
+        },
+    );
+    step(
+        &mut world,
+        &release("bad"),
+        &DeployStep {
+            is_detached: true,
+            ..finish()
+        },
+    );
+    let (id, pause) = (web(&world).id, |it: &mut Update| {
+        it.state = UpdateState::Paused
+    });
+    world.decide(|it| it.change(id, |it: &mut Service| it.update.iter_mut().for_each(pause)));
+    deploy(&mut world, &release("worse"));
+    assert_eq!(
+        previous(&world).unwrap().services,
+        release("first").services
+    );
+}
+
+/// A stack with the release `first`, which a client holds.
+fn held() -> World {
+    let mut world = newest();
+    deploy(&mut world, &release("first"));
+    let hold = HoldRequest {
+        id: Id::new(1),
+        holder: String::new(),
+        takes_over: false,
+    };
+    world.ask(|it| hold_stack(it, SHOP, &hold)).unwrap();
+    world
 }
