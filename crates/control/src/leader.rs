@@ -141,7 +141,8 @@ impl Leader {
         self.restarts.decide(&mut draft);
         self.updater.decide(&mut draft);
         self.allocator.decide(&mut draft);
-        self.scheduler.unrecorded = self.reports.unrecorded_volumes(&draft);
+        self.scheduler
+            .set_unrecorded(self.reports.unrecorded_volumes(&draft));
         self.scheduler.decide(&mut draft);
         self.reaper.decide(&mut draft);
         ownership::grant(&mut draft);

@@ -37,7 +37,9 @@ pub(crate) struct Scheduler {
     waiting: BTreeSet<Id>,
     failures: Failures,
     /// The nodes with unnamed volumes that have no record during an upgrade, by service.
-    pub(crate) unrecorded: BTreeMap<Id, Id>,
+    unrecorded: BTreeMap<Id, Id>,
+    /// Whether that has changed since the last decision.
+    has_other_homes: bool,
 }
 
 impl Scheduler {
@@ -46,6 +48,11 @@ impl Scheduler {
         if !due.is_empty() {
             self.place_all(draft, due);
         }
+    }
+
+    pub(crate) fn set_unrecorded(&mut self, unrecorded: BTreeMap<Id, Id>) {
+        self.has_other_homes = self.unrecorded != unrecorded;
+        self.unrecorded = unrecorded;
     }
 
     fn place_all(&mut self, draft: &mut Draft, due: Vec<Arc<Task>>) {
@@ -81,7 +88,8 @@ impl Scheduler {
     /// The tasks to place: new ones, and all waiting ones if there may be room.
     fn changed_tasks(&mut self, draft: &Draft) -> Vec<Arc<Task>> {
         let has_changed = |kind| !draft.changed(kind).is_empty();
-        let mut has_room = has_changed(Kind::Node) || has_changed(Kind::Volume);
+        let mut has_room =
+            self.has_other_homes || has_changed(Kind::Node) || has_changed(Kind::Volume);
         let mut new = BTreeSet::new();
         for id in draft.changed(Kind::Task) {
             let task = draft.get::<Task>(id);
@@ -161,7 +169,11 @@ fn place_on_owner(draft: &mut Draft, hosts: &mut NodeSet, group: &mut Vec<Arc<Ta
     let Some((owner, name)) = owned else {
         return;
     };
-    if let Some(index) = group.iter().position(|it| awaits_return(draft, it, owner)) {
+    let writes = data_mounts(&group[0].spec).any(|it| it.name == name && it.writes);
+    if let Some(index) = group
+        .iter()
+        .position(|it| writes && awaits_return(draft, it, owner))
+    {
         let owner = draft.node_name(owner);
         let reason =
             format!("volume data is on {owner} ({name}): drain that node to run on another copy");

@@ -152,7 +152,9 @@ impl Home {
         Some(Self {
             node,
             is_owner: true,
-            text: format!("unnamed volumes are on {name}"),
+            text: format!(
+                "unnamed volumes are on {name} (label the service netd.scope=node to start without them)"
+            ),
         })
     }
 }

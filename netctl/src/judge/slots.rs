@@ -288,7 +288,8 @@ impl Slots {
 pub(crate) fn is_stuck(service: &Service, tasks: &[Task]) -> bool {
     // One with ports or a health check is meant to run, whatever its exit status was.
     let spec = &service.spec;
-    let is_server = !is_job(service) && (!spec.ports.is_empty() || spec.task.health.is_some());
+    let is_checked = spec.task.health.iter().any(|it| it.test != ["NONE"]);
+    let is_server = !is_job(service) && (!spec.ports.is_empty() || is_checked);
     let has_ended = |slot: &Vec<&Task>| {
         let has_quit = is_server && slot[0].state == "complete";
         // As by a drain, or the loss of its node.

@@ -243,9 +243,10 @@ async fn roll_out(
 
 /// Rolls a failed deploy back, before another one can begin. Returns the outcome, for the message.
 async fn undo(client: &Client, hold: Hold, waiting: &Waiting, console: &mut Console<'_>) -> String {
-    let history = client.stack_history(&console.outcome.name, false).await;
-    if history.is_ok_and(|it| !it.is_unfinished) {
-        return "The release has not changed, and is not rolled back.".to_owned();
+    match client.stack_history(&console.outcome.name, false).await {
+        Ok(history) if history.is_unfinished => {}
+        Ok(_) => return "The release has not changed, and is not rolled back.".to_owned(),
+        Err(error) => return format!("The stack is not rolled back: {error}"),
     }
     console.note("the deploy has failed: rolling back");
     let hold = Hold {

@@ -121,15 +121,21 @@ impl Lowering<'_> {
         Ok(Some(mount))
     }
 
-    /// Whether a bind has files of the project that no other service writes, such as migrations.
+    /// Whether a bind has files of the project such as migrations, and no data that it shares with another service.
     fn is_input(&self, item: &Node, service: &str) -> bool {
-        let source = item["source"].as_str();
+        let source = Path::new(item["source"].as_str());
         let others = self.root["services"]
             .entries()
             .filter(|(key, _)| self.service_name(key) != service);
         let mut items = others.flat_map(|(_, it)| it["volumes"].items());
-        Path::new(source).starts_with(self.directory)
-            && !items.any(|it| it["source"].as_str() == source && !it["read_only"].is_true())
+        // A mount of the whole project shares no data.
+        let shares = |other: &Node| {
+            let path = Path::new(other["source"].as_str());
+            let is_above = source.starts_with(path) && !self.directory.starts_with(path);
+            (is_above || path.starts_with(source))
+                && !(item["read_only"].is_true() && other["read_only"].is_true())
+        };
+        source.starts_with(self.directory) && !items.any(shares)
     }
 
     /// Whether nodes create the missing source of a bind. One that nothing writes would stay an empty directory, where the

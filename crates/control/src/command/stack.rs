@@ -252,8 +252,13 @@ pub fn note_other_client(draft: &mut Draft, before: &State) {
             .zip(new)
             .is_some_and(|(old, new)| service::runs_same(&old.spec, &new.spec));
         let (id, is_noted) = (history.id, history.changed_by_others.contains(&name));
-        if let Some((old, new)) = old.zip(new).filter(|_| is_same) {
-            let specs = (old.spec.clone(), new.spec.clone());
+        let (is_settled, same) = (!history.is_deploying, old.zip(new).filter(|_| is_same));
+        let same = same.map(|(old, new)| (old.spec.clone(), new.spec.clone()));
+        if is_settled {
+            // A later update that fails is not that of a detached deploy.
+            draft.change(id, |it: &mut StackHistory| it.applied_since = None);
+        }
+        if let Some(specs) = same {
             draft.change(id, |it: &mut StackHistory| {
                 let saved = it.previous.iter_mut().flat_map(|it| &mut it.services);
                 saved

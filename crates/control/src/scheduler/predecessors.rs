@@ -9,6 +9,7 @@ use model::spec::Mode;
 use crate::object::{Node, Service, Slot, Task, TaskState, is_placed, stack_of};
 use crate::state::State;
 use crate::volumes::claim::written_paths;
+use crate::volumes::directories::has_one_writer;
 
 /// The tasks that are ending, as far as one decision has asked. On a node that is down, only a stack's single job is waited for.
 #[derive(Debug, Default)]
@@ -35,6 +36,13 @@ impl Predecessors {
                 || !slots.is_empty() && !matches!(task.slot, Slot::Node(_))
             {
                 return Some("the previous run of the job is ending");
+            }
+        }
+        if service.spec.mode == Mode::Global && has_one_writer(service) {
+            // The updater prepares a task beside the one that it replaces, and starts it afterwards.
+            let mut slot = state.tasks_in(service.id, task.slot);
+            if slot.any(|it| !it.is_wanted() && runs(it)) {
+                return Some("a task that is ending still writes its volumes");
             }
         }
         let own_stack = stack_of(&task.spec.process.labels);

@@ -438,7 +438,7 @@ impl TaskSteps {
             .map(|it| unnamed::missed(&self.host.volumes, &it, &self.claimed(), &paths));
         let volumes = missed.iter().flatten().map(|it| {
             format!(
-                "volume {it}, whose path is no volume any more: mount it by that name, or remove it"
+                "volume {it}, whose path has the files of the image or of another mount: mount it by that name"
             )
         });
         let lacking = limits.chain(volumes).map(|it| format!("without {it}"));

@@ -105,7 +105,8 @@ pub(super) fn name(
         let is_covered = nearest.is_some_and(|it| has_files(volumes, &part_of(it, path)))
             && !root.has_files(path);
         let has_own = is_passed && service.unnamed_volumes.iter().any(|it| it == path);
-        if is_covered && outer.is_none() && is_passed && !has_own {
+        let own = unnamed_volume(service.spec.name.as_str(), service.volume_holder(), path);
+        if is_covered && outer.is_none() && is_passed && volumes.find(&own).is_err() {
             continue;
         }
         let is_apart = has_own && !(is_covered && outer.is_some_and(|it| !it.is_read_only));

@@ -33,7 +33,7 @@ pub(super) async fn holding<'a>(
     let stack = console.outcome.name.clone();
     let hold = take(client, waiting, console).await?;
     let Some(id) = hold.id.clone() else {
-        console.warn("other deploys of the stack are not kept out, and unnamed volumes do not pass to new tasks, until every node runs this release of netd".to_owned());
+        console.warn("other deploys of the stack are not kept out, and unnamed volumes may not pass to new tasks, until every node runs this release of netd".to_owned());
         return work(hold, console).await;
     };
     let renewing = async {

@@ -123,8 +123,15 @@ impl<'a> Transition<'a> {
         self.provide_files::<Secret>(&mut spec.task.process.secrets)?;
         self.provide_files::<Config>(&mut spec.task.process.configs)?;
         // Until the upgrade is complete, a revision does not say which services have completed.
-        let is_unrecorded =
-            self.direction == Direction::Rollback && self.draft.format() < super::HOLDS_SINCE;
+        let has_completed = |it: &Arc<Task>| {
+            it.status.state == TaskState::Complete && it.spec.process == spec.task.process
+        };
+        let is_unrecorded = self.direction == Direction::Rollback
+            && self.draft.format() < super::HOLDS_SINCE
+            && now
+                .iter()
+                .flat_map(|it| self.draft.tasks_of(it.id))
+                .any(has_completed);
         let outcome = match now {
             Some(now) if is_same(&now.spec, &spec) => self.keep(&now, &spec, step),
             now if self.direction == Direction::Rollback && spec.mode.is_job() => {
@@ -369,7 +376,12 @@ pub(super) fn is_done(state: &State, service: &Service) -> bool {
     let last = tasks().max_by_key(|it| it.age());
     !spec.mode.is_job()
         && spec.endpoint.ports.is_empty()
-        && spec.task.process.health.is_none()
+        && spec
+            .task
+            .process
+            .health
+            .as_ref()
+            .is_none_or(|it| it.test == ["NONE"])
         && spec.task.restart.condition != RestartCondition::Any
         && last.is_some_and(|it| it.status.state == TaskState::Complete)
         && !tasks().any(|it| is_live(it))

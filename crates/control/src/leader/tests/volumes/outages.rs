@@ -76,4 +76,25 @@ fn unnamed_volumes_hold_their_task_during_an_upgrade() {
     assert!(lab.reason(db).starts_with("unnamed volumes are on n1"));
     let name = crate::unnamed_volume("db", db, "/data");
     assert_eq!(VolumeUsers::of(&lab.state).naming(&name), ["db"]);
+    lab.edit(db, |it| {
+        drop(it.labels.insert("netd.scope".to_owned(), "node".to_owned()))
+    });
+    lab.pass(10 * SECOND);
+    assert_eq!(lab.nodes(db), [N2]);
+}
+
+#[test]
+fn a_global_task_waits_for_the_last_writer_of_its_unnamed_volume() {
+    let mut lab = lab();
+    let db = lab.start(ServiceSpec {
+        mode: Mode::Global,
+        ..database("db", &[])
+    });
+    lab.command(|it| crate::volumes::unnamed::note(it, db, &["/data".to_owned()]));
+    lab.set(N1, Availability::Drain);
+    lab.set(N1, Availability::Active);
+    let next = lab.state.tasks_on(N1).find(|it| it.is_wanted()).unwrap();
+    assert!(next.status.error.contains("still writes its volumes"));
+    lab.pass(SECOND);
+    assert_eq!(lab.running(db).len(), 3);
 }
