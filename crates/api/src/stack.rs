@@ -80,6 +80,9 @@ pub enum HoldRequest {
         holder: String,
         /// Whether the hold of another client ends.
         force: bool,
+        /// Whether the client may give directories other files. A rollback of that needs `force`.
+        #[serde(default)]
+        force_data: bool,
     },
     /// Extends the hold with this ID.
     Renew(String),

@@ -182,7 +182,7 @@ pub enum Cause {
     },
     /// A constraint would take a service away from its directory.
     #[error(
-        "the stack has {path} on another node: constrain the service with {tie}, or copy the files and use --force"
+        "the stack has {path} on another node: constrain the service with {tie}, or copy the files and use --force-data"
     )]
     OtherNode {
         /// The source.
@@ -192,7 +192,7 @@ pub enum Cause {
     },
     /// Probably the files are deployed from another checkout.
     #[error(
-        "the service has its data in {earlier}, not in {path}: deploy from there, or confirm with --force"
+        "the service has its data in {earlier}, not in {path}: deploy from there, or confirm with --force-data"
     )]
     OtherDirectory {
         /// The source in the file.

@@ -218,8 +218,17 @@ pub(crate) fn is_held_back(state: &State, task: &Task, claims: &[Claim]) -> bool
         .filter_map(|it| state.named::<Volume>(&it.name));
     volumes.any(|volume| {
         let mut slot = state.tasks_in(task.service, task.slot);
+        // The history of the slot may be cut.
+        let was_allowed = || {
+            let previous = state.get::<Service>(task.service)?.previous.as_ref()?;
+            Some(crate::meets(
+                state.get::<Node>(volume.owner?)?,
+                &previous.task.placement.constraints,
+            ))
+        };
         volume.failure.is_some()
-            && slot.any(|it| it.node == volume.owner && it.status.running.is_some())
+            && (slot.any(|it| it.node == volume.owner && it.status.running.is_some())
+                || was_allowed() == Some(true))
     })
 }
 

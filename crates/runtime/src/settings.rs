@@ -10,7 +10,7 @@ use crate::volumes::VOLUMES;
 pub(crate) const LOGS: &str = "container-logs";
 const DOCKER_LOGS: &str = "containers";
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
-const DOCKER_ROOT: &str = "/var/lib/docker";
+pub(crate) const DOCKER_ROOT: &str = "/var/lib/docker";
 
 /// Settings for all containers of a node.
 #[derive(Clone, Debug, Default)]

@@ -433,7 +433,8 @@ impl Volumes {
     /// The name of the volume in which a path is.
     #[must_use]
     pub fn name_at(&self, path: &Path) -> Option<String> {
-        name_at(&self.0, path)
+        let alias = Path::new(crate::settings::DOCKER_ROOT).join(VOLUMES);
+        name_at(&self.0, path).or_else(|| name_at(&alias, path))
     }
 
     /// The volumes whose devices netd has mounted.

@@ -348,15 +348,7 @@ pub(crate) async fn import(
     mut archive: Archive,
 ) -> Result<api::Volume, Refusal> {
     check_unless_routed(agent, name).await?;
-    let assignment = agent.containers.assigned().get();
-    let is_used = assignment
-        .volumes()
-        .any(|it| it.name == name && !it.users.is_empty());
-    if is_used && matches!(claims(agent, vec![name.to_owned()]).await, Claims::Unknown) {
-        return Err(Refusal::Busy(format!(
-            "no manager answers, so the tasks of volume {name} would not start again after an import"
-        )));
-    }
+    check_restart(agent, name).await?;
     let mut import = agent.containers.import_volume(name.to_owned()).await?;
     while let Some(frame) = archive.frame().await {
         let frame = frame.map_err(|error| VolumeError::Archive(error.to_string()))?;
@@ -368,10 +360,25 @@ pub(crate) async fn import(
             return Err(error.into());
         }
     }
+    check_restart(agent, name).await?;
     // It is completed without the client: containers are stopped.
     let finished = tokio::spawn(import.finish()).await;
     finished.map_err(|error| Refusal::Failed(error.to_string()))??;
     show(agent, name).await
+}
+
+/// Only managers replace the tasks that an import stops.
+async fn check_restart(agent: &ThisNode, name: &str) -> Result<(), Refusal> {
+    let assignment = agent.containers.assigned().get();
+    let is_used = assignment
+        .volumes()
+        .any(|it| it.name == name && !it.users.is_empty());
+    if is_used && matches!(claims(agent, vec![name.to_owned()]).await, Claims::Unknown) {
+        return Err(Refusal::Busy(format!(
+            "no manager answers, so the tasks of volume {name} would not start again after an import"
+        )));
+    }
+    Ok(())
 }
 
 /// Notes what has happened to a volume.

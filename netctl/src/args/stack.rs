@@ -28,7 +28,7 @@ pub(crate) enum StackVerb {
         #[arg(long)]
         no_build: bool,
         /// Roll back if the deploy fails after it has changed the release; the exit status stays 1
-        #[arg(long)]
+        #[arg(long, conflicts_with = "detach")]
         rollback_on_failure: bool,
         #[command(flatten)]
         waiting: Waiting,
@@ -37,9 +37,6 @@ pub(crate) enum StackVerb {
     Diff {
         #[command(flatten)]
         wanted: Wanted,
-        /// Show the changes of `deploy --force`
-        #[arg(long)]
-        force: bool,
         /// Exit with status 3 if there are changes
         #[arg(long)]
         exit_code: bool,
@@ -184,6 +181,9 @@ pub(crate) struct Wanted {
     /// Place of writable relative binds such as ./data [default: `node` if the cluster has only one]
     #[arg(long, value_name = "PLACE")]
     pub(crate) data_dirs: Option<DataDirs>,
+    /// Let a directory such as ./data get another path, place or node, without its files
+    #[arg(long)]
+    pub(crate) force_data: bool,
 }
 
 /// The place of data in relative binds.
@@ -205,7 +205,7 @@ pub(crate) struct Waiting {
     /// Maximum time to wait for services; 0 for no limit
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = millis)]
     pub(crate) timeout: u64,
-    /// Take over from another deploy of the stack; give a directory such as ./data another place; roll back over the changes of other clients, and even if only a part can run
+    /// Take over from another deploy of the stack; roll back over the changes of other clients, to other data, and even if only a part can run
     #[arg(long)]
     pub(crate) force: bool,
     /// Show only warnings and errors

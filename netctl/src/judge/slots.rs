@@ -33,6 +33,8 @@ pub(super) struct Slots {
     since: BTreeMap<(String, String), SystemTime>,
     /// The tasks that have crashed, by slot.
     crashes: BTreeMap<String, BTreeSet<String>>,
+    /// The last task that was seen to run, by slot.
+    last: BTreeMap<String, String>,
     first_look: Option<SystemTime>,
     was_paused: bool,
     was_held: bool,
@@ -217,6 +219,11 @@ impl Slots {
                 .filter(|it| has_crashed(service, it) && !self.ended.contains(&it.id));
             let crashes = self.crashes.entry(slot[0].name.clone()).or_default();
             crashes.extend(crashed.map(|it| it.id.clone()));
+            if most > 1 && slot[0].state == "running" && is_current(service, slot[0]) {
+                // Without a task history, a crash leaves only a successor.
+                let last = self.last.insert(slot[0].name.clone(), slot[0].id.clone());
+                crashes.extend(last.filter(|id| slot.iter().all(|it| it.id != *id)));
+            }
             if most == 1 && has_crashed(service, slot[0]) {
                 return Some(format!("{name} has failed"));
             }
@@ -231,17 +238,13 @@ impl Slots {
             let has_quit = slot[0].state == "complete"
                 && is_current(service, slot[0])
                 && !self.ended.contains(&slot[0].id);
-            if has_quit
-                && !is_job(service)
-                && !service.spec.ports.is_empty()
-                && !has_crashed(service, slot[0])
-            {
+            if has_quit && is_server(service) && !has_crashed(service, slot[0]) {
                 return Some(format!(
-                    "{name} has exited with status 0, and its ports have no server"
+                    "{name} has exited with status 0, although it has ports or a health check"
                 ));
             }
             if crashes.len() as u64 >= most {
-                return Some(if slot.iter().any(|it| has_failed(it)) {
+                return Some(if slot.len() == 1 || slot.iter().any(|it| has_failed(it)) {
                     format!("tasks of {name} keep failing")
                 } else {
                     format!("tasks of {name} keep ending, which needs `restart: \"no\"`")
@@ -286,12 +289,9 @@ impl Slots {
 
 /// Whether managers have given up a service, so that it needs new tasks although its specification stays.
 pub(crate) fn is_stuck(service: &Service, tasks: &[Task]) -> bool {
-    // One with ports or a health check is meant to run, whatever its exit status was.
     let spec = &service.spec;
-    let is_checked = spec.task.health.iter().any(|it| it.test != ["NONE"]);
-    let is_server = !is_job(service) && (!spec.ports.is_empty() || is_checked);
     let has_ended = |slot: &Vec<&Task>| {
-        let has_quit = is_server && slot[0].state == "complete";
+        let has_quit = is_server(service) && slot[0].state == "complete";
         // As by a drain, or the loss of its node.
         let was_stopped =
             matches!(spec.mode, Mode::Replicated { .. }) && slot[0].state != "complete";
@@ -300,6 +300,17 @@ pub(crate) fn is_stuck(service: &Service, tasks: &[Task]) -> bool {
     };
     let is_behind = |it: &Task| is_wanted(it) && !(it.up_to_date && it.state == "running");
     slots(service, tasks).iter().any(has_ended) || is_paused(service) && tasks.iter().any(is_behind)
+}
+
+/// One with ports or a health check is meant to run, whatever its exit status was.
+fn is_server(service: &Service) -> bool {
+    let is_checked = service
+        .spec
+        .task
+        .health
+        .iter()
+        .any(|it| it.test != ["NONE"]);
+    !is_job(service) && (!service.spec.ports.is_empty() || is_checked)
 }
 
 /// The tasks of each slot, the newest first. Of a job, only those of its last run.

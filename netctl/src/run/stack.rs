@@ -66,13 +66,12 @@ pub(super) async fn execute(
         }
         StackVerb::Diff {
             wanted,
-            force,
             exit_code,
             show_values,
             format,
         } => {
             let format = Format::parse(format.as_deref())?;
-            if diff(client, (&wanted, force), show_values, &format, out).await? && exit_code {
+            if diff(client, &wanted, show_values, &format, out).await? && exit_code {
                 return Err(Failure::Exit(HAS_CHANGES));
             }
             Ok(())
@@ -83,7 +82,7 @@ pub(super) async fn execute(
             console.outcome.name = stack.name;
             let work =
                 async |hold, console: &mut _| roll_back(client, hold, &waiting, console).await;
-            let result = holding(client, &waiting, &mut console, work).await;
+            let result = holding(client, &waiting, waiting.force, &mut console, work).await;
             console.conclude(result)
         }
         StackVerb::History {
@@ -150,8 +149,11 @@ async fn deploy(
         })?;
         console.outcome.name.clone_from(&project.name);
         let work = async |hold: Hold, console: &mut _| {
+            if hold.has_waited {
+check_files(&project, wanted)?;
+}
             let (mut plan, before) =
-                Plan::load(client, &project, (wanted, waiting.force), console).await?;
+                Plan::load(client, &project, wanted, console).await?;
             plan.hold(hold.id.clone())?;
             let report = prepare(
                 client,
@@ -180,7 +182,7 @@ async fn deploy(
             };
             Err(Failure::Over(format!("{}\n{next}", failure.explanation())))
         };
-        holding(client, waiting, console, work).await
+        holding(client, waiting, wanted.force_data, console, work).await
     }
     .await;
     if result.is_err() && !has_begun && !console.outcome.name.is_empty() {
@@ -193,6 +195,19 @@ async fn deploy(
         .await;
     }
     result
+}
+
+/// Refuses files that have changed since they were loaded: configs and secrets are read later, and would be of another release.
+fn check_files(project: &compose::Project, wanted: &Wanted) -> Result<(), Failure> {
+    let Source { file, env_file, .. } = &wanted.source;
+    // Standard input and pipes can be read only once.
+    let is_stream = file.iter().chain(env_file).any(|it| !it.is_file());
+    if is_stream || source::load(&wanted.source, &wanted.services)?.to_json() == project.to_json() {
+        return Ok(());
+    }
+    Err(Failure::Over(
+        "the files have changed during the wait: repeat the deploy".to_owned(),
+    ))
 }
 
 /// Builds the images, and has managers check the plan.
@@ -245,7 +260,10 @@ async fn roll_out(
 async fn undo(client: &Client, hold: Hold, waiting: &Waiting, console: &mut Console<'_>) -> String {
     match client.stack_history(&console.outcome.name, false).await {
         Ok(history) if history.is_unfinished => {}
-        Ok(_) => return "The release has not changed, and is not rolled back.".to_owned(),
+        Ok(_) => {
+            return "The stack is not rolled back: its release is unchanged, or was complete."
+                .to_owned();
+        }
         Err(error) => return format!("The stack is not rolled back: {error}"),
     }
     console.note("the deploy has failed: rolling back");
@@ -312,7 +330,7 @@ async fn roll_back(
 /// Shows the plan, and returns whether it has changes.
 async fn diff(
     client: &Client,
-    (wanted, force): (&Wanted, bool),
+    wanted: &Wanted,
     show_values: bool,
     format: &Format,
     mut out: &mut dyn Write,
@@ -320,7 +338,7 @@ async fn diff(
     let mut console = Console::new(format, out);
     let project = source::load(&wanted.source, &wanted.services)?;
     console.outcome.name.clone_from(&project.name);
-    let (mut plan, before) = Plan::load(client, &project, (wanted, force), &mut console).await?;
+    let (mut plan, before) = Plan::load(client, &project, wanted, &mut console).await?;
     plan.step.show_values = show_values;
     for service in plan.services.iter().filter(|it| it.build.is_some()) {
         let name = &service.name;

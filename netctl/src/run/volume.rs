@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -15,9 +16,12 @@ use super::print::{self, say, warn};
 use crate::args::Verbs;
 use crate::args::volume::{Place, VolumeVerb};
 use crate::failure::Failure;
+use crate::judge::is_job;
 use crate::noun::volume::{describe, progress};
 
 const POLL: Duration = Duration::from_millis(100);
+/// Time for the leader to place the tasks of a volume that has new files.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a move is followed while managers do not answer: they may be electing a leader.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -84,6 +88,7 @@ pub(super) async fn execute(
                 };
                 warn(&Vec::from_iter(left.keys().map(text)));
             }
+            warn(&without_tasks(client, &name).await);
             say(&[name], out)
         }
         VolumeVerb::Export { volume, output } => export(client, volume, output, out).await,
@@ -94,9 +99,46 @@ pub(super) async fn execute(
             } else {
                 client.import_volume(&volume.name, archive)
             };
-            say(&[imported.await?.name], out)
+            let name = imported.await?.name;
+            warn(&without_tasks(client, &name).await);
+            say(&[name], out)
         }
     }
+}
+
+/// A warning for each service of a volume that does not start with its new files. Only a manager can tell.
+async fn without_tasks(client: &Client, volume: &str) -> Vec<String> {
+    let reason = async |name: &str| {
+        let service = client
+            .service(name)
+            .await
+            .ok()
+            .filter(|it| it.desired > 0 && !is_job(it))?;
+        let mut tasks = client.tasks_of(&service.id).await.ok()?;
+        tasks.retain(|it| matches!(it.desired_state.as_str(), "ready" | "running"));
+        match tasks.iter().find(|it| it.node_id.is_empty()) {
+            Some(task) => Some(format!("{name} waits: {}", task.error)),
+            None => tasks.is_empty().then(|| {
+                format!("{name} has ended for good: see `netctl service update --force {name}`")
+            }),
+        }
+    };
+    let (mut warnings, start) = (Vec::new(), Instant::now());
+    for name in client
+        .volume_owner(volume)
+        .await
+        .unwrap_or_default()
+        .services
+    {
+        while let Some(warning) = reason(&name).await {
+            if start.elapsed() > DECISION_TIMEOUT {
+                warnings.push(warning);
+                break;
+            }
+            sleep(POLL).await;
+        }
+    }
+    warnings
 }
 
 /// The other volumes of a volume's services.
@@ -282,7 +324,7 @@ async fn export(
         .clone()
         .filter(is_link)
         .and_then(|it| it.canonicalize().ok());
-    let file = target.or(file);
+    let file = target.or(file).filter(|it| it.as_os_str() != "-");
     let is_plain = |it: &PathBuf| fs::symlink_metadata(it).map_or(true, |it| it.is_file());
     let part = file
         .clone()
@@ -293,7 +335,8 @@ async fn export(
         .as_ref()
         .zip(file.as_ref().and_then(|it| it.metadata().ok()))
     {
-        // Some file systems have no modes.
+        // Some file systems have no modes, and only root gives files away.
+        let _ = fchown(part, Some(old.uid()), Some(old.gid()));
         let _ = part.set_permissions(old.permissions());
     }
     let written = write_archive(part.clone().or(file.clone()), out, async |mut to| {
@@ -314,6 +357,10 @@ async fn export(
     let Some((part, file)) = part.zip(file) else {
         return written;
     };
+    let written = written.and_then(|()| {
+        check_trailer(&part)
+            .map_err(|error| Failure::Over(format!("the archive is incomplete: {error}")))
+    });
     if written.is_err() {
         // The first error is the one to report.
         let _ = fs::remove_file(part);
@@ -322,4 +369,44 @@ async fn export(
     let kept = fs::File::open(&part).and_then(|it| it.sync_all());
     let kept = kept.and_then(|()| fs::rename(part, &file));
     kept.map_err(|source| Failure::Write { file, source })
+}
+
+/// A proxy that speaks HTTP/1.0 with netd passes an aborted answer on as a complete one.
+fn check_trailer(file: &Path) -> io::Result<()> {
+    const BLOCK: u64 = 512;
+    let (file, mut end) = (fs::File::open(file)?, 0);
+    for entry in tar::Archive::new(&file).entries_with_seek()? {
+        let entry = entry?;
+        end = entry.raw_file_position().saturating_add(entry.size());
+    }
+    let is_complete = file.metadata()?.len().saturating_sub(end) >= 2 * BLOCK;
+    is_complete
+        .then_some(())
+        .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zeros_in_a_file_are_no_trailer() {
+        let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_ustar());
+        header.set_size(2048);
+        archive
+            .append_data(&mut header, "page", &[0; 2048][..])
+            .unwrap();
+        let (bytes, file) = (
+            archive.into_inner().unwrap(),
+            tempfile::NamedTempFile::new().unwrap(),
+        );
+        for length in (0..=bytes.len()).step_by(256) {
+            fs::write(&file, &bytes[..length]).unwrap();
+            assert_eq!(
+                check_trailer(file.path()).is_ok(),
+                length == bytes.len(),
+                "{length}"
+            );
+        }
+    }
 }

@@ -138,7 +138,8 @@ impl Lowering<'_> {
         }
         self.reader.warn(
             &item.at,
-            "it keeps its place: --data-dirs gives it another one only with --force".to_owned(),
+            "it keeps its place: --data-dirs gives it another one only with --force-data"
+                .to_owned(),
         );
         None
     }

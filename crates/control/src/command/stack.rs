@@ -38,7 +38,7 @@ pub use data::VERSION_LABEL;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
 pub(super) use inheritance::{forget_ports, note_ports};
 pub use inheritance::{inherit, inherit_ports};
-pub use losses::policy_losses;
+pub use losses::{is_changing_access, policy_losses};
 pub use places::check_docker_deploy;
 pub use refusal::StackRefusal;
 pub use service::{has_failed as has_job_failed, keep_completed};
@@ -184,6 +184,11 @@ pub fn roll_back_stack(
             warnings,
             ..StackRemarks::default()
         });
+    }
+    if scope == RollbackScope::OneRelease
+        && history.as_ref().is_some_and(|it| it.is_previous_unfinished)
+    {
+        return Err(StackRefusal::AlreadyUndone(name.to_owned()).into());
     }
     let mut change = Transition::new(draft, name, wanted, Direction::Rollback);
     if let Some((service, target)) = change

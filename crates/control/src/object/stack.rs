@@ -56,6 +56,9 @@ pub struct StackHistory {
     /// Whether a step since `previous` was forced. Only then may another path of a directory have other files.
     #[serde(default)]
     pub was_forced: bool,
+    /// Whether `previous` is an unfinished deploy that a rollback has undone.
+    #[serde(default)]
+    pub is_previous_unfinished: bool,
 }
 
 impl StackHistory {
@@ -75,6 +78,7 @@ impl StackHistory {
             removed_ports: Vec::new(),
             applied_since: None,
             was_forced: false,
+            is_previous_unfinished: false,
         }
     }
 
@@ -104,7 +108,7 @@ pub struct StackHold {
     pub holder: String,
     pub since: Time,
     pub until: Time,
-    /// Whether its command has `--force`.
+    /// Whether its command may give directories other files.
     #[serde(default)]
     pub is_forced: bool,
 }

@@ -99,7 +99,17 @@ fn has_failed_to_start(draft: &Draft, task: &Task, from: Id) -> bool {
                 .running
                 .is_some_and(|start| it.status.since.since(start) >= MONITOR)
     });
+    // Its predecessor has shown that it is a server.
+    let has_quit = task.status.state == TaskState::Complete
+        && had_recovered
+        && last.is_some_and(|it| {
+            it.status.state == TaskState::Shutdown && it.spec.process == task.spec.process
+        })
+        && draft
+            .get::<Service>(task.service)
+            .is_some_and(|it| !it.spec.mode.is_job());
     task.status.state == TaskState::Rejected
+        || has_quit
         || has_crashed(task) && (had_recovered || !slot().any(has_crashed_before))
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::Id;
-use model::spec::Mode;
+use model::spec::{Mode, RestartCondition};
 
 use crate::object::{Node, Service, Slot, Task, TaskState, is_placed, stack_of};
 use crate::state::State;
@@ -70,7 +70,10 @@ impl Predecessors {
                 && state.get::<Service>(it.service).is_none()
         };
         let is_earlier_run = |it: &Arc<Task>| {
-            !runs(it) && is_removed(it) && it.spec.process.is_twin_of(&task.spec.process)
+            // Its service is gone, and with that its mode.
+            let is_job = it.spec.restart.condition == RestartCondition::None
+                || it.spec.process.is_twin_of(&task.spec.process);
+            !runs(it) && is_removed(it) && is_job
         };
         if stack.is_some()
             && matches!(service.spec.mode, Mode::ReplicatedJob { total: 1, .. })

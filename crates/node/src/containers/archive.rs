@@ -26,8 +26,8 @@ const PAUSED: &str = "paused";
 const STOPPED: &str = "stopped";
 /// Size of the parts of an export.
 const STEP: usize = 256 << 10;
-/// An archive ends with so many zeros.
-const TRAILER: usize = 1024;
+/// Output of `tar --block-number` at the trailer of an archive.
+const TRAILER: &str = "Block of NULs";
 
 fn to<E>(action: &'static str) -> impl Fn(E) -> VolumeError
 where
@@ -54,6 +54,7 @@ impl Tar {
             .args(arguments)
             .current_dir(directory)
             .env_remove("TAR_OPTIONS")
+            .env("LANGUAGE", "C")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -135,8 +136,6 @@ pub struct Import {
     copy: Option<Id>,
     staging: Staging,
     tar: Tar,
-    /// Number of zeros at the end so far.
-    zeros: usize,
     has_entry: bool,
     is_read: bool,
 }
@@ -145,10 +144,7 @@ impl Import {
     /// Takes the next part. A failure of tar shows at the end.
     pub async fn write(&mut self, part: &[u8]) -> Result<(), VolumeError> {
         self.staging.check_room()?;
-        let zeros = part.iter().rev().take_while(|it| **it == 0).count();
-        self.has_entry |= zeros < part.len();
-        let before = if zeros == part.len() { self.zeros } else { 0 };
-        self.zeros = before.saturating_add(zeros);
+        self.has_entry = self.has_entry || part.iter().any(|it| *it != 0);
         if let Some(input) = self.tar.child.stdin.as_mut().filter(|_| self.is_read) {
             self.is_read = input.write_all(part).await.is_ok();
         }
@@ -159,7 +155,14 @@ impl Import {
     pub async fn finish(mut self) -> Result<(), VolumeError> {
         self.tar.end().await.map_err(VolumeError::Archive)?;
         // tar takes an archive that is cut off between two files.
-        if self.zeros < TRAILER {
+        let mut end = String::new();
+        if let Some(output) = &mut self.tar.child.stdout {
+            output
+                .read_to_string(&mut end)
+                .await
+                .map_err(to("read the output of tar"))?;
+        }
+        if !end.contains(TRAILER) {
             return Err(VolumeError::Archive("it is truncated".to_owned()));
         }
         if !self.has_entry {
@@ -314,9 +317,11 @@ impl Containers {
             copy: self.owned_volume(&name).map(|it| it.copy),
             name,
             // Into an empty directory tar follows no symbolic link of the archive, and it refuses `..`.
-            tar: Tar::start(&staging.data(), &["--extract", "--same-permissions"])?,
+            tar: Tar::start(
+                &staging.data(),
+                &["--extract", "--same-permissions", "--block-number"],
+            )?,
             staging,
-            zeros: 0,
             has_entry: false,
             is_read: true,
         })
@@ -360,6 +365,19 @@ impl Containers {
     /// Undoes the exports and imports that an earlier netd has not finished.
     pub(super) fn end_archives(&self) {
         self.0.volumes.import(None).discard();
+        let stopped = fs::read_dir(self.0.directory.with_file_name(STOPPED))
+            .into_iter()
+            .flatten()
+            .flatten();
+        for note in stopped
+            .flat_map(|it| fs::read_dir(it.path()))
+            .flatten()
+            .flatten()
+        {
+            if let Ok(container) = self.lookup(&note.file_name().to_string_lossy()) {
+                container.note_import();
+            }
+        }
         let notes = fs::read_dir(self.0.directory.with_file_name(PAUSED));
         for note in notes.into_iter().flatten().flatten() {
             let id = note.file_name().to_string_lossy().into_owned();

@@ -2,24 +2,24 @@
 //!
 //! No files of a user are deleted here. A copy that is replaced becomes a volume of its own, `NAME.old-XXXXXX`.
 
+mod marker;
+
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use model::Id;
-use mounts::{is_mounted, remove_tree};
-use serde::{Deserialize, Serialize};
+use mounts::remove_tree;
 use walkdir::WalkDir;
 
-use super::{DATA, VolumeError, VolumeSettings, Volumes, exists, lock, read, to, write};
+use super::{DATA, VolumeError, VolumeSettings, Volumes, exists, lock, to, write};
+pub use marker::{CopyState, Marker};
+use marker::{read_marker, remove_marker, write_marker};
 
-const MARKER: &str = "copy.json";
-/// Its name in the state [`CopyState::Sent`] on a full disk, which can still rename a file.
-const SENT: &str = "sent.json";
 /// Between the name of a volume and the number of a replaced copy.
 const OLD: &str = ".old-";
 /// Beside files that a move has left behind, and that their new owner has, too.
@@ -38,32 +38,6 @@ const MAX_LISTED: usize = 128 << 10;
 const RESERVE: u64 = 512 << 20;
 /// How long the start of a container waits for a [`Hold`]. That of a move ends with the news that starts the task.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Identifies the copy in a directory. It shows that the node still has the disk to which its tasks have written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Marker {
-    pub copy: Id,
-    pub state: CopyState,
-    /// Whether the operator has mounted a file system on the files' directory.
-    is_mount: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CopyState {
-    Valid,
-    /// The last pass of a move has begun: another node may have become the owner.
-    Sent,
-    /// A user has removed the files. The marker stays until managers know that.
-    Removed,
-}
-
-/// A [`Marker`] on disk.
-#[derive(Serialize, Deserialize)]
-struct MarkerFile {
-    copy: String,
-    state: CopyState,
-    is_mount: bool,
-}
 
 /// Directories with a [`Hold`].
 static HELD: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -239,50 +213,6 @@ pub(crate) fn note_writer(data: &Path) -> io::Result<()> {
     remove_file(&data.with_file_name(MOVED))
 }
 
-/// Whether the operator has mounted a file system on `data`. netd mounts a volume's device only while that is in use.
-fn has_disk(data: &Path) -> io::Result<bool> {
-    Ok(read(data)?.options.is_empty() && is_mounted(data)?)
-}
-
-fn read_marker(own: &Path) -> Option<Marker> {
-    let sent = || {
-        shim::read(&own.join(SENT)).map(|it| MarkerFile {
-            state: CopyState::Sent,
-            ..it
-        })
-    };
-    let file: MarkerFile = shim::read(&own.join(MARKER)).or_else(|_| sent()).ok()?;
-    Some(Marker {
-        copy: file.copy.parse().ok()?,
-        state: file.state,
-        is_mount: file.is_mount,
-    })
-}
-
-fn write_marker(own: &Path, copy: Id, state: CopyState) -> Result<(), VolumeError> {
-    let write = || {
-        fs::create_dir_all(own)?;
-        let marker = MarkerFile {
-            copy: copy.to_string(),
-            state,
-            is_mount: has_disk(&own.join(DATA))?,
-        };
-        let new = own.join(MARKER).with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(&marker)?)?;
-        file.sync_all()?;
-        fs::rename(new, own.join(MARKER))?;
-        File::open(own)?.sync_all()
-    };
-    let written = write().or_else(|error| match state {
-        CopyState::Sent if read_marker(own).is_some_and(|it| it.copy == copy) => {
-            fs::rename(own.join(MARKER), own.join(SENT))
-        }
-        CopyState::Sent | CopyState::Valid | CopyState::Removed => Err(error),
-    });
-    written.map_err(to("write the volume's marker"))
-}
-
 impl Volumes {
     /// Holds a volume, whether or not it exists.
     ///
@@ -381,16 +311,16 @@ impl Volumes {
             self.install(name, &incoming)?;
         }
         let is_there = |marker: Marker| {
-            let has_mount = !marker.is_mount || is_mounted(&data).unwrap_or(false);
-            marker.state == CopyState::Removed || has_mount && exists(&data).unwrap_or(false)
+            marker.state == CopyState::Removed
+                || !marker.lacks_disk(&data) && exists(&data).unwrap_or(false)
         };
         let marker = self.marker(name).filter(|it| it.copy == ids.1);
         if is_marked && !marker.is_some_and(is_there) {
             return Err(VolumeError::Missing(name.to_owned()));
         }
-        match marker.filter(|it| !it.is_mount && it.state == CopyState::Valid) {
+        match marker.filter(|it| it.state == CopyState::Valid) {
             // From now on, the files beneath the disk are outdated.
-            Some(marker) if has_disk(&data).unwrap_or(false) => {
+            Some(marker) if marker.has_new_disk(&data) => {
                 self.mark(name, marker.copy, marker.state)
             }
             Some(_) | None => Ok(()),
@@ -568,12 +498,6 @@ impl Volumes {
         );
         remove_marker(&self.0.join(old))
     }
-}
-
-fn remove_marker(own: &Path) -> io::Result<()> {
-    [SENT, MARKER]
-        .iter()
-        .try_for_each(|it| remove_file(&own.join(it)))
 }
 
 fn remove_file(path: &Path) -> io::Result<()> {

@@ -20,7 +20,7 @@ use crate::ThisNode;
 use crate::refusal::Refusal;
 
 /// Time for a node to list its volumes, and then to measure them.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The API of any node of the cluster, through the leader.
 pub(super) fn client(agent: &ThisNode, node: Id) -> Client {

@@ -61,7 +61,7 @@ networks: {fixed: {}}' >more.yaml
     is_done() { netctl service ps s_seed | grep -qi complete; }; soon is_done
     export DISK=two; not deploy; has 'volume s_disk exists on n1 with other options' <err
     echo 'services: {quits: {image: "web:1", command: "true", ports: ["8098:80"]}}' >more.yaml
-    not deploy quits -f compose.yaml -f more.yaml; has 'its ports have no server' <err
+    not deploy quits -f compose.yaml -f more.yaml; has 'although it has ports' <err
     test $(netctl service ps -q s_seed | wc -l) = 1; test "$(cat data/log)" = seeded
     netctl stack rm s
 "#;

@@ -79,6 +79,7 @@ const FAILURES: &str = r#"
     netctl stack rollback --timeout 60s s
     test "$(tail -n 1 shared/events)" = app-2-one
     export RELEASE=3 END='exit 7'; not deploy --rollback-on-failure; unset RELEASE END
+    netctl stack rollback s 2>&1 | has 'rolled back already'
     has 'The stack is rolled back' <err; test "$(tail -n 1 shared/events)" = app-2-one
 
     before=$(tasks)
@@ -100,6 +101,9 @@ const PARTS: &str = r#"
     : >shared/events; export RELEASE=4
     echo 'services: {once: {image: "web:1", command: "true", restart: "no"}}' >more.yaml
     deploy once -f compose.yaml -f more.yaml; unset RELEASE
+    deploy once -f compose.yaml -f more.yaml; has 's_once has exited with 0' <err
+    sed -i 's/restart:/healthcheck: {test: "false"}, &/' more.yaml
+    not deploy once -f compose.yaml -f more.yaml; has 'or a health check' <err
     test ! -s shared/events
     netctl stack services s | has s_far
     deploy --prune; has 'removed service s_far' <out; has 'removed service s_once' <out

@@ -33,6 +33,19 @@ const ARCHIVES: &str = r"
     netctl volume import data -i backup.tar
     docker run --rm -v data:/data db:1 test -e /data/db/row
     netctl service rm db bound
+    docker create --name alias -v /var/lib/docker/volumes/data/_data:/data web:1; not netctl volume rm data; docker rm alias
+    create once --restart-condition none --mount src=data,dst=/data --image web:1; docker kill $(task once)
+    netctl volume import data -i backup.tar 2>&1 | grep -q 'once has ended for good'; netctl service rm once
+";
+
+const BLANK_DISK: &str = r"
+    netctl volume create disk; disk=n1/volumes/disk/_data
+    mount -t tmpfs first $disk; trap 'umount $disk' EXIT
+    create disk --mount src=disk,dst=/data --image web:1; inside disk touch /data/row
+    soon test -e n1/volumes/disk/copy.json; netctl service scale disk=0
+    umount $disk; mount -t tmpfs second $disk
+    is_missing() { netctl volume export disk -o disk.tar 2>&1 | grep -q 'is missing'; }; soon is_missing
+    touch $disk/row; netctl volume export disk -o disk.tar; netctl service rm disk
 ";
 
 const GLOBAL: &str = r"
@@ -55,6 +68,7 @@ fn files_at_the_volume_of_an_image_stay_in_sight() -> Result<()> {
     let run = |script| run_in(&lab, &format!("{PRELUDE}{script}"));
     run(OUTER).context("a mount above")?;
     run(ARCHIVES).context("archives")?;
+    run(BLANK_DISK).context("a blank disk")?;
     run(GLOBAL).context("a global service")?;
     lab.down()
 }

@@ -157,7 +157,7 @@ fn bad_archives_change_nothing(lab: &Lab) -> Result<()> {
         head -c 2000000 good.tar >truncated.tar
         head -c 10240 /dev/zero >zeros.tar
         mkdir craft; cd craft; echo text >file; ln -s $PWD link
-        tar -cf - file | head -c 1024 >../unfinished.tar
+        head -c 2048 /dev/zero >page; tar -cf - page file | head -c 2560 >../unfinished.tar
         tar -cPf ../parent.tar --transform 's|file|../escaped|' file
         tar -cf ../link.tar --transform 's|^file|link/escaped|' link file";
     run_in(lab, script)?;

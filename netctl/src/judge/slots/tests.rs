@@ -57,6 +57,15 @@ fn the_third_new_crash_is_a_failure() {
 }
 
 #[test]
+fn crashes_count_without_a_task_history() {
+    let (mut judge, web) = (new_judge(), service(RestartCondition::Any, ""));
+    for (crashes, task) in tasks(&["running"; 4]).chunks(1).enumerate() {
+        let status = judge.observe(&web, task, at(10));
+        assert_eq!(status.failure().is_some(), crashes == 3);
+    }
+}
+
+#[test]
 fn a_one_shot_task_may_succeed_although_that_pauses_its_update() {
     let (mut judge, once) = (new_judge(), service(RestartCondition::None, "paused"));
     assert_eq!(look(&mut judge, 10, &once, &["starting"]).failure(), None);

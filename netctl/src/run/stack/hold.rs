@@ -27,11 +27,12 @@ pub(super) struct Hold {
 pub(super) async fn holding<'a>(
     client: &Client,
     waiting: &Waiting,
+    force_data: bool,
     console: &mut Console<'a>,
     work: impl AsyncFnOnce(Hold, &mut Console<'a>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let stack = console.outcome.name.clone();
-    let hold = take(client, waiting, console).await?;
+    let hold = take(client, waiting, force_data, console).await?;
     let Some(id) = hold.id.clone() else {
         console.warn("other deploys of the stack are not kept out, and unnamed volumes may not pass to new tasks, until every node runs this release of netd".to_owned());
         return work(hold, console).await;
@@ -60,6 +61,7 @@ pub(super) async fn holding<'a>(
 async fn take(
     client: &Client,
     waiting: &Waiting,
+    force_data: bool,
     console: &mut Console<'_>,
 ) -> Result<Hold, Failure> {
     let user = env::var("SUDO_USER").or_else(|_| env::var("USER"));
@@ -72,6 +74,7 @@ async fn take(
             process::id()
         ),
         force: waiting.force,
+        force_data,
     };
     let (start, limit) = (Instant::now(), Duration::from_millis(waiting.timeout));
     let mut has_waited = false;

@@ -27,7 +27,7 @@ impl Plan {
     pub(super) async fn load(
         client: &Client,
         project: &Project,
-        (wanted, is_forced): (&Wanted, bool),
+        wanted: &Wanted,
         console: &mut Console<'_>,
     ) -> Result<(Self, Snapshot), Failure> {
         let before = Snapshot::read(client, &project.name).await?;
@@ -37,7 +37,7 @@ impl Plan {
             history => history?,
         };
         let site = Site {
-            is_forced,
+            is_forced: wanted.force_data,
             left: history
                 .directories
                 .into_iter()

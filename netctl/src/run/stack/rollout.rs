@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::cluster::{FailureAction, LogEvent, LogQuery, Task};
 use api::{Client, ClientError, NodeApi as _, StackObject, StackStep};
 use compose::{Dependency, Service};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{self, Instant};
 
 use super::console::Console;
@@ -129,6 +130,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
         waiting: &Waiting,
     ) -> Result<(), Failure> {
         let limit = Duration::from_millis(waiting.timeout);
+        let terminated = async { signal(SignalKind::terminate()).ok()?.recv().await };
         let reason = tokio::select! {
             result = self.complete(snapshot, waiting.detach) => match result {
                 Ok(()) => return Ok(()),
@@ -138,6 +140,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 self.delay(&format!("not done after {}", humantime::format_duration(limit)))
             }
             Ok(()) = tokio::signal::ctrl_c() => self.delay("interrupted"),
+            Some(()) = terminated => self.delay("terminated"),
         };
         Err(Failure::Over(self.report(reason).await))
     }

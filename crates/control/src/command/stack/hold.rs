@@ -21,6 +21,8 @@ pub struct HoldRequest {
     pub holder: String,
     /// Whether the hold of another client ends.
     pub takes_over: bool,
+    /// See [`StackHold::is_forced`].
+    pub forces_data: bool,
 }
 
 /// Holds a stack, which need not exist. Returns false if the cluster's format has no holds yet.
@@ -54,7 +56,7 @@ pub fn hold_stack(
         id: request.id,
         holder: request.holder[..request.holder.floor_char_boundary(MAX_HOLDER)].to_owned(),
         since: draft.time(),
-        is_forced: request.takes_over,
+        is_forced: request.forces_data,
         until: draft.time().after(LEASE),
     });
     draft.put(history);
@@ -125,6 +127,7 @@ mod tests {
             id,
             holder,
             takes_over,
+            forces_data: false,
         }
     }
 

@@ -6,6 +6,7 @@ use super::{Transition, inheritance, stack_members};
 use crate::command::unknown_volumes;
 use crate::command::volume::{data_paths, has_tasks, is_twin};
 use crate::object::{Node, Service, StackHistory};
+use crate::state::State;
 use crate::volumes::claim::{self, data_mounts};
 use crate::volumes::unnamed;
 
@@ -53,7 +54,27 @@ pub fn policy_losses(now: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
         .collect()
 }
 
-/// The same for ports, which may pass to another service.
+/// Whether the unfinished deploy or rollback of a stack has changed the ports or the policy of a service.
+#[must_use]
+pub fn is_changing_access(state: &State, stack: &str) -> bool {
+    let history = state
+        .named::<StackHistory>(stack)
+        .filter(|it| it.is_deploying || it.is_rolling_back);
+    let mut earlier = history
+        .iter()
+        .flat_map(|it| &it.previous)
+        .flat_map(|it| &it.services);
+    earlier.any(|old| {
+        state.named::<Service>(old.name.as_str()).is_none_or(|now| {
+            now.spec.endpoint.ports != old.endpoint.ports
+                || LABELS
+                    .iter()
+                    .any(|it| label(&now.spec, it) != label(old, it))
+        })
+    })
+}
+
+/// As [`policy_losses`] for ports, which may pass to another service.
 fn port_losses(now: &ServiceSpec, spec: &ServiceSpec, is_successor: bool) -> Vec<String> {
     let (name, mut warnings) = (&spec.name, Vec::new());
     let key = |it: &PublishSpec| (it.published, it.protocol);

@@ -30,7 +30,7 @@ impl Transition<'_> {
     /// A service that would return to other files, with their path in its tasks.
     pub(super) fn other_data(&self) -> Option<(String, String)> {
         let all = self.wanted.services.iter();
-        all.filter(|it| it.mode == Mode::Replicated { replicas: 1 })
+        all.filter(|it| matches!(it.mode, Mode::Replicated { replicas: 0 | 1 }))
             .find_map(|earlier| {
                 let now = self.draft.named::<Service>(earlier.name.as_str())?;
                 let (had, has) = (places(now, earlier), places(now, &now.spec));
@@ -43,7 +43,7 @@ impl Transition<'_> {
             })
     }
 
-    /// A deploy without `--force` has taken another path only for the same files, or for the code in another checkout.
+    /// A deploy without `--force-data` has taken another path only for the same files, or for the code in another checkout.
     fn has_same_files(&self, one: &Place<'_>, other: &Place<'_>) -> bool {
         let (
             Place::Directory { path, node },

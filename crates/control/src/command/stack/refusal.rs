@@ -55,6 +55,10 @@ pub enum StackRefusal {
     )]
     NothingToUndo(String),
     #[error(
+        "the failed deploy of stack {0} is rolled back already: deploy it again, or return to it with --force"
+    )]
+    AlreadyUndone(String),
+    #[error(
         "the previous release of stack {name} cannot run ({}): correct that, or restore the rest with --force",
         reasons.join("; ")
     )]
@@ -114,6 +118,7 @@ impl StackRefusal {
             | Self::HoldLost(_)
             | Self::ChangedByOthers { .. }
             | Self::NothingToUndo(_)
+            | Self::AlreadyUndone(_)
             | Self::PartialRollback { .. }
             | Self::SecondWriter { .. }
             | Self::Twin { .. }

@@ -151,6 +151,9 @@ impl Transition<'_> {
                 && self.draft.format() >= HOLDS_SINCE,
             changed_by_others: Vec::new(),
             is_stalled: false,
+            is_previous_unfinished: known.is_deploying
+                && progress == Progress::RollingBack
+                && self.draft.format() >= HOLDS_SINCE,
             was_forced: is_forced(&known),
             applied_since: None,
             ..known

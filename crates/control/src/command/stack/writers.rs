@@ -157,6 +157,9 @@ impl<'a> Transition<'a> {
                 [spec, &old.spec].map(|it| it.task.fixed_addresses().unwrap_or_default());
             reserves(spec) && reserves(&old.spec) && grows && !spec.mode.is_job()
                 || ports(&old.spec).any(|port| ports(spec).any(|it| it == port))
+                || spec.mode.is_job()
+                    && old.spec.mode.is_job()
+                    && last_run(&self.draft, old).iter().any(|it| is_live(it))
                 || held.iter().any(|it| wanted.contains(it))
                 || common_data(&self.draft, spec, old).is_some()
         };

@@ -21,11 +21,16 @@ pub(crate) async fn hold(
     super::wanted::check_name(name)?;
     let manager = agent.manager()?;
     let held = match request {
-        HoldRequest::Take { holder, force } => {
+        HoldRequest::Take {
+            holder,
+            force,
+            force_data,
+        } => {
             let request = command::HoldRequest {
                 id: Id::new(fastrand::u128(..)),
                 holder: holder.replace(char::is_control, " "),
                 takes_over: *force,
+                forces_data: *force_data,
             };
             let taken = manager
                 .command(|draft| command::hold_stack(draft, name, &request))

@@ -357,7 +357,7 @@ fn a_rollback_returns_to_a_release_that_has_outlasted_its_client() {
 
 #[test]
 fn a_rollback_to_another_directory_needs_force_if_its_deploy_did() {
-    for takes_over in [false, true] {
+    for forces_data in [false, true] {
         let mut world = newest();
         for path in ["/srv/16/data", "/srv/17/data"] {
             let mut tied = with_directory("web");
@@ -375,13 +375,14 @@ fn a_rollback_to_another_directory_needs_force_if_its_deploy_did() {
             let hold = HoldRequest {
                 id: Id::new(1),
                 holder: String::new(),
-                takes_over,
+                takes_over: false,
+                forces_data,
             };
             world.ask(|it| hold_stack(it, SHOP, &hold)).unwrap();
             deploy(&mut world, &revision(vec![tied]));
         }
         let result = world.ask(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
-        assert_eq!(result.is_err(), takes_over);
+        assert_eq!(result.is_err(), forces_data);
     }
 }
 
@@ -435,7 +436,24 @@ fn held() -> World {
         id: Id::new(1),
         holder: String::new(),
         takes_over: false,
+        forces_data: false,
     };
     world.ask(|it| hold_stack(it, SHOP, &hold)).unwrap();
     world
+}
+
+#[test]
+fn a_renamed_job_is_stopped_before_its_successor_starts() {
+    let mut world = newest();
+    for name in ["migrate", "next"] {
+        start(
+            &mut world,
+            &revision(vec![job(spec(name))]),
+            &DeployStep {
+                prune: true,
+                ..only(name)
+            },
+        );
+    }
+    assert_eq!(names::<Service>(&world), ["next"]);
 }
