@@ -9,13 +9,15 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::Duration;
 use std::{fs, io};
 
 use anyhow::{Context as _, Result, ensure};
 use rpc::{Tunnel, VolumeOffer};
-use tokio::io::{AsyncBufReadExt as _, BufReader, Interest};
+use tokio::io::{AsyncReadExt as _, Interest};
 use tokio::net::UnixStream;
-use tokio::process::Command;
+use tokio::process::{ChildStdout, Command};
+use tokio::time::sleep;
 
 use crate::host::{random, read_tail, shim};
 
@@ -38,10 +40,15 @@ const CONNECT: &str = r#"exec "$NETD_SHIM" pass >&3"#;
 /// Exit codes for files that have changed or vanished during a pass.
 const INCOMPLETE: [i32; 2] = [23, 24];
 
+/// Capacity of a pipe with pages of up to 64 KiB.
+const PIPE_BYTES: usize = 1 << 20;
+/// Time between two reads of the progress. rsync prints a line for each file, and a wake-up for each slows small files down.
+const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
+
 /// How a pass finds the files that differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Comparison {
-    /// As [`Self::Running`], and whole files are sent without checksums: the last pass compares them.
+    /// As [`Self::Running`], and whole files are sent without checksums or temporary names: the last pass compares them.
     First,
     /// By sizes and times, while tasks change them.
     Running,
@@ -155,7 +162,7 @@ pub(super) async fn fetch(
         command.arg(OsStr::from_bytes(&[b"--exclude=/", &path[..]].concat()));
     }
     command.args(match comparison {
-        Comparison::First => &["--checksum-choice=none"][..],
+        Comparison::First => &["--checksum-choice=none", "--inplace"][..],
         Comparison::Content => &["--checksum", "--inplace"],
         Comparison::Running | Comparison::Attributes => &[],
     });
@@ -183,17 +190,7 @@ pub(super) async fn fetch(
             ended = &mut relay => (child.wait().await, ended.err()),
         }
     };
-    let showing = async {
-        let mut lines = BufReader::new(output).split(b'\r');
-        let mut progress = Progress::default();
-        while let Ok(Some(line)) = lines.next_segment().await {
-            progress = progress
-                .after(&String::from_utf8_lossy(&line))
-                .unwrap_or(progress);
-            show(progress);
-        }
-        progress
-    };
+    let showing = follow(output, show);
     let ((status, broken), progress, errors) = tokio::join!(running, showing, read_tail(errors));
     let status = status?;
     let is_incomplete = status.code().is_some_and(|it| INCOMPLETE.contains(&it));
@@ -205,6 +202,22 @@ pub(super) async fn fetch(
         broken.unwrap_or_default()
     );
     Ok(progress)
+}
+
+/// Shows the progress in rsync's output, and returns the last.
+async fn follow(mut output: ChildStdout, show: impl Fn(Progress)) -> Progress {
+    let (mut progress, mut buffer) = (Progress::default(), vec![0; PIPE_BYTES]);
+    while let Ok(length @ 1..) = output.read(&mut buffer).await {
+        // rsync writes each line at once, and a read empties the pipe.
+        let text = String::from_utf8_lossy(&buffer[..length]);
+        progress = text
+            .rsplit('\r')
+            .find_map(|it| progress.after(it))
+            .unwrap_or(progress);
+        show(progress);
+        sleep(PROGRESS_PAUSE).await;
+    }
+    progress
 }
 
 #[cfg(test)]
