@@ -21,11 +21,11 @@ pub(crate) use node_info::Room;
 
 use crate::draft::Draft;
 use crate::object::{
-    Kind, Node, NodeState, Task, TaskState, TaskStatus, Volume, is_placed, is_wanted,
+    Kind, Node, NodeState, Service, Task, TaskState, TaskStatus, Volume, is_placed, is_wanted,
 };
 use crate::state::State;
 use crate::volumes;
-use crate::volumes::claim::{claims, data_mounts};
+use crate::volumes::claim::{Claim, claims, data_mounts};
 use failures::Failures;
 use node_info::NodeSet;
 use ranking::Ranking;
@@ -252,7 +252,7 @@ fn place_with_volumes(
         let is_open = host.is_open;
         host.is_open |= home.as_ref().is_some_and(|it| it.is_owner);
         let mut asked = Task::clone(task);
-        if volumes::is_held_back(draft, task, &claims) {
+        if is_held_back(draft, task, &claims) {
             Arc::make_mut(&mut asked.spec).placement.constraints.clear();
         }
         misfit = fit::explain(&asked, std::slice::from_ref(host));
@@ -275,6 +275,27 @@ fn place_with_volumes(
     if draft.get::<Task>(task.id).is_some_and(|it| is_placed(it)) {
         volumes::take(draft, task.id, &claims);
     }
+}
+
+/// Whether a task's volume has failed to leave the node on which its slot has run. It then runs there, whatever its constraints.
+fn is_held_back(state: &State, task: &Task, claims: &[Claim]) -> bool {
+    let mut volumes = claims
+        .iter()
+        .filter_map(|it| state.named::<Volume>(&it.name));
+    volumes.any(|volume| {
+        let mut slot = state.tasks_in(task.service, task.slot);
+        // The history of the slot may be cut.
+        let was_allowed = || {
+            let previous = state.get::<Service>(task.service)?.previous.as_ref()?;
+            Some(meets(
+                state.get::<Node>(volume.owner?)?,
+                &previous.task.placement.constraints,
+            ))
+        };
+        volume.failure.is_some()
+            && (slot.any(|it| it.node == volume.owner && it.status.running.is_some())
+                || was_allowed() == Some(true))
+    })
 }
 
 /// A node on which all these tasks fit, beside those that are `arriving` there: of those that are allowed, the one with the

@@ -211,27 +211,6 @@ fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, St
     }
 }
 
-/// Whether a task's volume has failed to leave the node on which its slot has run. It then runs there, whatever its constraints.
-pub(crate) fn is_held_back(state: &State, task: &Task, claims: &[Claim]) -> bool {
-    let mut volumes = claims
-        .iter()
-        .filter_map(|it| state.named::<Volume>(&it.name));
-    volumes.any(|volume| {
-        let mut slot = state.tasks_in(task.service, task.slot);
-        // The history of the slot may be cut.
-        let was_allowed = || {
-            let previous = state.get::<Service>(task.service)?.previous.as_ref()?;
-            Some(crate::meets(
-                state.get::<Node>(volume.owner?)?,
-                &previous.task.placement.constraints,
-            ))
-        };
-        volume.failure.is_some()
-            && (slot.any(|it| it.node == volume.owner && it.status.running.is_some())
-                || was_allowed() == Some(true))
-    })
-}
-
 /// The last writer of a directory in a task's slot.
 fn last_in_slot<'a>(state: &'a State, task: &Task, claim: &Claim) -> Option<&'a Arc<Task>> {
     let slot = state.tasks_in(task.service, task.slot);

@@ -4,13 +4,12 @@ use std::path::{Path, PathBuf};
 
 use model::spec::{Container, LogSpec, Source};
 
-use crate::volumes::VOLUMES;
+use crate::volumes::{DOCKER_ROOT, VOLUMES};
 
 /// Directory with hard links to all logs, in Docker's layout, in the state directory. It has nothing else: users run cleaners there.
 pub(crate) const LOGS: &str = "container-logs";
 const DOCKER_LOGS: &str = "containers";
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
-pub(crate) const DOCKER_ROOT: &str = "/var/lib/docker";
 
 /// Settings for all containers of a node.
 #[derive(Clone, Debug, Default)]

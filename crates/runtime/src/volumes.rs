@@ -34,6 +34,7 @@ pub(crate) use copies::{await_release, note_writer};
 pub use rescue::MountedVolume;
 pub use sparse::{fetch_sparse, send_sparse};
 
+pub(crate) const DOCKER_ROOT: &str = "/var/lib/docker";
 /// Directory of volumes, in the state directory.
 pub(crate) const VOLUMES: &str = "volumes";
 /// Directories of running tasks and of running standalone containers, beside it. Both use the volumes.
@@ -433,7 +434,7 @@ impl Volumes {
     /// The name of the volume in which a path is.
     #[must_use]
     pub fn name_at(&self, path: &Path) -> Option<String> {
-        let alias = Path::new(crate::settings::DOCKER_ROOT).join(VOLUMES);
+        let alias = Path::new(DOCKER_ROOT).join(VOLUMES);
         name_at(&self.0, path).or_else(|| name_at(&alias, path))
     }
 

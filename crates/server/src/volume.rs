@@ -9,8 +9,9 @@ use api::cluster::{Mount, MountKind};
 use api::{
     Accepted, Archive, Caller, ContainerSpec, DiskSize, VolumeNames, VolumeOwner, VolumeSpec,
 };
-use control::ScopeLabel;
+use control::{ScopeLabel, State, VolumeUsers};
 use http_body_util::BodyExt as _;
+use model::Id;
 use runtime::{CopyState, Volume, VolumeError, VolumeSettings, size_bytes};
 use tokio::time::timeout;
 
@@ -318,7 +319,19 @@ fn check_tasks(agent: &ThisNode, name: &str) -> Result<(), Refusal> {
     };
     let assignment = agent.containers.assigned().get();
     let mut this = assignment.all::<control::Node>();
-    this.try_for_each(|it| crate::managed::volume::check_in_use(&state, name, it.id))
+    this.try_for_each(|it| check_in_use(&state, name, it.id))
+}
+
+/// Refuses a node's copy of a volume that no task uses, while replicas write theirs on other nodes.
+pub(crate) fn check_in_use(state: &State, name: &str, node: Id) -> Result<(), Refusal> {
+    let nodes = VolumeUsers::replica_nodes(state, name);
+    if nodes.is_empty() || nodes.contains(&node) {
+        return Ok(());
+    }
+    let nodes = Vec::from_iter(nodes.into_iter().map(|it| state.node_name(it))).join(", ");
+    Err(Refusal::Busy(format!(
+        "the tasks with volume {name} have copies of their own on {nodes}: name a node with --node"
+    )))
 }
 
 pub(crate) async fn export(agent: &ThisNode, name: &str) -> Result<Archive, Refusal> {

@@ -238,7 +238,10 @@ impl Slots {
             let has_quit = slot[0].state == "complete"
                 && is_current(service, slot[0])
                 && !self.ended.contains(&slot[0].id);
-            if has_quit && is_server(service) && !has_crashed(service, slot[0]) {
+            // One that says `restart: "no"` may have its health check from an anchor.
+            let is_one_shot =
+                policy.condition == RestartCondition::None && service.spec.ports.is_empty();
+            if has_quit && !is_one_shot && is_server(service) && !has_crashed(service, slot[0]) {
                 return Some(format!(
                     "{name} has exited with status 0, although it has ports or a health check"
                 ));

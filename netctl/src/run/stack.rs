@@ -150,10 +150,9 @@ async fn deploy(
         console.outcome.name.clone_from(&project.name);
         let work = async |hold: Hold, console: &mut _| {
             if hold.has_waited {
-check_files(&project, wanted)?;
-}
-            let (mut plan, before) =
-                Plan::load(client, &project, wanted, console).await?;
+                check_files(&project, wanted)?;
+            }
+            let (mut plan, before) = Plan::load(client, &project, wanted, console).await?;
             plan.hold(hold.id.clone())?;
             let report = prepare(
                 client,
@@ -165,20 +164,14 @@ check_files(&project, wanted)?;
             .await?;
             has_begun = true;
             let is_new = before.services.is_empty();
-            let Err(failure) = roll_out(client, (plan, before), report, waiting, console).await else {
+            let Err(failure) = roll_out(client, (plan, before), report, waiting, console).await
+            else {
                 return Ok(());
             };
-            let name = &project.name;
-            let stacks = timeout(NOTE_TIMEOUT, client.stacks()).await;
-            let mut stacks = stacks.into_iter().flatten().flatten();
-            let next = if is_new {
-                format!("Repeat the deploy to continue, or remove the stack with `netctl stack rm {name}`.")
-            } else if options.rollback_on_failure {
+            let next = if options.rollback_on_failure && !is_new {
                 undo(client, hold, waiting, console).await
-            } else if stacks.any(|it| it.name == *name && it.can_roll_back) {
-                format!("Repeat the deploy to continue, or undo it with `netctl stack rollback {name}`.")
             } else {
-                "Repeat the deploy to continue.".to_owned()
+                advice(client, &project.name, is_new).await
             };
             Err(Failure::Over(format!("{}\n{next}", failure.explanation())))
         };
@@ -254,6 +247,20 @@ async fn roll_out(
     };
     console.note(&format!("stack {} {state}", console.outcome.name));
     Ok(())
+}
+
+/// The commands that may follow a failed deploy.
+async fn advice(client: &Client, name: &str, is_new: bool) -> String {
+    let stacks = timeout(NOTE_TIMEOUT, client.stacks()).await;
+    let mut stacks = stacks.into_iter().flatten().flatten();
+    let other = if stacks.any(|it| it.name == name && it.can_roll_back) {
+        format!(", or undo it with `netctl stack rollback {name}`")
+    } else if is_new {
+        format!(", or remove the stack with `netctl stack rm {name}`")
+    } else {
+        String::new()
+    };
+    format!("Repeat the deploy to continue{other}.")
 }
 
 /// Rolls a failed deploy back, before another one can begin. Returns the outcome, for the message.

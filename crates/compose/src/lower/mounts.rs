@@ -131,9 +131,11 @@ impl Lowering<'_> {
         // A mount of the whole project shares no data.
         let shares = |other: &Node| {
             let path = Path::new(other["source"].as_str());
-            let is_above = source.starts_with(path) && !self.directory.starts_with(path);
-            (is_above || path.starts_with(source))
-                && !(item["read_only"].is_true() && other["read_only"].is_true())
+            let is_below = path.starts_with(source) && !self.directory.starts_with(source);
+            let is_above = !item["read_only"].is_true()
+                && source.starts_with(path)
+                && !self.directory.starts_with(path);
+            (is_above || is_below) && !(item["read_only"].is_true() && other["read_only"].is_true())
         };
         source.starts_with(self.directory) && !items.any(shares)
     }

@@ -69,12 +69,8 @@ impl Predecessors {
                 && stack_of(&it.spec.process.labels) == own_stack
                 && state.get::<Service>(it.service).is_none()
         };
-        let is_earlier_run = |it: &Arc<Task>| {
-            // Its service is gone, and with that its mode.
-            let is_job = it.spec.restart.condition == RestartCondition::None
-                || it.spec.process.is_twin_of(&task.spec.process);
-            !runs(it) && is_removed(it) && is_job
-        };
+        let is_earlier_run =
+            |it: &Arc<Task>| !runs(it) && is_removed(it) && may_be_run_of(it, task);
         if stack.is_some()
             && matches!(service.spec.mode, Mode::ReplicatedJob { total: 1, .. })
             && (state.tasks_of(service.id).any(may_run) || dismissed.iter().any(is_earlier_run))
@@ -102,4 +98,11 @@ impl Predecessors {
         (stack.is_some() && ending().any(|it| is_removed(it)))
             .then_some("tasks of the stack's removed services are ending")
     }
+}
+
+/// Whether the task of a removed service, whose mode is not known any more, may be an earlier run of a job.
+fn may_be_run_of(old: &Task, job: &Task) -> bool {
+    let image = |it: &Task| Some(it.spec.process.program()?.lines().next()?.to_owned());
+    old.spec.process.is_twin_of(&job.spec.process)
+        || old.spec.restart.condition == RestartCondition::None && image(old) == image(job)
 }

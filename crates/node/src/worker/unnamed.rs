@@ -106,7 +106,9 @@ pub(super) fn name(
             && !root.has_files(path);
         let has_own = is_passed && service.unnamed_volumes.iter().any(|it| it == path);
         let own = unnamed_volume(service.spec.name.as_str(), service.volume_holder(), path);
-        if is_covered && outer.is_none() && is_passed && volumes.find(&own).is_err() {
+        // One that has just moved here may not be installed yet.
+        let is_here = claimed.contains(&own) || volumes.find(&own).is_ok();
+        if is_covered && outer.is_none() && is_passed && !is_here {
             continue;
         }
         let is_apart = has_own && !(is_covered && outer.is_some_and(|it| !it.is_read_only));

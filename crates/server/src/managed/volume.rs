@@ -385,20 +385,8 @@ fn place(state: &State, name: &str, node: Option<&str>) -> Result<Option<Id>, Re
     }
     let owner = state.named::<Volume>(name).and_then(|it| it.owner);
     owner
-        .map(|it| check_in_use(state, name, it).map(|()| it))
+        .map(|it| crate::volume::check_in_use(state, name, it).map(|()| it))
         .transpose()
-}
-
-/// Refuses a node's copy of a volume that no task uses, while replicas write theirs on other nodes.
-pub(crate) fn check_in_use(state: &State, name: &str, node: Id) -> Result<(), Refusal> {
-    let nodes = VolumeUsers::replica_nodes(state, name);
-    if nodes.is_empty() || nodes.contains(&node) {
-        return Ok(());
-    }
-    let nodes = Vec::from_iter(nodes.into_iter().map(|it| state.node_name(it))).join(", ");
-    Err(Refusal::Busy(format!(
-        "the tasks with volume {name} have copies of their own on {nodes}: name a node with --node"
-    )))
 }
 
 pub(crate) async fn export(

@@ -102,7 +102,7 @@ const PARTS: &str = r#"
     echo 'services: {once: {image: "web:1", command: "true", restart: "no"}}' >more.yaml
     deploy once -f compose.yaml -f more.yaml; unset RELEASE
     deploy once -f compose.yaml -f more.yaml; has 's_once has exited with 0' <err
-    sed -i 's/restart:/healthcheck: {test: "false"}, &/' more.yaml
+    sed -i 's/restart: "no"/restart: on-failure, healthcheck: {test: "false"}/' more.yaml
     not deploy once -f compose.yaml -f more.yaml; has 'or a health check' <err
     test ! -s shared/events
     netctl stack services s | has s_far

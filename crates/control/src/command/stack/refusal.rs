@@ -55,7 +55,7 @@ pub enum StackRefusal {
     )]
     NothingToUndo(String),
     #[error(
-        "the failed deploy of stack {0} is rolled back already: deploy it again, or return to it with --force"
+        "the unfinished deploy of stack {0} is rolled back already: deploy it again, or return to it with --force"
     )]
     AlreadyUndone(String),
     #[error(

@@ -63,9 +63,11 @@ pub fn check_successor(
             || old.spec.docker.is_empty()
             || old.meta.updated < begin
             || client_age.is_some_and(|it| draft.time().since(old.meta.updated) > it);
-        if is_earlier && is_twin(spec, &old.spec)
-// Binds of other stacks may be on other nodes.
-&& (stack_of(&old.spec.labels) == stack || rivals(draft, spec).any(|(it, _)| it.id == old.id))
+        // Binds of other stacks may be on other nodes.
+        if is_earlier
+            && is_twin(spec, &old.spec)
+            && (stack_of(&old.spec.labels) == stack
+                || rivals(draft, spec).any(|(it, _)| it.id == old.id))
             && let Some(data) = common_data(draft, spec, old)
         {
             let (old, new) = (old.spec.name.to_string(), spec.name.to_string());
@@ -157,7 +159,8 @@ impl<'a> Transition<'a> {
                 [spec, &old.spec].map(|it| it.task.fixed_addresses().unwrap_or_default());
             reserves(spec) && reserves(&old.spec) && grows && !spec.mode.is_job()
                 || ports(&old.spec).any(|port| ports(spec).any(|it| it == port))
-                || spec.mode.is_job()
+                || now.is_none()
+                    && spec.mode.is_job()
                     && old.spec.mode.is_job()
                     && last_run(&self.draft, old).iter().any(|it| is_live(it))
                 || held.iter().any(|it| wanted.contains(it))
