@@ -67,6 +67,11 @@ pub enum StackRefusal {
         "the previous release gives {service} other files at {target}, without what it has written since: see `netctl stack history`, and use --force"
     )]
     OtherData { service: String, target: String },
+    /// Probably a job was renamed.
+    #[error(
+        "job {old} is not in the files, and still runs the program of {new}: wait for its end, or use --prune to stop it first"
+    )]
+    SecondRun { old: String, new: String },
     /// Probably a service was renamed.
     #[error(
         "service {old} is not in the files, and would write {data} beside {new}: use --prune to stop it first, or keep it in the files"
@@ -120,6 +125,7 @@ impl StackRefusal {
             | Self::NothingToUndo(_)
             | Self::AlreadyUndone(_)
             | Self::PartialRollback { .. }
+            | Self::SecondRun { .. }
             | Self::SecondWriter { .. }
             | Self::Twin { .. }
             | Self::NeedsNetctl { .. }

@@ -135,6 +135,14 @@ fn common_data(state: &State, spec: &ServiceSpec, old: &Service) -> Option<Strin
         })
 }
 
+/// Whether a spec is a new job, and the other service a job that runs.
+fn starts_beside_run(state: &State, spec: &ServiceSpec, old: &Service) -> bool {
+    state.named::<Service>(spec.name.as_str()).is_none()
+        && spec.mode.is_job()
+        && old.spec.mode.is_job()
+        && last_run(state, old).iter().any(|it| is_live(it))
+}
+
 impl<'a> Transition<'a> {
     pub(super) fn listed(&self, step: &DeployStep) -> Vec<&'a ServiceSpec> {
         let all = self.wanted.services.iter();
@@ -159,10 +167,7 @@ impl<'a> Transition<'a> {
                 [spec, &old.spec].map(|it| it.task.fixed_addresses().unwrap_or_default());
             reserves(spec) && reserves(&old.spec) && grows && !spec.mode.is_job()
                 || ports(&old.spec).any(|port| ports(spec).any(|it| it == port))
-                || now.is_none()
-                    && spec.mode.is_job()
-                    && old.spec.mode.is_job()
-                    && last_run(&self.draft, old).iter().any(|it| is_live(it))
+                || starts_beside_run(&self.draft, spec, old)
                 || held.iter().any(|it| wanted.contains(it))
                 || common_data(&self.draft, spec, old).is_some()
         };
@@ -179,6 +184,10 @@ impl<'a> Transition<'a> {
                 if let Some(data) = common_data(&self.draft, spec, old) {
                     let (old, new) = (old.spec.name.to_string(), spec.name.to_string());
                     return Err(StackRefusal::SecondWriter { old, new, data });
+                }
+                if is_twin(spec, &old.spec) && starts_beside_run(&self.draft, spec, old) {
+                    let (old, new) = (old.spec.name.to_string(), spec.name.to_string());
+                    return Err(StackRefusal::SecondRun { old, new });
                 }
             }
             for warning in volume_warnings(&self.draft, spec, &self.wanted.services) {

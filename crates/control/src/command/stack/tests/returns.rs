@@ -457,3 +457,15 @@ fn a_renamed_job_is_stopped_before_its_successor_starts() {
     }
     assert_eq!(names::<Service>(&world), ["next"]);
 }
+
+#[test]
+fn a_renamed_job_does_not_start_beside_its_old_run() {
+    let [old, new] = ["migrate", "schema"].map(|it| revision(vec![job(spec(it))]));
+    let mut world = newest();
+    start(&mut world, &old, &whole(&old));
+    let (_, text) = world.refusal(|it| deploy_stack(it, SHOP, &new, &whole(&new)));
+    assert!(text.contains("still runs the program of schema"), "{text}");
+    converge(&mut world, TaskState::Complete);
+    start(&mut world, &new, &whole(&new));
+    assert!(world.state.named::<Service>("schema").is_some());
+}
