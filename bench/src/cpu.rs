@@ -1,6 +1,7 @@
 //! Which CPU does what, and how busy they are.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use rustix::thread::{CpuSet, sched_setaffinity};
@@ -47,6 +48,29 @@ impl Idle {
         let idle = self.ticks.saturating_sub(before.ticks) as f64 / TICKS_PER_SECOND;
         (wall * ALL.len() as f64 - idle).max(0.0)
     }
+}
+
+/// CPU time in seconds of the threads that a process has now, to the nanosecond.
+pub(super) fn of_threads(pid: i32) -> Result<f64> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))?.flatten();
+    let times = threads.filter_map(|it| {
+        let text = fs::read_to_string(it.path().join("schedstat")).ok()?;
+        text.split(' ').next()?.parse::<f64>().ok()
+    });
+    Ok(times.sum::<f64>() / 1e9)
+}
+
+/// Waits, and returns the per cent of one CPU that a process and its ended children have used meanwhile.
+pub(super) fn share(pid: i32, time: Duration) -> Result<f64> {
+    let ticks = || -> Result<f64> {
+        let text = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        let (_, fields) = text.rsplit_once(") ").context("no name of the process")?;
+        let times = fields.split(' ').skip(11).take(4).map(str::parse::<f64>);
+        Ok(times.sum::<Result<_, _>>()?)
+    };
+    let before = ticks()?;
+    std::thread::sleep(time);
+    Ok(100.0 * (ticks()? - before) / TICKS_PER_SECOND / time.as_secs_f64())
 }
 
 /// Idle, waiting for a disk, or taken by the hypervisor.

@@ -85,6 +85,8 @@ pub(crate) enum Measurement {
     ManagerRestart,
     /// 2,000 published services of ten replicas, through managers, until a kernel has them.
     ClusterScale,
+    /// One manager with up to 2,000 simulated nodes and 100,000 tasks.
+    Nodes,
     /// Containers that start in a second on one node.
     Containers,
     /// A container that does nothing and is removed, against dockerd.
@@ -145,6 +147,7 @@ pub(crate) fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>>
         Measurement::ManagerMemory => managers::memory(),
         Measurement::ManagerRestart => managers::restart(effort),
         Measurement::ClusterScale => scale::run(effort),
+        Measurement::Nodes => scale::nodes::run(effort),
         Measurement::Containers => containers::starts(effort),
         Measurement::Run => containers::run(effort),
         Measurement::Pull => containers::pull(effort),

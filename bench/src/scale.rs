@@ -1,14 +1,17 @@
 //! `cluster-scale`: large clusters through a real manager, until a real worker's kernel has them.
 //!
-//! n1 is the manager and n2 the worker. The tasks run on [`simulated`] nodes.
+//! n1 is the manager and n2 the worker. It has 50 real tasks with a policy; all others run on [`simulated`] nodes.
 
+pub(super) mod nodes;
 mod simulated;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::path::Path as FilePath;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use integration::lab::{Lab, Mode, Spec};
@@ -19,7 +22,7 @@ use self::simulated::Host;
 use super::report::{Row, median};
 use super::rounds::{self, Comparison, Contest, Ratio};
 use super::traffic::{self, Path, Work};
-use super::{Effort, fabric, managers, progress};
+use super::{Effort, cpu, fabric, managers, progress};
 use crate::labs;
 
 const NAME: &str = "cluster-scale";
@@ -28,28 +31,49 @@ const HOSTS: u8 = 5;
 const NODES: usize = 20;
 /// Published by the one service whose task is real.
 const PORT: u16 = 8080;
+/// Overlay networks, over which the services are spread.
+const NETWORKS: u16 = 100;
 /// Clients that create services at the same time.
 const CLIENTS: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
-    let ten = |port: u16| service(10, port..port + 1);
-    progress("cluster-scale: 2,000 published services of ten replicas");
-    let mut large = Cluster::start("large")?;
-    let programmed = large.program((10_000..12_000).map(ten).collect())?;
-    let (change, spread) = median(&large.changes(4 * effort.rounds)?).context("no change")?;
-    let mut rows = vec![
+    progress("cluster-scale: ten published services of ten replicas");
+    // Two audits by default.
+    let idle = 6 * effort.window * u32::try_from(effort.rounds)?;
+    let mut small = Cluster::with_local_tasks("small")?;
+    small.program(on_networks(10_000..10_010))?;
+    let (_, small_cost) = small.changes(4 * effort.rounds)?;
+    let mut rows = vec![Row::absolute(
+        NAME,
+        "memory-small",
+        small.memory("n2")?,
+        "MB",
+    )];
+    progress("cluster-scale: 2,000 of them");
+    let mut large = Cluster::with_local_tasks("large")?;
+    let programmed = large.program(on_networks(10_000..12_000))?;
+    let (change, cost) = large.changes(4 * effort.rounds)?;
+    progress(&format!(
+        "  CPU of a change: {:.1} ms against {:.1} ms",
+        cost * 1e3,
+        small_cost * 1e3
+    ));
+    rows.extend([
         Row::absolute(NAME, "programmed", programmed, "s"),
-        Row {
-            spread: Some(spread),
-            ..Row::absolute(NAME, "change", change, "s")
-        },
+        change,
+        large.local_changes(effort.rounds)?,
+        Row::absolute(NAME, "change-flat", cost / small_cost, "times"),
+        Row::absolute(
+            NAME,
+            "idle",
+            cpu::share(large.lab.daemon("n2")?.pid, idle)?,
+            "%",
+        ),
         Row::absolute(NAME, "memory", large.memory("n2")?, "MB"),
         Row::absolute(NAME, "memory-manager", large.memory("n1")?, "MB"),
-    ];
+    ]);
     progress("cluster-scale: connections, against ten services");
-    let mut small = Cluster::start("small")?;
-    small.program((10_000..10_010).map(ten).collect())?;
     rows.extend(connection(&large, &small, effort)?);
     large.retire();
     labs::remove_retired();
@@ -62,7 +86,67 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
         rows.push(Row::absolute(NAME, variant, time, "s"));
     }
     small.retire();
+    labs::remove_retired();
+    progress("cluster-scale: an idle manager with 5,000 tasks");
+    let mut medium = Cluster::start("medium")?;
+    medium.add_networks()?;
+    medium.program(on_networks(10_000..10_500))?;
+    let share = cpu::share(medium.lab.daemon("n1")?.pid, idle)?;
+    rows.push(Row::absolute(NAME, "idle-manager", share, "%"));
+    medium.retire();
     Ok(rows)
+}
+
+/// A service of ten replicas for each port, on one of the overlay networks.
+fn on_networks(ports: Range<u16>) -> Vec<Value> {
+    let one = |port: u16| {
+        let mut spec = service(10, port..port + 1);
+        spec["Task"]["Networks"] = json!([{"Network": format!("net-{}", port % NETWORKS)}]);
+        spec
+    };
+    ports.map(one).collect()
+}
+
+fn timed(variant: &str, seconds: &[f64]) -> Result<Row> {
+    let (time, spread) = median(seconds).context("no change")?;
+    Ok(Row {
+        spread: Some(spread),
+        ..Row::absolute(NAME, variant, time, "s")
+    })
+}
+
+/// Creates a cluster on n1; returns the manager's address and the token of workers.
+fn init(lab: &mut Lab) -> Result<(String, String)> {
+    lab.start("n1")?;
+    lab.netctl("n1", &["cluster", "init"])?;
+    let token = lab.netctl("n1", &["cluster", "token", "worker", "-q"])?;
+    Ok((
+        SocketAddr::new(lab.vtep("n1")?, 2377).to_string(),
+        token.trim().to_owned(),
+    ))
+}
+
+fn ready_nodes(lab: &Lab) -> usize {
+    let nodes = lab.ask("n1", "nodes").unwrap_or_default();
+    nodes
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|it| it["State"] == "ready")
+        .count()
+}
+
+fn create_all(socket: &FilePath, services: &[Value]) -> Result<()> {
+    let create = |all: &[Value]| {
+        let mut all = all.iter();
+        all.try_for_each(|it| api::create(socket, "services", it).map(drop))
+    };
+    std::thread::scope(|scope| {
+        let shares = services.chunks(services.len().div_ceil(CLIENTS));
+        let clients: Vec<_> = shares.map(|it| scope.spawn(|| create(it))).collect();
+        let mut clients = clients.into_iter();
+        clients.try_for_each(|it| it.join().ok().context("a client has panicked")?)
+    })
 }
 
 /// The specification of a service on simulated nodes, whose ports each have a target of their own.
@@ -104,6 +188,8 @@ pub(super) struct Cluster {
     pub(super) lab: Lab,
     /// Replicas of all services.
     tasks: u64,
+    /// Those whose records have been withdrawn.
+    ended: u64,
 }
 
 impl Cluster {
@@ -112,32 +198,47 @@ impl Cluster {
             mode: Mode::Plain,
             ..Spec::new(&Spec::unique_name(prefix), 2 + HOSTS)
         })?;
-        lab.start("n1")?;
+        let (manager, token) = init(&mut lab)?;
         lab.start("n2")?;
-        lab.netctl("n1", &["cluster", "init"])?;
-        let token = lab.netctl("n1", &["cluster", "token", "worker", "-q"])?;
-        let manager = SocketAddr::new(lab.vtep("n1")?, 2377).to_string();
-        lab.netctl(
-            "n2",
-            &["cluster", "join", "--token", token.trim(), &manager],
-        )?;
-        let host = |number| Host::start(&lab, number, &manager, token.trim());
+        lab.netctl("n2", &["cluster", "join", "--token", &token, &manager])?;
+        let host = |number| Host::start(&lab, number, &manager, &token);
         let hosts = (3..3 + HOSTS).map(host).collect::<Result<_>>()?;
-        let is_ready = |node: &Value| node["State"] == "ready";
         wait::until(TIMEOUT, "all nodes are ready", || {
-            let nodes = lab.ask("n1", "nodes").unwrap_or_default();
-            let ready = nodes
-                .as_array()
-                .into_iter()
-                .flatten()
-                .filter(|it| is_ready(it));
-            ready.count() == 2 + usize::from(HOSTS) * NODES
+            ready_nodes(&lab) == 2 + usize::from(HOSTS) * NODES
         })?;
         Ok(Self {
             hosts,
             lab,
             tasks: 0,
+            ended: 0,
         })
+    }
+
+    /// A cluster whose worker has tasks on ten networks, and so needs their names and identities.
+    fn with_local_tasks(prefix: &str) -> Result<Self> {
+        let cluster = Self::start(prefix)?;
+        cluster.add_networks()?;
+        for number in 0..10 {
+            let options = format!("--name=local-{number} --network=net-{number} --replicas=5");
+            cluster.create_local(&options, &["sleep", "86400"])?;
+        }
+        Ok(cluster)
+    }
+
+    fn add_networks(&self) -> Result<()> {
+        (0..NETWORKS).try_for_each(|number| {
+            let name = format!("net-{number}");
+            self.lab
+                .netctl("n1", &["network", "create", "--allow-from=s-*", &name])
+                .map(drop)
+        })
+    }
+
+    /// Creates a service on the worker.
+    fn create_local(&self, options: &str, command: &[&str]) -> Result<()> {
+        let mut words = vec!["service", "create", "--constraint=node.hostname==n2"];
+        words.extend(options.split(' ').chain(command.iter().copied()));
+        self.lab.netctl("n1", &words).map(drop)
     }
 
     /// Creates services; returns the seconds from the first request until the kernels have all tasks.
@@ -145,16 +246,7 @@ impl Cluster {
         let replicas = |it: &Value| it["Mode"]["Replicated"]["Replicas"].as_u64();
         self.tasks += services.iter().filter_map(replicas).sum::<u64>();
         let (socket, begin) = (self.lab.socket("n1"), Instant::now());
-        let create = |all: &[Value]| {
-            let mut all = all.iter();
-            all.try_for_each(|it| api::create(&socket, "services", it).map(drop))
-        };
-        std::thread::scope(|scope| {
-            let shares = services.chunks(services.len().div_ceil(CLIENTS));
-            let clients: Vec<_> = shares.map(|it| scope.spawn(|| create(it))).collect();
-            let mut clients = clients.into_iter();
-            clients.try_for_each(|it| it.join().ok().context("a client has panicked")?)
-        })?;
+        create_all(&socket, &services)?;
         progress(&format!("  created after {:.1?}", begin.elapsed()));
         wait::until(TIMEOUT, "all tasks are published", || {
             self.hosts.iter().map(Host::tasks).sum::<u64>() == self.tasks
@@ -170,22 +262,70 @@ impl Cluster {
         let backends = endpoints.filter(|it| it["Local"] == false && it["State"] == "ready");
         let count = backends.count() as u64;
         ensure!(
-            status["State"] == "ready" && count == self.tasks,
+            status["State"] == "ready" && count == self.tasks - self.ended,
             "the worker has {count} of {} backends: {status}",
             self.tasks
         );
         Ok(time)
     }
 
-    /// Ends tasks one by one; returns the seconds until the kernels have each change.
-    fn changes(&self, count: usize) -> Result<Vec<f64>> {
+    /// Ends tasks one by one; returns the time until the kernels have a change, and its CPU seconds on the worker.
+    fn changes(&mut self, count: usize) -> Result<(Row, f64)> {
         let host = self.hosts.first().context("no host")?;
-        let change = |key| {
-            let begin = Instant::now();
+        let pid = self.lab.daemon("n2")?.pid;
+        let (mut times, mut costs) = (Vec::new(), Vec::new());
+        for key in host.endpoints(count) {
+            let (used, begin) = (cpu::of_threads(pid)?, Instant::now());
             host.write(vec![(key, None)])?;
-            Ok(begin.elapsed().as_secs_f64())
-        };
-        host.endpoints(count).into_iter().map(change).collect()
+            times.push(begin.elapsed().as_secs_f64());
+            costs.push(cpu::of_threads(pid)? - used);
+            self.ended += 1;
+        }
+        Ok((
+            timed("change", &times)?,
+            median(&costs).context("no change")?.0,
+        ))
+    }
+
+    /// The time from the start of a task's process on the worker until its published port answers.
+    fn local_changes(&self, count: usize) -> Result<Row> {
+        let program = binaries::find("netd-bench")?.display().to_string();
+        let mut times = Vec::new();
+        for port in (PORT + 1..).take(count) {
+            let name = format!("new-{port}");
+            let options = format!(
+                "--detach --name={name} --network=net-0 --cap-add=NET_ADMIN --publish={port}:{}",
+                traffic::PORT
+            );
+            self.create_local(
+                &options,
+                &["sh", "-c", r#"date +%s.%N; exec "$0" --respond"#, &program],
+            )?;
+            self.await_port(port)?;
+            let answered = UNIX_EPOCH.elapsed()?.as_secs_f64();
+            let log = self.lab.netctl("n1", &["service", "logs", &name])?;
+            times.push(
+                answered
+                    - log
+                        .lines()
+                        .find_map(|it| it.rsplit(' ').next())
+                        .context("no log")?
+                        .parse::<f64>()?,
+            );
+            self.lab.netctl("n1", &["service", "rm", &name])?;
+        }
+        timed("change-local", &times)
+    }
+
+    /// Waits until a published port of the worker answers the lab's client.
+    fn await_port(&self, port: u16) -> Result<SocketAddr> {
+        let target = SocketAddr::new(self.lab.vtep("n2")?, port);
+        integration::netns::inside(&self.lab.namespace("client"), || {
+            wait::until(TIMEOUT, "the task answers", || {
+                TcpStream::connect_timeout(&target, Duration::from_millis(10)).is_ok()
+            })
+        })??;
+        Ok(target)
     }
 
     /// Resident memory of a netd and the memory of its eBPF maps, in MB.
@@ -211,19 +351,12 @@ impl Cluster {
     /// Starts a real task on the worker; returns the path to it, and adds the lab's processes to `own`.
     fn serve(&self, name: &'static str, own: &mut BTreeSet<i32>) -> Result<Path> {
         let program = binaries::find("netd-bench")?.display().to_string();
-        let port = format!("--publish={PORT}:{}", traffic::PORT);
-        let create = [
-            "service",
-            "create",
-            "--name=real",
-            "--constraint=node.hostname==n2",
-            // The server enlarges its buffers.
-            "--cap-add=NET_ADMIN",
-        ];
-        self.lab.netctl(
-            "n1",
-            &[&create[..], &[&port, &program, "--respond"]].concat(),
-        )?;
+        // The server enlarges its buffers.
+        let options = format!(
+            "--name=real --cap-add=NET_ADMIN --publish={PORT}:{}",
+            traffic::PORT
+        );
+        self.create_local(&options, &[&program, "--respond"])?;
         let namespace = self.lab.namespace("client");
         fabric::quicken(&namespace)?;
         for member in integration::netns::all()? {
@@ -234,14 +367,7 @@ impl Cluster {
                 own.extend(process::inside(&member)?.iter().map(|it| it.pid));
             }
         }
-        let target = SocketAddr::new(self.lab.vtep("n2")?, PORT);
-        // In a large cluster the kernel gets a backend some time after its task runs.
-        integration::netns::inside(&namespace, || {
-            wait::until(TIMEOUT, "the task answers", || {
-                TcpStream::connect(target).is_ok()
-            })
-        })??;
-        let targets = vec![target];
+        let targets = vec![self.await_port(PORT)?];
         Ok(Path {
             name,
             namespace,

@@ -1,40 +1,32 @@
-//! Workers without a kernel and without processes: their tasks run at once.
+//! Publishes the tasks of simulated workers in gossip.
 //!
-//! Each joins by a token and has a session of its own with the manager. Those of one host share one
-//! member of gossip, since a hundred members with all records would take both CPUs.
+//! Those of one host share one member, since a hundred members with all records would take both CPUs.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use control::{Assignment, Description, TaskState};
+use control::{Assignment, TaskState};
 use gossip::record;
 use integration::lab::Lab;
-use integration::netns;
 use members::{Change, Cluster, Discovery, Key, KeyRing, Settings};
-use model::spec::Availability;
-use model::{HostNetworks, Place, raw};
-use rpc::{FromManager, FromNode, GossipKeys, Tls};
-use simulation::Agent;
-use tokio::runtime::{Builder, Handle};
-use tokio::sync::{mpsc, oneshot, watch};
+use model::{Place, raw};
+use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{interval, sleep};
+use tokio::time::sleep;
 
+use super::workers::{Received, Workers};
 use super::{NODES, TIMEOUT, progress};
 
-const HEARTBEAT: Duration = Duration::from_millis(500);
 /// Pause between two publications, in which assignments collect: the processors are for the real nodes.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A namespace with simulated nodes. They end with this value.
 pub(super) struct Host {
     member: Member,
-    runtime: Handle,
-    end: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    workers: Workers,
 }
 
 #[derive(Clone)]
@@ -45,9 +37,6 @@ struct Member {
     tasks: watch::Sender<u64>,
 }
 
-/// The assignments of a host's nodes.
-type Assignments = watch::Sender<Vec<Assignment>>;
-
 impl Host {
     /// Starts the nodes in the namespace of the lab's node `number`.
     pub(super) fn start(lab: &Lab, number: u8, manager: &str, token: &str) -> Result<Self> {
@@ -56,20 +45,11 @@ impl Host {
             address: lab.vtep(&node)?,
             node: node.parse()?,
         };
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (handle, namespace) = (runtime.handle().clone(), lab.namespace(&node));
-        let (end, ended) = oneshot::channel();
-        let thread = thread::spawn(move || match netns::enter(&namespace) {
-            Ok(()) => runtime.block_on(async { drop(ended.await) }),
-            Err(error) => progress(&format!("{error:#}")),
-        });
-        let joining = join(place, manager.to_owned(), token.to_owned());
-        let member = handle.block_on(handle.spawn(joining))??;
-        Ok(Self {
-            member,
-            runtime: handle,
-            end: Some((end, thread)),
-        })
+        let workers = Workers::new(lab, &node)?;
+        workers.grow(NODES, manager, token)?;
+        let joining = join(place, manager.to_owned(), workers.received.subscribe());
+        let member = workers.runtime.block_on(workers.runtime.spawn(joining))??;
+        Ok(Self { member, workers })
     }
 
     pub(super) fn tasks(&self) -> u64 {
@@ -93,7 +73,7 @@ impl Host {
                 .member
                 .cluster
                 .write_and_wait(std::mem::take(&mut changes));
-            let known = self.runtime.block_on(written)?;
+            let known = self.workers.runtime.block_on(written)?;
             if known.missing.is_empty() && known.members > usize::from(super::HOSTS) {
                 return Ok(());
             }
@@ -102,37 +82,19 @@ impl Host {
     }
 }
 
-impl Drop for Host {
-    fn drop(&mut self) {
-        if let Some((end, thread)) = self.end.take() {
-            drop(end);
-            let _ = thread.join();
-        }
-    }
-}
-
-/// Joins the nodes of a host, and starts their member of gossip.
-async fn join(place: Place, manager: String, token: String) -> Result<Member> {
-    let assignments = watch::Sender::new(vec![Assignment::default(); NODES]);
-    let (keys, mut received) = mpsc::unbounded_channel();
-    let (mut tasks, mut name) = (JoinSet::new(), String::new());
-    for index in 0..NODES {
-        let credentials = rpc::join(&manager, &token.parse()?, Availability::Active).await?;
-        let tls = Tls::new(&credentials)?;
-        name = tls.identity().cluster.to_string();
-        let mut session = rpc::session(&manager, &tls).await?;
-        let description = Description {
-            hostname: format!("{}-{index}", place.node),
-            ..Description::default()
-        };
-        let description = description.reporting(&HostNetworks::default(), "");
-        session
-            .sender
-            .send(&FromNode::Description(description))
-            .await?;
-        tasks.spawn(work(session, index, assignments.clone(), keys.clone()));
-    }
-    let (GossipKeys(keys), data_path_port) = received.recv().await.context("no keys")?;
+/// Starts the member of gossip of a host.
+async fn join(
+    place: Place,
+    manager: String,
+    mut received: watch::Receiver<Received>,
+) -> Result<Member> {
+    let gossip = received
+        .wait_for(|it| it.gossip.is_some())
+        .await?
+        .gossip
+        .clone();
+    let (keys, data_path_port) = gossip.context("no keys")?;
+    let (mut tasks, name) = (JoinSet::new(), received.borrow().cluster.clone());
     let key = keys.lines().find_map(Key::from_base64).context("no key")?;
     let address = |ip: IpAddr| SocketAddr::new(ip, 7946);
     let seed = address(manager.parse::<SocketAddr>()?.ip());
@@ -152,54 +114,13 @@ async fn join(place: Place, manager: String, token: String) -> Result<Member> {
         tasks: watch::Sender::default(),
     };
     tasks.spawn(acknowledge(member.cluster.clone()));
-    tasks.spawn(publish(member.clone(), assignments.subscribe()));
+    tasks.spawn(publish(member.clone(), received));
     tokio::spawn(async move {
         while let Some(ended) = tasks.join_next().await {
             progress(&format!("a simulated node has failed: {ended:?}"));
         }
     });
     Ok(member)
-}
-
-/// The session of one node.
-async fn work(
-    mut session: rpc::Session<FromNode, FromManager>,
-    index: usize,
-    assignments: Assignments,
-    gossip: mpsc::UnboundedSender<(GossipKeys, u16)>,
-) -> Result<()> {
-    let (mut agent, mut heartbeat) = (Agent::default(), interval(HEARTBEAT));
-    loop {
-        let message = tokio::select! {
-            _ = heartbeat.tick() => {
-                session.sender.send(&FromNode::Heartbeat).await?;
-                continue;
-            }
-            message = session.receiver.next() => message?,
-        };
-        if let FromManager::Gossip {
-            keys,
-            data_path_port,
-            ..
-        } = message
-        {
-            // The member needs only the first.
-            let _ = gossip.send((keys, data_path_port));
-            continue;
-        } else if let FromManager::Assignment(assignment) = message {
-            assignments.send_modify(|all| all[index] = assignment);
-        } else if let FromManager::Difference(difference) = message {
-            assignments.send_modify(|all| all[index].apply(difference));
-        } else {
-            continue;
-        }
-        agent.follow(&assignments.borrow()[index]);
-        let steps = std::iter::repeat_with(|| agent.step(|| true));
-        let last: BTreeMap<_, _> = steps.take_while(|it| !it.is_empty()).flatten().collect();
-        for (task, status) in last {
-            session.sender.send(&FromNode::Status(task, status)).await?;
-        }
-    }
 }
 
 async fn acknowledge(cluster: Cluster) -> Result<()> {
@@ -211,13 +132,13 @@ async fn acknowledge(cluster: Cluster) -> Result<()> {
 }
 
 /// Publishes the tasks of all nodes of a host, as one node with all their assignments would.
-async fn publish(member: Member, mut assignments: watch::Receiver<Vec<Assignment>>) -> Result<()> {
+async fn publish(member: Member, mut received: watch::Receiver<Received>) -> Result<()> {
     let mut published = BTreeMap::new();
     loop {
         sleep(PAUSE).await;
-        assignments.changed().await?;
+        received.changed().await?;
         let (all, place) = (
-            assignments.borrow_and_update().clone(),
+            received.borrow_and_update().assignments.clone(),
             member.place.clone(),
         );
         let records = spawn_blocking(move || records(&all, &place)).await??;

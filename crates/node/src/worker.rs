@@ -51,7 +51,7 @@ pub use unnamed::holds_data;
 /// Statuses that may wait for the worker.
 const BACKLOG: usize = 64;
 /// Interval at which all statuses are resent: a new leader may have missed them.
-const REPEAT: Duration = Duration::from_secs(5);
+pub const REPEAT: Duration = Duration::from_secs(5);
 
 /// Where tasks live.
 #[derive(Debug)]
