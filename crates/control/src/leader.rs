@@ -73,8 +73,9 @@ impl Leader {
         self.nodes.handle_session(node, description, origin, now);
     }
 
-    pub fn handle_heartbeat(&mut self, node: Id, now: Time) {
-        self.nodes.handle_heartbeat(node, now);
+    /// Returns whether the heartbeat calls for a decision. One that comes in time only defers a deadline.
+    pub fn handle_heartbeat(&mut self, node: Id, now: Time) -> bool {
+        self.nodes.handle_heartbeat(node, now)
     }
 
     pub fn handle_leave(&mut self, node: Id) {

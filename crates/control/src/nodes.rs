@@ -109,9 +109,16 @@ impl Nodes {
             .insert(node, NodeUpdate::Session(Box::new(description), origin));
     }
 
-    pub(crate) fn handle_heartbeat(&mut self, node: Id, now: Time) {
+    /// Returns whether the heartbeat calls for a decision: the node was lost, or may end a wait for many.
+    pub(crate) fn handle_heartbeat(&mut self, node: Id, now: Time) -> bool {
         let liveness = self.liveness.entry(node).or_default();
+        // The state of gossip may have changed since the node was set to down, so the shorter time counts.
+        let is_in_time = liveness.is_heard
+            && liveness
+                .heartbeat
+                .is_some_and(|it| now.since(it) < self.timeouts.dead);
         (liveness.heartbeat, liveness.is_heard) = (Some(now), true);
+        !is_in_time || self.outage.is_some()
     }
 
     pub(crate) fn handle_leave(&mut self, node: Id) {

@@ -250,7 +250,15 @@ impl Dataplane {
     pub fn collect_garbage(&mut self) -> Result<usize, ReadError> {
         self.take_samples();
         let removed = self.maps.collect_garbage(now_ns()).map_err(failure)?;
-        let repaired = self.maps.repair_loads(&mut self.drift).map_err(failure)?;
+        let next = self.drift.next;
+        let others = self
+            .applied
+            .iter()
+            .flat_map(|it| it.desired().backends.range(next..));
+        let repaired = self
+            .maps
+            .repair_loads(&mut self.drift, others.map(|(id, _)| *id))
+            .map_err(failure)?;
         if repaired > 0 {
             tracing::debug!(backends = repaired, "counts of flows repaired");
         }

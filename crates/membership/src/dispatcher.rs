@@ -72,7 +72,9 @@ pub(super) async fn attend(
         if !manager.leads() {
             return Ok(());
         }
-        while manager.leads() && session.is_member() {
+        // Reports that were not committed end with their term: a node repeats them in its next session.
+        let term = leadership.borrow().clone();
+        while manager.leads() && *leadership.borrow() == term && session.is_member() {
             session.send_gossip(dir).await?;
             tokio::select! {
                 message = receiver.next() => session.handle(message?).await?,

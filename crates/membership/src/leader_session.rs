@@ -65,6 +65,8 @@ pub(super) struct LeaderUpdates {
     /// Whether managers have removed this node.
     is_removed: watch::Sender<bool>,
     pub(super) assignment: watch::Sender<Arc<Assignment>>,
+    /// Changes with each new session with a leader, which may have missed the statuses of tasks.
+    pub(super) sessions: watch::Sender<()>,
 }
 
 /// Receivers of [`LeaderUpdates`].
@@ -89,6 +91,7 @@ impl LeaderUpdates {
             problem: watch::Sender::default(),
             is_removed: watch::Sender::default(),
             assignment: watch::Sender::default(),
+            sessions: watch::Sender::default(),
         }
     }
 
@@ -354,6 +357,7 @@ impl LeaderSession {
                 progress.removed_since = None;
                 self.updates.is_removed.send_if_modified(std::mem::take);
                 self.updates.problem.send_replace(String::new());
+                self.updates.sessions.send_replace(());
                 self.updates.assignment.send_replace(Arc::new(assignment));
             }
             FromManager::Difference(difference) => self

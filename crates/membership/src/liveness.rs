@@ -1,9 +1,10 @@
 //! Reports to the leader which nodes gossip considers dead, and which have lasting faults.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use control::{Faults, GossipState, Node, NodeState};
+use control::{Faults, GossipState, Node, NodeState, State};
 use members::Presence;
 use model::Id;
 use raft::{Manager, NodeReport};
@@ -40,12 +41,15 @@ pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<members
     let mut observed: BTreeMap<Id, Observations> = BTreeMap::new();
     let mut leadership = manager.leadership();
     let mut term = leadership.borrow().clone();
+    // The input of the last check, and the nodes for which the same input may give another result.
+    let (mut checked, mut unsettled) = (None::<(State, Arc<_>)>, Vec::new());
     loop {
         ticks.tick().await;
         let now = leadership.borrow_and_update().clone();
         if std::mem::replace(&mut term, now) != term {
             // A new leader has no reports yet.
             observed.clear();
+            checked = None;
         }
         let cluster = gossip.borrow().clone();
         let Some(cluster) = cluster.filter(|_| term.is_leader()) else {
@@ -57,7 +61,14 @@ pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<members
             Some(snapshot.liveness.get(&name)?.presence)
         };
         let (leader, index) = (manager.leader(), manager.index());
-        for node in manager.state().all::<Node>() {
+        let state = State::clone(&manager.state());
+        let last = checked.replace((state.clone(), snapshot.liveness.clone()));
+        if !last.is_some_and(|(nodes, liveness)| {
+            nodes.has_nodes_of(&state) && Arc::ptr_eq(&liveness, &snapshot.liveness)
+        }) {
+            unsettled = state.all::<Node>().cloned().collect();
+        }
+        for node in &std::mem::take(&mut unsettled) {
             let member = node.manager.as_ref().map(|it| it.raft);
             if member.is_some() && member == leader {
                 continue;
@@ -81,6 +92,9 @@ pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<members
             });
             if let Some(faults) = known.check(gossips, stored, index) {
                 manager.report(NodeReport::Faults(node.id, faults)).await;
+            }
+            if member.is_some() || (1..LASTING).contains(&known.without_gossip) {
+                unsettled.push(node.clone());
             }
         }
     }

@@ -77,7 +77,12 @@ impl Member {
         };
         context.containers.attachments().set_cluster(true);
         let (statuses, reports) = mpsc::channel(QUEUE);
-        let topology = Worker::start(host, updates.assignment.subscribe(), statuses);
+        let topology = Worker::start(
+            host,
+            updates.assignment.subscribe(),
+            updates.sessions.subscribe(),
+            statuses,
+        );
         let topology = topology.context("find the tasks of this node")?;
         let volumes = Keeper::start(
             context.containers.clone(),

@@ -50,8 +50,8 @@ pub use unnamed::holds_data;
 
 /// Statuses that may wait for the worker.
 const BACKLOG: usize = 64;
-/// Interval at which all statuses are resent: a new leader may have missed them.
-pub const REPEAT: Duration = Duration::from_secs(5);
+/// Interval at which all statuses are resent. A new leader gets them at once, so this only bounds the harm of a lost one.
+pub const REPEAT: Duration = Duration::from_secs(60);
 
 /// Where tasks live.
 #[derive(Debug)]
@@ -106,13 +106,14 @@ struct Known {
 impl Worker {
     /// Follows assignments until the channel closes; tasks then keep running, and the next netd
     /// finds them. The initial values of `assignments` and of the topology part are ignored: it
-    /// waits for both.
+    /// waits for both. `sessions` changes before the first assignment of each session with a leader.
     ///
     /// # Errors
     /// When it cannot be found out what runs.
     pub fn start(
         host: Host,
         assignments: watch::Receiver<Arc<Assignment>>,
+        sessions: watch::Receiver<()>,
         said: mpsc::Sender<NodeReport>,
     ) -> Result<watch::Receiver<raw::Topology>, runtime::Error> {
         let (statuses, heard) = mpsc::channel(BACKLOG);
@@ -128,13 +129,14 @@ impl Worker {
             said,
             part,
         };
-        tokio::spawn(worker.run(assignments, heard));
+        tokio::spawn(worker.run(assignments, sessions, heard));
         Ok(parts)
     }
 
     async fn run(
         mut self,
         mut assignments: watch::Receiver<Arc<Assignment>>,
+        mut sessions: watch::Receiver<()>,
         mut heard: mpsc::Receiver<(Id, TaskStatus)>,
     ) {
         let mut repeat = interval(REPEAT);
@@ -158,6 +160,9 @@ impl Worker {
                     }
                     let next = Arc::clone(&assignments.borrow_and_update());
                     self.follow(next);
+                    if sessions.borrow_and_update().has_changed() {
+                        repeat.reset_immediately();
+                    }
                 }
                 Some(()) = passed => self.update_requests(),
                 Some(()) = is_due => self.end_delays(),

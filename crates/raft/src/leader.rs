@@ -104,14 +104,28 @@ async fn lead(
                 Some(event) => handle_event(&mut leader, event, state),
                 None => return,
             },
-            report = reports.recv() => match report {
-                Some(report) => handle(&mut leader, report, clock.now()),
-                None => return,
+            has_report = await_report(&mut leader, reports, log) => if !has_report {
+                return;
             },
             () = sleep(due.unwrap_or(TICK).clamp(Duration::from_millis(1), TICK)) => {}
             _ = leadership.changed() => {}
         }
     }
+}
+
+/// Handles reports until one calls for a decision; `false` if no more can come. Each decision visits all nodes, so one
+/// for each heartbeat would cost the square of their number.
+async fn await_report(
+    leader: &mut Leader,
+    reports: &mut mpsc::Receiver<NodeReport>,
+    log: &Log,
+) -> bool {
+    while let Some(report) = reports.recv().await {
+        if handle(leader, report, log.clock.now()) {
+            return true;
+        }
+    }
+    false
 }
 
 /// The node of the former leader, and the time of its last message: its loss is then noticed as soon as that of any other
@@ -135,15 +149,17 @@ fn handle_event(leader: &mut Leader, event: StateEvent, state: impl Fn() -> Stat
     }
 }
 
-fn handle(leader: &mut Leader, report: NodeReport, now: Time) {
+/// Returns whether the report calls for a decision.
+fn handle(leader: &mut Leader, report: NodeReport, now: Time) -> bool {
     match report {
         NodeReport::Description(node, description, origin) => {
             leader.handle_session(node, description, origin, now)
         }
-        NodeReport::Heartbeat(node) => leader.handle_heartbeat(node, now),
+        NodeReport::Heartbeat(node) => return leader.handle_heartbeat(node, now),
         NodeReport::Leave(node) => leader.handle_leave(node),
         NodeReport::Status(node, task, status) => leader.handle_status(node, task, status),
         NodeReport::Gossip(node, gossip) => leader.handle_gossip(node, gossip),
         NodeReport::Faults(node, faults) => leader.handle_faults(node, faults),
     }
+    true
 }

@@ -50,6 +50,16 @@ fn who_is_dead_by_gossip_and_sends_heartbeats_is_ready() {
     assert_eq!(state(&world, 1), NodeState::Ready);
 }
 
+#[test]
+fn only_a_late_heartbeat_calls_for_a_decision() {
+    let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
+    pass(&mut world, &mut nodes, 2, &[]);
+    pass(&mut world, &mut nodes, 40, &[1]);
+    assert_eq!(state(&world, 1), NodeState::Down);
+    assert!(nodes.handle_heartbeat(Id::new(1), world.time));
+    assert!(!nodes.handle_heartbeat(Id::new(2), world.time));
+}
+
 fn connect(world: &mut World, nodes: &mut Nodes, (number, name): (u128, &str), problem: &str) {
     let description = Description {
         hostname: name.to_owned(),

@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use dataplane::ResolverSockets;
 use model::TaskId;
@@ -120,7 +120,9 @@ async fn serve(
 async fn gone(namespace: &Path) {
     let there = identity(namespace);
     while identity(namespace) == there {
-        sleep(LOOK).await;
+        // At whole seconds, so that the thread wakes once for all tasks.
+        let past = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_nanos();
+        sleep(LOOK.saturating_sub(Duration::from_nanos(past.into()))).await;
     }
 }
 

@@ -86,7 +86,13 @@ impl Site {
             attachments: Attachments::default(),
             events: Events::default(),
         };
-        Worker::start(host, self.assignments.subscribe(), said).unwrap();
+        Worker::start(
+            host,
+            self.assignments.subscribe(),
+            watch::channel(()).1,
+            said,
+        )
+        .unwrap();
     }
 
     fn change(&mut self, change: impl FnOnce(&mut Draft)) {

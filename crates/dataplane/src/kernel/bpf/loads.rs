@@ -14,6 +14,9 @@ use super::object::Maps;
 use super::sys;
 use super::table::{TableError, slice};
 
+/// Backends without flows whose counters one comparison reads: all their flows may have been evicted.
+const IDLE_CHECKED: usize = 256;
+
 /// Load counters by backend.
 pub(crate) type Loads = BTreeMap<u32, Load>;
 
@@ -22,6 +25,10 @@ pub(crate) type Loads = BTreeMap<u32, Load>;
 #[derive(Debug, Default)]
 pub(crate) struct LoadDrift {
     suspected: Loads,
+    /// The backends that had flows at the last comparison.
+    busy: BTreeSet<u32>,
+    /// The first of the other backends whose turn is next.
+    pub(crate) next: u32,
 }
 
 impl LoadDrift {
@@ -143,10 +150,19 @@ impl Maps {
     }
 
     /// Compares the counters with the flow maps and corrects confirmed differences; returns the
-    /// number of backends corrected.
-    pub(crate) fn repair_loads(&self, drift: &mut LoadDrift) -> Result<usize, TableError> {
-        let before = self.loads()?;
+    /// number of backends corrected. `others` are all backends from [`LoadDrift::next`] on.
+    pub(crate) fn repair_loads(
+        &self,
+        drift: &mut LoadDrift,
+        mut others: impl Iterator<Item = u32>,
+    ) -> Result<usize, TableError> {
+        let mut checked = std::mem::take(&mut drift.busy);
+        checked.extend(drift.suspected.keys());
+        checked.extend(others.by_ref().take(IDLE_CHECKED));
+        drift.next = others.next().unwrap_or_default();
+        let before = self.loads_of(&checked)?;
         let present = self.flow_counts()?;
+        drift.busy = present.keys().copied().collect();
         let mut found = Loads::new();
         for (backend, before) in &before {
             let present = present.get(backend).copied().unwrap_or_default();

@@ -146,9 +146,9 @@ fn a_successor_waits_for_a_long_grace_period() {
     // Its node is up, and reports no end.
     for _ in 0..200 {
         lab.time = lab.time.after(SECOND);
-        lab.agents
-            .keys()
-            .for_each(|it| lab.leader.handle_heartbeat(*it, lab.time));
+        lab.agents.keys().for_each(|it| {
+            lab.leader.handle_heartbeat(*it, lab.time);
+        });
         lab.decide();
     }
     let next = lab.state.tasks_of(slow).find(|it| it.id != first).unwrap();
