@@ -43,7 +43,7 @@ pub use local::{
 };
 pub use name::{Alias, BadName, EndpointName, NetworkName, NodeName, ServiceName};
 pub use port::{BadPort, Port, Protocol, UnknownProtocol};
-pub use problem::{Problem, ProblemKind};
+pub use problem::{OtherRange, Position, Problem, ProblemKind};
 pub use quantity::{DurationError, DurationSyntax, SizeError, parse_duration, parse_size};
 pub use sources::{BadSources, Sources};
 pub use topology::{

@@ -49,11 +49,11 @@ pub enum ProblemKind {
     #[error("`{name}` is not a name: {cause}")]
     BadName { name: String, cause: BadName },
     /// Two of a kind with one name.
-    #[error("{noun} `{name}` is already on line {first}")]
+    #[error("{noun} `{name}` is already on {first}")]
     DuplicateName {
         noun: &'static str,
         name: String,
-        first: usize,
+        first: Position,
     },
     /// A network with the name by which listings know the ingress network.
     #[error("`{name}` is reserved for the ingress network: take another name")]
@@ -66,8 +66,8 @@ pub enum ProblemKind {
     #[error("{number}: {cause}")]
     BadVni { number: i64, cause: BadVni },
     /// Two networks with one VNI.
-    #[error("VNI {vni} is already used on line {first}")]
-    DuplicateVni { vni: Vni, first: usize },
+    #[error("VNI {vni} is already used on {first}")]
+    DuplicateVni { vni: Vni, first: Position },
     /// An MTU that a network cannot have.
     #[error("an MTU of {number} is outside of {least} to 65485 bytes")]
     BadMtu { number: i64, least: u16 },
@@ -100,7 +100,7 @@ pub enum ProblemKind {
     #[error("{subnet} overlaps {other}: {why}")]
     Overlap {
         subnet: IpNetwork,
-        other: String,
+        other: Box<OtherRange>,
         why: &'static str,
     },
     /// A pool with fewer blocks than nodes.
@@ -117,8 +117,8 @@ pub enum ProblemKind {
     #[error("node `{node}`: this file is that of node `{own}` alone")]
     ForeignNode { node: String, own: NodeName },
     /// A second node in a file that is one node's own.
-    #[error("a second node (the first is on line {first}): this file is that of one node alone")]
-    SecondNode { first: usize },
+    #[error("a second node (the first is on {first}): this file is that of one node alone")]
+    SecondNode { first: Position },
     /// What a node that finds others is told otherwise.
     #[error("in gossip mode `{key}` is a setting of netd: `{flag}`")]
     IsSetting {
@@ -140,19 +140,19 @@ pub enum ProblemKind {
     TooSmallToShare { subnet: IpNetwork },
     /// Nodes with addresses of both families.
     #[error(
-        "{address} is {family}, the address of the first node (line {first}) is not: all nodes use one family"
+        "{address} is {family}, the address of the first node ({first}) is not: all nodes use one family"
     )]
     MixedFamilies {
         address: IpAddr,
         family: Family,
-        first: usize,
+        first: Position,
     },
     /// Two users of one underlay address.
-    #[error("{address} is already the address of node `{node}` (line {first})")]
+    #[error("{address} is already the address of node `{node}` ({first})")]
     DuplicateNodeAddress {
         address: IpAddr,
         node: NodeName,
-        first: usize,
+        first: Position,
     },
     /// An address outside of its network's subnets.
     #[error("{address} is in no subnet of {network}")]
@@ -165,11 +165,11 @@ pub enum ProblemKind {
         subnet: IpNetwork,
     },
     /// Two users of one address in one network.
-    #[error("{address} is already used in {network} on line {first}")]
+    #[error("{address} is already used in {network} on {first}")]
     DuplicateAddress {
         address: IpAddr,
         network: String,
-        first: usize,
+        first: Position,
     },
     /// A subnet without a free address.
     #[error("{subnet} of {network} has no free address left for {user}")]
@@ -188,21 +188,24 @@ pub enum ProblemKind {
     )]
     BadInterface { text: String },
     /// Two interfaces of one name in one namespace.
-    #[error("the task's interface `{name}` is already on line {first}")]
-    DuplicateInterface { name: String, first: usize },
+    #[error("the task's interface `{name}` is already on {first}")]
+    DuplicateInterface { name: String, first: Position },
     /// A task attached twice to one network.
-    #[error("the task is already attached to network `{network}` on line {first}")]
-    AttachedTwice { network: NetworkName, first: usize },
+    #[error("the task is already attached to network `{network}` on {first}")]
+    AttachedTwice {
+        network: NetworkName,
+        first: Position,
+    },
     /// A task attached to networks that overlap.
     #[error(
-        "{subnet} of network `{network}` overlaps {other} of network `{attached}`, to which the task is attached on line {first}: it could not tell them apart"
+        "{subnet} of network `{network}` overlaps {other} of network `{attached}`, to which the task is attached on {first}: it could not tell them apart"
     )]
     Ambiguous {
         subnet: IpNetwork,
         network: NetworkName,
         other: IpNetwork,
         attached: NetworkName,
-        first: usize,
+        first: Position,
     },
 
     /// A number that is no port.
@@ -250,11 +253,11 @@ pub enum ProblemKind {
     #[error("`ports` is empty: leave it out to balance every port")]
     NoPorts,
     /// Two ports of one VIP with the same number and protocol.
-    #[error("port {port}/{protocol} is already on line {first}")]
+    #[error("port {port}/{protocol} is already on {first}")]
     DuplicatePort {
         port: Port,
         protocol: Protocol,
-        first: usize,
+        first: Position,
     },
     /// A string that names no way to publish.
     #[error("`{text}` is not a publish mode: use ingress or host")]
@@ -275,12 +278,12 @@ pub enum ProblemKind {
     #[error("{address} is not an address that clients can connect to")]
     UndialledAddress { address: IpAddr },
     /// Two services that publish the same port at the same place.
-    #[error("port {port}/{protocol} is already published by service `{service}` on line {first}")]
+    #[error("port {port}/{protocol} is already published by service `{service}` on {first}")]
     DuplicatePublished {
         port: Port,
         protocol: Protocol,
         service: ServiceName,
-        first: usize,
+        first: Position,
     },
     /// A published port on which nodes receive VXLAN.
     #[error("port {port}/udp is the data path port: nodes receive each other's packets there")]
@@ -305,12 +308,73 @@ pub enum ProblemKind {
         service_network: NetworkName,
     },
     /// An endpoint named twice by one service.
-    #[error("endpoint `{endpoint}` is already a backend of this service on line {first}")]
+    #[error("endpoint `{endpoint}` is already a backend of this service on {first}")]
     DuplicateBackend {
         endpoint: EndpointName,
-        first: usize,
+        first: Position,
     },
     /// A number that is no weight.
     #[error("{number}: a weight is a number from 0 to 65535")]
     BadWeight { number: i64 },
+}
+
+impl ProblemKind {
+    /// The other party of a conflict.
+    pub fn other_party(&mut self) -> Option<&mut Position> {
+        if let Self::DuplicateName { first, .. }
+        | Self::DuplicateVni { first, .. }
+        | Self::SecondNode { first, .. }
+        | Self::MixedFamilies { first, .. }
+        | Self::DuplicateNodeAddress { first, .. }
+        | Self::DuplicateAddress { first, .. }
+        | Self::DuplicateInterface { first, .. }
+        | Self::AttachedTwice { first, .. }
+        | Self::Ambiguous { first, .. }
+        | Self::DuplicatePort { first, .. }
+        | Self::DuplicatePublished { first, .. }
+        | Self::DuplicateBackend { first, .. } = self
+        {
+            Some(first)
+        } else if let Self::Overlap { other, .. } = self {
+            other.position.as_mut()
+        } else {
+            None
+        }
+    }
+}
+
+/// The place at which the other party of a conflict is stated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Position {
+    /// A line of a file.
+    Line(usize),
+    /// The key of a record, and its owner.
+    Record(Box<str>, NodeName),
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Line(line) => write!(f, "line {line}"),
+            Self::Record(key, owner) => write!(f, "{key} of {owner}"),
+        }
+    }
+}
+
+/// The range that another one overlaps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OtherRange {
+    pub(crate) what: &'static str,
+    pub(crate) subnet: IpNetwork,
+    /// `None` for a default.
+    pub(crate) position: Option<Position>,
+}
+
+impl fmt::Display for OtherRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.position {
+            Some(position) => write!(f, "{} {} ({position})", self.what, self.subnet),
+            None => write!(f, "the default for {} {}", self.what, self.subnet),
+        }
+    }
 }

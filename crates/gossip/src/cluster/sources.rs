@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::raw::{Relocate, Topology};
-use model::{NodeName, Port, Problem};
+use model::{NodeName, Port, Position, Problem};
 
 use super::joined::Joined;
 use super::{Owner, Refusal};
@@ -126,27 +126,29 @@ impl Sources {
     /// The line to leave out for a problem, with its owner and the reason: the line with the problem, unless the
     /// conflict is with one of a lost node, or with a new one.
     fn judge(&self, problem: &Problem) -> Option<(usize, &Source, String)> {
-        let (source, told) = (self.at(problem.line)?, self.told(problem));
-        let text = problem.to_string();
-        let others = lines(&text).filter_map(|(line, _)| {
-            let line = line.parse().ok()?;
-            Some((line, self.at(line)?))
-        });
-        let parties: Vec<_> = [(problem.line, source)].into_iter().chain(others).collect();
+        let source = self.at(problem.line)?;
+        let (mut parties, mut kind) = (vec![(problem.line, source)], problem.kind.clone());
+        if let Some(position) = kind.other_party()
+            && let Position::Line(line) = *position
+            && let Some(other) = self.at(line)
+        {
+            *position = Position::Record(other.key.as_str().into(), other.owner.clone());
+            parties.push((line, other));
+        }
         let lost = parties
             .iter()
             .find(|(_, it)| self.all_alike(it, |it| it.is_lost));
         let fresh = parties.iter().find(|(_, it)| self.is_fresh(it));
         Some(match (lost, fresh) {
-            (Some(&(line, lost)), _) => (line, lost, told),
+            (Some(&(line, lost)), _) => (line, lost, kind.to_string()),
             (None, Some(&(line, fresh))) if line != problem.line => {
                 let why = format!(
-                    "{} of {} was there before: {told}",
+                    "{} of {} was there before: {kind}",
                     source.key, source.owner
                 );
                 (line, fresh, why)
             }
-            (None, _) => (problem.line, source, told),
+            (None, _) => (problem.line, source, kind.to_string()),
         })
     }
 
@@ -165,31 +167,6 @@ impl Sources {
     fn at(&self, line: usize) -> Option<&Source> {
         self.all.get(line.checked_sub(1)? / 2)
     }
-
-    /// The text of a problem, with records instead of line numbers.
-    fn told(&self, problem: &Problem) -> String {
-        let text = problem.to_string();
-        let mut told = text.split(LINE).next().unwrap_or_default().to_owned();
-        for (number, rest) in lines(&text) {
-            let line = number.parse::<usize>().ok();
-            match line.and_then(|line| self.at(line)) {
-                Some(source) => told.push_str(&format!("{} of {}{rest}", source.key, source.owner)),
-                None => told.push_str(&format!("{LINE}{number}{rest}")),
-            }
-        }
-        told
-    }
-}
-
-/// Text before a line number in a problem.
-const LINE: &str = "line ";
-
-/// Line numbers in a text, each with the text after it.
-fn lines(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    text.split(LINE).skip(1).map(|part| {
-        let end = part.find(|it: char| !it.is_ascii_digit());
-        part.split_at(end.unwrap_or(part.len()))
-    })
 }
 
 /// Whether a record differs from the one that its node has published.

@@ -11,6 +11,7 @@ use super::nodes::{self, Nodes};
 use super::report::Report;
 use super::services;
 use super::space::{Refusal, Space};
+use crate::problem::Position;
 use crate::raw::Located;
 use crate::{EndpointMode, Family, NetworkName, NodeName, PerFamily, ProblemKind};
 
@@ -248,7 +249,7 @@ impl Spaces {
                         ProblemKind::DuplicateAddress {
                             address,
                             network,
-                            first,
+                            first: Position::Line(first),
                         },
                     );
                 }

@@ -11,6 +11,7 @@ use super::networks::Networks;
 use super::nodes::Nodes;
 use super::ranges::{self, Range};
 use super::report::{Key, Names, Report};
+use crate::problem::Position;
 use crate::raw::{self, Field, Located};
 use crate::{Alias, EndpointName, Family, NetworkName, NodeName, PerFamily, ProblemKind, TaskId};
 
@@ -190,8 +191,13 @@ impl Reader<'_> {
             };
             if attached == network {
                 let network = network.clone();
-                self.report
-                    .add(line, ProblemKind::AttachedTwice { network, first });
+                self.report.add(
+                    line,
+                    ProblemKind::AttachedTwice {
+                        network,
+                        first: Position::Line(first),
+                    },
+                );
                 continue;
             }
             let all = &self.networks.all;
@@ -204,7 +210,7 @@ impl Reader<'_> {
                     network: network.clone(),
                     other: other_subnet,
                     attached: attached.clone(),
-                    first,
+                    first: Position::Line(first),
                 };
                 self.report.add(line, kind);
             }
@@ -371,7 +377,13 @@ fn name_interfaces(endpoints: &mut Endpoints, report: &mut Report) {
         for name in task.interfaces.iter().flatten() {
             if let Some(first) = taken.get(&name.value) {
                 let (name, first, line) = (name.value.clone(), *first, name.line);
-                report.add(line, ProblemKind::DuplicateInterface { name, first });
+                report.add(
+                    line,
+                    ProblemKind::DuplicateInterface {
+                        name,
+                        first: Position::Line(first),
+                    },
+                );
             } else {
                 taken.insert(name.value.clone(), name.line);
             }

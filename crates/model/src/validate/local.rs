@@ -12,6 +12,7 @@ use ipnetwork::IpNetwork;
 use super::endpoints::NAMESPACES;
 use super::report::Report;
 use super::{nodes, space};
+use crate::problem::Position;
 use crate::raw::{self, Field, Located};
 use crate::{EndpointMode, Family, NodeName, Problem, ProblemKind};
 
@@ -128,7 +129,12 @@ fn own_node(
     });
     let line = node.line;
     for other in all {
-        report.add(other.line, ProblemKind::SecondNode { first: line });
+        report.add(
+            other.line,
+            ProblemKind::SecondNode {
+                first: Position::Line(line),
+            },
+        );
     }
     belong(&mut node.value.name, line, place, report);
     if let Field::Given(address) = &node.value.address {

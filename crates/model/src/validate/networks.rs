@@ -7,6 +7,7 @@ use ipnetwork::IpNetwork;
 
 use super::ranges::{self, Range};
 use super::report::{Key, Names, Report};
+use crate::problem::Position;
 use crate::raw::{self, Field, Located};
 use crate::{Family, NetworkName, PerFamily, ProblemKind, Vni};
 
@@ -171,7 +172,10 @@ fn vni(number: &Located<i64>, vnis: &mut BTreeMap<Vni, usize>, report: &mut Repo
     if let Some(first) = vnis.get(&vni) {
         report.add(
             number.line,
-            ProblemKind::DuplicateVni { vni, first: *first },
+            ProblemKind::DuplicateVni {
+                vni,
+                first: Position::Line(*first),
+            },
         );
     } else {
         vnis.insert(vni, number.line);

@@ -9,6 +9,7 @@ use super::endpoints;
 use super::networks::Networks;
 use super::ranges::{self, Range};
 use super::report::{Key, Names, Report};
+use crate::problem::Position;
 use crate::raw::{self, Field, Located};
 use crate::{Carrier, Family, NodeName, PerFamily, ProblemKind};
 
@@ -277,7 +278,7 @@ fn check_addresses(nodes: &Nodes, report: &mut Report) {
                 ProblemKind::MixedFamilies {
                     address,
                     family,
-                    first,
+                    first: Position::Line(first),
                 },
             );
         }
@@ -288,7 +289,7 @@ fn check_addresses(nodes: &Nodes, report: &mut Report) {
                 ProblemKind::DuplicateNodeAddress {
                     address,
                     node,
-                    first,
+                    first: Position::Line(first),
                 },
             );
         } else {

@@ -1,6 +1,5 @@
 //! Ranges of addresses: how they are written, and which have to be apart.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
@@ -8,6 +7,7 @@ use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
 use super::networks::Networks;
 use super::nodes::Nodes;
 use super::report::Report;
+use crate::problem::{OtherRange, Position};
 use crate::raw::Located;
 use crate::{Family, PerFamily, ProblemKind};
 
@@ -18,15 +18,6 @@ pub(super) struct Range {
     pub(super) subnet: IpNetwork,
     /// Where it is written; `None` for what holds without being written.
     pub(super) line: Option<usize>,
-}
-
-impl fmt::Display for Range {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.line {
-            Some(line) => write!(f, "{} {} (line {line})", self.what, self.subnet),
-            None => write!(f, "the default for {} {}", self.what, self.subnet),
-        }
-    }
 }
 
 /// Longest prefix of a subnet: room for its own address, the network's and one task's.
@@ -183,7 +174,11 @@ pub(super) fn clash(range: Range, other: Range, why: &'static str, report: &mut 
     };
     let kind = ProblemKind::Overlap {
         subnet: range.subnet,
-        other: other.to_string(),
+        other: Box::new(OtherRange {
+            what: other.what,
+            subnet: other.subnet,
+            position: other.line.map(Position::Line),
+        }),
         why,
     };
     report.add(range.line.unwrap_or(1), kind);

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use super::lookup::Lookup;
+use crate::problem::Position;
 use crate::raw::{Field, Located};
 use crate::{Algorithm, Alias, BadName, Problem, ProblemKind, Protocol};
 
@@ -93,7 +94,7 @@ impl Report {
                 ProblemKind::DuplicateName {
                     noun: key.noun,
                     name,
-                    first,
+                    first: Position::Line(first),
                 },
             );
             return None;

@@ -7,6 +7,7 @@ use super::endpoints::{self, Endpoints};
 use super::networks::Networks;
 use super::nodes::Nodes;
 use super::report::{Key, Names, Report};
+use crate::problem::Position;
 use crate::raw::{self, Field, Located};
 use crate::{
     Affinity, Algorithm, Alias, BackendState, Balancing, EndpointMode, EndpointName, NetworkName,
@@ -191,7 +192,7 @@ impl Reader<'_> {
                 let kind = ProblemKind::DuplicatePort {
                     port: number,
                     protocol,
-                    first,
+                    first: Position::Line(first),
                 };
                 self.report.add(port.line, kind);
             }
@@ -257,8 +258,13 @@ impl Reader<'_> {
             self.check_network(&endpoint, network, line);
             if let Some(first) = seen.insert(endpoint.clone(), line) {
                 let endpoint = endpoint.clone();
-                self.report
-                    .add(line, ProblemKind::DuplicateBackend { endpoint, first });
+                self.report.add(
+                    line,
+                    ProblemKind::DuplicateBackend {
+                        endpoint,
+                        first: Position::Line(first),
+                    },
+                );
             }
             endpoints.extend(weight.zip(state).map(|(weight, state)| ServiceEndpoint {
                 endpoint,

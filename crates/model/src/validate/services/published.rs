@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Reader;
+use crate::problem::Position;
 use crate::raw::{self, Field, Located};
 use crate::validate::report::Key;
 use crate::{
@@ -199,7 +200,7 @@ impl Reader<'_> {
                 port,
                 protocol,
                 service,
-                first,
+                first: Position::Line(first),
             };
             self.report.add(line, kind);
         } else if let Some(by) = by {
