@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use dataplane::EncryptedDevice;
-use model::Place;
 use tokio::runtime::{Builder, Runtime};
+use topology::Place;
 
 use crate::config::{Check, Command, Config, Given, command_line};
-use crate::topology::{self, LoadError, Own};
+use crate::topology_file::{self, LoadError, Own};
 use crate::{agent, logging, shutdown, sockets};
 use dns::server::holder;
 
@@ -79,11 +79,11 @@ fn check_topology(check: &Check) -> Result<String> {
     if check.is_local {
         return check_own(check);
     }
-    let loaded = topology::load(&check.topology, check.node.as_ref()).map_err(listed)?;
+    let loaded = topology_file::load(&check.topology, check.node.as_ref()).map_err(listed)?;
     let unfit = check
         .node
         .as_ref()
-        .map(|node| topology::unfit(&loaded, node));
+        .map(|node| topology_file::unfit(&loaded, node));
     if let Some(errors) = unfit.filter(|errors| !errors.is_empty()) {
         return Err(listed(errors));
     }

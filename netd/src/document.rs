@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use model::raw::{Field, Located};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+use topology::raw::{Field, Located};
 
 /// One mistake in the shape of the document.
 #[derive(Clone, Debug, PartialEq, Eq)]

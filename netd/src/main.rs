@@ -4,11 +4,12 @@
 mod agent;
 mod command;
 mod config;
+mod desired;
 mod document;
 mod logging;
 mod shutdown;
 mod sockets;
-mod topology;
+mod topology_file;
 
 use std::process::ExitCode;
 

@@ -7,10 +7,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use dns::{Asker, Channel, Index, Verdict};
-use gossip::cluster::{self, Cluster, Owner};
-use gossip::{Body, Gossip, Settings, record};
-use model::raw::{self, Backend, Endpoint, Network, Service};
-use model::{NodeName, Place, Port};
+use gossip::{Body, Gossip, Settings};
+use model::{NodeName, Port};
+use topology::Place;
+use topology::cluster::{self, Cluster, Owner};
+use topology::raw::{self, Backend, Endpoint, Network, Service};
+use topology::record;
 
 /// A target: bytes from outside. It panics when they have done what they must not.
 pub type Target = fn(&[u8]);
@@ -80,7 +82,7 @@ fn joined(foreign: &[(String, Body)]) -> Cluster {
             node: name("n1"),
             address: IpAddr::from([192, 0, 2, 1]),
         };
-        record::cut(model::complete(file(), &place).expect("a file without mistakes"))
+        record::cut(topology::complete(file(), &place).expect("a file without mistakes"))
     });
     let (first, second) = (name("n1"), name("n2"));
     let owner = |name, records| Owner {

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use control::{Assignment, TaskState};
-use gossip::record;
 use integration::lab::Lab;
 use members::{Change, Cluster, Discovery, Key, KeyRing, Settings};
-use model::{Place, raw};
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
+use topology::record;
+use topology::{Place, raw};
 
 use super::workers::{Received, Workers};
 use super::{NODES, TIMEOUT, progress};

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::{EndpointName, NetworkName, TaskId, Topology};
+use model::{EndpointName, NetworkName};
+use topology::{TaskId, Topology};
 
 use super::asker::Asker;
 use super::zone::{self, Zone};

@@ -1,7 +1,8 @@
 //! Names of ports for SRV queries, and the ports of a service inside its network.
 
-use model::{EndpointMode, PortMapping, Protocol, Service};
+use model::{EndpointMode, PortMapping, Protocol};
 use serde::{Deserialize, Serialize};
+use topology::Service;
 
 /// Service names of ports, as IANA registers them. Other ports are found by their number: `_8080._tcp.web`.
 const NAMED: &[(&str, u16)] = &[

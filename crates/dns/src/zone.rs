@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
 use model::{
-    Alias, BackendState, Endpoint, EndpointName, Family, Network, NetworkName, PerFamily, Service,
-    ServiceEndpoint, ServiceName, Topology,
+    Alias, BackendState, EndpointName, Family, NetworkName, PerFamily, ServiceEndpoint, ServiceName,
 };
 use serde::{Deserialize, Serialize};
+use topology::{Endpoint, Network, Service, Topology};
 
 use super::key::Key;
 use super::ports::{self, Dialled};

@@ -1,22 +1,19 @@
 //! Endpoint state between nodes.
 //!
-//! [`Gossip`] replicates tables of records between nodes, and does not know what records mean. [`record`] defines the
-//! records that describe a node, and [`cluster`] joins those of all nodes into one topology.
+//! [`Gossip`] replicates tables of records between nodes, and does not know what records mean. The crate
+//! `topology` does.
 #![forbid(unsafe_code)]
 
-pub mod cluster;
 mod confirmations;
 mod departed;
 mod effect;
 pub mod floating;
 mod gossip;
 pub mod limits;
-pub mod loads;
 mod members;
 mod message;
 mod pending_writes;
 mod pulls;
-pub mod record;
 mod rng;
 mod rumours;
 mod settings;
@@ -32,3 +29,6 @@ pub use settings::Settings;
 pub use table::{Body, Table};
 pub use table_store::Tables;
 pub use violation::{Violation, ViolationKind};
+
+/// Version of the encoding of records. Nodes with different ones refuse each other.
+pub const RECORD_VERSION: u16 = 1;

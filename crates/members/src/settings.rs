@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossip::record;
 use memberlist::Options;
 use model::NodeName;
 
@@ -49,7 +48,7 @@ impl Settings {
         Self {
             node,
             cluster,
-            payload_version: record::VERSION,
+            payload_version: gossip::RECORD_VERSION,
             data_path_port: DATA_PATH_PORT,
             note: Vec::new(),
             records: Vec::new(),

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use ipnetwork::{IpNetwork, IpNetworkError};
 
 use crate::Family;
-use crate::validate::{is_reserved_range, overlap};
+use crate::subnet::{is_reserved_range, overlap};
 
 /// Maximum number of prefixes. Of more only private ones are kept, widened until they fit: a router knows all others.
 const MAX_PREFIXES: usize = 128;

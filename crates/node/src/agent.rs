@@ -10,7 +10,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use members::Discovery;
-use model::{HostNetworks, NodeName, Port, raw};
+use model::{HostNetworks, NodeName, Port};
+use topology::raw;
 
 pub use live::{
     Answer, Attached, Direction, DrainError, Drop, Flow, FlowState, Interface, Live,

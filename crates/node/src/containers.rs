@@ -10,7 +10,7 @@
 //!
 //! A container that runs has a life cycle like a task (`steps`); `registry` finds both kinds.
 //! The data plane gets its addresses and ports as a
-//! [`LocalPart`](model::LocalPart) (`network`).
+//! [`LocalPart`](topology::LocalPart) (`network`).
 
 mod admission;
 mod archive;
@@ -40,11 +40,12 @@ use api::cluster::NetworkSpec;
 use api::{ContainerSpec, ContainerState};
 use control::command::ContainerAttachment;
 use images::{Image, Name};
-use model::{Id, LocalPart};
+use model::Id;
 use runtime::{Executor, NodeSettings, Running, Volumes};
 use tokio::sync::{oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+use topology::LocalPart;
 use tracing::{error, warn};
 
 use crate::agent::State;

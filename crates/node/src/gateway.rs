@@ -5,10 +5,11 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use gossip::record::Record;
 use ipnetwork::IpNetwork;
 use members::Snapshot;
-use model::{Family, HostNetworks, NodeName, raw};
+use model::{Family, HostNetworks, NodeName};
+use topology::raw;
+use topology::record::Record;
 
 /// The default pool, and the half of the addresses for benchmarks (RFC 2544) that hosts rarely use.
 const POOLS: [Ipv4Addr; 2] = [Ipv4Addr::new(172, 30, 0, 0), Ipv4Addr::new(198, 19, 0, 0)];

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use dataplane::traffic::{Traffic, TrafficCount, open_connections};
-use model::{NetworkName, NodeName, TaskId, Topology};
+use model::{NetworkName, NodeName};
+use topology::{TaskId, Topology};
 
 use crate::agent::TrafficSums;
 use crate::worker::{endpoint_identity, service_identity};

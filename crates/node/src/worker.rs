@@ -24,12 +24,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use control::{Assignment, Difference, Object, Service, Slot, Task, TaskState, TaskStatus};
 use dataplane::Namespace;
-use model::{EndpointMode, Id, NAMESPACES, raw};
+use model::{EndpointMode, Id};
 use raft::NodeReport;
 use runtime::{Executor, Volumes};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
+use topology::{NAMESPACES, raw};
 use tracing::error;
 
 use crate::agent::{Live, State};

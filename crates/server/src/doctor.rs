@@ -1,5 +1,6 @@
 use api::{Finding, Verdict};
-use model::{Carrier, Node, NodeName};
+use model::{Carrier, NodeName};
+use topology::Node;
 
 use super::names::Names;
 use super::refusal::Refusal;

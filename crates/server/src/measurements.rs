@@ -6,10 +6,10 @@ use std::time::SystemTime;
 use api::{MapUsage, NodeMetrics, OTHER, OUTSIDE, RaftMetrics, TaskUsage, TrafficRow};
 use control::{Service, TaskState, stack_of};
 use membership::Membership;
-use model::Topology;
 use node::images::blocking;
 use node::spec::timestamp;
 use node::worker::{endpoint_identity, service_identity};
+use topology::Topology;
 
 use crate::refusal::Refusal;
 use crate::{Handle, local, traffic};

@@ -6,8 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 
 use dataplane::{Encryption, NetId};
-use model::{Backend, BackendId, PerFamily, Topology};
+use model::{BackendId, PerFamily};
 use node::worker::{endpoint_identity, service_identity};
+use topology::{Backend, Topology};
 
 use super::snapshot::INGRESS;
 

@@ -1,9 +1,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Port, PortMode};
-use model::{
-    FrontendKind, Protocol, PublishMode, Published, Scope, Service, ServiceName, Topology,
-};
+use model::{Protocol, PublishMode, ServiceName};
+use topology::{FrontendKind, Published, Scope, Service, Topology};
 
 use super::refusal::Refusal;
 use super::snapshot::{Snapshot, wire_protocol};

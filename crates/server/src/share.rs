@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use model::steering::Prefer;
-use model::{
-    Algorithm, Backend, BackendId, BackendState, Frontend, NodeName, ServiceName, Topology,
-};
+use model::{Algorithm, BackendId, BackendState, NodeName, ServiceName};
+use topology::{Backend, Frontend, Topology};
 
 /// Per cent of the new flows of a frontend, by backend.
 pub(super) struct Shares(BTreeMap<BackendId, f64>);
@@ -74,7 +73,7 @@ mod tests {
         Backend {
             service: "web".parse().unwrap(),
             endpoint: "web-1".parse().unwrap(),
-            kind: model::BackendKind::Vip,
+            kind: topology::BackendKind::Vip,
             address: "10.0.1.11".parse().unwrap(),
             port: None,
             weight,

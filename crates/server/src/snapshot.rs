@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use model::{PerFamily, ServiceId, Topology};
+use model::{PerFamily, ServiceId};
+use topology::Topology;
 
 use super::refusal::Refusal;
 use crate::Handle;

@@ -73,7 +73,7 @@ fn vteps(state: &agent::State) -> Vec<Vtep> {
     let (Some(topology), Some(applied)) = (&state.topology, &state.applied) else {
         return Vec::new();
     };
-    let vtep = |(name, node): (&model::NodeName, &model::Node)| {
+    let vtep = |(name, node): (&model::NodeName, &topology::Node)| {
         let way = applied.ways.get(&node.address)?;
         Some(Vtep {
             node: name.to_string(),
@@ -185,7 +185,7 @@ fn counts(state: &agent::State, kernel: &Kernel) -> Counts {
     let Some(topology) = &state.topology else {
         return counts;
     };
-    let local = |endpoint: &&model::Endpoint| endpoint.task.node == state.node;
+    let local = |endpoint: &&topology::Endpoint| endpoint.task.node == state.node;
     let services = topology.services.values();
     counts.networks = (topology.networks.len() + usize::from(topology.ingress.is_some())) as u64;
     counts.endpoints = topology.endpoints.len() as u64;

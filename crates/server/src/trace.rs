@@ -229,7 +229,7 @@ impl<'a> PathFormatter<'a> {
             .find(|(_, it)| it.addresses.iter().any(|own| *own == address));
         let name = endpoint.map(|(name, _)| name).or_else(|| {
             let mut tasks = topology.tasks.values();
-            let has = |it: &&model::Task| it.ingress.iter().any(|own| *own == address);
+            let has = |it: &&topology::Task| it.ingress.iter().any(|own| *own == address);
             tasks.find(has)?.endpoints.first()
         });
         name.map_or_else(|| address.to_string(), ToString::to_string)

@@ -2,7 +2,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use api::{Backend, PublishedPort, Vip, VipPort};
-use model::{BackendId, FrontendKind, Service, ServiceName, Topology};
+use model::{BackendId, ServiceName};
+use topology::{FrontendKind, Service, Topology};
 
 use super::lookup::{Named, find};
 use super::port;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::error::Error;
 
 use dataplane::{Dataplane, NetId, Status, mac_of, mac_text};
-use model::{Topology, chain};
+use model::chain;
+use topology::Topology;
 
 use node::agent::Applied;
 use node::agent::{

@@ -14,11 +14,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dataplane::{ApplyError, Dataplane, Problem};
-use gossip::cluster::Refusal;
-use model::{EndpointName, LocalConflict, LocalPart, NodeName, Topology};
+use model::{EndpointName, NodeName};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use topology::cluster::Refusal;
+use topology::{LocalConflict, LocalPart, Topology};
 use tracing::warn;
 
 use super::answer;
@@ -27,7 +28,8 @@ use super::peers::{MergeOutcome, Peers};
 use super::policies::Policies;
 use super::saved::Saved;
 use crate::config::Config;
-use crate::topology::{self, Loaded, NewBackends};
+use crate::desired::NewBackends;
+use crate::topology_file::{self, Loaded};
 use dns::server::{Lookup, Names, Observer, Resolved};
 use model::edge::Edge;
 use node::agent::DesiredState;
@@ -231,7 +233,7 @@ impl NodeAgent {
         match &mut self.peers {
             _ if self.config.source.is_managed() => {}
             Some(peers) => peers.read(&self.config.topology),
-            None => match topology::load(&self.config.topology, Some(&self.config.node)) {
+            None => match topology_file::load(&self.config.topology, Some(&self.config.node)) {
                 Ok(loaded) => self.take(loaded),
                 Err(errors) => {
                     self.pending = None;
@@ -296,7 +298,10 @@ impl NodeAgent {
     /// Whether the pending topology fits this host. Reports the errors if not.
     fn is_fit(&mut self) -> bool {
         let node = &self.config.node;
-        let unfit = self.pending.as_ref().map(|it| topology::unfit(it, node));
+        let unfit = self
+            .pending
+            .as_ref()
+            .map(|it| topology_file::unfit(it, node));
         let is_fit = unfit.as_ref().is_some_and(Vec::is_empty);
         if let Some(errors) = unfit {
             self.refuse(errors);
@@ -364,7 +369,7 @@ impl NodeAgent {
         else {
             return;
         };
-        let shared = match dataplane.loads_of(&gossip::loads::shared_backends(topology)) {
+        let shared = match dataplane.loads_of(&topology::loads::shared_backends(topology)) {
             Ok(loads) => {
                 let carried = loads.iter().map(|(id, load)| (*id, load.carried()));
                 let others = peers.share_loads(topology, &carried.collect()).await;

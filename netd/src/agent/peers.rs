@@ -14,16 +14,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip::cluster::{self, Refusal};
-use gossip::loads::{Loads, Others};
-use gossip::record;
 use gossip::{Body, Mark, limits};
 use ipnetwork::IpNetwork;
 use members::{Acknowledgement, Change, Cluster, Ended, Snapshot, WriteError};
-use model::{BackendState, HostNetworks, NodeName, Place, Port, Topology, raw};
+use model::{BackendState, HostNetworks, NodeName, Port};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
+use topology::cluster::{self, Refusal};
+use topology::loads::{Loads, Others};
+use topology::record;
+use topology::{Place, Topology, raw};
 use tracing::{debug, warn};
 
 use self::hearing::{Heard, published};
@@ -31,7 +32,7 @@ use self::memory::Memory;
 use self::pending_drain::PendingDrain;
 use self::start::GossipThread;
 use super::drains::Drains;
-use crate::topology::{LoadError, Loaded, Own};
+use crate::topology_file::{LoadError, Loaded, Own};
 use node::agent::DrainError;
 use node::gateway;
 
@@ -433,7 +434,7 @@ impl Peers {
             .own
             .assigned(raw::Topology::default(), &self.place)
             .ok()?;
-        let topology = model::validate(&alone.present(|_, _| false).0).ok()?;
+        let topology = topology::validate(&alone.present(|_, _| false).0).ok()?;
         Some(alone.within(topology))
     }
 

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use dataplane::traffic::open_connections;
 use dns::server::Resolved;
 use model::policy::{Destination, TaskPolicy};
-use model::{NAMESPACES, raw};
 use tokio::sync::watch;
+use topology::{NAMESPACES, raw};
 use tracing::warn;
 
 use super::saved::{Saved, now_ms};
-use crate::topology::ResolvedNames;
+use crate::desired::ResolvedNames;
 
 /// Time for which an address stays allowed after its last use. Many programs keep addresses beyond their TTL.
 const KEPT_MS: u64 = 3_600_000;

@@ -13,7 +13,7 @@ use super::run;
 use crate::config::{Command, Config, command_line};
 use node::agent::{Obstacle, State};
 
-const CLUSTER: &str = include_str!("../topology/tests/cluster.toml");
+const CLUSTER: &str = include_str!("../topology_file/tests/cluster.toml");
 
 /// A node whose BPF file system cannot be, so that opening fails before anything is touched.
 fn config(dir: &Path) -> Config {

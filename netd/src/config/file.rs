@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use model::raw::Field;
+use topology::raw::Field;
 
 use super::settings::{Kind, SETTINGS, Setting};
 use super::{ConfigErrors, Given};

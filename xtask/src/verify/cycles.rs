@@ -31,7 +31,6 @@ const KNOWN: &[(&str, &str)] = &[
         "crates/members",
         "cluster member_table membership message_queue settings snapshot start transport wire",
     ),
-    ("crates/model", "local problem topology validate"),
     (
         "crates/raft",
         "elections leader leadership log manager poll pre_vote proposals rekey",

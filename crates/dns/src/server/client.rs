@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::{Asker, Channel, Index, Saved, Verdict};
-use model::TaskId;
 use tokio::sync::{Semaphore, watch};
+use topology::TaskId;
 
 use super::counts::{Counters, Loss};
 use super::observer::Observer;

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use crate::Index;
 use dataplane::{Desired, Problem, ProblemCode, Resolver};
-use model::{NodeName, TaskId, Topology};
+use model::NodeName;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::sync::{mpsc, watch};
+use topology::{TaskId, Topology};
 use tracing::warn;
 
 use super::client::{ServerContext, Views};

@@ -10,11 +10,11 @@ use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use dataplane::ResolverSockets;
-use model::TaskId;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::task::{self, AbortHandle, LocalSet};
 use tokio::time::sleep;
+use topology::TaskId;
 use tracing::warn;
 
 use super::client::{Client, ServerContext, Views};

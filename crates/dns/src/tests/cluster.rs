@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::raw::{self, Located};
+use topology::raw::{self, Located};
 
 use crate::{Asker, Index};
 
@@ -101,7 +101,7 @@ impl Cluster {
     }
 
     pub(super) fn index(&self) -> Index {
-        Index::new(Arc::new(model::validate(&self.0).unwrap()))
+        Index::new(Arc::new(topology::validate(&self.0).unwrap()))
     }
 
     pub(super) fn asker(&self, endpoint: &str) -> Asker {

@@ -35,7 +35,7 @@ fn a_task_without_weight_is_found_by_its_own_name_only() {
     let mut cluster = Cluster::default();
     for service in &mut cluster.0.services {
         let web_1 = &mut service.value.backends[0].value;
-        web_1.weight = model::raw::Field::Given(model::raw::Located { line: 1, value: 0 });
+        web_1.weight = topology::raw::Field::Given(topology::raw::Located { line: 1, value: 0 });
     }
     let asker = cluster.asker("probe");
     assert_eq!(

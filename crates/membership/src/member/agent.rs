@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use control::{EncryptingNode, Encryption};
-use model::{Topology, raw};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
+use topology::{Topology, raw};
 use tunnel::inner_address;
 
 use crate::NodeContext;

@@ -7,8 +7,8 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 use serde::{Deserialize, Serialize};
 
 use super::Labels;
-use crate::validate::{fault, overlap};
-use crate::{Port, ProblemKind};
+use crate::Port;
+use crate::subnet::{NetworkError, fault, overlap};
 
 /// Certificates have to outlive the time that it takes to renew them.
 const LEAST_VALIDITY: Duration = Duration::from_secs(3600);
@@ -112,7 +112,7 @@ pub enum BadCluster {
     },
     /// Tasks cannot have addresses from there.
     #[error(transparent)]
-    Pool(#[from] ProblemKind),
+    Pool(#[from] NetworkError),
 }
 
 impl ClusterSpec {

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::policy::{self, BadPolicy};
 use super::{BadObjectName, Labels, parse_name};
-use crate::validate::{check_mtu, fault};
-use crate::{BadVni, Family, NetworkName, PerFamily, ProblemKind, Vni};
+use crate::subnet::{NetworkError, check_mtu, fault};
+use crate::{BadVni, Family, NetworkName, PerFamily, Vni};
 
 /// A network as somebody wants it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +68,7 @@ pub enum BadNetwork {
     Vni(#[from] BadVni),
     /// Its subnets or its MTU could be no network's.
     #[error(transparent)]
-    Impossible(#[from] ProblemKind),
+    Impossible(#[from] NetworkError),
 }
 
 /// The driver option by which clients of Docker ask for encryption. Its value says nothing, as in Docker.
@@ -116,7 +116,7 @@ impl NetworkSpec {
         }
         let name = parse_name::<NetworkName>(self.name.as_str())?;
         if !self.ingress && name.as_str() == NetworkName::INGRESS {
-            return Err(ProblemKind::ReservedName { name }.into());
+            return Err(NetworkError::ReservedName { name }.into());
         }
         let mut subnets = PerFamily::default();
         for SubnetSpec { subnet, range } in self.subnets.iter().copied() {
@@ -126,7 +126,7 @@ impl NetworkSpec {
             let family = Family::of_subnet(subnet);
             if subnets.insert(family, subnet).is_some() {
                 let thing = "subnet";
-                return Err(ProblemKind::SecondOfFamily { family, thing }.into());
+                return Err(NetworkError::SecondOfFamily { family, thing }.into());
             }
             if let Some(range) = range
                 && !(subnet.contains(range.ip()) && range.prefix() >= subnet.prefix())

@@ -1,13 +1,14 @@
 //! From this node's assignment to its records, object by object.
 //!
 //! Only the node itself and the ingress network are validated here. Networks, endpoints and services
-//! become one record each, and `gossip::cluster::join` refuses a bad record without affecting others.
+//! become one record each, and `topology::cluster::join` refuses a bad record without affecting others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip::cluster::Refusal;
-use model::raw::{self, Field, Located};
-use model::{Id, Place, Problem};
+use model::Id;
+use topology::cluster::Refusal;
+use topology::raw::{self, Field, Located};
+use topology::{Place, Problem};
 
 use super::Rejection;
 
@@ -24,11 +25,11 @@ pub fn complete(
     // Managers assign the ingress addresses: they need no defaults.
     let ingress = part.ingress.take();
     keep_gateway_addresses(&mut part, before);
-    let (completed, refusals) = match model::complete(part.clone(), place) {
+    let (completed, refusals) = match topology::complete(part.clone(), place) {
         Ok(completed) => (completed, Vec::new()),
         Err(_) => {
             let refusals = refuse_incomplete(&mut part, place);
-            (model::complete(part, place)?, refusals)
+            (topology::complete(part, place)?, refusals)
         }
     };
     let node = raw::Topology {
@@ -37,7 +38,7 @@ pub fn complete(
         nodes: completed.nodes.clone(),
         ..raw::Topology::default()
     };
-    model::validate(&node)?;
+    topology::validate(&node)?;
     let ingress = node.ingress;
     Ok((
         raw::Topology {
@@ -64,7 +65,7 @@ fn keep_gateway_addresses(part: &mut raw::Topology, before: &raw::Topology) {
     }
 }
 
-/// Removes the endpoints and services that [`model::complete`] refuses. It names them by their lines.
+/// Removes the endpoints and services that [`topology::complete`] refuses. It names them by their lines.
 fn refuse_incomplete(part: &mut raw::Topology, place: &Place) -> Vec<Refusal> {
     let (mut numbered, mut keys) = (part.clone(), Vec::new());
     let mut number = |kind, name: &Field<String>| {
@@ -77,7 +78,9 @@ fn refuse_incomplete(part: &mut raw::Topology, place: &Place) -> Vec<Refusal> {
     for it in &mut numbered.services {
         it.line = number("service", &it.value.name);
     }
-    let problems = model::complete(numbered, place).err().unwrap_or_default();
+    let problems = topology::complete(numbered, place)
+        .err()
+        .unwrap_or_default();
     let lines: BTreeSet<_> = problems.iter().map(|it| it.line).collect();
     let mut stays = (1..).map(|line| !lines.contains(&line));
     part.endpoints.retain(|_| stays.next() == Some(true));
@@ -175,6 +178,6 @@ mod tests {
         let (before, _) = complete(part(100..=200), &part(0..0), &place()).unwrap();
         let (after, _) = complete(part(1..=200), &before, &place()).unwrap();
         assert_eq!(after.endpoints[99..], before.endpoints);
-        model::validate(&after).unwrap();
+        topology::validate(&after).unwrap();
     }
 }

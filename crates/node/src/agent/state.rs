@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use dataplane::{NodeRoute, ProblemCode};
-use model::{EndpointName, Id, LocalConflict, NodeName, Topology};
+use model::{EndpointName, Id, NodeName};
+use topology::{LocalConflict, Topology};
 
 /// The agent as of its last pass. Published through a `tokio::sync::watch`, never changed in place.
 #[derive(Clone, Debug)]
@@ -20,7 +21,7 @@ pub struct State {
     /// The topology file, and what became of its last reading.
     pub load: Load,
     /// Rejected records; empty where one file describes all nodes.
-    pub refusals: Vec<gossip::cluster::Refusal>,
+    pub refusals: Vec<topology::cluster::Refusal>,
     /// Whether the node waits for a cluster: there is nothing to be in place.
     pub is_idle: bool,
     /// Why the node has not the networks that managers want it to have; empty if it has.

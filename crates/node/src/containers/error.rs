@@ -3,8 +3,9 @@
 use std::io;
 
 use dataplane::NamespaceError;
-use model::{LocalConflict, chain};
+use model::chain;
 use runtime::{FilesError, NoSignal};
+use topology::LocalConflict;
 
 use super::network::PlaceError;
 use crate::spec::BadSpec;

@@ -13,13 +13,13 @@ use api::cluster::{NetworkSpec, NetworkUse};
 use api::{ContainerPort, ContainerSpec};
 use dataplane::Namespace;
 use ipnetwork::IpNetwork;
-use model::{
-    Alias, BadPort, EndpointName, HostNetworks, Id, LocalBlocks, LocalBridge, LocalContainer,
-    LocalInterface, LocalNetwork, LocalPart, LocalPlace, LocalPort, NAMESPACES, NetworkName,
-    PerFamily, Topology,
-};
+use model::{Alias, BadPort, EndpointName, HostNetworks, Id, NetworkName, PerFamily};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use topology::{
+    LocalBlocks, LocalBridge, LocalContainer, LocalInterface, LocalNetwork, LocalPart, LocalPlace,
+    LocalPort, NAMESPACES, Topology,
+};
 use tracing::warn;
 
 use super::lock;

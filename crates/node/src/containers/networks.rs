@@ -9,8 +9,9 @@ use std::time::SystemTime;
 use api::Timestamp;
 use api::cluster::{Labels, NetworkSpec};
 use ipnetwork::IpNetwork;
-use model::{Family, HostNetworks, LocalNetwork, NetworkName, PerFamily, Vni};
+use model::{Family, HostNetworks, NetworkName, PerFamily, Vni};
 use serde::{Deserialize, Serialize};
+use topology::LocalNetwork;
 use tracing::error;
 
 /// Behind the names of this node's own networks in its topology: the cluster may have others with the same names, which are one

@@ -8,10 +8,10 @@ use control::{
     Assignment, Attachment, Endpoint, Network, Node, Published, Service, Task, TaskState,
 };
 use dataplane::{NetId, mac_of, mac_text};
-use model::raw::{self, Field, Located};
 use model::spec::NetworkUse;
 use model::steering::{Prefer, ServiceSteering};
 use model::{Alias, BackendState, EndpointMode, Id, PublishMode};
+use topology::raw::{self, Field, Located};
 
 use super::files::{default_hostname, facts};
 use super::{namespace_name, policy};

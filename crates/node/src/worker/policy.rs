@@ -2,7 +2,8 @@
 
 use control::{Assignment, Network, Service, Task};
 use model::policy::{CONTAINER, TaskPolicy};
-use model::{Endpoint, EndpointName, Id, ServiceName};
+use model::{EndpointName, Id, ServiceName};
+use topology::Endpoint;
 
 use super::files::HOSTNAME;
 

@@ -6,8 +6,9 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use control::TaskState;
-use model::{BackendState, FrontendKind, NodeName, Protocol, TaskId, Topology};
+use model::{BackendState, NodeName, Protocol};
 use tokio::net::TcpListener;
+use topology::{FrontendKind, TaskId, Topology};
 use tracing::error;
 
 use crate::ThisNode;

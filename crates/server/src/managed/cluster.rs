@@ -9,7 +9,8 @@ use api::cluster::{
 use control::ca::{JoinSecret, JoinToken, Signing};
 use control::command;
 use model::spec::{self, Role};
-use model::{Id, Port, ProblemKind};
+use model::subnet::NetworkError;
+use model::{Id, Port};
 use raft::Manager;
 
 use super::spec::Same as _;
@@ -348,7 +349,7 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
     spec.subnet_length = subnet_length.unwrap_or(spec.subnet_length);
     if let Some(number) = data_path_port {
         let number = i64::from(number);
-        let port = Port::try_from(number).map_err(|_| ProblemKind::BadDataPathPort { number });
+        let port = Port::try_from(number).map_err(|_| NetworkError::BadDataPathPort { number });
         spec.data_path_port = port.map_err(|error| Refusal::Unusable(error.to_string()))?;
     }
     Ok(spec)

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use api::Client;
-use model::raw;
 use raft::Manager;
 use tempfile::TempDir;
 use tokio::sync::{mpsc, oneshot, watch};
+use topology::raw;
 
 use crate::Handle;
 use crate::Parts;
@@ -23,7 +23,7 @@ use node::agent::{
 use node::containers::Containers;
 use node::images::Images;
 
-fn topology() -> model::Topology {
+fn topology() -> topology::Topology {
     let texts =
         |all: &[&str]| -> Vec<raw::Located<String>> { all.iter().map(|it| (*it).into()).collect() };
     let node = |name: &str, address: &str| raw::Node {
@@ -111,7 +111,7 @@ fn topology() -> model::Topology {
         services: [web, db].map(Into::into).into(),
         ..raw::Topology::default()
     };
-    model::validate(&written).unwrap()
+    topology::validate(&written).unwrap()
 }
 
 /// Whether the data plane works.
@@ -241,7 +241,7 @@ fn state(dir: &Path) -> State {
 async fn answer(
     mut questions: mpsc::Receiver<Question>,
     kernel: Kernel,
-    topology: Arc<model::Topology>,
+    topology: Arc<topology::Topology>,
     busy: Arc<tokio::sync::Mutex<()>>,
 ) {
     while let Some(question) = questions.recv().await {
@@ -298,21 +298,21 @@ fn path(packet: dataplane::trace::Packet) -> dataplane::trace::PacketPath {
     }
 }
 
-fn backend(topology: &model::Topology, endpoint: &str, kind: model::BackendKind) -> u32 {
+fn backend(topology: &topology::Topology, endpoint: &str, kind: topology::BackendKind) -> u32 {
     let found = topology.backends.iter().find(|(_, it)| {
         it.endpoint.as_str() == endpoint && it.kind == kind && it.address.is_ipv4()
     });
     found.unwrap().0.get()
 }
 
-fn flows(topology: &model::Topology) -> Vec<agent::Flow> {
+fn flows(topology: &topology::Topology) -> Vec<agent::Flow> {
     let service = topology.services[&"web".parse().unwrap()].id.get();
     let mesh = agent::Flow {
         net: topology.ingress.as_ref().unwrap().vni.get(),
         protocol: 6,
         client: place("198.18.1.100:4001"),
         frontend: Some(place("192.0.2.11:8080")),
-        backend: backend(topology, "web-2", model::BackendKind::Published),
+        backend: backend(topology, "web-2", topology::BackendKind::Published),
         server: None,
         service,
         state: agent::FlowState::Established,
@@ -332,7 +332,7 @@ fn flows(topology: &model::Topology) -> Vec<agent::Flow> {
         protocol: 17,
         client: place("10.0.1.12:5000"),
         frontend: Some(place("10.0.1.2:80")),
-        backend: backend(topology, "web-1", model::BackendKind::Vip),
+        backend: backend(topology, "web-1", topology::BackendKind::Vip),
         server: Some(place("10.0.1.11:8080")),
         state: agent::FlowState::OneWay,
         direction: Direction::From(ip("192.0.2.99")),
@@ -401,13 +401,13 @@ fn drops() -> Vec<Drop> {
     ]
 }
 
-fn loads(topology: &model::Topology) -> BTreeMap<u32, BackendLoad> {
+fn loads(topology: &topology::Topology) -> BTreeMap<u32, BackendLoad> {
     let load = BackendLoad {
         active: 2,
         inactive: 1,
         total: 5,
     };
-    BTreeMap::from([(backend(topology, "web-1", model::BackendKind::Vip), load)])
+    BTreeMap::from([(backend(topology, "web-1", topology::BackendKind::Vip), load)])
 }
 
 fn attached() -> Attached {

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use api::TraceQuestion;
 use dataplane::trace::Packet;
-use model::{Endpoint, EndpointName, Node, NodeName, PerFamily, Topology};
+use model::{EndpointName, NodeName, PerFamily};
+use topology::{Endpoint, Node, Topology};
 
 use super::super::refusal::Refusal;
 use super::super::snapshot::Snapshot;

@@ -13,7 +13,7 @@ use tracing::info;
 
 use super::NodeAgent;
 use crate::agent::peers::Peers;
-use crate::topology::LoadError;
+use crate::topology_file::LoadError;
 use model::chain;
 use node::agent::DesiredState;
 

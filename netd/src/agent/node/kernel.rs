@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dataplane::{ApplyError, Dataplane, Problem, ProblemCode, Settings};
-use gossip::cluster::Refusal;
-use model::{NodeName, Topology};
+use model::NodeName;
 use tokio::time::Instant;
+use topology::Topology;
+use topology::cluster::Refusal;
 use tracing::{debug, info, warn};
 
 use super::{NodeAgent, RETRY};
 use crate::agent::answer;
 use crate::agent::saved::now_ms;
-use crate::topology;
+use crate::desired;
 
 /// How soon the kernel is tried again when something was refused.
 const RETRY_FAILURE: Duration = Duration::from_secs(5);
@@ -184,15 +185,15 @@ impl NodeAgent {
     }
 
     async fn apply(&mut self, topology: &Arc<Topology>) -> Result<(), ApplyError> {
-        let desired = topology::desired(topology, &self.config.node);
+        let desired = desired::desired(topology, &self.config.node);
         let blocked = self.blocked();
         let (Some(dataplane), Some(desired)) = (&mut self.dataplane, desired) else {
             let absence = absence(&self.config.node, &self.refusals);
             return Err(ApplyError::unchanged(vec![absence]));
         };
         let mut desired = desired;
-        topology::spare(&mut desired, &self.desired_state.host);
-        topology::add_policies(
+        desired::spare(&mut desired, &self.desired_state.host);
+        desired::add_policies(
             &mut desired,
             topology,
             self.policies.all(),

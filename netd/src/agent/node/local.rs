@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use dataplane::{Problem, ProblemCode};
 use members::{Discovery, own_address};
-use model::{LocalPart, Port, Topology};
+use model::Port;
+use topology::{LocalPart, Topology};
 use tracing::warn;
 
 use super::NodeAgent;
-use crate::topology::Loaded;
+use crate::topology_file::Loaded;
 
 /// The port of VXLAN, to which a node without a cluster sends nothing.
 const DATA_PATH_PORT: i64 = 4789;

@@ -9,7 +9,7 @@ use tracing::{debug, error, info, warn};
 
 use super::{NodeAgent, rejections};
 use crate::agent::peers::Peers;
-use crate::topology::LoadError;
+use crate::topology_file::LoadError;
 use node::agent::{Obstacle, Rejection, State};
 
 impl NodeAgent {

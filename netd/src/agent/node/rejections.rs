@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dataplane::{Object, Problem};
-use model::{TaskId, Topology};
 use node::agent::Rejection;
 use tokio::time::Instant;
+use topology::{TaskId, Topology};
 use tracing::warn;
 
 /// Time for a conflict to pass: other nodes withdraw their records a moment after managers have

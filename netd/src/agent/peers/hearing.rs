@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gossip::cluster::Owner;
-use gossip::record::Record;
 use gossip::{Body, Table};
 use members::{Presence, Snapshot};
 use model::NodeName;
+use topology::cluster::Owner;
+use topology::record::Record;
 
 use super::Records;
 use super::memory::Memory;

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use gossip::record::{self, Record};
 use members::{Presence, Snapshot};
 use model::NodeName;
 use serde::{Deserialize, Serialize};
+use topology::record::{self, Record};
 use tracing::warn;
 
 use super::Records;

@@ -6,7 +6,7 @@ use members::Acknowledgement;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
-use crate::topology::Own;
+use crate::topology_file::Own;
 
 /// The next version of the file, which lacks backends that the last one had: until all nodes know that they
 /// drain, the last one holds.

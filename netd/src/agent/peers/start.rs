@@ -6,18 +6,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
-use gossip::loads::Loads;
-use gossip::record;
 use members::{Cluster, Discovery, KeyRing, Seed, Settings, own_address};
-use model::{HostNetworks, Place, raw};
+use model::HostNetworks;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+use topology::loads::Loads;
+use topology::record;
+use topology::{Place, raw};
 use tracing::info;
 
 use super::{Drains, Memory, Peers};
 use crate::config::Config;
-use crate::topology::Own;
+use crate::topology_file::Own;
 use node::agent::Gossip;
 use node::gateway;
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::Saved;
-use model::TaskId;
 use tokio::sync::mpsc;
+use topology::TaskId;
 
 use super::held::Held;
 use super::saved::{self, Names};

@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use api::ContainerSpec;
 use api::cluster::NetworkUse;
 use dataplane::{NetId, mac_of, mac_text};
-use model::{Alias, LocalInterface, TaskId};
+use model::Alias;
+use topology::{LocalInterface, TaskId};
 
 use super::{BLOCK_V6, BRIDGE, SHORT, is_bridge};
 use crate::containers::connection::other;

@@ -5,7 +5,8 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
 use api::{ContainerPort, Protocol};
-use model::{BadPort, LocalPort, Port, PortMapping};
+use model::{BadPort, Port, PortMapping};
+use topology::LocalPort;
 
 use super::PlaceError;
 

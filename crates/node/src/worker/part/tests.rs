@@ -1,6 +1,7 @@
 use control::{Meta, Vip};
 use model::spec::{Labels, NetworkSpec, NetworkUse, PublishSpec};
-use model::{Place, Protocol, PublishMode, Returns, Topology, Vni};
+use model::{Protocol, PublishMode, Returns, Vni};
+use topology::{Place, Topology};
 
 use super::*;
 use crate::worker::tests::{World, balancing, service, task};
@@ -88,7 +89,7 @@ fn topology(world: &World, state: TaskState) -> Topology {
         address: [192, 0, 2, 11].into(),
     };
     let (own, _) = crate::agent::complete(part, &raw::Topology::default(), &place).unwrap();
-    model::validate(&own).unwrap()
+    topology::validate(&own).unwrap()
 }
 
 #[test]

@@ -7,13 +7,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use control::ca::{CaKey, KeyId, Signer, Signing, Trust};
 use control::command::{self, CommandError};
 use control::{Cluster, Leader, Network, Origin, Transaction};
-use gossip::cluster::{Cluster as Joined, Owner, join};
-use gossip::{Rng, limits, record};
+use gossip::{Rng, limits};
 use ipnetwork::IpNetwork;
 use model::spec::{ClusterSpec, Mode, NetworkSpec, NetworkUse, PublishSpec, SubnetSpec};
-use model::{
-    EndpointMode, HostNetworks, NodeName, Place, Protocol, PublishMode, Returns, Sources, raw,
-};
+use model::{EndpointMode, HostNetworks, NodeName, Protocol, PublishMode, Returns, Sources};
+use topology::cluster::{Cluster as Joined, Owner, join};
+use topology::record;
+use topology::{Place, raw};
 
 use super::*;
 use crate::gateway;

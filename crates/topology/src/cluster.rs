@@ -1,0 +1,85 @@
+//! The cluster as the records of all nodes describe it.
+//!
+//! Every node joins the records of all nodes into one topology, as if they were in one file. Conflicts are resolved by
+//! the records alone, so that all nodes get the same result. Records that contradict the rest are left out and
+//! reported, and affect no others. A node checks new records of its own before it publishes them: in a conflict the
+//! later one is refused by its own node, whatever the names are. Backends of dead nodes get no new connections, but a
+//! service never loses its last backends.
+
+mod joined;
+mod marks;
+mod sources;
+mod steering;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use model::{NodeName, Port};
+use sources::Sources;
+
+use crate::Topology;
+
+/// Records and liveness of one node.
+#[derive(Clone, Debug)]
+pub struct Owner<'a> {
+    pub name: &'a NodeName,
+    /// Time of its death; `None` while it is alive.
+    pub dead_since: Option<Instant>,
+    /// Whether it has been dead for long, in a cluster with managers. Its records then yield in conflicts,
+    /// and its tasks are left out once they are replaced, which resets the connections to them.
+    pub is_lost: bool,
+    /// Records by key; unknown keys are ignored.
+    pub records: Vec<(&'a str, &'a Arc<[u8]>)>,
+    /// The previously published records, while new ones are being checked.
+    pub told: Option<&'a BTreeMap<String, Arc<[u8]>>>,
+}
+
+/// Result of the join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cluster {
+    pub topology: Topology,
+    /// Refused records, in the order of the nodes' names.
+    pub refusals: Vec<Refusal>,
+    /// New objects that were refused and must not be published: see [`crate::record::object`].
+    pub untold: BTreeSet<String>,
+}
+
+/// A record that was left out, completely or in part.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Refusal {
+    /// The node that owns it.
+    pub owner: NodeName,
+    /// Its key: `service/web`.
+    pub key: String,
+    /// The reason, one sentence without full stop.
+    pub why: String,
+}
+
+/// Joins the records of all nodes.
+#[must_use]
+pub fn join(owners: &[Owner<'_>], data_path_port: Port) -> Cluster {
+    let (mut sources, mut refusals) = Sources::read(owners);
+    let mut topology = loop {
+        let (file, doubts) = sources.file(data_path_port);
+        match crate::validate(&file) {
+            Ok(topology) => {
+                refusals.extend(doubts);
+                break topology;
+            }
+            Err(problems) => refusals.extend(sources.refuse(&problems)),
+        }
+    };
+    topology.steering = steering::join(owners);
+    marks::mark(&mut topology, owners);
+    marks::remove_replaced(&mut topology, owners);
+    refusals.sort();
+    refusals.dedup();
+    Cluster {
+        topology,
+        refusals,
+        untold: sources.untold(),
+    }
+}

@@ -1,0 +1,99 @@
+//! Backends of dead nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use model::{BackendState, EndpointName, NodeName};
+
+use super::Owner;
+use crate::{TaskId, Topology};
+
+/// Nodes that die within this time count as one failure: of a switch, or of this node itself.
+const ONE_LOSS: Duration = Duration::from_secs(10);
+
+/// Marks the backends of dead nodes. They get no new connections while the service has a live one. If it has none, the
+/// backends that died last are kept: this node may be isolated itself.
+pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
+    let dead = |owner: &Owner<'_>| Some((owner.name.clone(), owner.dead_since?));
+    let dead: BTreeMap<NodeName, Instant> = owners.iter().filter_map(dead).collect();
+    if dead.is_empty() {
+        return;
+    }
+    let endpoints = &topology.endpoints;
+    let mut marked = BTreeMap::new();
+    for (name, service) in &mut topology.services {
+        let died = |endpoint: &EndpointName| dead.get(&endpoints.get(endpoint)?.task.node).copied();
+        let is_left = service
+            .endpoints
+            .iter()
+            .any(|backend| backend.weight > 0 && died(&backend.endpoint).is_none());
+        let last = service
+            .endpoints
+            .iter()
+            .filter_map(|it| died(&it.endpoint))
+            .max();
+        for backend in &mut service.endpoints {
+            let (Some(died), Some(last)) = (died(&backend.endpoint), last) else {
+                continue;
+            };
+            backend.state = BackendState::Unreachable;
+            if is_left || died + ONE_LOSS < last {
+                backend.weight = 0;
+            }
+            marked.insert((name.clone(), backend.endpoint.clone()), backend.weight);
+        }
+    }
+    for backend in topology.backends.values_mut() {
+        let key = (backend.service.clone(), backend.endpoint.clone());
+        if let Some(weight) = marked.get(&key) {
+            backend.state = BackendState::Unreachable;
+            backend.weight = *weight;
+        }
+    }
+}
+
+/// Removes the tasks of lost nodes in whose slot a ready task runs: only managers start one there. Others stay, since
+/// their node may only be cut off from gossip.
+pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
+    let lost = owners.iter().filter(|it| it.is_lost);
+    let lost: BTreeSet<&NodeName> = lost.map(|it| it.name).collect();
+    if lost.is_empty() {
+        return;
+    }
+    let mut replaced = BTreeSet::new();
+    for service in topology.services.values() {
+        let backends = service.endpoints.iter();
+        let backends = backends.map(|it| (it, &topology.endpoints[&it.endpoint].task));
+        let ready = backends
+            .clone()
+            .filter(|(it, _)| it.state == BackendState::Ready);
+        let slots: BTreeSet<_> = ready
+            .filter_map(|(it, task)| slot(&it.endpoint, task))
+            .collect();
+        for (backend, task) in backends.filter(|(_, task)| lost.contains(&task.node)) {
+            if slot(&backend.endpoint, task).is_some_and(|it| slots.contains(it)) {
+                replaced.insert(task.clone());
+            }
+        }
+    }
+    let tasks = replaced.iter().filter_map(|id| topology.tasks.remove(id));
+    let gone: BTreeSet<EndpointName> = tasks.flat_map(|it| it.endpoints).collect();
+    topology.endpoints.retain(|name, _| !gone.contains(name));
+    topology
+        .backends
+        .retain(|_, it| !gone.contains(&it.endpoint));
+    for service in topology.services.values_mut() {
+        service.endpoints.retain(|it| !gone.contains(&it.endpoint));
+        for frontend in &mut service.frontends {
+            frontend
+                .backends
+                .retain(|id| topology.backends.contains_key(id));
+        }
+    }
+}
+
+/// Service and slot of a task, `web.3`: its endpoints are `web.3.ID` and `web.3.ID.NETWORK`, its namespace `INSTANCE-ID`.
+fn slot<'a>(endpoint: &'a EndpointName, task: &TaskId) -> Option<&'a str> {
+    let (_, id) = task.namespace.to_str()?.rsplit_once('-')?;
+    Some(endpoint.as_str().rsplit_once(&format!(".{id}"))?.0)
+}

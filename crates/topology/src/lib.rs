@@ -1,0 +1,25 @@
+//! The topology of a cluster: its networks, tasks and services, with every reference resolved and every address decided.
+//!
+//! [`validate`] makes one from a file. [`record`] defines the records by which a node publishes its part, and [`cluster`]
+//! joins those of all nodes. There are no files, sockets, clocks or random numbers, and nothing depends on the order of
+//! a hash: the same input gives the same topology on every node.
+#![forbid(unsafe_code)]
+
+pub mod cluster;
+pub mod loads;
+mod local;
+mod problem;
+pub mod raw;
+pub mod record;
+mod topology;
+mod validate;
+
+pub use local::{
+    LocalBridge, LocalConflict, LocalContainer, LocalNetwork, LocalPart, LocalPlace, LocalPort,
+};
+pub use problem::{OtherRange, Position, Problem, ProblemKind};
+pub use topology::{
+    Backend, BackendKind, Endpoint, Frontend, FrontendKind, Ingress, LocalBlocks, LocalInterface,
+    LocalInterfaces, Network, Node, Published, Scope, Service, Task, TaskId, Topology,
+};
+pub use validate::{NAMESPACES, Place, complete, validate};
