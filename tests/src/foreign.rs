@@ -69,7 +69,7 @@ pub fn records(body: &[u8]) {
     let cluster = joined(&[(record.key(), Arc::from(body))]);
     let services = &cluster.topology.services;
     assert!(
-        services.contains_key(&"web".parse().expect("a name")),
+        services.contains_key(&"web".parse::<model::ServiceName>().expect("a name")),
         "it has taken ours"
     );
 }

@@ -1,10 +1,11 @@
 //! Ten thousand services, as the data plane takes them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use abi::{Algorithm, NetId};
 use dataplane::{Backend, Desired, Endpoint, Frontend, Location, Network, Service};
+use model::persistent::OrdMap;
 
 const NET: NetId = NetId(4097);
 /// This node.
@@ -65,7 +66,7 @@ pub(super) fn empty() -> Desired {
     Desired {
         encapsulation: dataplane::Encapsulation::Device,
         vteps: (0..u32::from(OTHERS)).map(other).collect::<BTreeSet<_>>(),
-        networks: BTreeMap::from([(NET, network)]),
+        networks: OrdMap::from_iter([(NET, network)]),
         ..Desired::empty(NODE.into())
     }
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use abi::{Algorithm, Mac, NetId, Rate};
 use ipnetwork::IpNetwork;
+use model::persistent::{OrdMap, Persistent as _};
 
 use crate::policy::{Identities, Policy};
 
@@ -30,24 +31,24 @@ pub struct Desired {
     /// The underlay addresses of the other nodes.
     pub vteps: BTreeSet<IpAddr>,
     /// Every network, the ingress network included.
-    pub networks: BTreeMap<NetId, Network>,
+    pub networks: OrdMap<NetId, Network>,
     /// Encryption of packets between nodes.
     pub encryption: Encryption,
     /// Node addresses in the ingress network, including this node's, mapped to underlay addresses.
-    pub node_addresses: BTreeMap<IpAddr, IpAddr>,
+    pub node_addresses: OrdMap<IpAddr, IpAddr>,
     /// Task addresses in all networks, on all nodes. VIPs and gateway addresses are derived from
     /// services and networks.
-    pub endpoints: BTreeMap<(NetId, IpAddr), Endpoint>,
+    pub endpoints: OrdMap<(NetId, IpAddr), Endpoint>,
     /// The attachments of tasks on this node, by the endpoint's name.
-    pub attachments: BTreeMap<String, Attachment>,
+    pub attachments: OrdMap<String, Attachment>,
     /// The gateway attachments of tasks on this node, by the task's namespace.
-    pub gateways: BTreeMap<PathBuf, Gateway>,
+    pub gateways: OrdMap<PathBuf, Gateway>,
     /// Listening ports of tasks' name servers, by the task's namespace.
-    pub resolvers: BTreeMap<PathBuf, Resolver>,
+    pub resolvers: OrdMap<PathBuf, Resolver>,
     /// VIP frontends.
-    pub services: BTreeMap<Frontend, Service>,
+    pub services: OrdMap<Frontend, Service>,
     /// Published ports.
-    pub published: BTreeMap<Published, Service>,
+    pub published: OrdMap<Published, Service>,
     /// Clients allowed to connect to any published port of this node; empty for all.
     pub ingress_from: Vec<IpNetwork>,
     /// Clients that all published ports ignore.
@@ -55,7 +56,7 @@ pub struct Desired {
     /// Addresses on which published ports answer whether or not an interface has them: one may move here at any time.
     pub floating: BTreeSet<IpAddr>,
     /// Backends by their cluster-wide number.
-    pub backends: BTreeMap<u32, Backend>,
+    pub backends: OrdMap<u32, Backend>,
     /// The network policy of this node's tasks.
     pub policy: Policy,
     /// Identities of addresses, for the policy.
@@ -74,22 +75,40 @@ impl Desired {
             gateway_blocks: Vec::new(),
             ingress_blocks: Vec::new(),
             vteps: BTreeSet::new(),
-            networks: BTreeMap::new(),
+            networks: OrdMap::new(),
             encryption: Encryption::default(),
-            node_addresses: BTreeMap::new(),
-            endpoints: BTreeMap::new(),
-            attachments: BTreeMap::new(),
-            gateways: BTreeMap::new(),
-            resolvers: BTreeMap::new(),
-            services: BTreeMap::new(),
-            published: BTreeMap::new(),
+            node_addresses: OrdMap::new(),
+            endpoints: OrdMap::new(),
+            attachments: OrdMap::new(),
+            gateways: OrdMap::new(),
+            resolvers: OrdMap::new(),
+            services: OrdMap::new(),
+            published: OrdMap::new(),
             ingress_from: Vec::new(),
             blocked: BTreeSet::new(),
             floating: BTreeSet::new(),
-            backends: BTreeMap::new(),
+            backends: OrdMap::new(),
             policy: Policy::default(),
             identities: Identities::new(),
         }
+    }
+
+    /// Replaces some of the objects by their new versions. The settings of the node and the list of nodes stay.
+    pub fn splice(&mut self, old: &Self, new: &Self) {
+        self.networks.splice(&old.networks, &new.networks);
+        self.node_addresses
+            .splice(&old.node_addresses, &new.node_addresses);
+        self.endpoints.splice(&old.endpoints, &new.endpoints);
+        self.attachments.splice(&old.attachments, &new.attachments);
+        self.gateways.splice(&old.gateways, &new.gateways);
+        self.resolvers.splice(&old.resolvers, &new.resolvers);
+        self.services.splice(&old.services, &new.services);
+        self.published.splice(&old.published, &new.published);
+        self.backends.splice(&old.backends, &new.backends);
+        self.identities.splice(&old.identities, &new.identities);
+        self.policy
+            .rules
+            .splice(&old.policy.rules, &new.policy.rules);
     }
 
     /// The namespaces of the tasks on this node.

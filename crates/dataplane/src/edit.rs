@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use abi::NetId;
+use model::persistent::{OrdMap, Persistent as _, changes};
 
 use crate::desired::{Backend, Desired, Endpoint, Frontend, Published, Service};
 
@@ -110,64 +111,20 @@ impl Edit {
     }
 }
 
-pub(crate) fn write<K: Ord + Clone, V: Clone>(
-    map: &mut BTreeMap<K, V>,
+pub(crate) fn write<K: Ord + Clone, V: PartialEq + Clone>(
+    map: &mut OrdMap<K, V>,
     edits: &BTreeMap<K, Option<V>>,
 ) {
     for (key, value) in edits {
-        match value {
-            Some(value) => drop(map.insert(key.clone(), value.clone())),
-            None => drop(map.remove(key)),
-        }
+        map.set(key.clone(), value.clone());
     }
 }
 
-/// Merges both sorted maps, ten times as fast as looking up each key.
 fn differences<K: Ord + Clone, V: PartialEq + Clone>(
-    old: &BTreeMap<K, V>,
-    new: &BTreeMap<K, V>,
+    old: &OrdMap<K, V>,
+    new: &OrdMap<K, V>,
 ) -> BTreeMap<K, Option<V>> {
-    let mut edits = BTreeMap::new();
-    let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
-    loop {
-        match (old.peek(), new.peek()) {
-            (Some((key, before)), Some((same, after))) if key == same => {
-                if before != after {
-                    edits.insert((*key).clone(), Some((*after).clone()));
-                }
-                old.next();
-                new.next();
-            }
-            (Some((gone, _)), other) if other.is_none_or(|(next, _)| gone < next) => {
-                edits.insert((*gone).clone(), None);
-                old.next();
-            }
-            (_, Some((key, value))) => {
-                edits.insert((*key).clone(), Some((*value).clone()));
-                new.next();
-            }
-            (_, None) => return edits,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    proptest! {
-        #[test]
-        fn applying_the_differences_gives_the_new_map(
-            old in proptest::collection::btree_map(0u8..20, 0u8..3, 0..15),
-            new in proptest::collection::btree_map(0u8..20, 0u8..3, 0..15),
-        ) {
-            let edits = differences(&old, &new);
-            let mut reached = old.clone();
-            write(&mut reached, &edits);
-            prop_assert_eq!(&reached, &new);
-            let superfluous = |(key, value): (&u8, &Option<u8>)| old.get(key) == value.as_ref();
-            prop_assert!(!edits.iter().any(superfluous));
-        }
-    }
+    changes(old, new)
+        .map(|(key, _, value)| (key.clone(), value.cloned()))
+        .collect()
 }

@@ -3,7 +3,6 @@
 //! Identities are names. The programs decide by the maps that `lower` makes of these rules; [`Policy`]
 //! gives the same answers for `trace` and for connections that are open already.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -11,19 +10,20 @@ use std::sync::Arc;
 
 use abi::NetId;
 use ipnetwork::IpNetwork;
+use model::persistent::OrdMap;
 
 /// The identity of each address that a policy may have to judge. A VIP has that of its backends.
-pub type Identities = BTreeMap<(NetId, IpAddr), Arc<str>>;
+pub type Identities = OrdMap<(NetId, IpAddr), Arc<str>>;
 
 /// The tasks of this node that have a policy, and its rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     /// Attachments whose clients need a rule, by the endpoint's name.
-    pub attachments: BTreeMap<String, Enforcement>,
+    pub attachments: OrdMap<String, Enforcement>,
     /// Tasks that need a rule to reach the outside, by their namespace.
-    pub gateways: BTreeMap<PathBuf, Enforcement>,
+    pub gateways: OrdMap<PathBuf, Enforcement>,
     /// The rules, by the identity of these tasks.
-    pub rules: BTreeMap<Arc<str>, Vec<Rule>>,
+    pub rules: OrdMap<Arc<str>, Vec<Rule>>,
 }
 
 /// The treatment of traffic that no rule allows. It is counted in both cases.

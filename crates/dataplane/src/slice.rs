@@ -5,10 +5,11 @@
 //! slice contains every object in an edit and all dependencies, so that translating the slice gives
 //! the same entries as translating the whole state, at a cost independent of its size.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use abi::NetId;
+use model::persistent::Persistent as _;
 
 use crate::desired::{Backend, Desired, Frontend, Location, Published, Service};
 use crate::edit::Edit;
@@ -194,7 +195,7 @@ impl Selection<'_> {
                 port: None,
             };
             let is_there = |it: &&Frontend| (it.net, it.address) == (net, address);
-            let old = self.old.services.range(&first..).map(|(key, _)| key);
+            let old = self.old.services.range(first..).map(|(key, _)| key);
             self.services.extend(old.take_while(is_there).cloned());
         }
     }
@@ -246,14 +247,11 @@ impl Selection<'_> {
     fn cut(&self) -> (Desired, Desired) {
         let old = self.old;
         let mut slice = Desired {
-            endpoints: subset(&old.endpoints, &self.endpoints),
-            backends: subset(&old.backends, &self.backends),
-            services: subset(&old.services, &self.services),
-            published: subset(&old.published, &self.published),
-            identities: subset(
-                &old.identities,
-                &self.edit.identities.keys().copied().collect(),
-            ),
+            endpoints: old.endpoints.subset(&self.endpoints),
+            backends: old.backends.subset(&self.backends),
+            services: old.services.subset(&self.services),
+            published: old.published.subset(&self.published),
+            identities: old.identities.subset(self.edit.identities.keys()),
             ..common_part(old)
         };
         for location in self.locations() {
@@ -281,13 +279,6 @@ impl Selection<'_> {
         self.edit.apply(&mut edited);
         (slice, edited)
     }
-}
-
-fn subset<K: Ord + Clone, V: Clone>(from: &BTreeMap<K, V>, keys: &BTreeSet<K>) -> BTreeMap<K, V> {
-    let found = keys.iter().filter_map(|key| from.get_key_value(key));
-    found
-        .map(|(key, value)| (key.clone(), value.clone()))
-        .collect()
 }
 
 /// The parts of the state that no edit changes and every map depends on. Networks have independent

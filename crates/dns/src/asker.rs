@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::zone::{Named, Zone};
 
 /// One task's view of the names.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asker {
     /// In the order of the search.
     pub(super) zones: Vec<Arc<Zone>>,

@@ -1,62 +1,121 @@
 //! All names of a topology.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::{EndpointName, NetworkName};
-use topology::{TaskId, Topology};
+use model::persistent::{OrdMap, Persistent as _, changes};
+use model::{EndpointName, NetworkName, ServiceName};
+use topology::{Changes, TaskId, Topology};
 
 use super::asker::Asker;
 use super::zone::{self, Zone};
 
 /// The names of a topology.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Index {
     topology: Arc<Topology>,
-    zones: BTreeMap<NetworkName, Arc<Zone>>,
+    zones: OrdMap<NetworkName, Arc<Zone>>,
+    /// The number of services that have drained an endpoint, and of those that have not.
+    uses: OrdMap<(EndpointName, Use), u32>,
 }
 
 impl Index {
     /// Names everything.
     #[must_use]
     pub fn new(topology: Arc<Topology>) -> Self {
-        let networks = topology.networks.iter();
-        let mut zones: BTreeMap<&NetworkName, Zone> = networks
-            .map(|(name, network)| (name, Zone::new(name, network)))
-            .collect();
-        for named in &topology.services {
-            let zone = named.1.network.as_ref().and_then(|it| zones.get_mut(it));
-            if let Some(zone) = zone {
-                zone.add_service(&topology, named);
+        let empty = Self {
+            topology: Topology::empty(topology.data_path_port).into(),
+            zones: OrdMap::new(),
+            uses: OrdMap::new(),
+        };
+        empty.updated(topology)
+    }
+
+    /// The names of another topology, at the cost of the difference.
+    #[must_use]
+    pub fn updated(&self, topology: Arc<Topology>) -> Self {
+        let mut next = Self {
+            topology: topology.clone(),
+            ..self.clone()
+        };
+        let (old, new) = (&*self.topology, &*topology);
+        let Changes { tasks, services } = Changes::between(old, new);
+        let tasks = tasks
+            .iter()
+            .flat_map(|id| [old, new].map(|it| it.tasks.get(id)))
+            .flatten();
+        let mut endpoints = BTreeSet::from_iter(tasks.flat_map(|it| it.endpoints.iter().cloned()));
+        // All removals come first: an address may pass from one object to another.
+        for name in &services {
+            endpoints.extend(next.count_uses(&uses(old, name), &uses(new, name)));
+            if let Some(it) = old.services.get(name)
+                && let Some(zone) = next.zone_mut(it.network.as_ref())
+            {
+                zone.remove_service(name, it);
             }
         }
-        let leaving = leaving(&topology);
-        for named in &topology.endpoints {
-            let zone = named.1.network.as_ref().and_then(|it| zones.get_mut(it));
-            if let Some(zone) = zone {
-                zone.add_endpoint(named, leaving.contains(named.0));
+        for name in &endpoints {
+            if let Some(it) = old.endpoints.get(name)
+                && let Some(zone) = next.zone_mut(it.network.as_ref())
+            {
+                zone.remove_endpoint(name, it);
             }
         }
-        let zones = zones.into_iter();
-        let zones = zones.map(|(name, zone)| (name.clone(), Arc::new(zone)));
-        Self {
-            zones: zones.collect(),
-            topology,
+        for (name, _, network) in changes(&old.networks, &new.networks) {
+            next.zones
+                .set(name.clone(), network.map(|it| Zone::new(name, it).into()));
         }
+        for name in &services {
+            if let Some(it) = new.services.get(name)
+                && let Some(zone) = next.zone_mut(it.network.as_ref())
+            {
+                zone.add_service(new, name, it);
+            }
+        }
+        for name in &endpoints {
+            let has = |kind| next.uses.contains_key(&(name.clone(), kind));
+            let is_leaving = has(Use::Drained) && !has(Use::Kept);
+            if let Some(it) = new.endpoints.get(name)
+                && let Some(zone) = next.zone_mut(it.network.as_ref())
+            {
+                zone.add_endpoint(name, it, is_leaving);
+            }
+        }
+        next
+    }
+
+    fn zone_mut(&mut self, network: Option<&NetworkName>) -> Option<&mut Zone> {
+        self.zones.get_mut(network?).map(Arc::make_mut)
+    }
+
+    /// Replaces the uses by one service; returns the endpoints concerned.
+    fn count_uses(&mut self, old: &Uses, new: &Uses) -> Vec<EndpointName> {
+        let count = |key: &(EndpointName, Use)| {
+            let before = self.uses.get(key).copied().unwrap_or_default();
+            let count = if new.contains(key) {
+                before + 1
+            } else {
+                before - 1
+            };
+            self.uses.set(key.clone(), (count > 0).then_some(count));
+            key.0.clone()
+        };
+        old.symmetric_difference(new).map(count).collect()
     }
 
     /// The names to answer with while a data plane changes from this topology to `coming`: names disappear before their
     /// backends do, and appear after them.
     #[must_use]
     pub fn between(&self, coming: &Self) -> Self {
-        let zones = coming.zones.iter().filter_map(|(name, coming)| {
-            let now = self.zones.get(name)?;
-            Some((name.clone(), Arc::new(now.between(coming))))
-        });
-        Self {
-            topology: Arc::clone(&coming.topology),
-            zones: zones.collect(),
+        let mut between = coming.clone();
+        for (name, now, coming) in changes(&self.zones, &coming.zones) {
+            between.zones.set(
+                name.clone(),
+                now.zip(coming)
+                    .map(|(now, coming)| now.between(coming).into()),
+            );
         }
+        between
     }
 
     #[must_use]
@@ -108,18 +167,28 @@ impl Index {
     }
 }
 
-/// The endpoints of services that are draining in all of them.
-fn leaving(topology: &Topology) -> BTreeSet<&EndpointName> {
-    let mut kept = BTreeSet::new();
-    let mut left = BTreeSet::new();
-    for service in topology.services.values() {
-        for backend in &service.endpoints {
-            if zone::has_let_go(service, backend) {
-                left.insert(&backend.endpoint);
-            } else {
-                kept.insert(&backend.endpoint);
-            }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Use {
+    Kept,
+    Drained,
+}
+
+type Uses = BTreeSet<(EndpointName, Use)>;
+
+fn uses(topology: &Topology, service: &ServiceName) -> Uses {
+    let Some(service) = topology.services.get(service) else {
+        return Uses::new();
+    };
+    let kind = |it| {
+        if zone::has_let_go(service, it) {
+            Use::Drained
+        } else {
+            Use::Kept
         }
-    }
-    &left - &kept
+    };
+    service
+        .endpoints
+        .iter()
+        .map(|it| (it.endpoint.clone(), kind(it)))
+        .collect()
 }

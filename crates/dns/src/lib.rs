@@ -1,6 +1,6 @@
 //! Answers to DNS queries of tasks, from the topology of the load balancer.
 //!
-//! An [`Index`] is built once for each topology. An [`Asker`] is one task's view of it: the names of its networks. A
+//! An [`Index`] follows the topology. An [`Asker`] is one task's view of it: the names of its networks. A
 //! query comes in as bytes and leaves as a [`Verdict`]; the caller owns the sockets, and sends, forwards and counts.
 //! Nothing here blocks, and the caller provides random numbers.
 //!

@@ -41,12 +41,23 @@ struct View {
 }
 
 impl Index {
+    /// Whether the tasks of `node` have the same views in both.
+    #[must_use]
+    pub fn has_views_of(&self, other: &Self, node: &NodeName) -> bool {
+        let [own, other] = [self, other].map(|it| {
+            it.topology()
+                .tasks_on(node)
+                .map(|(id, _)| (id, it.asker(id)))
+        });
+        own.eq(other)
+    }
+
     /// Serialises the views of the tasks of `node`.
     #[must_use]
     pub fn save(&self, node: &NodeName) -> Vec<u8> {
-        let tasks = self.topology().tasks.keys().filter(|it| it.node == *node);
+        let tasks = self.topology().tasks_on(node);
         let askers: Vec<_> = tasks
-            .filter_map(|task| Some((&*task.namespace, self.asker(task)?)))
+            .filter_map(|(task, _)| Some((&*task.namespace, self.asker(task)?)))
             .collect();
         let mut zones: Vec<&Zone> = Vec::new();
         let mut places = BTreeMap::new();

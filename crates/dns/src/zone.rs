@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
+use model::persistent::{OrdMap, Persistent as _, changes};
 use model::{
     Alias, BackendState, EndpointName, Family, NetworkName, PerFamily, ServiceEndpoint, ServiceName,
 };
@@ -20,15 +21,25 @@ const GATEWAY: &str = "_gateway";
 const LOCAL: &[u8] = b"\x05local";
 
 /// The names of one network, and the names of its addresses.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Zone {
     network: NetworkName,
     suffix: Key,
     subnets: PerFamily<IpNetwork>,
     /// Names of services take precedence over those of tasks.
-    services: BTreeMap<Key, Named>,
-    tasks: BTreeMap<Key, Named>,
-    owners: BTreeMap<IpAddr, String>,
+    services: OrdMap<Key, Merged>,
+    tasks: OrdMap<Key, Merged>,
+    owners: OrdMap<IpAddr, Arc<str>>,
+}
+
+/// A name, which several services or tasks can share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Merged {
+    named: Arc<Named>,
+    /// The part of each of them, in the order of their own names.
+    #[serde(skip)]
+    parts: Vec<(Arc<str>, Arc<Named>)>,
 }
 
 /// Result of a look-up.
@@ -71,23 +82,25 @@ impl Zone {
             network: name.clone(),
             suffix: Key::new(name.as_str()).unwrap_or_default(),
             subnets: network.subnets,
-            services: BTreeMap::new(),
-            tasks: BTreeMap::new(),
-            owners: BTreeMap::new(),
+            services: OrdMap::new(),
+            tasks: OrdMap::new(),
+            owners: OrdMap::new(),
         };
-        zone.own(GATEWAY, &network.gateways);
+        let owner = GATEWAY.into();
+        zone.own(&owner, &network.gateways);
         let gateways = Named {
             addresses: network.gateways.iter().copied().collect(),
             offers: Vec::new(),
         };
-        add(&mut zone.tasks, GATEWAY, &gateways);
+        add(&mut zone.tasks, GATEWAY, &owner, &gateways.into());
         zone
     }
 
     pub(super) fn add_service(
         &mut self,
         topology: &Topology,
-        (name, service): (&ServiceName, &Service),
+        name: &ServiceName,
+        service: &Service,
     ) {
         let picked: Vec<&ServiceEndpoint> = picked(service).collect();
         let endpoint = |backend: &&ServiceEndpoint| &topology.endpoints[&backend.endpoint];
@@ -108,19 +121,27 @@ impl Zone {
                 offers: offers(ports::at_vip(service), vec![(name.to_string(), 1)]),
             }
         };
-        self.own(name.as_str(), &service.vips);
-        let aliases = service.aliases.iter().map(Alias::as_str);
-        let names: BTreeSet<&str> = aliases.chain([name.as_str()]).collect();
-        for name in names {
-            add(&mut self.services, name, &itself);
-            add(&mut self.services, &format!("tasks.{name}"), &tasks);
+        let (owner, itself, tasks) = (name.as_str().into(), itself.into(), tasks.into());
+        self.own(&owner, &service.vips);
+        for name in names(&owner, &service.aliases) {
+            add(&mut self.services, name, &owner, &itself);
+            add(&mut self.services, &format!("tasks.{name}"), &owner, &tasks);
+        }
+    }
+
+    pub(super) fn remove_service(&mut self, owner: &ServiceName, service: &Service) {
+        self.disown(&service.vips);
+        for name in names(owner.as_str(), &service.aliases) {
+            remove(&mut self.services, name, owner.as_str());
+            remove(&mut self.services, &format!("tasks.{name}"), owner.as_str());
         }
     }
 
     /// Adds a task's attachment. If `is_leaving`, its services have drained it: its names exist without addresses.
     pub(super) fn add_endpoint(
         &mut self,
-        (name, endpoint): (&EndpointName, &Endpoint),
+        name: &EndpointName,
+        endpoint: &Endpoint,
         is_leaving: bool,
     ) {
         let addresses = endpoint.addresses.iter().filter(|_| !is_leaving);
@@ -128,41 +149,64 @@ impl Zone {
             addresses: addresses.copied().collect(),
             offers: Vec::new(),
         };
-        self.own(name.as_str(), &endpoint.addresses);
-        let aliases = endpoint.aliases.iter().map(Alias::as_str);
-        let names: BTreeSet<&str> = aliases.chain([name.as_str()]).collect();
-        for name in names {
-            add(&mut self.tasks, name, &named);
+        let (owner, named) = (name.as_str().into(), named.into());
+        self.own(&owner, &endpoint.addresses);
+        for name in names(&owner, &endpoint.aliases) {
+            add(&mut self.tasks, name, &owner, &named);
+        }
+    }
+
+    pub(super) fn remove_endpoint(&mut self, owner: &EndpointName, endpoint: &Endpoint) {
+        self.disown(&endpoint.addresses);
+        for name in names(owner.as_str(), &endpoint.aliases) {
+            remove(&mut self.tasks, name, owner.as_str());
         }
     }
 
     /// A zone for one container, with its own names for others in this network.
     pub(super) fn with_links(&self, links: &BTreeMap<Alias, Alias>) -> Self {
-        let mut tasks = BTreeMap::new();
+        let mut tasks = OrdMap::new();
         for (alias, target) in links {
             let target = Key::new(target.as_str());
             if let Some(named) = target.and_then(|it| self.find(it.as_bytes())) {
-                add(&mut tasks, alias.as_str(), named);
+                add(
+                    &mut tasks,
+                    alias.as_str(),
+                    &alias.as_str().into(),
+                    &named.clone().into(),
+                );
             }
         }
         Self {
             network: self.network.clone(),
             suffix: self.suffix.clone(),
             subnets: PerFamily::default(),
-            services: BTreeMap::new(),
+            services: OrdMap::new(),
             tasks,
-            owners: BTreeMap::new(),
+            owners: OrdMap::new(),
         }
     }
 
-    fn own(&mut self, name: &str, addresses: &PerFamily<IpAddr>) {
-        let owned = addresses.iter().map(|address| (*address, name.to_owned()));
+    fn disown(&mut self, addresses: &PerFamily<IpAddr>) {
+        for address in addresses.iter() {
+            self.owners.remove(address);
+        }
+    }
+
+    fn own(&mut self, name: &Arc<str>, addresses: &PerFamily<IpAddr>) {
+        let owned = addresses.iter().map(|address| (*address, name.clone()));
         self.owners.extend(owned);
     }
 
     /// Looks up a name in this network.
     pub(super) fn find(&self, name: &[u8]) -> Option<&Named> {
-        self.services.get(name).or_else(|| self.tasks.get(name))
+        Some(
+            &self
+                .services
+                .get(name)
+                .or_else(|| self.tasks.get(name))?
+                .named,
+        )
     }
 
     /// The same for a name that ends with the network's own.
@@ -187,23 +231,31 @@ impl Zone {
     /// Names that are valid before and after a change to `coming`. A name without such addresses has the future ones:
     /// the present ones may be gone.
     pub(super) fn between(&self, coming: &Self) -> Self {
-        let common = |now: &BTreeMap<Key, Named>, coming: &BTreeMap<Key, Named>| {
-            let both = coming.iter().filter_map(|(name, coming)| {
-                let now = now.get(name)?;
-                Some((name.clone(), now.between(coming)))
-            });
-            both.collect()
+        let common = |now: &OrdMap<Key, Merged>, coming: &OrdMap<Key, Merged>| {
+            let mut common = coming.clone();
+            for (name, now, coming) in changes(now, coming) {
+                let named = now
+                    .zip(coming)
+                    .map(|(now, coming)| now.named.between(&coming.named));
+                common.set(
+                    name.clone(),
+                    named.map(|it| Merged {
+                        named: it.into(),
+                        parts: Vec::new(),
+                    }),
+                );
+            }
+            common
         };
-        let is_old =
-            |(address, name): &(&IpAddr, &String)| self.owners.get(*address) == Some(*name);
-        let owners = coming.owners.iter().filter(is_old);
+        let mut owners = coming.owners.clone();
+        for (address, ..) in changes(&self.owners, &coming.owners) {
+            owners.remove(address);
+        }
         Self {
-            network: coming.network.clone(),
-            suffix: coming.suffix.clone(),
-            subnets: coming.subnets,
             services: common(&self.services, &coming.services),
             tasks: common(&self.tasks, &coming.tasks),
-            owners: owners.map(|(it, name)| (*it, name.clone())).collect(),
+            owners,
+            ..coming.clone()
         }
     }
 }
@@ -234,16 +286,50 @@ fn offers(ports: Vec<Dialled>, targets: Vec<(String, u16)>) -> Vec<Arc<Offer>> {
     vec![Arc::new(Offer { ports, targets })]
 }
 
-/// Several services or tasks can share a name.
-fn add(names: &mut BTreeMap<Key, Named>, name: &str, named: &Named) {
+fn names<'a>(own: &'a str, aliases: &'a BTreeSet<Alias>) -> BTreeSet<&'a str> {
+    aliases.iter().map(Alias::as_str).chain([own]).collect()
+}
+
+fn add(names: &mut OrdMap<Key, Merged>, name: &str, owner: &Arc<str>, part: &Arc<Named>) {
+    change(names, name, |parts| {
+        let index = parts.partition_point(|(other, _)| other <= owner);
+        parts.reserve_exact(1);
+        parts.insert(index, (owner.clone(), part.clone()));
+    });
+}
+
+fn remove(names: &mut OrdMap<Key, Merged>, name: &str, owner: &str) {
+    change(names, name, |parts| {
+        parts.retain(|(other, _)| **other != *owner)
+    });
+}
+
+fn change(
+    names: &mut OrdMap<Key, Merged>,
+    name: &str,
+    change: impl FnOnce(&mut Vec<(Arc<str>, Arc<Named>)>),
+) {
     let Some(key) = Key::new(name) else { return };
-    let known = names.entry(key).or_default();
-    if known.addresses.is_empty() {
-        known.addresses.clone_from(&named.addresses);
-    } else {
-        let before: BTreeSet<IpAddr> = known.addresses.iter().copied().collect();
-        let new = named.addresses.iter().filter(|it| !before.contains(it));
-        known.addresses.extend(new);
-    }
-    known.offers.extend(named.offers.iter().cloned());
+    let mut parts = names
+        .get(&key)
+        .map(|it| it.parts.clone())
+        .unwrap_or_default();
+    change(&mut parts);
+    let named = match &parts[..] {
+        [] => None,
+        [(_, only)] => Some(only.clone()),
+        all => {
+            let (mut seen, all) = (BTreeSet::new(), all.iter().map(|(_, it)| it));
+            Some(Arc::new(Named {
+                addresses: all
+                    .clone()
+                    .flat_map(|it| &it.addresses)
+                    .copied()
+                    .filter(|it| seen.insert(*it))
+                    .collect(),
+                offers: all.flat_map(|it| &it.offers).cloned().collect(),
+            }))
+        }
+    };
+    names.set(key, named.map(|named| Merged { named, parts }));
 }

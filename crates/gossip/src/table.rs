@@ -7,10 +7,11 @@
 
 mod merge;
 
-use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use model::NodeName;
+use model::persistent::{OrdMap, changes};
 
 use crate::limits;
 use crate::message::{Delta, Life, Position, Record};
@@ -20,7 +21,7 @@ use crate::versions::{Run, Versions};
 pub type Body = Arc<[u8]>;
 
 /// The records of one owner.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     life: Life,
     /// Removals up to this version are forgotten.
@@ -28,7 +29,7 @@ pub struct Table {
     /// The version for which the owner requests confirmations; 0 if none.
     asked: u64,
     held: Versions,
-    slots: BTreeMap<Arc<str>, Slot>,
+    slots: OrdMap<Arc<str>, Slot>,
     /// Whether some slots have version 0: they are from before the table was reset, and are removed when it is complete
     /// again, unless it contains them.
     has_leftovers: bool,
@@ -43,19 +44,6 @@ struct Slot {
 }
 
 impl Table {
-    pub(crate) const EMPTY: Self = Self {
-        life: Life {
-            id: 0,
-            parent: 0,
-            born: 0,
-        },
-        floor: 0,
-        asked: 0,
-        held: Versions::up_to(0),
-        slots: BTreeMap::new(),
-        has_leftovers: false,
-    };
-
     /// The version up to which everything is known. Each change of a record has its own.
     #[must_use]
     pub const fn version(&self) -> u64 {
@@ -67,6 +55,18 @@ impl Table {
         self.slots
             .iter()
             .filter_map(|(key, slot)| Some((&**key, slot.body.as_ref()?, slot.version)))
+    }
+
+    /// The records whose keys have a prefix.
+    pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Body)> {
+        let slots = self.slots.range::<_, str>((Included(prefix), Unbounded));
+        let slots = slots.take_while(move |(key, _)| key.starts_with(prefix));
+        slots.filter_map(|(key, slot)| Some((&**key, slot.body.as_ref()?)))
+    }
+
+    /// The keys whose records may differ from those of an earlier snapshot.
+    pub fn changed_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Arc<str>> {
+        changes(&earlier.slots, &self.slots).map(|(key, ..)| key)
     }
 
     /// The record of a key.
@@ -115,7 +115,7 @@ impl Table {
     pub(crate) fn begin(&mut self, id: u64, known: Self) -> u64 {
         let was_known = known.life.id > 0;
         let whole = !known.held.has_gaps() && !known.has_leftovers;
-        let mut next = if whole { known } else { Self::EMPTY };
+        let mut next = if whole { known } else { Self::default() };
         let above = next.version();
         next.life = Life {
             id,

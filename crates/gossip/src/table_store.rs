@@ -1,17 +1,18 @@
 //! The tables of all owners.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use model::NodeName;
+use model::persistent::OrdMap;
 use xxhash_rust::xxh64::Xxh64;
 
 use crate::message::Position;
 use crate::table::Table;
 
 /// The tables of all owners at one moment. Cloning is cheap, and a clone does not change.
-pub type Tables = Arc<BTreeMap<NodeName, Arc<Table>>>;
+pub type Tables = OrdMap<NodeName, Arc<Table>>;
 
 /// Number of latest changes that are remembered: about as many positions as fit into a datagram.
 const LATEST: usize = 48;
@@ -20,7 +21,7 @@ const LATEST: usize = 48;
 const MOMENTS: usize = 8;
 
 /// The table of an unknown owner.
-static NOTHING: Table = Table::EMPTY;
+static NOTHING: LazyLock<Table> = LazyLock::new(Table::default);
 
 /// The tables of all owners, with an incrementally updated summary.
 #[derive(Debug, Default)]
@@ -47,7 +48,7 @@ impl TableStore {
 
     /// The table of an owner; empty if there is none.
     pub(crate) fn get(&self, owner: &NodeName) -> &Table {
-        self.tables.get(owner).map_or(&NOTHING, |table| &**table)
+        self.tables.get(owner).map_or(&*NOTHING, |table| &**table)
     }
 
     pub(crate) fn has(&self, owner: &NodeName) -> bool {
@@ -110,8 +111,7 @@ impl TableStore {
         now: Instant,
         change: impl FnOnce(&mut Table) -> T,
     ) -> T {
-        let tables = Arc::make_mut(&mut self.tables);
-        let table = tables.entry(owner.clone()).or_default();
+        let table = self.tables.entry(owner.clone()).or_default();
         let before = term(owner, &table.position());
         let result = change(Arc::make_mut(table));
         let after = term(owner, &table.position());
@@ -123,7 +123,7 @@ impl TableStore {
 
     /// Deletes a table; returns false if there is none.
     pub(crate) fn remove(&mut self, owner: &NodeName) -> bool {
-        let Some(table) = Arc::make_mut(&mut self.tables).remove(owner) else {
+        let Some(table) = self.tables.remove(owner) else {
             return false;
         };
         self.summary = self.summary.wrapping_sub(term(owner, &table.position()));

@@ -12,6 +12,7 @@ mod family;
 mod host;
 mod id;
 mod name;
+pub mod persistent;
 pub mod policy;
 mod port;
 mod quantity;

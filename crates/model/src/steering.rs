@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::persistent::OrdMap;
 use crate::{NodeName, Port, Protocol, ServiceName};
 
 /// The label of a node with its zone.
@@ -15,9 +16,9 @@ pub const ZONE_LABEL: &str = "zone";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Steering {
     /// The nodes that have a zone.
-    pub zones: BTreeMap<NodeName, String>,
+    pub zones: OrdMap<NodeName, String>,
     /// The services that have settings.
-    pub services: BTreeMap<ServiceName, ServiceSteering>,
+    pub services: OrdMap<ServiceName, ServiceSteering>,
 }
 
 /// The settings of one service. Nodes exchange this type: it cannot change.

@@ -11,7 +11,6 @@ use model::{NetworkName, NodeName};
 use topology::{TaskId, Topology};
 
 use crate::agent::TrafficSums;
-use crate::worker::{endpoint_identity, service_identity};
 
 /// Maximum number of rows; further ones are summed up in one.
 const MAX_ROWS: usize = 4096;
@@ -66,7 +65,7 @@ impl Closed {
 /// When the kernel does not list the sockets of a task.
 pub fn open(topology: &Topology, node: &NodeName) -> io::Result<TrafficSums> {
     let mut all = Vec::new();
-    for (id, task) in topology.tasks.iter().filter(|(id, _)| id.node == *node) {
+    for (id, task) in topology.tasks_on(node) {
         let ingress: Vec<_> = task.ingress.iter().copied().collect();
         all.extend(open_connections(&id.namespace, &ingress)?);
     }
@@ -96,7 +95,7 @@ impl<'a> Names<'a> {
     fn new(topology: &'a Topology, node: &'a NodeName, traffic: &[Traffic]) -> Self {
         let wanted: BTreeSet<_> = traffic.iter().filter_map(|it| it.server).collect();
         let mut servers = BTreeMap::new();
-        for (name, endpoint) in &topology.endpoints {
+        for endpoint in topology.endpoints.values() {
             let own = endpoint
                 .addresses
                 .iter()
@@ -105,12 +104,16 @@ impl<'a> Names<'a> {
             let gateway = task.into_iter().flat_map(|it| it.gateway.iter());
             let keys = own.chain(gateway.map(|it| (None, *it)));
             let keys = keys.filter(|it| wanted.contains(&it.1));
-            servers.extend(keys.map(|it| (it, endpoint_identity(name, endpoint))));
+            servers.extend(keys.map(|it| (it, endpoint.identity.to_string())));
         }
         for (name, service) in &topology.services {
             let vips = service.vips.iter().filter(|it| wanted.contains(it));
-            servers
-                .extend(vips.map(|it| ((service.network.as_ref(), *it), service_identity(name))));
+            servers.extend(vips.map(|it| {
+                (
+                    (service.network.as_ref(), *it),
+                    topology::service_identity(name),
+                )
+            }));
         }
         Self {
             topology,
@@ -125,7 +128,7 @@ impl<'a> Names<'a> {
             (self.topology, self.node.clone(), traffic.namespace.clone()?);
         let endpoints = &topology.tasks.get(&TaskId { node, namespace })?.endpoints;
         let first = endpoints.first()?;
-        let own = endpoint_identity(first, topology.endpoints.get(first)?);
+        let own = topology.endpoints.get(first)?.identity.to_string();
         let Some(address) = traffic.server else {
             return Some((api::OUTSIDE.to_owned(), own, traffic.port));
         };

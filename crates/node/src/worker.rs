@@ -45,7 +45,6 @@ pub(crate) use files::etc;
 pub(crate) use files::open_owned;
 pub use files::volumes;
 pub use part::{full_name, part};
-pub use policy::{endpoint_identity, service_identity};
 use steps::TaskSteps;
 pub use unnamed::holds_data;
 

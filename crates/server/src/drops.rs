@@ -10,7 +10,6 @@ use super::names::{Names, protocol};
 use super::refusal::Refusal;
 use crate::Handle;
 use node::agent;
-use node::worker::endpoint_identity;
 
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<DropCount>, Refusal> {
     let drops = agent.live.drops().await?;
@@ -23,7 +22,7 @@ pub(crate) async fn denials(agent: &Handle) -> Result<Vec<Denial>, Refusal> {
     let denials = agent.live.denials().await?;
     let topology = agent.state.borrow().topology.clone();
     let endpoints = topology.iter().flat_map(|it| &it.endpoints);
-    let names = endpoints.map(|(name, it)| endpoint_identity(name, it));
+    let names = endpoints.map(|(_, it)| it.identity.to_string());
     let names: BTreeMap<_, _> = names.map(|it| (Identity::of(&it), it)).collect();
     let name = |it| names.get(&it).cloned().unwrap_or_else(|| unnamed(it));
     let denials = denials.into_iter().map(|it| Denial {

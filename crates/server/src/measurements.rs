@@ -8,7 +8,6 @@ use control::{Service, TaskState, stack_of};
 use membership::Membership;
 use node::images::blocking;
 use node::spec::timestamp;
-use node::worker::{endpoint_identity, service_identity};
 use topology::Topology;
 
 use crate::refusal::Refusal;
@@ -112,8 +111,8 @@ fn present(topology: &Topology, mut rows: Vec<TrafficRow>) -> Vec<TrafficRow> {
     let endpoints = topology
         .endpoints
         .iter()
-        .map(|(name, it)| endpoint_identity(name, it));
-    let names = endpoints.chain(topology.services.keys().map(service_identity));
+        .map(|(_, it)| it.identity.to_string());
+    let names = endpoints.chain(topology.services.keys().map(topology::service_identity));
     let names: BTreeSet<_> = names.chain([OUTSIDE, OTHER].map(str::to_owned)).collect();
     for row in rows
         .iter_mut()

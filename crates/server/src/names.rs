@@ -7,7 +7,6 @@ use std::num::NonZeroU32;
 
 use dataplane::{Encryption, NetId};
 use model::{BackendId, PerFamily};
-use node::worker::{endpoint_identity, service_identity};
 use topology::{Backend, Topology};
 
 use super::snapshot::INGRESS;
@@ -91,8 +90,8 @@ impl<'a> Names<'a> {
             let endpoint =
                 endpoints.find(|(_, it)| has(&it.addresses) || has(&topology.task_of(it).gateway));
             let service = || topology.services.iter().find(|(_, it)| has(&it.vips));
-            let of_endpoint = endpoint.map(|(name, it)| endpoint_identity(name, it));
-            of_endpoint.or_else(|| Some(service_identity(service()?.0)))
+            let of_endpoint = endpoint.map(|(_, it)| it.identity.to_string());
+            of_endpoint.or_else(|| Some(topology::service_identity(service()?.0)))
         });
         found.unwrap_or_default()
     }

@@ -186,12 +186,12 @@ fn counts(state: &agent::State, kernel: &Kernel) -> Counts {
         return counts;
     };
     let local = |endpoint: &&topology::Endpoint| endpoint.task.node == state.node;
-    let services = topology.services.values();
+    let services = || topology.services.values();
     counts.networks = (topology.networks.len() + usize::from(topology.ingress.is_some())) as u64;
     counts.endpoints = topology.endpoints.len() as u64;
     counts.local_endpoints = topology.endpoints.values().filter(local).count() as u64;
     counts.services = topology.services.len() as u64;
-    counts.backends = services.clone().map(|it| it.endpoints.len() as u64).sum();
-    counts.published_ports = services.map(|it| it.published.len() as u64).sum();
+    counts.backends = services().map(|it| it.endpoints.len() as u64).sum();
+    counts.published_ports = services().map(|it| it.published.len() as u64).sum();
     counts
 }

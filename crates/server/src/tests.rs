@@ -126,8 +126,8 @@ async fn an_endpoint_says_which_of_its_services_pick_it() {
     assert_eq!(state(before), Some(BackendState::Ready));
     node.change(|state| {
         let topology = Arc::make_mut(state.topology.as_mut().unwrap());
-        let mut service = topology.services[&"web".parse().unwrap()].clone();
-        service.endpoints[1].state = model::BackendState::Draining;
+        let mut service = topology.services[&"web".parse::<model::ServiceName>().unwrap()].clone();
+        Arc::make_mut(&mut service).endpoints[1].state = model::BackendState::Draining;
         topology.services.insert("api".parse().unwrap(), service);
     });
     let endpoint = node.client.endpoint("web-2").await.unwrap();

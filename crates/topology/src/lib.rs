@@ -19,7 +19,8 @@ pub use local::{
 };
 pub use problem::{OtherRange, Position, Problem, ProblemKind};
 pub use topology::{
-    Backend, BackendKind, Endpoint, Frontend, FrontendKind, Ingress, LocalBlocks, LocalInterface,
-    LocalInterfaces, Network, Node, Published, Scope, Service, Task, TaskId, Topology,
+    Backend, BackendKind, Changes, Endpoint, Frontend, FrontendKind, HOSTNAME_LENGTH, Ingress,
+    LocalBlocks, LocalInterface, LocalInterfaces, Network, Node, Published, Scope, Service, Slot,
+    Task, TaskId, Topology, service_identity,
 };
 pub use validate::{NAMESPACES, Place, complete, validate};

@@ -11,11 +11,14 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
 
-use crate::Topology;
 use crate::cluster::{Owner, Refusal};
+use crate::{Service, Topology};
 use counts::{Counts, decode, encode, is_fresh, of};
 use gossip::{Body, limits};
+use model::ServiceName;
+use model::persistent::{OrdMap, Persistent as _, changes};
 use model::{NodeName, PublishMode};
 
 /// Prefix of the records' keys, followed by the service's name. Only this module uses it.
@@ -36,6 +39,9 @@ pub struct Loads {
     credit: usize,
     /// The key that was published last: if there is more than may be published, the others come first.
     last: String,
+    /// The services of the last topology, and those among them whose loads are shared.
+    all: OrdMap<ServiceName, Arc<Service>>,
+    shared: Services,
 }
 
 /// Result of a round.
@@ -63,7 +69,7 @@ pub struct Others {
 type Group = Vec<u32>;
 
 /// Services for whose backends several nodes need the load, by record key.
-type Services = BTreeMap<String, BTreeSet<Group>>;
+type Services = OrdMap<String, BTreeSet<Group>>;
 
 /// Published flows by record key.
 #[derive(Debug, Default)]
@@ -76,11 +82,13 @@ struct Known<'a> {
 impl Loads {
     /// The part of a node.
     #[must_use]
-    pub const fn new(node: NodeName) -> Self {
+    pub fn new(node: NodeName) -> Self {
         Self {
             node,
             credit: 0,
             last: String::new(),
+            all: OrdMap::new(),
+            shared: OrdMap::new(),
         }
     }
 
@@ -94,7 +102,8 @@ impl Loads {
         carried: &BTreeMap<u32, u32>,
     ) -> Round {
         let mut round = Round::default();
-        let services = services(topology);
+        self.follow(topology);
+        let services = self.shared.clone();
         let known = self.listen(owners, &mut round.refusals);
         for key in known.own.keys().filter(|key| !services.contains_key(**key)) {
             round.changes.push(((*key).to_owned(), None));
@@ -113,6 +122,23 @@ impl Loads {
             }
         }
         round
+    }
+
+    /// The backends whose flows [`Self::round`] looks at.
+    pub fn backends(&mut self, topology: &Topology) -> BTreeSet<u32> {
+        self.follow(topology);
+        self.shared.values().flatten().flatten().copied().collect()
+    }
+
+    fn follow(&mut self, topology: &Topology) {
+        for (name, _, service) in changes(&self.all, &topology.services) {
+            let groups = BTreeSet::from_iter(service.into_iter().flat_map(|it| groups(it)));
+            self.shared.set(
+                format!("{PREFIX}{name}"),
+                Some(groups).filter(|it| !it.is_empty()),
+            );
+        }
+        self.all.clone_from(&topology.services);
     }
 
     fn listen<'a>(&self, owners: &'a [Owner<'_>], refusals: &mut Vec<Refusal>) -> Known<'a> {
@@ -147,8 +173,8 @@ impl Loads {
     ) -> BTreeMap<&'a str, Counts> {
         let mut changed = BTreeMap::new();
         let last = self.last.clone();
-        let next = services.range::<str, _>((Excluded(&*last), Unbounded));
-        let first = services.range::<str, _>((Unbounded, Included(&*last)));
+        let next = services.range::<_, str>((Excluded(&*last), Unbounded));
+        let first = services.range::<_, str>((Unbounded, Included(&*last)));
         for (key, groups) in next.chain(first) {
             let backends = groups.iter().flatten();
             let now = backends.map(|backend| (*backend, of(carried, *backend)));
@@ -172,30 +198,12 @@ impl Loads {
     }
 }
 
-/// The backends whose flows [`Loads::round`] looks at.
-#[must_use]
-pub fn shared_backends(topology: &Topology) -> BTreeSet<u32> {
-    services(topology)
-        .into_values()
-        .flatten()
-        .flatten()
-        .collect()
-}
-
-fn services(topology: &Topology) -> Services {
-    let mut services = Services::new();
-    for (name, service) in &topology.services {
-        let frontends = service.frontends.iter();
-        let groups: BTreeSet<Group> = frontends
-            // With `host`, a node picks among its own backends, for which no other node picks.
-            .filter(|it| it.balancing.algorithm.is_live() && it.scope.mode == PublishMode::Ingress)
-            .map(|frontend| frontend.backends.iter().map(|id| id.get()).collect())
-            .collect();
-        if !groups.is_empty() {
-            services.insert(format!("{PREFIX}{name}"), groups);
-        }
-    }
-    services
+fn groups(service: &Service) -> impl Iterator<Item = Group> {
+    let frontends = service.frontends.iter();
+    frontends
+        // With `host`, a node picks among its own backends, for which no other node picks.
+        .filter(|it| it.balancing.algorithm.is_live() && it.scope.mode == PublishMode::Ingress)
+        .map(|frontend| frontend.backends.iter().map(|id| id.get()).collect())
 }
 
 /// The flows of other nodes to backends that are compared with each other, from their published flows (`heard`), those

@@ -5,17 +5,18 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use ipnetwork::IpNetwork;
-use model::steering::Steering;
+use model::persistent::OrdMap;
 use model::{
     Affinity, Algorithm, Alias, BackendId, BackendState, Balancing, Carrier, EndpointMode,
     EndpointName, Family, NetworkName, NodeName, PerFamily, Port, PortMapping, PublishMode,
     ServiceEndpoint, ServiceId, ServiceName, Vni,
 };
 
+use crate::topology::naming;
 use crate::validate::{Numbers, own_addresses};
 use crate::{
     Backend, BackendKind, Endpoint, Frontend, FrontendKind, Ingress, LocalBlocks, LocalInterface,
-    LocalInterfaces, Network, Node, Published, Scope, Service, Task, TaskId, Topology,
+    Network, Node, Published, Scope, Service, Task, TaskId, Topology,
 };
 
 /// Every container is the only backend of its ports.
@@ -137,17 +138,8 @@ impl Topology {
             ingress: PerFamily::default(),
         };
         Self {
-            steering: Steering::default(),
-            data_path_port,
-            ingress: None,
-            local: LocalBlocks::default(),
-            interfaces: LocalInterfaces::default(),
-            nodes: BTreeMap::from([(name, node)]),
-            networks: BTreeMap::new(),
-            endpoints: BTreeMap::new(),
-            tasks: BTreeMap::new(),
-            services: BTreeMap::new(),
-            backends: BTreeMap::new(),
+            nodes: OrdMap::unit(name, node),
+            ..Self::empty(data_path_port)
         }
     }
 
@@ -188,8 +180,6 @@ impl Topology {
                 },
             );
         }
-        let mut services = Numbers::beside(self.services.values().map(|it| it.id.0));
-        let mut backends = Numbers::beside(self.backends.keys().map(|it| it.0));
         for container in &part.containers {
             let mut places = container.places.iter();
             if let Some(place) = places.find(|it| refused.contains(&it.network)) {
@@ -216,8 +206,9 @@ impl Topology {
             if !container.published.is_empty()
                 && let Ok(name) = container.name.as_str().parse::<ServiceName>()
             {
-                let id = ServiceId(services.assign(&format!("/{name}")));
-                self.publish(node, &container, (id, name), &mut backends);
+                let is_taken = |number| self.services.values().any(|it| it.id.0 == number);
+                let id = ServiceId(Numbers::default().assign_beside(&format!("/{name}"), is_taken));
+                self.publish(node, &container, id, name);
             }
         }
         conflicts
@@ -258,6 +249,7 @@ impl Topology {
     fn add_container(&mut self, task: TaskId, container: &LocalContainer) {
         let known = self.tasks.remove(&task);
         let known = known.unwrap_or_else(|| Task {
+            slot: None,
             endpoints: Vec::new(),
             gateway_interface: None,
             gateway: PerFamily::default(),
@@ -284,6 +276,7 @@ impl Topology {
             let network = self.networks.get(&place.network);
             is_open |= network.is_some_and(|it| !it.internal);
             let endpoint = Endpoint {
+                identity: naming::identity(&name, &task, Some(&place.aliases)),
                 task: task.clone(),
                 network: Some(place.network.clone()),
                 addresses: place.addresses,
@@ -297,6 +290,7 @@ impl Topology {
         }
         if names.is_empty() {
             let endpoint = Endpoint {
+                identity: naming::identity(&container.name, &task, None),
                 task: task.clone(),
                 network: None,
                 addresses: PerFamily::default(),
@@ -316,6 +310,7 @@ impl Topology {
         self.tasks.insert(
             task,
             Task {
+                slot: known.slot,
                 endpoints: names,
                 gateway_interface: interface,
                 gateway: if is_open {
@@ -336,8 +331,8 @@ impl Topology {
         &mut self,
         node: &NodeName,
         container: &LocalContainer,
-        (id, name): (ServiceId, ServiceName),
-        numbers: &mut Numbers,
+        id: ServiceId,
+        name: ServiceName,
     ) {
         let balancing = Balancing {
             algorithm: Algorithm::Rr,
@@ -361,7 +356,8 @@ impl Topology {
                     continue;
                 };
                 let label = format!("/{name}/{dialled}/{}/{target}/{family}", protocol.as_str());
-                let backend = BackendId(numbers.assign(&label));
+                let is_taken = |number| self.backends.contains_key(&BackendId(number));
+                let backend = BackendId(Numbers::default().assign_beside(&label, is_taken));
                 self.backends.insert(
                     backend,
                     Backend {
@@ -404,7 +400,7 @@ impl Topology {
             }],
             frontends,
         };
-        self.services.insert(name, service);
+        self.services.insert(name, service.into());
     }
 }
 

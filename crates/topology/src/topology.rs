@@ -1,14 +1,18 @@
 //! A cluster whose every reference resolves and whose every address is decided.
 
+mod changes;
 mod interfaces;
+pub(crate) mod naming;
 mod nearest;
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
+use model::persistent::OrdMap;
 use model::steering::Steering;
 use model::{
     Alias, BackendId, BackendState, Balancing, Carrier, EndpointMode, EndpointName, Family,
@@ -16,7 +20,9 @@ use model::{
     ServiceEndpoint, ServiceId, ServiceName, Sources, Vni,
 };
 
+pub use changes::Changes;
 pub use interfaces::{LocalBlocks, LocalInterface, LocalInterfaces};
+pub use naming::{HOSTNAME_LENGTH, Slot, service_identity};
 
 /// The whole cluster. Made by [`crate::validate`] and [`Topology::add_local`] only, so what it says of itself holds: keys of
 /// one map that stand in another exist, and no two of anything share an address.
@@ -31,17 +37,17 @@ pub struct Topology {
     /// Settings of these containers' interfaces.
     pub interfaces: LocalInterfaces,
     /// The machines.
-    pub nodes: BTreeMap<NodeName, Node>,
+    pub nodes: OrdMap<NodeName, Node>,
     /// The overlay networks, the ingress network excluded.
-    pub networks: BTreeMap<NetworkName, Network>,
+    pub networks: OrdMap<NetworkName, Network>,
     /// The attachments of tasks to networks.
-    pub endpoints: BTreeMap<EndpointName, Endpoint>,
+    pub endpoints: OrdMap<EndpointName, Endpoint>,
     /// The tasks that the endpoints belong to.
-    pub tasks: BTreeMap<TaskId, Task>,
+    pub tasks: OrdMap<TaskId, Task>,
     /// The services.
-    pub services: BTreeMap<ServiceName, Service>,
+    pub services: OrdMap<ServiceName, Arc<Service>>,
     /// The backends that frontends name.
-    pub backends: BTreeMap<BackendId, Backend>,
+    pub backends: OrdMap<BackendId, Backend>,
     /// Zones, preferences and rates. Only a cluster with managers has them.
     pub steering: Steering,
 }
@@ -112,6 +118,8 @@ impl PartialOrd for TaskId {
 /// What a task has besides its endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Task {
+    /// Its place in its service; `None` unless managers have created it.
+    pub slot: Option<Slot>,
     /// Its endpoints, in the order of the topology.
     pub endpoints: Vec<EndpointName>,
     /// Name of the interface that is its way out; present when there are gateway or ingress
@@ -126,6 +134,8 @@ pub struct Task {
 /// A task's attachment to a network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
+    /// The name by which policies and the traffic map know its task.
+    pub identity: Arc<str>,
     /// The task, a key of [`Topology::tasks`].
     pub task: TaskId,
     /// The network; `None` for a task that has nothing but its way out and its place behind published ports.
@@ -162,6 +172,18 @@ pub struct Service {
     /// What clients dial, with the backends of each: one for each VIP and port, and one for each
     /// published port and family of the ingress network.
     pub frontends: Vec<Frontend>,
+}
+
+impl Service {
+    /// The backends of all its frontends.
+    #[must_use]
+    pub fn backends(&self) -> BTreeSet<BackendId> {
+        self.frontends
+            .iter()
+            .flat_map(|it| &it.backends)
+            .copied()
+            .collect()
+    }
 }
 
 /// A port that nodes answer on their own addresses.
@@ -263,6 +285,38 @@ pub enum BackendKind {
 }
 
 impl Topology {
+    /// A cluster without nodes.
+    #[must_use]
+    pub fn empty(data_path_port: Port) -> Self {
+        Self {
+            data_path_port,
+            ingress: None,
+            local: LocalBlocks::default(),
+            interfaces: LocalInterfaces::default(),
+            nodes: OrdMap::new(),
+            networks: OrdMap::new(),
+            endpoints: OrdMap::new(),
+            tasks: OrdMap::new(),
+            services: OrdMap::new(),
+            backends: OrdMap::new(),
+            steering: Steering::default(),
+        }
+    }
+
+    /// The tasks of one node.
+    pub fn tasks_on<'a>(
+        &'a self,
+        node: &'a NodeName,
+    ) -> impl Iterator<Item = (&'a TaskId, &'a Task)> {
+        let first = TaskId {
+            node: node.clone(),
+            namespace: PathBuf::new(),
+        };
+        self.tasks
+            .range(first..)
+            .take_while(move |(id, _)| id.node == *node)
+    }
+
     /// The network that somebody is on, unless it is on none.
     #[must_use]
     pub fn network_of(&self, home: Option<&NetworkName>) -> Option<&Network> {

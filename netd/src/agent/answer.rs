@@ -189,7 +189,7 @@ fn attached(status: Status, topology: Option<&Topology>) -> Attached {
 }
 
 fn mac(topology: &Topology, endpoint: &str) -> Option<String> {
-    let name = endpoint.parse().ok()?;
+    let name: model::EndpointName = endpoint.parse().ok()?;
     let home = &topology.endpoints.get(&name)?.network;
     let net = NetId(topology.network_of(home.as_ref())?.vni.get());
     let settings = topology.interfaces.endpoints.get(&name);

@@ -28,7 +28,7 @@ use super::peers::{MergeOutcome, Peers};
 use super::policies::Policies;
 use super::saved::Saved;
 use crate::config::Config;
-use crate::desired::NewBackends;
+use crate::desired::{NewBackends, Translator};
 use crate::topology_file::{self, Loaded};
 use dns::server::{Lookup, Names, Observer, Resolved};
 use model::edge::Edge;
@@ -83,6 +83,7 @@ pub(super) struct NodeAgent {
     pending: Option<Loaded>,
     /// In force.
     current: Option<Arc<Topology>>,
+    translator: Option<Translator>,
     load: Load,
     applied: Option<Applied>,
     /// Result of the last attempt to apply a topology to the kernel.
@@ -175,6 +176,7 @@ impl NodeAgent {
             alone: None,
             pending: None,
             current: None,
+            translator: None,
             load,
             applied: None,
             reached: Ok(()),
@@ -369,7 +371,7 @@ impl NodeAgent {
         else {
             return;
         };
-        let shared = match dataplane.loads_of(&topology::loads::shared_backends(topology)) {
+        let shared = match dataplane.loads_of(&peers.shared_backends(topology)) {
             Ok(loads) => {
                 let carried = loads.iter().map(|(id, load)| (*id, load.carried()));
                 let others = peers.share_loads(topology, &carried.collect()).await;

@@ -402,6 +402,11 @@ impl Peers {
         self.departs = false;
     }
 
+    /// The backends whose loads nodes exchange.
+    pub(super) fn shared_backends(&mut self, topology: &Topology) -> BTreeSet<u32> {
+        self.loads.backends(topology)
+    }
+
     /// Publishes this node's load per backend ID, and returns that of the other nodes. Call every
     /// [`LOADS_INTERVAL`].
     pub(super) async fn share_loads(

@@ -14,7 +14,7 @@ use topology::{NAMESPACES, raw};
 use tracing::warn;
 
 use super::saved::{Saved, now_ms};
-use crate::desired::ResolvedNames;
+use crate::desired::{PolicyInput, ResolvedNames};
 
 /// Time for which an address stays allowed after its last use. Many programs keep addresses beyond their TTL.
 const KEPT_MS: u64 = 3_600_000;
@@ -43,11 +43,14 @@ impl Policies {
         }
     }
 
-    pub(super) const fn all(&self) -> &BTreeMap<PathBuf, TaskPolicy> {
-        self.all.get()
+    pub(super) fn input(&self) -> PolicyInput {
+        PolicyInput {
+            tasks: self.all.snapshot(),
+            resolved: self.resolved.snapshot(),
+        }
     }
 
-    pub(super) const fn resolved(&self) -> &ResolvedNames {
+    fn resolved(&self) -> &ResolvedNames {
         self.resolved.get()
     }
 

@@ -1,6 +1,7 @@
 //! Values that a node needs after a restart without managers, each in a JSON file.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
@@ -12,7 +13,7 @@ use tracing::error;
 #[derive(Debug)]
 pub(super) struct Saved<T> {
     file: PathBuf,
-    value: T,
+    value: Arc<T>,
     is_saved: bool,
 }
 
@@ -30,20 +31,25 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
         };
         Self {
             file,
-            value,
+            value: value.into(),
             is_saved: true,
         }
     }
 
-    pub(super) const fn get(&self) -> &T {
+    pub(super) fn snapshot(&self) -> Arc<T> {
+        self.value.clone()
+    }
+
+    pub(super) fn get(&self) -> &T {
         &self.value
     }
 
     /// Changes the value, and saves it if it is another one then, or if the last attempt has failed.
     pub(super) fn change<R>(&mut self, change: impl FnOnce(&mut T) -> R) -> R {
-        let before = self.value.clone();
-        let outcome = change(&mut self.value);
-        if self.value != before || !self.is_saved {
+        let mut next = T::clone(&self.value);
+        let outcome = change(&mut next);
+        if *self.value != next || !self.is_saved {
+            self.value = next.into();
             let saved = self.save().inspect_err(|error| {
                 error!(file = %self.file.display(), %error, "cannot write the file: a restart without managers would apply older settings");
             });
@@ -58,7 +64,7 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
             fs::create_dir_all(directory)?;
         }
         let draft = self.file.with_extension("new");
-        fs::write(&draft, serde_json::to_vec(&self.value)?)?;
+        fs::write(&draft, serde_json::to_vec(self.get())?)?;
         fs::rename(draft, &self.file)
     }
 }

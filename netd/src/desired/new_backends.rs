@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use dataplane::{Desired, Location};
+use dataplane::{Desired, Location, Service};
+use model::persistent::Persistent as _;
 use tokio::time::Instant;
 
 /// How long a new backend on another node takes no new flows while others do.
@@ -41,12 +42,13 @@ impl NewBackends {
                 let backend = backends.get(id);
                 backend.is_some_and(|it| it.weight > 0 && !it.is_draining) && !waiting(id)
             };
-            let services = desired.services.values_mut();
-            for service in services.chain(desired.published.values_mut()) {
+            let hold_back = |service: &mut Service| {
                 if service.backends.iter().any(takes) {
                     service.backends.retain(|id| !waiting(id));
                 }
-            }
+            };
+            desired.services.for_each_mut(hold_back);
+            desired.published.for_each_mut(hold_back);
         }
         self.known = Some(known);
         next
@@ -78,7 +80,7 @@ mod tests {
 
     fn part() -> Desired {
         let topology = check_text(include_str!("../topology_file/tests/cluster.toml")).unwrap();
-        crate::desired::desired(&topology, &"n1".parse().unwrap()).unwrap()
+        crate::desired::tests::desired(&topology, &"n1".parse().unwrap()).unwrap()
     }
 
     /// The backends that are picked, of all services.
@@ -96,10 +98,9 @@ mod tests {
             .backends
             .retain(|_, it| elsewhere(&endpoints[&(it.net, it.address)]) == are_elsewhere);
         let backends = desired.backends.clone();
-        let services = desired.services.values_mut();
-        for service in services.chain(desired.published.values_mut()) {
-            service.backends.retain(|id| backends.contains_key(id));
-        }
+        let prune = |it: &mut Service| it.backends.retain(|id| backends.contains_key(id));
+        desired.services.for_each_mut(prune);
+        desired.published.for_each_mut(prune);
         desired
     }
 
@@ -160,11 +161,11 @@ mod tests {
         let (now, mut new_backends) = (Instant::now(), NewBackends::default());
         new_backends.hold_back(&mut part(), now);
         let mut moved = part();
-        for endpoint in moved.endpoints.values_mut() {
+        moved.endpoints.for_each_mut(|endpoint| {
             if let Location::Node(node) = &mut endpoint.location {
                 *node = "192.0.2.13".parse().unwrap();
             }
-        }
+        });
         assert_eq!(new_backends.hold_back(&mut moved, now), Some(now + GRACE));
     }
 }

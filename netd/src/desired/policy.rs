@@ -1,33 +1,157 @@
 //! The network policies of this node's tasks, in the terms of the data plane.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use dataplane::policy::{Enforcement, Peer, Rule};
+use dataplane::policy::{Enforcement, Identities, Peer, Policy, Rule};
 use dataplane::{Desired, NetId};
 use model::NetworkName;
+use model::persistent::{OrdMap, Persistent as _, changes};
 use model::policy::{self, Destination, TaskPolicy};
-use node::worker::{endpoint_identity, service_identity};
 use topology::Topology;
 
 /// The addresses that tasks have got for DNS names, by identity and name, with the time in milliseconds since 1970.
 pub(crate) type ResolvedNames = BTreeMap<String, BTreeMap<String, BTreeMap<IpAddr, u64>>>;
 
-/// Adds the policies of tasks, given by their namespaces, and the identities on their networks.
-pub(crate) fn add_policies(
+/// The policies of this node's tasks, by their namespaces, and the addresses of the names in them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PolicyInput {
+    pub(crate) tasks: Arc<BTreeMap<PathBuf, TaskPolicy>>,
+    pub(crate) resolved: Arc<ResolvedNames>,
+}
+
+/// The identities in the whole cluster. The kernel gets those on the networks where a task of this node has a policy.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PolicyIndex {
+    pub(super) input: PolicyInput,
+    identities: Identities,
+    /// The number of addresses of each identity on each network.
+    clients: OrdMap<(NetId, Arc<str>), usize>,
+    guarded: BTreeSet<NetId>,
+}
+
+impl PolicyIndex {
+    /// Replaces some identities; returns whether one has come to a guarded network, or has left it.
+    pub(super) fn splice(
+        &mut self,
+        old: &Identities,
+        new: &Identities,
+        desired: &mut Desired,
+    ) -> bool {
+        let mut has_other_clients = false;
+        self.identities.splice(old, new);
+        for (&(net, address), old, new) in changes(old, new) {
+            let is_guarded = self.guarded.contains(&net);
+            if is_guarded {
+                desired.identities.set((net, address), new.cloned());
+            }
+            for (identity, step) in old
+                .map(|it| (it, -1))
+                .into_iter()
+                .chain(new.map(|it| (it, 1)))
+            {
+                let key = (net, identity.clone());
+                let before = self.clients.get(&key).copied().unwrap_or_default();
+                let count = before.saturating_add_signed(step);
+                self.clients.set(key, (count > 0).then_some(count));
+                has_other_clients |= is_guarded && before.min(count) == 0;
+            }
+        }
+        has_other_clients
+    }
+
+    /// Sets the policy of all tasks of this node, and the identities that it needs.
+    pub(super) fn set_rules(&mut self, topology: &Topology, desired: &mut Desired) {
+        let networks = self.input.tasks.values().flat_map(|it| it.from.keys());
+        let guarded = BTreeSet::from_iter(networks.filter_map(|it| net(topology, it)));
+        for net in self.guarded.difference(&guarded).chain([&NetId::GATEWAY]) {
+            desired
+                .identities
+                .splice(&on(&desired.identities, *net), &Identities::new());
+        }
+        for net in guarded.difference(&self.guarded) {
+            desired.identities.extend(on(&self.identities, *net));
+        }
+        self.guarded = guarded;
+        desired.policy = Policy::default();
+        for policy in guard(desired, topology, &self.input.tasks) {
+            let rules = desired.policy.rules.entry(policy.identity.as_str().into());
+            self.add_rules(policy, topology, rules.or_default());
+        }
+    }
+
+    fn add_rules(&self, policy: &TaskPolicy, topology: &Topology, rules: &mut Vec<Rule>) {
+        for stated in policy.to.iter().flatten() {
+            let names = self
+                .input
+                .resolved
+                .get(&policy.identity)
+                .into_iter()
+                .flatten();
+            let names = names.filter(|(name, _)| stated.peer.has_name(name));
+            let prefixes: BTreeSet<_> = match stated.peer {
+                Destination::Prefix(prefix) => [prefix].into(),
+                Destination::Name(_) => names
+                    .flat_map(|it| it.1.keys())
+                    .map(|it| (*it).into())
+                    .collect(),
+            };
+            rules.extend(
+                prefixes
+                    .into_iter()
+                    .map(|it| rule(Peer::Outside(it), stated)),
+            );
+        }
+        for (net, stated) in policy
+            .from
+            .iter()
+            .filter_map(|(name, it)| Some((net(topology, name)?, it)))
+        {
+            for stated in stated {
+                if stated.peer.is_any() {
+                    rules.push(rule(Peer::Any(net), stated));
+                    continue;
+                }
+                let clients = self
+                    .clients
+                    .range((net, Arc::<str>::default())..)
+                    .map(|(key, _)| key);
+                let clients = clients.take_while(|key| key.0 == net).map(|key| &key.1);
+                let clients = clients.filter(|it| stated.peer.matches(it));
+                rules.extend(clients.map(|it| rule(Peer::Client(net, it.clone()), stated)));
+            }
+        }
+    }
+}
+
+fn net(topology: &Topology, name: &NetworkName) -> Option<NetId> {
+    Some(NetId(topology.networks.get(name)?.vni.get()))
+}
+
+/// The identities on one network.
+fn on(identities: &Identities, net: NetId) -> Identities {
+    let range = identities.range((net, IpAddr::V4(Ipv4Addr::UNSPECIFIED))..);
+    range
+        .take_while(|(key, _)| key.0 == net)
+        .map(|(key, it)| (*key, it.clone()))
+        .collect()
+}
+
+/// Marks the interfaces of the tasks that have a policy; returns their distinct policies.
+fn guard<'a>(
     desired: &mut Desired,
     topology: &Topology,
-    policies: &BTreeMap<PathBuf, TaskPolicy>,
-    resolved: &ResolvedNames,
-) {
-    let net = |name: &NetworkName| Some(NetId(topology.networks.get(name)?.vni.get()));
-    let guarded = policies.values().flat_map(|it| it.from.keys());
-    let present = add_identities(desired, topology, &guarded.collect());
+    policies: &'a BTreeMap<PathBuf, TaskPolicy>,
+) -> Vec<&'a TaskPolicy> {
+    let attached = BTreeSet::from_iter(desired.attachments.values().map(|it| &it.namespace));
     for (name, attachment) in &desired.attachments {
         if let Some(policy) = policies.get(&attachment.namespace)
-            && policy.from.keys().any(|it| net(it) == Some(attachment.net))
+            && policy
+                .from
+                .keys()
+                .any(|it| net(topology, it) == Some(attachment.net))
         {
             desired
                 .policy
@@ -46,88 +170,18 @@ pub(crate) fn add_policies(
                 .policy
                 .gateways
                 .insert(namespace.clone(), enforcement(policy));
-            let own = |it| ((NetId::GATEWAY, it), policy.identity.as_str().into());
+            let own = |it| ((NetId::GATEWAY, it), Arc::<str>::from(&*policy.identity));
             desired
                 .identities
                 .extend(gateway.addresses.iter().copied().map(own));
         }
         // A task that has ended must not lend its rules to the others of its service.
-        let is_attached = desired.gateways.contains_key(namespace)
-            || desired
-                .attachments
-                .values()
-                .any(|it| it.namespace == *namespace);
+        let is_attached = desired.gateways.contains_key(namespace) || attached.contains(namespace);
         if is_attached && !distinct.contains(&policy) {
             distinct.push(policy);
         }
     }
-    for policy in distinct {
-        let rules = desired.policy.rules.entry(policy.identity.as_str().into());
-        let rules = rules.or_default();
-        for stated in policy.to.iter().flatten() {
-            let names = resolved.get(&policy.identity).into_iter().flatten();
-            let names = names.filter(|(name, _)| stated.peer.has_name(name));
-            let prefixes: BTreeSet<_> = match stated.peer {
-                Destination::Prefix(prefix) => [prefix].into(),
-                Destination::Name(_) => names
-                    .flat_map(|it| it.1.keys())
-                    .map(|it| (*it).into())
-                    .collect(),
-            };
-            rules.extend(
-                prefixes
-                    .into_iter()
-                    .map(|it| rule(Peer::Outside(it), stated)),
-            );
-        }
-        for (net, stated) in policy
-            .from
-            .iter()
-            .filter_map(|(name, it)| Some((net(name)?, it)))
-        {
-            for stated in stated {
-                if stated.peer.is_any() {
-                    rules.push(rule(Peer::Any(net), stated));
-                    continue;
-                }
-                let clients = present.get(&net).into_iter().flatten();
-                let clients = clients.filter(|it| stated.peer.matches(it));
-                rules.extend(clients.map(|it| rule(Peer::Client(net, it.clone()), stated)));
-            }
-        }
-    }
-}
-
-/// Adds the identities of all addresses on some networks, and returns those of each.
-fn add_identities(
-    desired: &mut Desired,
-    topology: &Topology,
-    networks: &BTreeSet<&NetworkName>,
-) -> BTreeMap<NetId, BTreeSet<Arc<str>>> {
-    let net = |name: &Option<NetworkName>| {
-        let network = topology.network_of(name.as_ref().filter(|it| networks.contains(it)))?;
-        Some(NetId(network.vni.get()))
-    };
-    let endpoints = topology.endpoints.iter();
-    let endpoints = endpoints.filter_map(|(name, it)| {
-        Some((
-            net(&it.network)?,
-            endpoint_identity(name, it),
-            &it.addresses,
-        ))
-    });
-    let services = topology.services.iter();
-    let services = services
-        .filter_map(|(name, it)| Some((net(&it.network)?, service_identity(name), &it.vips)));
-    let mut present = BTreeMap::<_, BTreeSet<_>>::new();
-    for (net, identity, addresses) in endpoints.chain(services) {
-        let identity = Arc::<str>::from(identity);
-        desired
-            .identities
-            .extend(addresses.iter().map(|it| ((net, *it), identity.clone())));
-        present.entry(net).or_default().insert(identity);
-    }
-    present
+    distinct
 }
 
 const fn enforcement(policy: &TaskPolicy) -> Enforcement {

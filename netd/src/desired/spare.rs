@@ -2,6 +2,7 @@
 
 use dataplane::Desired;
 use model::HostNetworks;
+use model::persistent::Persistent as _;
 
 /// Leaves a node without an address in the ingress network where its host uses the subnet for something else: the route
 /// to the subnet would take packets from there. Only the host's own processes need that address.
@@ -12,6 +13,9 @@ pub(crate) fn spare(desired: &mut Desired, host: &HostNetworks) {
     let used: Vec<_> = subnets
         .filter(|it| host.conflicting(*it).is_some())
         .collect();
+    if used.is_empty() {
+        return;
+    }
     let own = desired.address;
     desired.node_addresses.retain(|address, node| {
         *node != own || !used.iter().any(|subnet| subnet.contains(*address))
@@ -33,15 +37,15 @@ mod tests {
             mtu: None,
             socket_lb: true,
         };
-        let addresses = [
+        let addresses: [(std::net::IpAddr, std::net::IpAddr); 2] = [
             ([10, 0, 0, 2].into(), own),
             ([10, 0, 0, 3].into(), [192, 0, 2, 2].into()),
         ];
         let left = |prefix: &str| {
             let mut desired = Desired {
                 ingress: Some(NetId(4096)),
-                networks: [(NetId(4096), network.clone())].into(),
-                node_addresses: addresses.into(),
+                networks: [(NetId(4096), network.clone())].into_iter().collect(),
+                node_addresses: addresses.into_iter().collect(),
                 ..Desired::empty(own)
             };
             spare(&mut desired, &HostNetworks::new([prefix.parse().unwrap()]));

@@ -12,11 +12,12 @@ mod program_cache;
 mod state;
 mod traffic;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use abi::{Algorithm, NetId};
+use model::persistent::OrdMap;
 
 use super::Settings;
 use crate::desired::{
@@ -74,7 +75,7 @@ fn desired(tasks: &[&Namespace]) -> Desired {
             "fd00:6e::/64".parse().unwrap(),
         ],
         vteps: BTreeSet::from(["192.0.2.2".parse().unwrap(), "192.0.2.3".parse().unwrap()]),
-        networks: BTreeMap::from([(
+        networks: OrdMap::from_iter([(
             NET,
             Network {
                 name: "app".to_owned(),
@@ -86,10 +87,10 @@ fn desired(tasks: &[&Namespace]) -> Desired {
                 socket_lb: true,
             },
         )]),
-        node_addresses: BTreeMap::from([
+        node_addresses: OrdMap::from_iter([
             (
-                "10.255.128.1".parse().unwrap(),
-                "192.0.2.1".parse().unwrap(),
+                "10.255.128.1".parse::<IpAddr>().unwrap(),
+                "192.0.2.1".parse::<IpAddr>().unwrap(),
             ),
             (
                 "10.255.128.2".parse().unwrap(),

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use abi::{Address, EndpointKey, NetId};
+use model::persistent::Persistent as _;
 
 use super::pairs;
 use super::tables::{allowed, policy, published_key, service_key, unresolved};
@@ -201,7 +202,7 @@ impl Admission<'_> {
                 )
             })
         });
-        for (task, rules) in &mut desired.policy.rules {
+        desired.policy.rules.retain(|task, rules| {
             let all = rules.clone();
             rules.retain(|rule| {
                 let mut keys = policy::rule_keys(task, rule, &all).into_iter();
@@ -218,7 +219,8 @@ impl Admission<'_> {
                     )
                 })
             });
-        }
+            true
+        });
     }
 
     /// Whether a frontend is admitted. It stays without its `lost` backends.

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use abi::{Algorithm, Iface, NetId};
 use ipnetwork::IpNetwork;
+use model::persistent::Persistent as _;
 use proptest::prelude::*;
 
 use super::model::Model;
@@ -373,9 +374,9 @@ fn changed_gateway_address_replaces_the_route() {
     let case = publishing_task();
     let one = desired(&case);
     let mut two = one.clone();
-    for gateway in two.gateways.values_mut() {
+    two.gateways.for_each_mut(|gateway| {
         gateway.addresses = vec![v4(172, 30, 1, 77)];
-    }
+    });
     let mut model = node();
     for desired in [&one, &two, &one] {
         let (wanted, _) = lowered(desired, &case, &model);

@@ -105,7 +105,7 @@ impl Names {
         self.problems.clear();
         self.fresh.look();
         let node = self.node.clone();
-        for task in topology.tasks.keys().filter(|it| it.node == node) {
+        for (task, _) in topology.tasks_on(&node) {
             self.listen(task).await;
         }
     }
@@ -114,12 +114,13 @@ impl Names {
     /// tasks, and restricts answers to those valid both before and after.
     pub async fn prepare(&mut self, topology: &Arc<Topology>, desired: &mut Desired) {
         self.open(topology).await;
-        let resolvers = self.served.iter();
-        let resolvers = resolvers.map(|(path, served)| (path.clone(), served.resolver));
-        desired.resolvers = resolvers.collect();
-        let is_same = |index: &&Arc<Index>| Arc::ptr_eq(index.topology(), topology);
-        let coming = match self.current.as_ref().filter(is_same) {
-            Some(current) => Arc::clone(current),
+        let tasks = topology.tasks_on(&self.node).map(|(id, _)| &id.namespace);
+        desired.resolvers = tasks
+            .filter_map(|it| Some((it.clone(), self.served.get(it)?.resolver)))
+            .collect();
+        let coming = match &self.current {
+            Some(current) if Arc::ptr_eq(current.topology(), topology) => Arc::clone(current),
+            Some(current) => Arc::new(current.updated(Arc::clone(topology))),
             None => Arc::new(Index::new(Arc::clone(topology))),
         };
         if let Some(current) = &self.current

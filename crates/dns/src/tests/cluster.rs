@@ -111,7 +111,7 @@ impl Cluster {
 
 /// The view of the task that has an endpoint.
 pub(super) fn asker(index: &Index, endpoint: &str) -> Asker {
-    let endpoint = &index.topology().endpoints[&endpoint.parse().unwrap()];
+    let endpoint = &index.topology().endpoints[&endpoint.parse::<model::EndpointName>().unwrap()];
     index.asker(&endpoint.task).unwrap()
 }
 

@@ -120,7 +120,8 @@ fn saved_names_are_answered_alike_and_only_for_the_nodes_own_tasks() {
     let index = Cluster::default().index();
     let saved = Saved::read(&index.save(&"n1".parse().unwrap())).unwrap();
     for endpoint in ["probe", "relic", "safe-1"] {
-        let task = &index.topology().endpoints[&endpoint.parse().unwrap()].task;
+        let task =
+            &index.topology().endpoints[&endpoint.parse::<model::EndpointName>().unwrap()].task;
         let (live, kept) = (
             index.asker(task).unwrap(),
             saved.asker(&task.namespace).unwrap(),
@@ -138,7 +139,7 @@ fn saved_names_are_answered_alike_and_only_for_the_nodes_own_tasks() {
         }
     }
     let others = Saved::read(&index.save(&"n2".parse().unwrap())).unwrap();
-    let probe = &index.topology().endpoints[&"probe".parse().unwrap()].task;
+    let probe = &index.topology().endpoints[&"probe".parse::<model::EndpointName>().unwrap()].task;
     assert!(others.asker(&probe.namespace).is_none());
     assert_eq!(Saved::read(b"\x07").unwrap_err(), BadNames);
 }

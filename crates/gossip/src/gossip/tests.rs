@@ -1,6 +1,5 @@
 mod net;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use self::net::{Net, body, name};
@@ -281,7 +280,7 @@ fn a_violation_names_its_sender_and_changes_nothing() {
     let bad = told("x", 1, u64::MAX, "3");
     let both = [&good[..], &bad[3..]].concat();
     assert_eq!(refused(&both), violation(ViolationKind::Jump));
-    assert!(Arc::ptr_eq(&before, &node.snapshot()));
+    assert!(before.ptr_eq(&node.snapshot()));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Merges records of other nodes into a table.
 
+use model::persistent::Persistent as _;
+
 use super::{Slot, Table};
 use crate::limits;
 use crate::message::{Delta, Position, Record};
@@ -122,7 +124,7 @@ impl Table {
         self.asked = 0;
         self.held = Versions::default();
         self.slots.retain(|_, slot| slot.body.is_some());
-        self.slots.values_mut().for_each(|slot| slot.version = 0);
+        self.slots.for_each_mut(|slot| slot.version = 0);
         self.has_leftovers = !self.slots.is_empty();
     }
 

@@ -190,7 +190,7 @@ fn broken_rules_are_found() {
     };
     let keys = (0..limits::RECORDS).map(|key| key.to_string().into());
     let mut full = Table {
-        slots: keys.map(|key| (key, removed.clone())).collect(),
+        slots: keys.map(|key: Arc<str>| (key, removed.clone())).collect(),
         ..Table::default()
     };
     assert_eq!(

@@ -108,7 +108,7 @@ pub(crate) fn record(node: &Cluster, owner: &str, key: &str) -> Option<String> {
     let snapshot = node.snapshots().borrow().clone();
     let body = snapshot
         .tables
-        .get(&owner.parse().unwrap())?
+        .get(&owner.parse::<model::NodeName>().unwrap())?
         .get(key)?
         .clone();
     Some(String::from_utf8(body.to_vec()).unwrap())

@@ -23,9 +23,6 @@ const SECRETS: &str = "/run/secrets";
 /// The same of configs.
 const CONFIGS: &str = "/";
 
-/// Length of the host name of a task whose service states none.
-pub(super) const HOSTNAME: usize = 12;
-
 /// Why a task cannot be started on any node.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unfit {
@@ -264,7 +261,7 @@ pub(super) fn default_hostname(task: &Task) -> String {
         Some(_) => task.id.container_id(),
         None => task.id.to_string(),
     };
-    id.chars().take(HOSTNAME).collect()
+    id.chars().take(topology::HOSTNAME_LENGTH).collect()
 }
 
 /// The data of a template with its values.

@@ -216,5 +216,5 @@ fn services(state: &State) -> Vec<&ServiceSpec> {
 }
 
 fn identity(spec: &ServiceSpec) -> String {
-    node::worker::service_identity(&spec.name)
+    topology::service_identity(&spec.name)
 }

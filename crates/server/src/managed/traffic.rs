@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use api::TrafficMap;
 use control::{Service, stack_of};
-use node::worker::service_identity;
 
 use super::gather;
 use crate::ThisNode;
@@ -15,7 +14,9 @@ pub(crate) async fn map(agent: &ThisNode, stack: Option<String>) -> Result<Traff
     let state = agent.manager()?.latest().await?;
     let services = state.all::<Service>().map(|it| &it.spec);
     let members = services.filter(|it| stack_of(&it.labels) == stack.as_deref());
-    let members: BTreeSet<_> = members.map(|it| service_identity(&it.name)).collect();
+    let members: BTreeSet<_> = members
+        .map(|it| topology::service_identity(&it.name))
+        .collect();
     if let Some(name) = stack.clone().filter(|_| members.is_empty()) {
         let noun = "stack";
         return Err(Refusal::NotFound { noun, name });

@@ -306,7 +306,9 @@ fn backend(topology: &topology::Topology, endpoint: &str, kind: topology::Backen
 }
 
 fn flows(topology: &topology::Topology) -> Vec<agent::Flow> {
-    let service = topology.services[&"web".parse().unwrap()].id.get();
+    let service = topology.services[&"web".parse::<model::ServiceName>().unwrap()]
+        .id
+        .get();
     let mesh = agent::Flow {
         net: topology.ingress.as_ref().unwrap().vni.get(),
         protocol: 6,

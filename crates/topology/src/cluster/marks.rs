@@ -1,12 +1,14 @@
 //! Backends of dead nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use model::persistent::Persistent as _;
 use model::{BackendState, EndpointName, NodeName};
 
 use super::Owner;
-use crate::{TaskId, Topology};
+use crate::Topology;
 
 /// Nodes that die within this time count as one failure: of a switch, or of this node itself.
 const ONE_LOSS: Duration = Duration::from_secs(10);
@@ -21,7 +23,8 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
     }
     let endpoints = &topology.endpoints;
     let mut marked = BTreeMap::new();
-    for (name, service) in &mut topology.services {
+    topology.services.retain(|name, service| {
+        let service = Arc::make_mut(service);
         let died = |endpoint: &EndpointName| dead.get(&endpoints.get(endpoint)?.task.node).copied();
         let is_left = service
             .endpoints
@@ -42,14 +45,15 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
             }
             marked.insert((name.clone(), backend.endpoint.clone()), backend.weight);
         }
-    }
-    for backend in topology.backends.values_mut() {
+        true
+    });
+    topology.backends.for_each_mut(|backend| {
         let key = (backend.service.clone(), backend.endpoint.clone());
         if let Some(weight) = marked.get(&key) {
             backend.state = BackendState::Unreachable;
             backend.weight = *weight;
         }
-    }
+    });
 }
 
 /// Removes the tasks of lost nodes in whose slot a ready task runs: only managers start one there. Others stay, since
@@ -68,10 +72,13 @@ pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
             .clone()
             .filter(|(it, _)| it.state == BackendState::Ready);
         let slots: BTreeSet<_> = ready
-            .filter_map(|(it, task)| slot(&it.endpoint, task))
+            .filter_map(|(_, task)| topology.tasks[task].slot)
             .collect();
-        for (backend, task) in backends.filter(|(_, task)| lost.contains(&task.node)) {
-            if slot(&backend.endpoint, task).is_some_and(|it| slots.contains(it)) {
+        for (_, task) in backends.filter(|(_, task)| lost.contains(&task.node)) {
+            if topology.tasks[task]
+                .slot
+                .is_some_and(|it| it != crate::Slot::Global && slots.contains(&it))
+            {
                 replaced.insert(task.clone());
             }
         }
@@ -82,18 +89,13 @@ pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
     topology
         .backends
         .retain(|_, it| !gone.contains(&it.endpoint));
-    for service in topology.services.values_mut() {
+    topology.services.for_each_mut(|service| {
+        let service = Arc::make_mut(service);
         service.endpoints.retain(|it| !gone.contains(&it.endpoint));
         for frontend in &mut service.frontends {
             frontend
                 .backends
                 .retain(|id| topology.backends.contains_key(id));
         }
-    }
-}
-
-/// Service and slot of a task, `web.3`: its endpoints are `web.3.ID` and `web.3.ID.NETWORK`, its namespace `INSTANCE-ID`.
-fn slot<'a>(endpoint: &'a EndpointName, task: &TaskId) -> Option<&'a str> {
-    let (_, id) = task.namespace.to_str()?.rsplit_once('-')?;
-    Some(endpoint.as_str().rsplit_once(&format!(".{id}"))?.0)
+    });
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use model::ServiceName;
 use model::steering::{ServiceSteering, Steering};
 
 use super::Owner;
@@ -42,7 +43,8 @@ pub(super) fn join(owners: &[Owner<'_>]) -> Steering {
         }
     }
     let services = newest.into_iter();
-    let services = services.filter_map(|(name, (_, it))| Some((name.parse().ok()?, it)));
+    let services =
+        services.filter_map(|(name, (_, it))| Some((name.parse::<ServiceName>().ok()?, it)));
     steering.services = services.collect();
     steering
 }

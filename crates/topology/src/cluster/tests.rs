@@ -105,7 +105,7 @@ fn joined_by(node: &str, told: &BTreeMap<String, Arc<[u8]>>, tables: &Tables) ->
 }
 
 fn endpoints(cluster: &Cluster) -> Vec<(String, BackendState, u16)> {
-    let service = &cluster.topology.services[&"web".parse().unwrap()];
+    let service = &cluster.topology.services[&"web".parse::<model::ServiceName>().unwrap()];
     let told = |it: &model::ServiceEndpoint| (it.endpoint.to_string(), it.state, it.weight);
     service.endpoints.iter().map(told).collect()
 }
@@ -220,7 +220,7 @@ fn the_highest_generation_describes_a_service() {
     newer.services[0].value.generation = 1.into();
     newer.services[0].value.algorithm = "lc".into();
     let cluster = joined(&tables(vec![file(1), newer, file(3)]));
-    let service = &cluster.topology.services[&"web".parse().unwrap()];
+    let service = &cluster.topology.services[&"web".parse::<model::ServiceName>().unwrap()];
     assert_eq!(service.balancing.algorithm, model::Algorithm::Lc);
     assert_eq!(refusals(&cluster), [""; 0], "the older ones are not wrong");
     assert_eq!(service.endpoints.len(), 3);

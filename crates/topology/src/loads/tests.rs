@@ -73,7 +73,7 @@ fn name(number: usize) -> NodeName {
 }
 
 fn backends(topology: &Topology, service: &str) -> Vec<u32> {
-    let service = &topology.services[&service.parse().unwrap()];
+    let service = &topology.services[&service.parse::<ServiceName>().unwrap()];
     let ids = service.frontends[0].backends.iter();
     ids.map(|id| id.get()).collect()
 }

@@ -71,14 +71,23 @@ fn a_node_without_a_cluster_has_its_containers() {
     let expected = "other.3: Bind for 8080/tcp failed: port is already allocated by web.1";
     assert_eq!(refused, [expected]);
     // It has its network all the same.
-    assert!(topology.endpoints.contains_key(&"other.3".parse().unwrap()));
-    assert!(!topology.services.contains_key(&"other.3".parse().unwrap()));
+    assert!(
+        topology
+            .endpoints
+            .contains_key(&"other.3".parse::<EndpointName>().unwrap())
+    );
+    assert!(
+        !topology
+            .services
+            .contains_key(&"other.3".parse::<ServiceName>().unwrap())
+    );
     let own = topology.nodes[&node].ingress.v4.unwrap();
     assert_eq!(own.to_string(), "198.18.1.2");
-    let web = &topology.services[&"web.1".parse().unwrap()];
+    let web = &topology.services[&"web.1".parse::<ServiceName>().unwrap()];
     let backend = &topology.backends[&web.frontends[0].backends[0]];
     assert_eq!(backend.address.to_string(), "198.18.0.131");
-    let task = |name: &str| topology.task_of(&topology.endpoints[&name.parse().unwrap()]);
+    let task =
+        |name: &str| topology.task_of(&topology.endpoints[&name.parse::<EndpointName>().unwrap()]);
     assert_eq!(task("web.1").gateway_interface.as_deref(), Some("eth0"));
     // Its only network is internal.
     assert_eq!(task("db.2").gateway_interface, None);
@@ -112,6 +121,7 @@ fn a_container_of_the_cluster_keeps_its_networks_and_gets_ports() {
         v6: None,
     };
     let endpoint = Endpoint {
+        identity: "web".into(),
         task: task.clone(),
         network: Some("net".parse().unwrap()),
         addresses: gateway,
@@ -120,6 +130,7 @@ fn a_container_of_the_cluster_keeps_its_networks_and_gets_ports() {
     };
     topology.endpoints.insert(container.name.clone(), endpoint);
     let known = Task {
+        slot: None,
         endpoints: vec![container.name.clone()],
         gateway_interface: Some("eth1".to_owned()),
         gateway,
@@ -133,7 +144,11 @@ fn a_container_of_the_cluster_keeps_its_networks_and_gets_ports() {
     let interfaces = known.endpoints.iter();
     let interfaces = interfaces.map(|it| topology.endpoints[it].interface.as_str());
     assert_eq!(interfaces.collect::<Vec<_>>(), ["eth0", "eth2"]);
-    assert!(topology.services.contains_key(&"web.1".parse().unwrap()));
+    assert!(
+        topology
+            .services
+            .contains_key(&"web.1".parse::<ServiceName>().unwrap())
+    );
 }
 
 #[test]
@@ -161,7 +176,7 @@ fn the_default_network_keeps_its_interface_beside_another_network() {
     let port = Port::try_from(4789).unwrap();
     let mut topology = Topology::alone(node.clone(), [192, 0, 2, 1].into(), port);
     topology.add_local(&node, &part);
-    let endpoint = &topology.endpoints[&"db.2".parse().unwrap()];
+    let endpoint = &topology.endpoints[&"db.2".parse::<EndpointName>().unwrap()];
     let gateway = topology.task_of(endpoint).gateway_interface.as_deref();
     assert_eq!((gateway, &*endpoint.interface), (Some("eth0"), "eth1"));
     assert_eq!(topology.interfaces.bridge.len(), 3);

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use ipnetwork::IpNetwork;
+use model::persistent::OrdMap;
 use model::{Alias, EndpointName, PerFamily};
 
 /// Blocks of addresses for containers of this node alone. Other nodes may use the same ones.
@@ -35,7 +36,7 @@ pub struct LocalInterface {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalInterfaces {
     /// Those on networks, by endpoint.
-    pub endpoints: BTreeMap<EndpointName, LocalInterface>,
+    pub endpoints: OrdMap<EndpointName, LocalInterface>,
     /// Those on the default network, by namespace.
-    pub bridge: BTreeMap<PathBuf, LocalInterface>,
+    pub bridge: OrdMap<PathBuf, LocalInterface>,
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
+use model::persistent::OrdMap;
 use model::steering::Steering;
 use model::{BackendId, EndpointName, Family, PerFamily, Port, ServiceId};
 
@@ -13,6 +15,7 @@ use super::networks::{self, Networks};
 use super::nodes::Nodes;
 use super::numbers::Numbers;
 use super::services;
+use crate::topology::naming;
 use crate::{
     Backend, BackendKind, Endpoint, Frontend, FrontendKind, Ingress, LocalBlocks, Network, Node,
     Scope, Service, Task, TaskId, Topology,
@@ -43,7 +46,7 @@ impl Parts {
             backends: Vec::new(),
         };
         let mut service_ids = Numbers::default();
-        let mut services = BTreeMap::new();
+        let mut services = OrdMap::new();
         for (draft, vips) in self.services.iter().zip(&self.addresses.vips) {
             let number = service_ids.assign(&format!("{}/{}", home(draft), draft.name));
             let ingress = self.networks.ingress.as_ref();
@@ -62,7 +65,7 @@ impl Parts {
                 endpoints: draft.endpoints.clone(),
                 frontends: numbering.frontends(draft, vips, mesh),
             };
-            services.insert(draft.name.clone(), service);
+            services.insert(draft.name.clone(), Arc::new(service));
         }
         let backends = numbering.backends.into_iter().collect();
         Topology {
@@ -122,7 +125,7 @@ impl Parts {
         }
     }
 
-    fn tasks(&self) -> BTreeMap<TaskId, Task> {
+    fn tasks(&self) -> OrdMap<TaskId, Task> {
         let users = Users {
             nodes: &self.nodes,
             networks: &self.networks,
@@ -150,6 +153,10 @@ impl Parts {
             tasks.push((
                 draft.id.clone(),
                 Task {
+                    slot: draft
+                        .endpoints
+                        .first()
+                        .and_then(|it| naming::slot(&name(it), &draft.id)),
                     endpoints: draft.endpoints.iter().map(name).collect(),
                     gateway_interface: has_way_out.then(|| draft.gateway_interface.clone()),
                     gateway,
@@ -160,11 +167,14 @@ impl Parts {
         tasks.into_iter().collect()
     }
 
-    fn endpoints(&self) -> BTreeMap<EndpointName, Endpoint> {
+    fn endpoints(&self) -> OrdMap<EndpointName, Endpoint> {
         let all = self.endpoints.all.iter().zip(&self.addresses.endpoints);
         let endpoint = |(draft, addresses): (&super::endpoints::Draft, &PerFamily<IpAddr>)| {
+            let task = self.endpoints.tasks[draft.task].id.clone();
+            let aliases = draft.network.as_ref().map(|_| &draft.aliases);
             let endpoint = Endpoint {
-                task: self.endpoints.tasks[draft.task].id.clone(),
+                identity: naming::identity(&draft.name, &task, aliases),
+                task,
                 network: draft.network.clone(),
                 addresses: *addresses,
                 interface: draft.interface.clone(),

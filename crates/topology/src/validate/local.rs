@@ -343,7 +343,7 @@ mod tests {
     fn a_completed_file_holds_alone_and_says_where_its_node_is() {
         let completed = complete(file(0), &place("n1", 11)).unwrap();
         let topology = super::super::validate(&completed).unwrap();
-        let node = &topology.nodes[&"n1".parse().unwrap()];
+        let node = &topology.nodes[&"n1".parse::<NodeName>().unwrap()];
         assert_eq!(node.address, IpAddr::from([192, 0, 2, 11]));
         assert_eq!(node.gateway.v4.unwrap().to_string(), "172.30.11.0/24");
         assert_eq!(node.ingress.v4.unwrap().to_string(), "10.255.11.2");

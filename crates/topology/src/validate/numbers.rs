@@ -20,20 +20,22 @@ impl Default for Numbers {
 }
 
 impl Numbers {
-    /// Hands out others than these.
-    pub(crate) fn beside(taken: impl IntoIterator<Item = NonZeroU32>) -> Self {
-        Self {
-            taken: taken.into_iter().collect(),
-            ..Self::default()
-        }
-    }
-
     /// The number of a name that has none yet: its hash, or where that is taken the next that is
     /// free. Who comes first keeps its number, whoever follows.
     pub(crate) fn assign(&mut self, name: &str) -> NonZeroU32 {
+        self.assign_beside(name, |_| false)
+    }
+
+    /// The same where others have numbers already.
+    pub(crate) fn assign_beside(
+        &mut self,
+        name: &str,
+        is_taken: impl Fn(NonZeroU32) -> bool,
+    ) -> NonZeroU32 {
         let mut candidate = (self.hash)(name);
         loop {
             if let Some(number) = NonZeroU32::new(candidate)
+                && !is_taken(number)
                 && self.taken.insert(number)
             {
                 return number;

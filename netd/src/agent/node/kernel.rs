@@ -14,7 +14,7 @@ use tracing::{debug, info, warn};
 use super::{NodeAgent, RETRY};
 use crate::agent::answer;
 use crate::agent::saved::now_ms;
-use crate::desired;
+use crate::desired::{self, Translator};
 
 /// How soon the kernel is tried again when something was refused.
 const RETRY_FAILURE: Duration = Duration::from_secs(5);
@@ -185,7 +185,12 @@ impl NodeAgent {
     }
 
     async fn apply(&mut self, topology: &Arc<Topology>) -> Result<(), ApplyError> {
-        let desired = desired::desired(topology, &self.config.node);
+        let node = &self.config.node;
+        self.translator.take_if(|it| it.node != *node);
+        let translator = self
+            .translator
+            .get_or_insert_with(|| Translator::new(node.clone(), topology));
+        let desired = translator.update(topology, &self.policies.input());
         let blocked = self.blocked();
         let (Some(dataplane), Some(desired)) = (&mut self.dataplane, desired) else {
             let absence = absence(&self.config.node, &self.refusals);
@@ -193,12 +198,6 @@ impl NodeAgent {
         };
         let mut desired = desired;
         desired::spare(&mut desired, &self.desired_state.host);
-        desired::add_policies(
-            &mut desired,
-            topology,
-            self.policies.all(),
-            self.policies.resolved(),
-        );
         desired.blocked = blocked;
         desired.floating = self.edge.get().addresses.keys().copied().collect();
         desired.encryption = (*self.desired_state.encryption).clone();

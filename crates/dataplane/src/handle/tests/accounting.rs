@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use abi::protocol::TCP;
 use abi::{DropReason, Rate};
+use model::persistent::Persistent as _;
 
 use super::in_recycled_node;
 use super::policy::{addresses, echo, ip, is_open, open, reaches, services};
@@ -69,15 +70,12 @@ fn a_block_cuts_connections_and_a_rate_limits_each_client() {
         super::policy::plug(&outside, "192.0.2.100");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut desired = super::desired(&[&task]);
-        desired.backends.values_mut().for_each(|it| it.port = 80);
+        desired.backends.for_each_mut(|it| it.port = 80);
         let rate = Rate {
             count: 3,
             is_per_minute: true,
         };
-        desired
-            .published
-            .values_mut()
-            .for_each(|it| it.rate = Some(rate));
+        desired.published.for_each_mut(|it| it.rate = Some(rate));
         dataplane.apply(&desired).await.unwrap();
         echo(&task);
         let port = SocketAddr::new(ip("192.0.2.1"), 8080);

@@ -5,6 +5,7 @@ use std::net::{IpAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use abi::DropReason;
+use model::persistent::Persistent as _;
 
 use super::in_recycled_node;
 use super::{desired, settings};
@@ -98,14 +99,12 @@ fn connections_outlast_a_silent_task_and_end_with_its_endpoint() {
         in_recycled_node("192.0.2.1/24", move |directory| async move {
             let (lost, other, client) = (Namespace::new(), Namespace::new(), client());
             let mut wanted = desired(&[&lost, &other]);
-            wanted
-                .networks
-                .values_mut()
-                .for_each(|it| it.socket_lb = socket_lb);
+            wanted.networks.for_each_mut(|it| it.socket_lb = socket_lb);
             let weigh = |wanted: &mut crate::Desired, weights: [u16; 2]| {
-                for (id, backend) in &mut wanted.backends {
+                wanted.backends.retain(|id, backend| {
                     backend.weight = weights[*id as usize % 100 - 1];
-                }
+                    true
+                });
             };
             weigh(&mut wanted, [1, 0]);
             let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
@@ -125,11 +124,9 @@ fn connections_outlast_a_silent_task_and_end_with_its_endpoint() {
             }
 
             wanted.backends.retain(|id, _| id % 100 != 1);
-            let services = wanted
-                .services
-                .values_mut()
-                .chain(wanted.published.values_mut());
-            services.for_each(|it| it.backends.retain(|id| id % 100 != 1));
+            let remove = |it: &mut crate::Service| it.backends.retain(|id| id % 100 != 1);
+            wanted.services.for_each_mut(remove);
+            wanted.published.for_each_mut(remove);
             let places = [
                 Location::Attachment("web-1".to_owned()),
                 Location::Gateway(lost.path().to_owned()),

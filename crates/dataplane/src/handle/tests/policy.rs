@@ -11,6 +11,7 @@ use std::time::Duration;
 use abi::hash::murmur3_words;
 use abi::protocol::{TCP, UDP};
 use abi::{Algorithm, DropReason, Identity, NetId};
+use model::persistent::Persistent as _;
 use tokio::runtime::Builder;
 
 use super::in_recycled_node;
@@ -174,10 +175,11 @@ fn part(all: &Desired, node: usize) -> Desired {
         part.gateways.remove(&namespace);
         part.policy.attachments.remove(&name);
         let own = [Location::Attachment(name), Location::Gateway(namespace)];
-        let endpoints = part.endpoints.values_mut();
-        for endpoint in endpoints.filter(|it| own.contains(&it.location)) {
-            endpoint.location = Location::Node(other);
-        }
+        part.endpoints.for_each_mut(|endpoint| {
+            if own.contains(&endpoint.location) {
+                endpoint.location = Location::Node(other);
+            }
+        });
     }
     part
 }

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use abi::protocol;
+use model::persistent::Persistent as _;
 
 use super::in_recycled_node;
 use super::{NET, desired, settings};
@@ -43,9 +44,9 @@ fn traffic_flows_on_one_node() {
         super::policy::plug(&client, "192.0.2.100");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut desired = desired(&[&one, &two]);
-        for network in desired.networks.values_mut() {
+        desired.networks.for_each_mut(|network| {
             network.socket_lb = false;
-        }
+        });
         dataplane.apply(&desired).await.unwrap();
         serve(&one);
         serve(&two);
@@ -85,15 +86,10 @@ fn endpoint_changes_apply_to_the_next_packet() {
         removed
             .backends
             .retain(|_, backend| backend.address != address);
-        for service in removed
-            .services
-            .values_mut()
-            .chain(removed.published.values_mut())
-        {
-            service
-                .backends
-                .retain(|id| removed.backends.contains_key(id));
-        }
+        let remove =
+            |it: &mut crate::Service| it.backends.retain(|id| removed.backends.contains_key(id));
+        removed.services.for_each_mut(remove);
+        removed.published.for_each_mut(remove);
         dataplane.apply(&present).await.unwrap();
         serve(&two);
         for _ in 0..5 {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use model::persistent::{OrdMap, Persistent as _};
 use proptest::prelude::*;
 use proptest::sample::Index;
 
@@ -43,15 +44,21 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn nth<K: Ord + Clone, V>(map: &BTreeMap<K, V>, which: Index) -> Option<K> {
+fn nth<K: Ord + Clone, V>(map: &OrdMap<K, V>, which: Index) -> Option<K> {
     (!map.is_empty()).then(|| map.keys().nth(which.index(map.len())).cloned())?
 }
 
-fn services(desired: &mut Desired) -> impl Iterator<Item = &mut Service> {
-    desired
-        .services
-        .values_mut()
-        .chain(desired.published.values_mut())
+fn change_services(desired: &mut Desired, mut change: impl FnMut(&mut Service)) {
+    desired.services.for_each_mut(&mut change);
+    desired.published.for_each_mut(change);
+}
+
+fn service(desired: &mut Desired, which: Index) -> Option<&mut Service> {
+    if which.index(3) == 0 {
+        desired.published.get_mut(&nth(&desired.published, which)?)
+    } else {
+        desired.services.get_mut(&nth(&desired.services, which)?)
+    }
 }
 
 /// Applies an event; does nothing if there is no such object.
@@ -74,12 +81,16 @@ fn happen(desired: &mut Desired, event: &Event) -> Option<()> {
         Event::Leave(which) => {
             let id = nth(&desired.backends, *which)?;
             desired.backends.remove(&id);
-            services(desired).for_each(|service| service.backends.retain(|it| *it != id));
+            change_services(desired, |service| service.backends.retain(|it| *it != id));
         }
         Event::Join(at, to) => {
             let key = nth(&desired.endpoints, *at)?;
             let (net, address) = key;
-            let id = desired.backends.keys().last().map_or(1, |last| last + 1);
+            let id = desired
+                .backends
+                .keys()
+                .next_back()
+                .map_or(1, |last| last + 1);
             let backend = Backend {
                 net,
                 address,
@@ -88,9 +99,7 @@ fn happen(desired: &mut Desired, event: &Event) -> Option<()> {
                 is_draining: false,
             };
             desired.backends.insert(id, backend);
-            let mut services: Vec<_> = services(desired).collect();
-            let service = to.index(services.len().max(1));
-            services.get_mut(service)?.backends.push(id);
+            service(desired, *to)?.backends.push(id);
         }
         Event::Open(like, port) => {
             let like = nth(&desired.services, *like)?;
@@ -103,9 +112,7 @@ fn happen(desired: &mut Desired, event: &Event) -> Option<()> {
             desired.services.remove(&frontend);
         }
         Event::Balancer(which, how) => {
-            let mut services: Vec<_> = services(desired).collect();
-            let service = which.index(services.len().max(1));
-            services.get_mut(service)?.algorithm = *how;
+            service(desired, *which)?.algorithm = *how;
         }
     }
     Some(())

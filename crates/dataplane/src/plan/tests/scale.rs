@@ -1,5 +1,7 @@
 //! Large states: shared and shortened backend tables, and full maps.
 
+use model::persistent::Persistent as _;
+
 use super::super::model::PICKS;
 use super::*;
 use crate::Dataplane;
@@ -112,13 +114,7 @@ fn shared_table_outlives_one_of_its_ports() {
     for _ in 0..2 {
         let wanted = state(&desired, &model);
         reach_state(&mut model, &wanted);
-        desired
-            .published
-            .first_entry()
-            .unwrap()
-            .get_mut()
-            .backends
-            .pop();
+        first_port(&mut desired).backends.pop();
     }
 }
 
@@ -169,7 +165,7 @@ fn full_map_leaves_out_new_objects_only() {
     let all = cluster(3, 2, 1, 1);
     // The first service is new, although it comes first in every map.
     let mut present = all.clone();
-    present.published.pop_first();
+    present.published = present.published.without_min().1;
     present.backends.retain(|id, _| *id > 2);
     let addresses = [v4(10, 255, 0, 2), v4(10, 255, 0, 3)];
     present
@@ -202,7 +198,7 @@ fn port_without_room_for_its_allowed_clients_stays_closed() {
     let open = cluster(1, 1, 1, 1);
     let mut restricted = open.clone();
     let from = ["10.1.0.0/16", "10.2.0.0/16"].map(|it| it.parse().unwrap());
-    restricted.published.first_entry().unwrap().get_mut().from = from.to_vec();
+    first_port(&mut restricted).from = from.to_vec();
     for (free, lists) in [(0, vec![]), (1, vec![1]), (2, vec![2])] {
         let (admitted, rejected) = admit(&restricted, &open, "allowed", free);
         assert_eq!(
@@ -211,4 +207,9 @@ fn port_without_room_for_its_allowed_clients_stays_closed() {
         );
         assert_eq!(rejected.is_empty(), free == 2);
     }
+}
+
+fn first_port(desired: &mut Desired) -> &mut Service {
+    let key = desired.published.keys().next().unwrap().clone();
+    &mut desired.published[&key]
 }

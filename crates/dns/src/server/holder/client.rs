@@ -75,6 +75,7 @@ impl Client {
             node,
             upstream,
             unsaved: None,
+            saved: None,
             due: Instant::now(),
         };
         let thread = std::thread::Builder::new().name("holder".to_owned());
@@ -135,6 +136,8 @@ struct Keeper {
     upstream: Vec<SocketAddr>,
     /// The names in force, if they are not saved yet.
     unsaved: Option<Arc<Index>>,
+    /// The names that the present holder has.
+    saved: Option<Arc<Index>>,
     /// When they may be saved.
     due: Instant,
 }
@@ -182,6 +185,14 @@ impl Keeper {
         let Some(index) = self.unsaved.take() else {
             return;
         };
+        // Most changes concern networks without a task on this node.
+        if self
+            .saved
+            .replace(index.clone())
+            .is_some_and(|it| it.has_views_of(&index, &self.node))
+        {
+            return;
+        }
         let start = Instant::now();
         let names = Names {
             node: self.node.clone(),
@@ -190,6 +201,7 @@ impl Keeper {
         };
         if let Err(error) = names.write(&saved::path(&self.place)) {
             warn!(%error, "DNS queries will wait while netd restarts");
+            self.saved = None;
         }
         self.due = Instant::now() + start.elapsed() * PAUSES;
     }
@@ -243,6 +255,7 @@ impl Keeper {
             message::hold(&holder, namespace, sockets)?;
         }
         self.holder = Some(holder);
+        self.unsaved = self.unsaved.take().or(self.saved.take());
         Ok(())
     }
 }

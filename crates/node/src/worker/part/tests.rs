@@ -95,17 +95,17 @@ fn topology(world: &World, state: TaskState) -> Topology {
 #[test]
 fn an_assignment_is_a_part_of_a_topology_with_the_addresses_that_managers_gave() {
     let topology = topology(&world(), TaskState::Running);
-    let service = &topology.services[&"web".parse().unwrap()];
+    let service = &topology.services[&"web".parse::<model::ServiceName>().unwrap()];
     assert_eq!(service.vips.v4, Some([10, 0, 1, 2].into()));
     let states: Vec<_> = service.endpoints.iter().map(|it| it.state).collect();
     assert_eq!(states, [BackendState::Ready, BackendState::Draining]);
-    let name = format!("web.1.{}", Id::new(20)).parse().unwrap();
+    let name: model::EndpointName = format!("web.1.{}", Id::new(20)).parse().unwrap();
     assert_eq!(service.published[0].scope.from.to_string(), "192.0.2.0/24");
     let endpoint = &topology.endpoints[&name];
     assert_eq!(endpoint.addresses.v4, Some([10, 0, 1, 20].into()));
     let task = topology.task_of(endpoint);
     assert_eq!(task.ingress.v4, Some([10, 0, 0, 20].into()));
-    let node = &topology.nodes[&"n1".parse().unwrap()];
+    let node = &topology.nodes[&"n1".parse::<model::NodeName>().unwrap()];
     assert_eq!(node.ingress.v4, Some([10, 0, 0, 2].into()));
 }
 
@@ -119,7 +119,7 @@ fn a_task_goes_by_its_host_name() {
         });
     });
     let topology = topology(&world, TaskState::Running);
-    let name = format!("web.1.{}", Id::new(20)).parse().unwrap();
+    let name: model::EndpointName = format!("web.1.{}", Id::new(20)).parse().unwrap();
     let aliases = &topology.endpoints[&name].aliases;
     assert!(aliases.contains(&"peer1".parse().unwrap()) && aliases.len() == 2);
 }
@@ -140,7 +140,7 @@ fn whoever_is_on_no_network_has_a_way_out_and_published_ports() {
         }
     });
     let topology = topology(&world, TaskState::Running);
-    let service = &topology.services[&"web".parse().unwrap()];
+    let service = &topology.services[&"web".parse::<model::ServiceName>().unwrap()];
     assert_eq!((&service.network, service.endpoints.len()), (&None, 2));
     assert_eq!(service.frontends.len(), 1);
     let task = topology.tasks.values().next().unwrap();
@@ -174,11 +174,11 @@ fn on_a_second_network_a_service_goes_by_its_name_too() {
         });
     });
     let topology = topology(&world, TaskState::Running);
-    let service = &topology.services[&"web.back".parse().unwrap()];
+    let service = &topology.services[&"web.back".parse::<model::ServiceName>().unwrap()];
     assert_eq!(service.vips.v4, Some([10, 0, 2, 2].into()));
     assert!(service.aliases.contains(&"web".parse().unwrap()));
     assert_eq!((service.endpoints.len(), service.published.len()), (1, 0));
-    let name = format!("web.1.{}.back", Id::new(20)).parse().unwrap();
+    let name: model::EndpointName = format!("web.1.{}.back", Id::new(20)).parse().unwrap();
     assert_eq!(topology.endpoints[&name].interface, "eth1");
 }
 
@@ -207,7 +207,7 @@ fn a_host_port_stays_with_the_service_whose_task_has_it() {
     });
     let topology = topology(&world, TaskState::Running);
     let counts = |name: &str| {
-        let service = &topology.services[&name.parse().unwrap()];
+        let service = &topology.services[&name.parse::<model::ServiceName>().unwrap()];
         (service.published.len(), service.endpoints.len())
     };
     assert_eq!([counts("holder"), counts("web")], [(1, 1), (1, 0)]);

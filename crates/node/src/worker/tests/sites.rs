@@ -322,7 +322,7 @@ impl Sites {
         let tasks = tasks.filter(|it| it.node.is_some_and(|node| working.contains(&node)));
         assert_eq!(joined.topology.tasks.len(), tasks.count());
         for service in self.state.all::<Service>() {
-            let name = service.spec.name.to_string().parse().unwrap();
+            let name: model::ServiceName = service.spec.name.to_string().parse().unwrap();
             let ports = joined
                 .topology
                 .services

@@ -23,10 +23,10 @@ fn what_is_not_given_is_decided() {
     let topology = validate(&cluster()).unwrap();
     assert_eq!(topology.data_path_port.get(), 4789);
     assert_eq!(topology.ingress.as_ref().unwrap().vni.get(), 4096);
-    let n2 = &topology.nodes[&"n2".parse().unwrap()];
+    let n2 = &topology.nodes[&"n2".parse::<model::NodeName>().unwrap()];
     assert_eq!(n2.gateway.v4.unwrap().to_string(), "172.30.1.0/24");
     assert_eq!(n2.gateway.v6.unwrap().to_string(), "fd00:6e65:7464:1::/64");
-    let network = &topology.networks[&"app".parse().unwrap()];
+    let network = &topology.networks[&"app".parse::<model::NetworkName>().unwrap()];
     assert_eq!(network.gateways, addresses("10.0.1.1", "fd00:1::1"));
     let web = &topology.endpoints[&name("web-2")];
     assert_eq!(web.addresses, addresses("10.0.1.3", "fd00:1::3"));
@@ -35,14 +35,14 @@ fn what_is_not_given_is_decided() {
     assert_eq!(task.gateway, addresses("172.30.1.2", "fd00:6e65:7464:1::2"));
     assert_eq!(task.ingress, addresses("10.255.0.3", "fd00:255::3"));
     assert_eq!(task.gateway_interface.as_deref(), Some("eth1"));
-    let service = &topology.services[&"web".parse().unwrap()];
+    let service = &topology.services[&"web".parse::<model::ServiceName>().unwrap()];
     assert_eq!(service.vips, addresses("10.0.1.128", "fd00:1::8000"));
 }
 
 #[test]
 fn every_frontend_has_backends_of_its_own_family_and_network() {
     let topology = validate(&cluster()).unwrap();
-    let service = &topology.services[&"web".parse().unwrap()];
+    let service = &topology.services[&"web".parse::<model::ServiceName>().unwrap()];
     assert_eq!(service.frontends.len(), 4);
     for frontend in &service.frontends {
         assert_eq!(frontend.backends.len(), 2);
@@ -85,7 +85,7 @@ fn ports_with_one_target_share_their_backends() {
     };
     topology.services[0].value.ports = Field::Given(at(41, vec![mapped(80), mapped(81)]));
     let topology = validate(&topology).unwrap();
-    let frontends = &topology.services[&"web".parse().unwrap()].frontends;
+    let frontends = &topology.services[&"web".parse::<model::ServiceName>().unwrap()].frontends;
     assert_eq!(frontends[0].backends, frontends[1].backends);
     assert_ne!(
         frontends[0].backends, frontends[2].backends,
@@ -129,7 +129,7 @@ fn interfaces_are_numbered_within_the_task_and_the_way_out_comes_last() {
 fn nodes_have_ingress_addresses_that_no_task_moves() {
     let mut topology = cluster();
     let of = |topology: &Topology, node: &str| {
-        let node = &topology.nodes[&node.parse().unwrap()];
+        let node = &topology.nodes[&node.parse::<model::NodeName>().unwrap()];
         let texts = node.ingress.iter().map(ToString::to_string);
         texts.collect::<Vec<_>>().join(" ")
     };
@@ -181,7 +181,7 @@ fn weights_states_and_affinities_are_carried() {
     topology.services[0].value.backends[0].value.state = text(40, "draining");
     topology.services[0].value.backends[1].value.weight = Field::Given(at(40, 0));
     let topology = validate(&topology).unwrap();
-    let service = &topology.services[&"web".parse().unwrap()];
+    let service = &topology.services[&"web".parse::<model::ServiceName>().unwrap()];
     let endpoints = service.endpoints.iter().map(|it| (it.weight, it.state));
     let (draining, ready) = (model::BackendState::Draining, model::BackendState::Ready);
     assert_eq!(endpoints.collect::<Vec<_>>(), [(1, draining), (0, ready)]);
@@ -195,6 +195,6 @@ fn weights_states_and_affinities_are_carried() {
             .count(),
         4
     );
-    let weights = topology.backends.values().filter(|it| it.weight == 0);
-    assert!(weights.clone().count() == 4 && weights.clone().all(|it| it.endpoint == name("web-2")));
+    let weights = || topology.backends.values().filter(|it| it.weight == 0);
+    assert!(weights().count() == 4 && weights().all(|it| it.endpoint == name("web-2")));
 }

@@ -1,0 +1,152 @@
+//! The desired state of nodes, from a topology file.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use dataplane::*;
+
+use super::entries::algorithm;
+use super::*;
+use crate::topology_file::load::check_text;
+
+fn part(node: &str) -> Desired {
+    let topology = check_text(include_str!("../topology_file/tests/cluster.toml")).unwrap();
+    desired(&topology, &node.parse().unwrap()).unwrap()
+}
+
+fn at(address: &str) -> IpAddr {
+    address.parse().unwrap()
+}
+
+#[test]
+fn a_trace_calls_algorithms_as_the_topology_does() {
+    for one in model::Algorithm::ALL {
+        let told = trace::algorithm_name(algorithm(*one));
+        assert_eq!(told, one.as_str());
+    }
+}
+
+#[test]
+fn each_node_has_its_own_attachments_and_knows_the_others_endpoints() {
+    let (n1, n2) = (part("n1"), part("n2"));
+    assert_eq!(n1.vteps, BTreeSet::from([at("192.0.2.12")]));
+    assert_eq!(n1.attachments.keys().collect::<Vec<_>>(), ["web-1"]);
+    assert_eq!(n2.attachments.keys().collect::<Vec<_>>(), ["db-1", "web-2"]);
+    let web = &n1.attachments["web-1"];
+    assert_eq!(web.namespace, PathBuf::from("/run/netns/q-web-1"));
+    let addresses: Vec<_> = web.addresses.iter().map(ToString::to_string).collect();
+    assert_eq!(addresses, ["10.0.1.2/24", "fd00:1::2/64"]);
+    let key = (NetId(4097), at("10.0.1.2"));
+    assert_eq!(
+        n1.endpoints[&key].location,
+        Location::Attachment("web-1".to_owned())
+    );
+    assert_eq!(
+        n2.endpoints[&key].location,
+        Location::Node(at("192.0.2.11"))
+    );
+    assert_eq!(
+        n1.endpoints.keys().collect::<Vec<_>>(),
+        n2.endpoints.keys().collect::<Vec<_>>()
+    );
+}
+
+#[test]
+fn a_published_task_is_reached_at_its_ingress_address() {
+    let n1 = part("n1");
+    let gateway = &n1.gateways[&PathBuf::from("/run/netns/q-web-1")];
+    assert_eq!(gateway.interface, "eth1");
+    assert_eq!(
+        gateway.addresses,
+        [at("172.31.1.2"), at("fd00:6e65:7464::2")]
+    );
+    assert_eq!(gateway.ingress, [at("10.255.0.2"), at("fd00:255::2")]);
+    let key = (NetId(4096), at("10.255.0.2"));
+    let location = Location::Gateway("/run/netns/q-web-1".into());
+    assert_eq!(n1.endpoints[&key].location, location);
+}
+
+#[test]
+fn a_port_is_answered_where_it_is_published() {
+    let part = |more: &str| {
+        let text = include_str!("../topology_file/tests/cluster.toml");
+        let (one, other) = text.split_at(text.find("publish = [{").unwrap() + "publish = [{".len());
+        let topology = check_text(&format!("{one} {more},{other}")).unwrap();
+        ["n1", "n2"].map(|node| desired(&topology, &node.parse().unwrap()).unwrap())
+    };
+    let [n1, n2] = part("nodes = ['n2']");
+    assert!(n1.published.is_empty(), "{:?}", n1.published);
+    assert_eq!(n2.published.len(), 2);
+    let [n1, n2] = part("addresses = ['192.0.2.99']");
+    let addresses: Vec<_> = n1.published.keys().map(|it| it.address).collect();
+    assert_eq!(addresses, [at("192.0.2.99")]);
+    assert_eq!(n1.published, n2.published);
+    let [n1, n2] = part("mode = 'host'");
+    let behind = |part: &Desired| -> BTreeSet<u32> {
+        let services = part.published.values();
+        services.flat_map(|it| it.backends.clone()).collect()
+    };
+    let (here, there) = (behind(&n1), behind(&n2));
+    assert!(!here.is_empty() && !there.is_empty());
+    assert!(here.is_disjoint(&there), "{here:?} {there:?}");
+}
+
+#[test]
+fn every_node_balances_alike() {
+    let (n1, n2) = (part("n1"), part("n2"));
+    assert_eq!((&n1.services, &n1.published), (&n2.services, &n2.published));
+    assert_eq!(n1.backends, n2.backends);
+    assert_eq!((n1.services.len(), n1.published.len()), (4, 2));
+    let dns = Frontend {
+        net: NetId(4097),
+        address: at("10.0.1.10"),
+        port: Some((53, 17)),
+    };
+    let balanced = &n1.services[&dns];
+    assert_eq!(balanced.algorithm, Algorithm::SourceHash);
+    let weights: Vec<_> = balanced
+        .backends
+        .iter()
+        .map(|id| n1.backends[id].weight)
+        .collect();
+    assert_eq!(weights, [1, 3]);
+    let mesh = Published {
+        address: at("::"),
+        port: 8080,
+        protocol: 6,
+    };
+    let first = &n1.backends[&n1.published[&mesh].backends[0]];
+    assert_eq!(
+        (first.net, first.address, first.port),
+        (NetId(4096), at("fd00:255::2"), 8080)
+    );
+}
+
+#[test]
+fn whatever_is_named_exists() {
+    for part in [part("n1"), part("n2")] {
+        let all = part.services.values().chain(part.published.values());
+        assert!(
+            all.flat_map(|it| &it.backends)
+                .all(|id| part.backends.contains_key(id))
+        );
+        let known = |it: &Backend| part.endpoints.contains_key(&(it.net, it.address));
+        assert!(part.backends.values().all(known));
+        assert!(
+            part.services
+                .keys()
+                .all(|it| part.networks.contains_key(&it.net))
+        );
+    }
+}
+
+#[test]
+fn a_node_that_is_not_there_has_no_part() {
+    let topology = check_text(include_str!("../topology_file/tests/cluster.toml")).unwrap();
+    assert_eq!(desired(&topology, &"n9".parse().unwrap()), None);
+}
+
+pub(super) fn desired(topology: &Arc<Topology>, node: &NodeName) -> Option<Desired> {
+    Translator::new(node.clone(), topology).update(topology, &PolicyInput::default())
+}
