@@ -5,11 +5,17 @@
 //! reported, and affect no others. A node checks new records of its own before it publishes them: in a conflict the
 //! later one is refused by its own node, whatever the names are. Backends of dead nodes get no new connections, but a
 //! service never loses its last backends.
+//!
+//! [`join`] defines the result. [`Store`] gets the same one by joining only the records that a change can affect.
 
+mod claims;
 mod joined;
 mod marks;
+mod numbers;
+mod owners;
 mod sources;
 mod steering;
+mod store;
 #[cfg(test)]
 mod tests;
 
@@ -18,9 +24,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use model::{NodeName, Port};
+use numbers::NumberIndex;
+pub use owners::{OwnerState, Owners, RecordMap};
 use sources::Sources;
+pub use store::Store;
 
-use crate::Topology;
+use crate::validate::validate_noting_allocation;
+use crate::{ProblemKind, Topology};
 
 /// Records and liveness of one node.
 #[derive(Clone, Debug)]
@@ -61,25 +71,57 @@ pub struct Refusal {
 /// Joins the records of all nodes.
 #[must_use]
 pub fn join(owners: &[Owner<'_>], data_path_port: Port) -> Cluster {
+    resolve(owners, data_path_port).cluster
+}
+
+/// The result of a join, with all that the store needs to combine it with others.
+struct Resolution {
+    cluster: Cluster,
+    numbers: NumberIndex,
+    /// Whether records that share no claim may have affected each other, as by the allocation of an address.
+    is_entangled: bool,
+}
+
+fn resolve(owners: &[Owner<'_>], data_path_port: Port) -> Resolution {
     let (mut sources, mut refusals) = Sources::read(owners);
+    let mut is_entangled = false;
     let mut topology = loop {
         let (file, doubts) = sources.file(data_path_port);
-        match crate::validate(&file) {
-            Ok(topology) => {
+        match validate_noting_allocation(&file) {
+            Ok((topology, has_allocated)) => {
+                is_entangled |= has_allocated;
                 refusals.extend(doubts);
                 break topology;
             }
-            Err(problems) => refusals.extend(sources.refuse(&problems)),
+            Err(problems) => {
+                let is_shortage = |it: &ProblemKind| {
+                    matches!(
+                        it,
+                        ProblemKind::SubnetExhausted { .. } | ProblemKind::PoolExhausted { .. }
+                    )
+                };
+                // A problem without a line costs the last record, whichever that is.
+                is_entangled |= problems.iter().all(|it| it.line == 0)
+                    || problems.iter().any(|it| is_shortage(&it.kind));
+                refusals.extend(sources.refuse(&problems));
+            }
         }
     };
+    // Replaced backends keep their numbers from others.
+    let numbers = NumberIndex::of(&topology);
     topology.steering = steering::join(owners);
     marks::mark(&mut topology, owners);
     marks::remove_replaced(&mut topology, owners);
     refusals.sort();
     refusals.dedup();
-    Cluster {
+    let cluster = Cluster {
         topology,
         refusals,
         untold: sources.untold(),
+    };
+    Resolution {
+        cluster,
+        numbers,
+        is_entangled,
     }
 }

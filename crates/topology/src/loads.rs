@@ -21,7 +21,7 @@ use model::ServiceName;
 use model::persistent::{OrdMap, Persistent as _, changes};
 use model::{NodeName, PublishMode};
 
-/// Prefix of the records' keys, followed by the service's name. Only this module uses it.
+/// Prefix of the records' keys, followed by the service's name.
 pub const PREFIX: &str = "load/";
 
 /// Bytes of such records that all nodes together publish in a round.
@@ -128,6 +128,12 @@ impl Loads {
     pub fn backends(&mut self, topology: &Topology) -> BTreeSet<u32> {
         self.follow(topology);
         self.shared.values().flatten().flatten().copied().collect()
+    }
+
+    /// Whether no service of the last topology compares loads, so that those of other nodes do not matter.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        self.shared.is_empty()
     }
 
     fn follow(&mut self, topology: &Topology) {

@@ -11,9 +11,11 @@ pub(crate) mod steering;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use gossip::limits;
+use model::persistent::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::raw::{
@@ -50,6 +52,7 @@ type Filtered = Vec<(Located<Publish>, Vec<String>)>;
 /// Prefix of the key of a [`Filtered`]. It sorts after that of services: these records are written last, and the last
 /// ones are sent first.
 const FILTERED: &str = "source/";
+pub(crate) const ENDPOINT: &str = "endpoint/";
 pub(crate) const SERVICE: &str = "service/";
 
 /// Cuts a node's file, completed by [`crate::complete`], into records.
@@ -104,6 +107,28 @@ pub fn object(key: &str) -> Cow<'_, str> {
         Some(service) => format!("{SERVICE}{service}").into(),
         None => key.into(),
     }
+}
+
+/// The records of one [`object`] among those of a node.
+pub(crate) fn of_object<'a>(
+    records: &'a OrdMap<Arc<str>, Arc<[u8]>>,
+    key: &str,
+) -> Vec<(&'a str, &'a Arc<[u8]>)> {
+    let mut found = Vec::from_iter(records.get_key_value(key));
+    if let Some(name) = key.strip_prefix(SERVICE) {
+        let keys = [FILTERED, steering::STEERING].map(|it| [it, name].concat());
+        found.extend(
+            keys.iter()
+                .filter_map(|it| records.get_key_value(it.as_str())),
+        );
+        let spans = records.range::<_, str>((Included(spans::SPANS), Unbounded));
+        let spans = spans.take_while(|(it, _)| it.starts_with(spans::SPANS));
+        found.extend(spans.filter(|(it, _)| object(it) == key));
+    }
+    found
+        .into_iter()
+        .map(|(key, body)| (&**key, body))
+        .collect()
 }
 
 /// Moves the ports with restricted clients out of a service, into a record of their own.

@@ -50,6 +50,13 @@ const DEFAULT_DATA_PATH_PORT: i64 = 4789;
 /// Everything that is wrong, by line. The list is empty if the only fault is a field that is
 /// [`Field::Malformed`], which has been reported by whoever made it.
 pub fn validate(raw: &raw::Topology) -> Result<Topology, Vec<Problem>> {
+    validate_noting_allocation(raw).map(|(topology, _)| topology)
+}
+
+/// As [`validate`]; also returns whether an address was allocated that the input does not state.
+pub(crate) fn validate_noting_allocation(
+    raw: &raw::Topology,
+) -> Result<(Topology, bool), Vec<Problem>> {
     let mut report = Report::default();
     let data_path_port = data_path_port(&raw.data_path_port, &mut report);
     let mut nodes = nodes::read(raw, &mut report);
@@ -76,19 +83,20 @@ pub fn validate(raw: &raw::Topology) -> Result<Topology, Vec<Problem>> {
         },
         &mut report,
     );
+    let has_allocated = report.has_allocated;
     report.finish()?;
     let Some(data_path_port) = data_path_port else {
         return Err(Vec::new());
     };
-    Ok(assemble::Parts {
+    let parts = assemble::Parts {
         data_path_port,
         nodes,
         networks,
         endpoints,
         services,
         addresses,
-    }
-    .assemble())
+    };
+    Ok((parts.assemble(), has_allocated))
 }
 
 fn data_path_port(field: &Field<i64>, report: &mut Report) -> Option<Port> {

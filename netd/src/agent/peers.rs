@@ -4,7 +4,7 @@
 //! after it is applied here, so that peers never send to a node that is not ready. A backend is first published as
 //! draining, and removed once all nodes have taken it out of their backend tables.
 
-mod hearing;
+mod feed;
 mod memory;
 mod pending_drain;
 mod start;
@@ -17,17 +17,17 @@ use std::time::Duration;
 use gossip::{Body, Mark, limits};
 use ipnetwork::IpNetwork;
 use members::{Acknowledgement, Change, Cluster, Ended, Snapshot, WriteError};
-use model::{BackendState, HostNetworks, NodeName, Port};
+use model::{BackendState, HostNetworks, NodeName};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
-use topology::cluster::{self, Refusal};
+use topology::cluster::{self, Owners, Refusal, Store};
 use topology::loads::{Loads, Others};
 use topology::record;
 use topology::{Place, Topology, raw};
 use tracing::{debug, warn};
 
-use self::hearing::{Heard, published};
+use self::feed::{Feed, published};
 use self::memory::Memory;
 use self::pending_drain::PendingDrain;
 use self::start::GossipThread;
@@ -45,7 +45,10 @@ pub(super) struct Peers {
     cluster: Cluster,
     snapshots: watch::Receiver<Arc<Snapshot>>,
     place: Place,
-    data_path_port: Port,
+    feed: Feed,
+    pub(super) store: Store,
+    /// The gateway blocks and the addresses of other nodes.
+    taken: Vec<IpNetwork>,
     /// The last valid file; until there is one, the records that this node published before the
     /// restart.
     own: Own,
@@ -75,7 +78,8 @@ pub(super) struct Peers {
 /// The last merge.
 #[derive(Debug)]
 struct Joined {
-    heard: Heard,
+    owners: Owners,
+    cluster: cluster::Cluster,
     records: Records,
     /// Objects of this node that have no record.
     refusals: Vec<Refusal>,
@@ -124,6 +128,7 @@ impl Peers {
     /// Takes what managers have assigned to this node, in the place of a file.
     pub(super) fn assign(&mut self, mut part: raw::Topology) {
         self.assigned = Some(part.clone());
+        self.receive();
         gateway::put(&mut part, &self.gateway());
         match self.own.assigned(part, &self.place) {
             Ok(next) => {
@@ -149,16 +154,32 @@ impl Peers {
         self.host = host.clone();
     }
 
+    /// Takes the latest snapshot of gossip.
+    fn receive(&mut self) -> Arc<Snapshot> {
+        let (snapshot, now) = (self.snapshots.borrow().clone(), Instant::now().into_std());
+        self.memory
+            .fade(feed::has_company(&snapshot, &self.place.node), now);
+        self.feed.update(&snapshot, &self.memory, now);
+        if std::mem::take(&mut self.feed.has_other_nodes) {
+            self.taken = gateway::taken(&self.place.node, &snapshot);
+            self.taken
+                .extend(self.cluster.addresses().into_iter().map(IpNetwork::from));
+        }
+        snapshot
+    }
+
     /// The blocks of addresses by which this node's tasks leave it.
     fn gateway(&self) -> Vec<IpNetwork> {
-        let snapshot = self.snapshots.borrow().clone();
-        let mut taken = gateway::taken(&self.place.node, &snapshot);
-        taken.extend(self.cluster.addresses().into_iter().map(IpNetwork::from));
-        gateway::choose(&self.own.gateway(), self.place.address, &taken, &self.host)
+        gateway::choose(
+            &self.own.gateway(),
+            self.place.address,
+            &self.taken,
+            &self.host,
+        )
     }
 
     /// Gives this node's tasks other ways out if another node has turned out to have theirs.
-    fn make_way(&mut self) {
+    fn resolve_gateway_conflict(&mut self) {
         let is_settled = self.pending_drain.is_none();
         if let Some(part) = self.assigned.take_if(|_| is_settled) {
             if self.gateway() == self.own.gateway() {
@@ -199,8 +220,11 @@ impl Peers {
     /// # Errors
     /// When this node takes no part in gossip any more, and will not until netd is started again.
     pub(super) async fn changed(&mut self) -> Result<(), Ended> {
-        while let Some(joined) = &self.joined {
-            let loss = hearing::next_loss(&self.snapshots.borrow(), &self.memory, &joined.heard);
+        while self
+            .joined
+            .as_ref()
+            .is_some_and(|it| it.owners == self.feed.owners)
+        {
             let pending_drain = async {
                 match &mut self.pending_drain {
                     Some(pending_drain) => (&mut pending_drain.known).await,
@@ -211,7 +235,7 @@ impl Peers {
                 .memory
                 .due()
                 .into_iter()
-                .chain(loss)
+                .chain(self.feed.next_loss)
                 .min()
                 .map(Instant::from_std);
             tokio::select! {
@@ -234,7 +258,7 @@ impl Peers {
                 }
                 heard = self.snapshots.changed() => {
                     heard.map_err(|_| Ended)?;
-                    if !self.is_old() {
+                    if !self.acknowledge_unchanged() {
                         return Ok(());
                     }
                 }
@@ -245,13 +269,13 @@ impl Peers {
 
     /// Whether the latest snapshot leaves the cluster unchanged; it is then acknowledged at once.
     /// This is common: other nodes publish backend loads continuously.
-    fn is_old(&mut self) -> bool {
-        let snapshot = Arc::clone(&self.snapshots.borrow_and_update());
+    fn acknowledge_unchanged(&mut self) -> bool {
+        let snapshot = self.receive();
         let node = &self.place.node;
         let Some(joined) = &mut self.joined else {
             return false;
         };
-        if joined.heard != hearing::heard(&snapshot, node, &self.memory) {
+        if joined.owners != self.feed.owners {
             return false;
         }
         joined.mark = snapshot.mark;
@@ -295,55 +319,42 @@ impl Peers {
 
     /// Merges the records of all nodes, if any have changed.
     pub(super) fn join(&mut self) -> MergeOutcome {
-        self.make_way();
-        let snapshot = Arc::clone(&self.snapshots.borrow_and_update());
+        self.snapshots.mark_unchanged();
+        let snapshot = self.receive();
+        self.resolve_gateway_conflict();
         let (mut records, missing) = self.records();
         let mut refusals = self.own.refusals.clone();
         refusals.extend(take_oversized(&mut records, &self.place.node));
         let mut errors = self.mistakes.clone();
         errors.extend(missing);
-        let has_company = hearing::has_company(&snapshot, &self.place.node);
-        self.memory.fade(has_company, Instant::now().into_std());
-        self.memory.keep(&snapshot, false);
-        let heard = hearing::heard(&snapshot, &self.place.node, &self.memory);
-        let mark = snapshot.mark;
-        if let Some(last) = &mut self.joined
-            && last.heard == heard
-            && last.records == records
-            && last.refusals == refusals
-        {
-            last.mark = mark;
-            return MergeOutcome {
-                cluster: None,
-                errors,
-            };
+        if self.joined.as_ref().is_none_or(|it| it.records != records) {
+            self.feed.set_own(&records);
         }
-        let (joined, publishable) = self.beside(&records, &snapshot);
-        let loaded = self.own.within(joined.topology);
-        self.is_in_force = false;
+        self.memory.keep(&snapshot, &self.feed.owners, false);
+        let cluster = self.store.update(&self.feed.owners).clone();
+        let is_new = self
+            .joined
+            .as_ref()
+            .is_none_or(|it| it.cluster != cluster || it.refusals != refusals);
+        let changed = is_new.then(|| {
+            (
+                self.own.within(cluster.topology.clone()),
+                [&refusals[..], &cluster.refusals].concat(),
+            )
+        });
+        self.is_in_force &= !is_new;
         self.joined = Some(Joined {
-            heard,
+            owners: self.feed.owners.clone(),
+            publishable: publishable(&records, &cluster),
+            cluster,
             records,
-            refusals: refusals.clone(),
-            publishable,
-            mark,
+            refusals,
+            mark: snapshot.mark,
         });
         MergeOutcome {
-            cluster: Some((loaded, [refusals, joined.refusals].concat())),
+            cluster: changed,
             errors,
         }
-    }
-
-    /// Merges this node's records with those of the others. Also returns those that may be
-    /// published.
-    fn beside(&self, records: &Records, snapshot: &Snapshot) -> (cluster::Cluster, Records) {
-        let told = published(snapshot, &self.place.node);
-        let own = (&self.place.node, records, &told);
-        let owners = hearing::owners(own, snapshot, &self.memory);
-        let joined = cluster::join(&owners, self.data_path_port);
-        let mut publishable = records.clone();
-        publishable.retain(|key, _| !joined.untold.contains(&*record::object(key)));
-        (joined, publishable)
     }
 
     /// Returns this node's records and the errors in its file.
@@ -372,12 +383,11 @@ impl Peers {
             self.unattached.clone_from(unattached);
             return;
         }
-        let snapshot = Arc::clone(&self.snapshots.borrow());
+        let snapshot = self.receive();
         let said = published(&snapshot, &self.place.node);
-        let has_news = joined.records != said;
-        if has_news && joined.heard != hearing::heard(&snapshot, &self.place.node, &self.memory) {
+        if joined.records != said {
             // Records received meanwhile may conflict with the new local ones.
-            joined.publishable = self.beside(&joined.records, &snapshot).1;
+            joined.publishable = publishable(&joined.records, self.store.update(&self.feed.owners));
         }
         let changes = changes(&said, &joined.publishable);
         self.joined = Some(joined);
@@ -415,11 +425,13 @@ impl Peers {
         carried: &BTreeMap<u32, u32>,
     ) -> BTreeMap<u32, Others> {
         let snapshot = Arc::clone(&self.snapshots.borrow());
-        let round = self.loads.round(
-            topology,
-            &hearing::all_published(&snapshot, &self.memory),
-            carried,
-        );
+        // This node may still have to withdraw its own.
+        let owners = if self.loads.is_unused() {
+            feed::loads([&self.place.node].into_iter(), &snapshot, &self.memory)
+        } else {
+            feed::loads(snapshot.tables.keys(), &snapshot, &self.memory)
+        };
+        let round = self.loads.round(topology, &owners, carried);
         for refusal in &round.refusals {
             debug!(owner = %refusal.owner, record = refusal.key, "not believed: {}", refusal.why);
         }
@@ -432,7 +444,7 @@ impl Peers {
     }
 
     /// Leaves the others for good, and forgets them; returns what is left: this node alone.
-    pub(super) async fn leave(self) -> Option<Loaded> {
+    pub(super) async fn leave(mut self) -> Option<Loaded> {
         self.memory.erase();
         self.cluster.leave().await;
         let alone = self
@@ -448,11 +460,18 @@ impl Peers {
         if self.departs {
             self.cluster.leave().await;
         } else {
-            let snapshot = Arc::clone(&self.snapshots.borrow());
-            self.memory.keep(&snapshot, true);
+            let snapshot = self.receive();
+            self.memory.keep(&snapshot, &self.feed.owners, true);
             self.cluster.stop().await;
         }
     }
+}
+
+/// The records of this node that do not conflict with those of others.
+fn publishable(records: &Records, cluster: &cluster::Cluster) -> Records {
+    let mut records = records.clone();
+    records.retain(|key, _| !cluster.untold.contains(&*record::object(key)));
+    records
 }
 
 /// Removes the objects that exceed a limit of gossip: one write with them would publish nothing.

@@ -1,5 +1,7 @@
 //! The desired state of nodes, from a topology file.
 
+mod histories;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -131,13 +131,13 @@ fn ingress(users: &Users<'_>, report: &mut Report) -> (Vec<PerFamily<IpAddr>>, N
         );
         addresses.push(space.complete(&task.ingress, From::Start, user, report));
     }
-    (addresses, of_nodes(users, space))
+    (addresses, of_nodes(users, space, report))
 }
 
 type NodeAddresses = BTreeMap<NodeName, PerFamily<IpAddr>>;
 
 /// A node that finds no place goes without: its own processes reach no published port on it.
-fn of_nodes(users: &Users<'_>, mut space: Spaces) -> NodeAddresses {
+fn of_nodes(users: &Users<'_>, mut space: Spaces, report: &mut Report) -> NodeAddresses {
     let quiet = &mut Report::default();
     let mut addresses = NodeAddresses::new();
     for (name, node) in by_line(users) {
@@ -145,6 +145,7 @@ fn of_nodes(users: &Users<'_>, mut space: Spaces) -> NodeAddresses {
         let taken = space.complete(&node.ingress, From::Middle, user, quiet);
         addresses.insert(name.clone(), taken);
     }
+    report.has_allocated |= quiet.has_allocated;
     addresses
 }
 
@@ -284,6 +285,7 @@ impl Spaces {
             else {
                 continue;
             };
+            report.has_allocated |= asked.get(family).is_none();
             let taken = match (asked.get(family), from) {
                 (Some(address), _) => Some(address.value),
                 (None, From::Start) => space.take_from_start(),

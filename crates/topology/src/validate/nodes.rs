@@ -162,6 +162,7 @@ fn read_one(
         if gateway.get(family).is_some() {
             continue;
         }
+        report.has_allocated = true;
         match block(pool, position) {
             Some(subnet) => {
                 gateway.insert(

@@ -16,6 +16,8 @@ use crate::{Problem, ProblemKind};
 pub(super) struct Report {
     problems: Vec<Problem>,
     incomplete: bool,
+    /// Whether an address that is in use was not stated, and so depends on all others.
+    pub(super) has_allocated: bool,
 }
 
 /// Which key is read: what its table describes, its name, the table's line.

@@ -8,16 +8,17 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
 use members::{Presence, Snapshot};
 use model::NodeName;
 use serde::{Deserialize, Serialize};
+use topology::cluster::Owners;
 use topology::record::{self, Record};
 use tracing::warn;
 
 use super::Records;
-use super::hearing::desired_state;
 
 /// Time after the start for gossip to rediscover saved nodes.
 const REDISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -42,9 +43,6 @@ struct Contents {
 /// Times of death by node. They follow the [`Contents`], where releases before 0.10.0 neither write nor read them.
 type Deaths = BTreeMap<String, SystemTime>;
 
-/// Fingerprint that detects unsaved changes: the versions of records, and the dead nodes.
-type Fingerprint = (BTreeMap<NodeName, (u64, usize)>, Vec<String>);
-
 /// Saved records of peers.
 #[derive(Debug)]
 pub(super) struct Memory {
@@ -61,8 +59,10 @@ pub(super) struct Memory {
     /// Whether the tasks of dead nodes get replaced.
     pub(super) has_managers: bool,
     until: Instant,
-    /// Time of the last write, and the versions written.
-    written: Option<(Instant, Fingerprint)>,
+    /// Time of the last write, and the records written.
+    written: Option<(Instant, Owners)>,
+    /// The thread of that write: it takes long in a large cluster, and must not delay a change.
+    writer: Option<JoinHandle<()>>,
     /// Whether newer records have arrived since.
     is_behind: bool,
 }
@@ -99,12 +99,14 @@ impl Memory {
             has_managers: false,
             until: started + REDISCOVERY_TIMEOUT,
             written: None,
+            writer: None,
             is_behind: false,
         }
     }
 
     /// Forgets everything, also what is written down: it is about another cluster.
-    pub(super) fn erase(&self) {
+    pub(super) fn erase(&mut self) {
+        self.await_writer();
         match fs::remove_file(&self.file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 warn!(file = %self.file.display(), %error, "cannot remove the saved records of other nodes");
@@ -175,25 +177,50 @@ impl Memory {
         }
     }
 
-    /// Saves the received records; rate-limited unless `is_last`.
-    pub(super) fn keep(&mut self, snapshot: &Snapshot, is_last: bool) {
-        let each = snapshot.tables.iter();
-        let versions = each.map(|(name, table)| (name.clone(), desired_state(table)));
-        let deaths = self.deaths(snapshot);
-        let fingerprint = (versions.collect(), deaths.keys().cloned().collect());
-        let written = self.written.as_ref();
-        self.is_behind = false;
-        if written.is_some_and(|(_, last)| *last == fingerprint) {
-            return;
+    /// Saves the received records if `owners` have changed; rate-limited and in the background unless `is_last`.
+    pub(super) fn keep(&mut self, snapshot: &Snapshot, owners: &Owners, is_last: bool) {
+        let is_outdated = self.written.as_ref().is_none_or(|(_, last)| last != owners);
+        if let Some((last, _)) = &mut self.written
+            && self.writer.as_ref().is_some_and(|it| !it.is_finished())
+        {
+            *last = Instant::now();
         }
-        self.is_behind = written.is_some_and(|(last, _)| last.elapsed() < REST);
-        if self.is_behind && !is_last {
-            return;
+        self.is_behind = is_outdated
+            && self
+                .written
+                .as_ref()
+                .is_some_and(|(last, _)| last.elapsed() < REST);
+        if is_outdated && (is_last || !self.is_behind) {
+            self.await_writer();
+            self.written = Some((Instant::now(), owners.clone()));
+            let unheard = self
+                .before
+                .iter()
+                .filter(|(name, _)| **name != self.node && self.of(name, snapshot).is_some());
+            let unheard = unheard
+                .map(|(name, it)| (name.clone(), it.clone()))
+                .collect();
+            let (file, tables, deaths) = (
+                self.file.clone(),
+                snapshot.tables.clone(),
+                self.deaths(snapshot),
+            );
+            let report = |error: io::Error| warn!(%error, "cannot save the records of other nodes");
+            let save = move || write(&file, &tables, unheard, &deaths).unwrap_or_else(report);
+            self.writer = thread::Builder::new()
+                .name("peers".to_owned())
+                .spawn(save)
+                .map_err(report)
+                .ok();
         }
-        self.written = Some((Instant::now(), fingerprint));
-        if let Err(error) = self.write(snapshot, &deaths) {
-            warn!(file = %self.file.display(), %error, "cannot save the records of other nodes");
+        if is_last {
+            self.await_writer();
         }
+    }
+
+    fn await_writer(&mut self) {
+        // A panic has been printed.
+        drop(self.writer.take().map(JoinHandle::join));
     }
 
     fn deaths(&self, snapshot: &Snapshot) -> Deaths {
@@ -205,33 +232,35 @@ impl Memory {
         };
         others.filter_map(death).collect()
     }
+}
 
-    fn write(&self, snapshot: &Snapshot, deaths: &Deaths) -> io::Result<()> {
-        let table = |(name, table): (&NodeName, &Arc<gossip::Table>)| {
-            let records = table.entries().filter(|(key, ..)| Record::has_key(key));
-            let records = records.map(|(key, body, _)| (key.to_owned(), body.to_vec()));
-            (name.to_string(), (table.version(), records.collect()))
-        };
-        let unheard = self.before.iter().filter_map(|(name, (version, _))| {
-            let records = self.of(name, snapshot).filter(|_| *name != self.node)?;
-            let records = records
-                .iter()
-                .map(|(key, body)| (key.clone(), body.to_vec()));
-            Some((name.to_string(), (*version, records.collect())))
-        });
-        let contents = Contents {
-            boot: boot(),
-            tables: snapshot.tables.iter().map(table).chain(unheard).collect(),
-        };
-        if let Some(directory) = self.file.parent() {
-            fs::create_dir_all(directory)?;
-        }
-        let draft = self.file.with_extension("new");
-        let bytes = postcard::to_allocvec(&(record::VERSION, contents, deaths))
-            .map_err(io::Error::other)?;
-        fs::write(&draft, bytes)?;
-        fs::rename(&draft, &self.file)
+fn write(
+    file: &Path,
+    tables: &gossip::Tables,
+    unheard: BTreeMap<NodeName, (u64, Records)>,
+    deaths: &Deaths,
+) -> io::Result<()> {
+    let table = |(name, table): (&NodeName, &Arc<gossip::Table>)| {
+        let records = table.entries().filter(|(key, ..)| Record::has_key(key));
+        let records = records.map(|(key, body, _)| (key.to_owned(), body.to_vec()));
+        (name.to_string(), (table.version(), records.collect()))
+    };
+    let unheard = unheard.into_iter().map(|(name, (version, records))| {
+        let records = records.into_iter().map(|(key, body)| (key, body.to_vec()));
+        (name.to_string(), (version, records.collect()))
+    });
+    let contents = Contents {
+        boot: boot(),
+        tables: tables.iter().map(table).chain(unheard).collect(),
+    };
+    if let Some(directory) = file.parent() {
+        fs::create_dir_all(directory)?;
     }
+    let draft = file.with_extension("new");
+    let bytes =
+        postcard::to_allocvec(&(record::VERSION, contents, deaths)).map_err(io::Error::other)?;
+    fs::write(&draft, bytes)?;
+    fs::rename(&draft, file)
 }
 
 /// Ignores files of another version; gossip soon restores their contents.
@@ -320,7 +349,7 @@ mod tests {
             memory.fade(false, deadline);
             assert_eq!(memory.dead_since(&n2, &snapshot), Some(deadline));
 
-            memory.keep(&snapshot, true);
+            memory.keep(&snapshot, &Owners::new(), true);
             let restarted = Memory::load(directory.path(), &memory.node);
             assert_eq!(nodes(&restarted), ["n2"]);
             assert!(restarted.dead_since(&n2, &snapshot).is_some());

@@ -11,12 +11,13 @@ use model::HostNetworks;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+use topology::cluster::Store;
 use topology::loads::Loads;
 use topology::record;
 use topology::{Place, raw};
 use tracing::info;
 
-use super::{Drains, Memory, Peers};
+use super::{Drains, Feed, Memory, Peers};
 use crate::config::Config;
 use crate::topology_file::Own;
 use node::agent::Gossip;
@@ -102,7 +103,9 @@ impl Peers {
             cluster,
             own,
             place,
-            data_path_port: gossip.data_path_port,
+            feed: Feed::new(config.node.clone()),
+            store: Store::new(gossip.data_path_port),
+            taken: Vec::new(),
             mistakes: Vec::new(),
             assigned: None,
             host: Arc::default(),

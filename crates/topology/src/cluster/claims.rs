@@ -1,0 +1,153 @@
+//! The ways in which objects can affect each other in a join.
+//!
+//! Two objects that share a claim are joined together: one refers to the other, or they may be in conflict. A rule of
+//! `validate` that compares two endpoints or services needs a claim here.
+
+use std::collections::BTreeSet;
+use std::hash::{Hash, Hasher};
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+
+use model::NodeName;
+use xxhash_rust::xxh64::Xxh64;
+
+use super::owners::Owners;
+use crate::NAMESPACES;
+use crate::raw::{Field, Located};
+use crate::record::{self, ENDPOINT, Record, SERVICE};
+
+/// An object's owner and key.
+pub(super) type ObjectId = Arc<(NodeName, Arc<str>)>;
+
+#[derive(Hash)]
+pub(super) enum Claim<'a> {
+    Endpoint(&'a str),
+    Service(&'a str),
+    Task(&'a NodeName, &'a Path),
+    Address(&'a str, IpAddr),
+    Ingress(IpAddr),
+    Gateway(IpAddr),
+    Port(i64),
+    /// The users of a network or a node depend on it, but not on each other.
+    UsesNetwork(&'a str),
+    UsesNode(&'a str),
+}
+
+impl Claim<'_> {
+    /// The index keeps hashes only. A collision joins more records than necessary, with the same result.
+    pub(super) fn digest(&self) -> u64 {
+        let mut hasher = Xxh64::new(0);
+        self.hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
+/// The relations of one object.
+#[derive(Debug, Default)]
+pub(super) struct Relations {
+    pub(super) claims: Vec<u64>,
+    pub(super) network: Option<String>,
+    /// The nodes that its ports name.
+    pub(super) nodes: BTreeSet<String>,
+}
+
+impl Relations {
+    pub(super) fn of(owners: &Owners, id: &ObjectId) -> Self {
+        let (mut relations, (owner, key)) = (Self::default(), &**id);
+        let records = owners
+            .get(owner)
+            .map(|it| record::of_object(&it.records, key));
+        let Some(records) = records.filter(|it| !it.is_empty()) else {
+            return relations;
+        };
+        // By the key, since the settings of a service count without its main record.
+        relations.claim(key.strip_prefix(ENDPOINT).map(Claim::Endpoint));
+        relations.claim(key.strip_prefix(SERVICE).map(Claim::Service));
+        for record in record::read(records).values().flatten() {
+            relations.add(owner, record);
+        }
+        relations
+    }
+
+    fn add(&mut self, owner: &NodeName, record: &Record) {
+        match record {
+            Record::Node(node) => self.claim(addresses(&node.value.ingress).map(Claim::Ingress)),
+            Record::Endpoint(Located {
+                value: endpoint, ..
+            }) => {
+                let namespace = text(&endpoint.namespace).map(|it| Path::new(NAMESPACES).join(it));
+                self.claim(namespace.as_deref().map(|it| Claim::Task(owner, it)));
+                self.claim(addresses(&endpoint.ingress).map(Claim::Ingress));
+                self.claim(addresses(&endpoint.gateway).map(Claim::Gateway));
+                self.attach(&endpoint.network, &endpoint.addresses);
+            }
+            Record::Service(Located { value: service, .. }) => {
+                let backends = service
+                    .backends
+                    .iter()
+                    .filter_map(|it| text(&it.value.endpoint));
+                self.claim(backends.map(Claim::Endpoint));
+                self.attach(&service.network, &service.vips);
+                for Located { value: port, .. } in &service.publish {
+                    self.claim(port.port.port.given().map(|it| Claim::Port(it.value)));
+                    let nodes = port.nodes.given().into_iter().flat_map(|it| &it.value);
+                    self.nodes.extend(nodes.map(|it| it.value.clone()));
+                }
+            }
+            Record::Ingress(_) | Record::Gateway(_) | Record::Network(_) => {}
+        }
+    }
+
+    fn attach(&mut self, network: &Field<String>, stated: &[Located<String>]) {
+        if let Some(network) = text(network) {
+            self.claim(addresses(stated).map(|it| Claim::Address(network, it)));
+            self.network = Some(network.to_owned());
+        }
+    }
+
+    fn claim<'a>(&mut self, claims: impl IntoIterator<Item = Claim<'a>>) {
+        self.claims.extend(claims.into_iter().map(|it| it.digest()));
+    }
+
+    fn digests(&self) -> impl Iterator<Item = u64> {
+        let network = self.network.as_deref().map(Claim::UsesNetwork);
+        let uses = self
+            .nodes
+            .iter()
+            .map(|it| Claim::UsesNode(it))
+            .chain(network);
+        uses.map(|it| it.digest())
+            .chain(self.claims.iter().copied())
+    }
+}
+
+/// The objects by their claims. `None` sorts first, and only begins a range.
+#[derive(Debug, Default)]
+pub(super) struct ClaimIndex(BTreeSet<(u64, Option<ObjectId>)>);
+
+impl ClaimIndex {
+    pub(super) fn replace(&mut self, id: &ObjectId, old: &Relations, new: &Relations) {
+        for claim in old.digests() {
+            self.0.remove(&(claim, Some(id.clone())));
+        }
+        self.0
+            .extend(new.digests().map(|it| (it, Some(id.clone()))));
+    }
+
+    pub(super) fn claimants(&self, claim: u64) -> impl Iterator<Item = &ObjectId> {
+        let range = self
+            .0
+            .range((claim, None)..)
+            .take_while(move |it| it.0 == claim);
+        range.filter_map(|it| it.1.as_ref())
+    }
+}
+
+fn text(field: &Field<String>) -> Option<&str> {
+    Some(&field.given()?.value)
+}
+
+fn addresses(texts: &[Located<String>]) -> impl Iterator<Item = IpAddr> {
+    texts.iter().filter_map(|it| it.value.parse().ok())
+}
