@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use dataplane::{Cleanup, Dataplane, Desired, Edit, Settings};
+use dataplane::{Cleanup, Dataplane, Desired, Settings};
 use integration::{command, netns};
 
 use self::firewall::Firewall;
@@ -199,12 +199,10 @@ impl Node {
         for number in 0..u32::try_from(count)? {
             let service = number.wrapping_mul(7919) % SERVICES;
             let after = kind.change(&before, service);
-            let there = Edit::between(&before, &after).context("more than an edit")?;
-            let back = Edit::between(&after, &before).context("more than an edit")?;
-            times.apply[0].push(self.apply(&after)?);
+            times.apply[0].push(self.apply(&unshared(&after))?);
             times.apply[1].push(self.apply(&before)?);
-            times.edit[0].push(self.edit(&there)?);
-            times.edit[1].push(self.edit(&back)?);
+            times.edit[0].push(self.apply(&after)?);
+            times.edit[1].push(self.apply(&before)?);
         }
         Ok(times)
     }
@@ -218,10 +216,14 @@ impl Node {
         }
         Ok(took)
     }
+}
 
-    fn edit(&mut self, edit: &Edit) -> Result<f64> {
-        let start = Instant::now();
-        self.runtime.block_on(self.dataplane.edit(edit))?;
-        Ok(start.elapsed().as_secs_f64())
+/// A copy that has to be compared entry by entry.
+fn unshared(desired: &Desired) -> Desired {
+    Desired {
+        endpoints: desired.endpoints.clone().into_iter().collect(),
+        backends: desired.backends.clone().into_iter().collect(),
+        services: desired.services.clone().into_iter().collect(),
+        ..desired.clone()
     }
 }

@@ -5,6 +5,7 @@
 //! `netd-lab down`. Every object is recorded in `/run/netd-lab/NAME/` before it is created, so that
 //! a partial lab can be removed as well.
 
+mod audit;
 pub mod clients;
 mod cluster;
 pub mod demo;
@@ -25,6 +26,7 @@ mod wire;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -57,6 +59,8 @@ pub struct Lab {
     netd: Option<PathBuf>,
     /// The lock of a shared lab.
     lease: Option<fs::File>,
+    /// Whether the test changes objects of netd, so that audits find differences.
+    is_tampered_with: AtomicBool,
 }
 
 impl Lab {
@@ -74,6 +78,7 @@ impl Lab {
             janitor,
             netd: None,
             lease: None,
+            is_tampered_with: false.into(),
         };
         wire::build(&lab.spec, &mut lab.record)?;
         Ok(lab)
@@ -91,6 +96,7 @@ impl Lab {
             janitor: None,
             netd: None,
             lease: None,
+            is_tampered_with: false.into(),
         })
     }
 
@@ -227,11 +233,16 @@ impl Drop for Lab {
         let Some(janitor) = self.janitor.take() else {
             return;
         };
+        let repairs = self.unexpected_repairs();
         if let Err(error) = down(self.name()) {
             let text = format!("taking down the lab {}: {error:#}\n", self.name());
             let _ = std::io::Write::write_all(&mut std::io::stderr(), text.as_bytes());
         }
         // Last: if this process dies during the removal, the janitor completes it.
         drop(janitor);
+        assert!(
+            repairs.is_empty(),
+            "an audit has found differences: {repairs:#?}"
+        );
     }
 }

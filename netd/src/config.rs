@@ -51,7 +51,7 @@ pub(crate) struct Config {
     pub(crate) attach: Option<AttachMethod>,
     /// Whether `forwarding` is `all`.
     pub(crate) forwards_for_others: bool,
-    pub(crate) audit_interval: Duration,
+    pub(crate) audit_interval: Option<Duration>,
     /// Empty to follow /etc/resolv.conf.
     pub(crate) dns: Vec<SocketAddr>,
     /// Empty to allow all clients.
@@ -268,8 +268,7 @@ impl Given {
             outside: self.outside(source.as_ref()),
             audit_interval: self
                 .number("audit_interval", AUDIT_INTERVAL)
-                .map(|seconds| Duration::from_secs(seconds.into()))
-                .unwrap_or_default(),
+                .map(|seconds| Duration::from_secs(seconds.into())),
             address_hook: self.path("address_hook").filter(|it| it != Path::new("")),
             oci_runtime: self.text("oci_runtime").filter(|it| !it.is_empty()),
             socket: self.path("socket").unwrap_or_default(),

@@ -44,6 +44,21 @@ impl Translator {
         }
     }
 
+    /// Returns a check, for another thread, that a translation of the whole topology gives the present result.
+    pub(crate) fn audit(&self) -> impl FnOnce() -> bool + Send + use<> {
+        let Self {
+            node,
+            topology,
+            desired,
+            policy,
+        } = self.clone();
+        move || {
+            Self::new(node, &topology)
+                .update(&topology, &policy.input)
+                .is_none_or(|it| it == desired)
+        }
+    }
+
     /// The desired state for the next topology; `None` when that lacks the node.
     pub(crate) fn update(
         &mut self,

@@ -2,6 +2,7 @@
 //!
 //! State and problem codes are to decide by; messages are for people.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -157,6 +158,9 @@ pub struct Audit {
     pub repaired: u64,
     /// The last repairs, newest first, at most 20.
     pub recent: Vec<Repair>,
+    /// The number of times that changes had to wait while the whole kernel state was read, by cause.
+    #[serde(default)]
+    pub full_passes: BTreeMap<String, u64>,
 }
 
 /// Something that another program had changed, and that netd has restored.

@@ -3,73 +3,90 @@
 //! An edit of the desired state is planned against this state instead of the contents of every map.
 //! Changes by other programs are therefore only found by the next audit.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+mod locations;
 
-use crate::backend_table;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use crate::backend_table::Demand;
 use crate::desired::Desired;
 use crate::edit::Edit;
-use crate::handle::{ApplyError, Dataplane, Report};
 use crate::kernel_state::{KernelState, LinkName};
-use crate::lower::{self, Facts};
-use crate::plan::rejection;
-use crate::plan::{self, Change, Observed, TableChange};
+use crate::lower::admission::Admission;
+use crate::lower::direct_return::{self, DirectReturn};
+use crate::lower::{self, Facts, Host};
+use crate::next_hops::NextHops;
+use crate::plan::rejection::Rejections;
+use crate::plan::{self, Change, Observed};
 use crate::problem::Problem;
 use crate::slice::{self, References};
-use crate::tables::{FrontendKey, TableLocation};
-
-/// Larger edits are applied as a full audit.
-const LARGEST_EDIT: usize = 4096;
+use crate::tables::MapUsage;
+use locations::Locations;
 
 /// The last applied state.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Applied {
-    desired: Desired,
-    relations: References,
-    facts: Facts,
-    /// Locations of the backend tables by frontend.
-    table_locations: BTreeMap<FrontendKey, TableLocation>,
+    /// Without the rejected objects. They are thus part of each edit, and get another chance.
+    pub(crate) desired: Desired,
+    pub(crate) facts: Facts,
+    pub(crate) locations: Locations,
     /// Interface indexes of the node.
-    index: BTreeMap<LinkName, u32>,
+    pub(crate) index: BTreeMap<LinkName, u32>,
+    references: References,
+    demand: Demand,
+    host: Host,
+}
+
+/// The facts that an edit needs anew.
+#[derive(Debug, Default)]
+pub(crate) struct EditFacts {
+    pub(crate) usage: Vec<MapUsage>,
+    /// Those namespaces of the edit's tasks that cannot be used, and the cookies of the others.
+    pub(crate) unusable: BTreeMap<PathBuf, Problem>,
+    pub(crate) cookies: BTreeMap<PathBuf, u64>,
+    /// For an edit of the nodes.
+    pub(crate) next_hops: Option<NextHops>,
+}
+
+/// Input of the planner for the objects that an edit affects.
+#[derive(Debug)]
+pub(crate) struct Staged {
+    pub(crate) wanted: KernelState,
+    /// Without the capacity of the array of backend tables, and its quarantined ranges.
+    pub(crate) observed: Observed,
+    pub(crate) rejected: Rejections,
 }
 
 impl Applied {
-    /// The state after `changes` turned `observed` into `wanted` without errors.
+    /// The state after a plan has turned `observed` into `wanted` without errors, but for the [`Locations`] of its tables.
     pub(crate) fn new(
         desired: Desired,
-        (facts, wanted): (Facts, &KernelState),
-        (observed, changes): (Observed, &[Change]),
+        facts: Facts,
+        wanted: &KernelState,
+        observed: Observed,
         index: BTreeMap<LinkName, u32>,
     ) -> Self {
-        let mut table_locations = observed.table_locations;
-        follow(&mut table_locations, changes);
         Self {
-            relations: References::of(&desired),
+            references: References::of(&desired),
+            demand: Demand::of(&desired),
+            host: Host::of(&desired, &facts),
             desired,
             facts: Facts {
                 vteps: wanted.tables.numbers(),
                 ..facts
             },
-            table_locations,
+            locations: Locations::new(observed.table_locations),
             index,
         }
-    }
-
-    /// The desired state that was applied.
-    pub(crate) const fn desired(&self) -> &Desired {
-        &self.desired
-    }
-
-    /// The assigned node numbers, independent of the kernel.
-    pub(crate) const fn vteps(&self) -> &BTreeMap<u32, abi::Address> {
-        &self.facts.vteps
     }
 
     /// The changes needed to restore the last applied state; `wanted` is derived from `desired` and
     /// `facts`.
     pub(crate) fn drift(
         &self,
-        (desired, facts, wanted): (&Desired, &Facts, &KernelState),
+        desired: &Desired,
+        facts: &Facts,
+        wanted: &KernelState,
         observed: &mut Observed,
     ) -> Vec<Change> {
         // Ignore expired previous tables: the planner removes them itself.
@@ -103,92 +120,107 @@ impl Applied {
         drift
     }
 
-    /// The difference to `desired`, if it is small and only affects maps.
-    pub(crate) fn edit(&self, desired: &Desired) -> Option<Edit> {
-        let edit = Edit::between(&self.desired, desired)?;
-        // Run the direct return test first, in a full pass.
-        let asks = edit.published.values().any(|it| it.returns_direct);
-        let is_small = !edit.is_empty() && edit.len() <= LARGEST_EDIT && !asks;
-        (is_small && backend_table::limits(desired) == self.facts.table_limits).then_some(edit)
-    }
-
-    /// The present and the desired map contents for the objects in `edit`.
-    pub(crate) fn lower(&self, edit: &Edit) -> Result<[KernelState; 2], Vec<Problem>> {
-        let (old, new) = slice::slices(&self.desired, &self.relations, edit);
-        Ok([
-            lower::lower_tables(&old, &self.facts)?,
-            lower::lower_tables(&new, &self.facts)?,
-        ])
-    }
-
-    /// Updates the state after `changes` applied `edit`.
-    pub(crate) fn follow(&mut self, edit: &Edit, changes: &[Change]) {
-        self.relations.edit(&self.desired, edit);
-        edit.apply(&mut self.desired);
-        follow(&mut self.table_locations, changes);
-    }
-}
-
-/// Updates the locations of backend tables.
-fn follow(table_locations: &mut BTreeMap<FrontendKey, TableLocation>, changes: &[Change]) {
-    for change in changes {
-        if let Change::Table(TableChange::PutFrontends(frontends)) = change {
-            table_locations.extend(
-                frontends
-                    .iter()
-                    .map(|(key, value)| (*key, TableLocation::of(value))),
-            );
-        } else if let Change::Table(TableChange::RemoveFrontends(keys)) = change {
-            for key in keys {
-                table_locations.remove(key);
-            }
-        }
-    }
-}
-
-impl Dataplane {
-    /// Applies an edit to the maps. After an error, the next call audits everything.
-    ///
-    /// # Errors
-    /// When any part of the edit cannot be applied, or nothing has been applied yet.
-    pub async fn edit(&mut self, edit: &Edit) -> Result<Report, ApplyError> {
-        let Some(mut applied) = self.applied.take() else {
-            return Err(ApplyError::nothing_to_edit());
+    /// Moves on to `desired`, which differs by `edit`. After `None` this value is useless, and a full pass is needed.
+    pub(crate) fn stage(
+        &mut self,
+        desired: &Desired,
+        edit: &Edit,
+        fresh: EditFacts,
+    ) -> Option<Staged> {
+        let [before, after] = slice::slices([&self.desired, desired], &self.references, edit);
+        let mut present = lower::lower(&before, &self.facts).ok()?;
+        // Its rules have gone with it.
+        present
+            .namespaces
+            .retain(|path, _| !fresh.unusable.contains_key(path));
+        let admission = Admission {
+            names: &self.facts.names,
+            present: &present.tables,
+            usage: fresh.usage,
+            namespaces: fresh.unusable,
+            rejections: Rejections::new(),
         };
-        let worlds = applied.lower(edit);
-        let [present, wanted] = worlds.map_err(ApplyError::unchanged)?;
-        let mut observed = Observed {
-            kernel_state: present,
-            table_locations: std::mem::take(&mut applied.table_locations),
-            quarantine: self.quarantined(Instant::now()),
-            table_capacity: self.maps.backend_tables.capacity(),
-            ..Observed::default()
+        let (admitted, rejected) = admission.admit(&after);
+        let old = std::mem::replace(&mut self.desired, desired.clone());
+        self.desired.splice(&after, &admitted);
+        slice::splice(&mut self.desired.vteps, &after.vteps, &admitted.vteps);
+        self.desired.encryption.clone_from(&admitted.encryption);
+        self.references.splice(&before, &admitted);
+        // The socket hooks come and go with the first namespace in their map.
+        let has_hooks = |it: &Desired| {
+            it.ingress.and(self.facts.cookie).is_some()
+                || !it.attachments.is_empty()
+                || !it.gateways.is_empty()
         };
-        let changes = plan::plan_tables(&wanted.tables, &observed);
-        let truncated = rejection::truncated(&wanted.tables, &changes, observed.table_capacity);
-        if !truncated.is_empty() {
-            return Err(ApplyError::unchanged(rejection::summary(&truncated)));
+        let mut direct = [&before, &admitted]
+            .into_iter()
+            .flat_map(direct_return::nodes);
+        if has_hooks(&old) != has_hooks(&self.desired)
+            || direct.any(|it| self.facts.direct.get(&it) != Some(&DirectReturn::Works))
+        {
+            return None;
         }
-        self.quarantine_freed(&changes, &observed);
-        let index = std::mem::take(&mut applied.index);
-        let (outcome, index) = self.execute(&changes, index).await;
-        self.close_stale_sockets(&changes, &outcome, &applied.facts.cookies);
-        applied.index = index;
-        applied.table_locations = std::mem::take(&mut observed.table_locations);
-        if !outcome.problems.is_empty() {
-            return Err(ApplyError {
-                problems: outcome.problems,
-                applied: true,
-                maps_current: !outcome.maps_outdated,
-                unattached: BTreeSet::new(),
-            });
+        self.update_limits(&before, &admitted)?;
+        let attached = admitted.namespaces();
+        for path in &edit.tasks {
+            self.facts.cookies.remove(path);
         }
-        applied.follow(edit, &changes);
-        crate::edit::write(&mut self.identities, &edit.identities);
-        self.applied = Some(applied);
-        Ok(Report {
-            changes: outcome.done,
-            ..Report::default()
+        self.facts.cookies.extend(
+            fresh
+                .cookies
+                .into_iter()
+                .filter(|(it, _)| attached.contains(&**it)),
+        );
+        if let Some(next_hops) = fresh.next_hops {
+            self.facts.next_hops = next_hops;
+        }
+        let mut wanted = lower::lower(&admitted, &self.facts).ok()?;
+        if edit.has_other_nodes {
+            self.facts.vteps = wanted.tables.numbers();
+        }
+        wanted.sockets.clone_from(&present.sockets);
+        self.host.put(&mut present);
+        if edit.has_other_ports || old.gateways.is_empty() != self.desired.gateways.is_empty() {
+            self.host = Host::of(&self.desired, &self.facts);
+        }
+        self.host.put(&mut wanted);
+        Some(Staged {
+            wanted,
+            observed: self.observed(present, &before),
+            rejected,
         })
+    }
+
+    /// `None` if the tables of all services get another length.
+    fn update_limits(&mut self, old: &Desired, new: &Desired) -> Option<()> {
+        let share = self.demand.share();
+        for service in self.demand.limits(old).keys() {
+            self.facts.table_limits.remove(service);
+        }
+        self.demand.splice(old, new);
+        self.facts.table_limits.extend(self.demand.limits(new));
+        (self.demand.share() == share).then_some(())
+    }
+
+    fn observed(&self, present: KernelState, slice: &Desired) -> Observed {
+        let (frontends, pairs) = (present.tables.frontends.keys(), present.pairs.keys());
+        Observed {
+            table_locations: frontends
+                .filter_map(|it| Some((*it, *self.locations.by_frontend.get(it)?)))
+                .collect(),
+            // The tables of the frontends outside of the slice.
+            quarantine: self.locations.taken().collect(),
+            touched: slice
+                .gateways
+                .iter()
+                .filter(|(_, it)| !it.ingress.is_empty())
+                .map(|(path, _)| path.clone())
+                .collect(),
+            indexes: pairs
+                .filter_map(|it| Some((it.clone(), *self.index.get(it)?)))
+                .collect(),
+            kernel_state: present,
+            ..Observed::default()
+        }
     }
 }

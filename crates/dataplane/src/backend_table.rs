@@ -14,7 +14,7 @@ use std::sync::Arc;
 use abi::Algorithm;
 
 pub(crate) use allocator::RangeAllocator;
-pub(crate) use limits::{Limits, limits};
+pub(crate) use limits::{Demand, Limits, limits};
 
 /// Minimum length of a table for source or destination hashing, as in IPVS (`IP_VS_SH_TAB_SIZE`).
 const HASH_LENGTH: usize = 256;

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use crate::applied::Applied;
 use crate::desired::Desired;
 use crate::handle::Dataplane;
 use crate::kernel::tunnel_ping::PingTarget;
@@ -155,7 +154,7 @@ impl Dataplane {
     pub fn check_input(&self, bpffs: PathBuf) -> CheckInput {
         let check_input = self.status.check_input.as_ref().clone();
         // Use the current state rather than that of the last audit: tasks come and go.
-        let desired = self.applied.as_ref().map(Applied::desired);
+        let desired = self.applied.as_ref().map(|it| &it.desired);
         let underlay = check_input.underlay.as_ref();
         let mtu = desired.zip(underlay);
         let mtu = mtu.map(|(desired, underlay)| OverlayMtu::of(desired, underlay));

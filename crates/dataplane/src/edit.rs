@@ -1,34 +1,36 @@
-//! Difference between two desired states, limited to endpoints, backends and load balancing: what
-//! changes continuously in a running cluster.
+//! The difference between two desired states, where it can be applied without reading the kernel: pure.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use abi::NetId;
-use model::persistent::{OrdMap, Persistent as _, changes};
+use model::persistent::{changed_keys, changes, updates};
 
-use crate::desired::{Backend, Desired, Endpoint, Frontend, Published, Service};
+use crate::desired::{Desired, Frontend, Published, Service};
 
-/// Changed entries; `None` for removed ones.
+/// The keys of the objects that differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Edit {
-    /// Of [`Desired::endpoints`].
-    pub endpoints: BTreeMap<(NetId, IpAddr), Option<Endpoint>>,
-    /// Of [`Desired::backends`].
-    pub backends: BTreeMap<u32, Option<Backend>>,
-    /// Of [`Desired::services`].
-    pub services: BTreeMap<Frontend, Option<Service>>,
-    /// Of [`Desired::published`]; the set of published ports must stay the same.
-    pub published: BTreeMap<Published, Service>,
-    /// Of [`Desired::identities`].
-    pub identities: BTreeMap<(NetId, IpAddr), Option<Arc<str>>>,
+pub(crate) struct Edit {
+    /// Whether other nodes have come or gone, or their addresses.
+    pub(crate) has_other_nodes: bool,
+    /// Whether published ports differ in more than their balancing.
+    pub(crate) has_other_ports: bool,
+    pub(crate) networks: BTreeSet<NetId>,
+    /// The namespaces of tasks with other interfaces, name servers or enforcement.
+    pub(crate) tasks: BTreeSet<PathBuf>,
+    pub(crate) endpoints: BTreeSet<(NetId, IpAddr)>,
+    pub(crate) backends: BTreeSet<u32>,
+    pub(crate) services: BTreeSet<Frontend>,
+    pub(crate) published: BTreeSet<Published>,
+    pub(crate) identities: BTreeSet<(NetId, IpAddr)>,
+    pub(crate) rules: BTreeSet<Arc<str>>,
 }
 
 impl Edit {
-    /// Computes the difference; `None` if anything else differs as well.
-    #[must_use]
-    pub fn between(old: &Desired, new: &Desired) -> Option<Self> {
+    /// `None` if a setting differs on which objects of any kind depend.
+    pub(crate) fn between(old: &Desired, new: &Desired) -> Option<Self> {
         // For each new field, decide here whether an edit can cover it.
         let Desired {
             address,
@@ -54,77 +56,46 @@ impl Edit {
             policy,
             identities,
         } = old;
-        let rest = *address == new.address
+        let has_same_settings = *address == new.address
             && *encapsulation == new.encapsulation
             && *data_path_port == new.data_path_port
             && *ingress == new.ingress
             && *gateway_blocks == new.gateway_blocks
             && *ingress_blocks == new.ingress_blocks
-            && *vteps == new.vteps
-            && *networks == new.networks
             && *encryption == new.encryption
-            && *node_addresses == new.node_addresses
-            && *attachments == new.attachments
-            && *gateways == new.gateways
-            && *resolvers == new.resolvers
             && *ingress_from == new.ingress_from
             && *blocked == new.blocked
             && *floating == new.floating
-            && *policy == new.policy
-            && published.len() == new.published.len();
-        let published = differences(published, &new.published).into_iter();
+            && updates(networks, &new.networks).next().is_none()
+            && ingress.is_none_or(|it| networks.get(&it) == new.networks.get(&it))
+            && changes(node_addresses, &new.node_addresses)
+                .all(|(_, old, new)| ![old, new].contains(&Some(address)));
+        if !has_same_settings {
+            return None;
+        }
+        let attached = changed_keys(attachments, &new.attachments)
+            .chain(changed_keys(&policy.attachments, &new.policy.attachments));
+        let attached = attached
+            .flat_map(|name| [old, new].map(|it| it.attachments.get(&name)))
+            .flatten();
+        let tasks = attached
+            .map(|it| it.namespace.clone())
+            .chain(changed_keys(gateways, &new.gateways))
+            .chain(changed_keys(&policy.gateways, &new.policy.gateways))
+            .chain(changed_keys(resolvers, &new.resolvers));
+        let access = |it: &Service| (it.from.clone(), it.returns_direct);
         Some(Self {
-            endpoints: differences(endpoints, &new.endpoints),
-            backends: differences(backends, &new.backends),
-            services: differences(services, &new.services),
-            identities: differences(identities, &new.identities),
-            published: published
-                .map(|(key, service)| Some((key, service?)))
-                .collect::<Option<_>>()?,
+            has_other_nodes: *vteps != new.vteps || *node_addresses != new.node_addresses,
+            has_other_ports: changes(published, &new.published)
+                .any(|(_, old, new)| old.map(access) != new.map(access)),
+            tasks: tasks.collect(),
+            networks: changed_keys(networks, &new.networks).collect(),
+            endpoints: changed_keys(endpoints, &new.endpoints).collect(),
+            backends: changed_keys(backends, &new.backends).collect(),
+            services: changed_keys(services, &new.services).collect(),
+            published: changed_keys(published, &new.published).collect(),
+            identities: changed_keys(identities, &new.identities).collect(),
+            rules: changed_keys(&policy.rules, &new.policy.rules).collect(),
         })
-        .filter(|_| rest)
     }
-
-    /// Number of changed entries.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        let frontends = self.services.len() + self.published.len();
-        self.endpoints.len() + self.backends.len() + frontends + self.identities.len()
-    }
-
-    /// Whether the states are equal.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Applies the difference.
-    pub fn apply(&self, desired: &mut Desired) {
-        write(&mut desired.endpoints, &self.endpoints);
-        write(&mut desired.backends, &self.backends);
-        write(&mut desired.services, &self.services);
-        write(&mut desired.identities, &self.identities);
-        let published = self.published.iter();
-        desired
-            .published
-            .extend(published.map(|(key, service)| (key.clone(), service.clone())));
-    }
-}
-
-pub(crate) fn write<K: Ord + Clone, V: PartialEq + Clone>(
-    map: &mut OrdMap<K, V>,
-    edits: &BTreeMap<K, Option<V>>,
-) {
-    for (key, value) in edits {
-        map.set(key.clone(), value.clone());
-    }
-}
-
-fn differences<K: Ord + Clone, V: PartialEq + Clone>(
-    old: &OrdMap<K, V>,
-    new: &OrdMap<K, V>,
-) -> BTreeMap<K, Option<V>> {
-    changes(old, new)
-        .map(|(key, _, value)| (key.clone(), value.cloned()))
-        .collect()
 }

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant, SystemTime};
 
 use abi::hash::murmur3_32;
 use ipnetwork::IpNetwork;
+use tokio::sync::watch;
 
 use crate::applied::Applied;
 use crate::apply::{Executor, Outcome};
@@ -31,28 +32,29 @@ use crate::names::Names;
 use crate::next_hops::NextHopCache;
 use crate::observe::{self, Node, Nodes, Sources};
 use crate::plan::rejection::{self, Rejections};
-use crate::plan::{Change, Observed, TableChange, plan};
+use crate::plan::{Change, Observed, plan};
 use crate::policy::{Identities, Policy};
 use crate::ports::KernelSockets;
 use crate::problem::{Problem, ProblemCode};
 use crate::record::Record;
 use crate::repair;
 use crate::resolver;
-use crate::status::Status;
-use crate::tables::{FrontendKey, MapUsage, PreviousTables, TableLocation};
+use crate::status::{Status, Warnings, open_firewalls, port_warnings};
+use crate::tables::{MapUsage, PreviousTables};
 use crate::tampering::{Expected, Tampering, Watched};
 use crate::traffic::TrafficReader;
 use crate::watch::Events;
 
+mod audit;
 mod direct_return;
+mod edit;
 mod forbidden;
 mod guard;
+mod quarantine;
 mod rejections;
 mod tunnel_route;
 
-/// Time before freed ranges of the backend table array are reused. A program reads the range within
-/// microseconds after the frontend's value; the rest is a margin for stalled virtual machines.
-const QUARANTINE: Duration = Duration::from_secs(2);
+pub use audit::{Audit, AuditOutcome};
 
 /// Interval at which to call [`Dataplane::collect_garbage`].
 pub const GARBAGE_INTERVAL: Duration = Duration::from_secs(10);
@@ -117,14 +119,6 @@ impl ApplyError {
     pub(crate) fn refused(error: impl std::error::Error) -> Self {
         Self::unchanged(vec![problem(error)])
     }
-
-    pub(crate) fn nothing_to_edit() -> Self {
-        Self::unchanged(vec![Problem::new(
-            ProblemCode::Desired,
-            "there is no state that could be edited".to_owned(),
-            "a whole state first",
-        )])
-    }
 }
 
 /// Result of applying a desired state.
@@ -144,7 +138,7 @@ pub struct Dataplane {
     pub(crate) names: Names,
     netlink: Netlink,
     pub(crate) programs: Programs,
-    pub(crate) maps: Maps,
+    pub(crate) maps: Arc<Maps>,
     pub(crate) samples: Samples,
     /// The last sample for each drop reason, with the wall-clock time of the drop.
     pub(crate) last_samples: BTreeMap<abi::DropReason, (abi::DropSample, SystemTime)>,
@@ -166,11 +160,15 @@ pub struct Dataplane {
     /// `None` if the kernel state has to be read before the next change.
     pub(crate) applied: Option<Applied>,
     watched: Watched,
+    pairs: watch::Sender<BTreeSet<LinkName>>,
+    warnings: Warnings,
+    /// Tells a running [`Audit`] of edits.
+    audit_log: Option<mpsc::Sender<[KernelState; 2]>>,
     /// The policy in the maps, and the names of its identities.
     pub(crate) policy: Policy,
     pub(crate) identities: Identities,
-    /// Whether connections from before that policy may be open.
-    has_unjudged: bool,
+    /// The policy by which all open connections were judged; `None` if they were not.
+    judged: Option<Policy>,
     /// The blocked clients whose flows have been removed.
     blocked: BTreeSet<IpNetwork>,
     pub(crate) traffic: TrafficReader,
@@ -235,7 +233,7 @@ impl Dataplane {
             names,
             netlink: Netlink::open().map_err(refused)?,
             programs,
-            maps,
+            maps: Arc::new(maps),
             samples,
             last_samples: BTreeMap::new(),
             record,
@@ -252,9 +250,12 @@ impl Dataplane {
             status: Status::default(),
             applied: None,
             watched: Watched::default(),
+            pairs: watch::Sender::default(),
+            warnings: Warnings::default(),
+            audit_log: None,
             policy: Policy::default(),
             identities: Identities::new(),
-            has_unjudged: false,
+            judged: None,
             blocked: BTreeSet::new(),
             traffic: TrafficReader::default(),
         };
@@ -263,25 +264,18 @@ impl Dataplane {
         Ok(dataplane)
     }
 
-    /// Brings the kernel to `desired`, changing only differences. If few entries differ from the
-    /// last applied state, and only in maps, the kernel state is assumed to be unchanged;
-    /// otherwise, and if nothing differs, it is audited.
+    /// Brings the kernel to `desired`, changing only differences. The kernel is assumed to hold the last applied
+    /// state; it is read only after a failure, and for a change of the node's own settings.
     ///
     /// # Errors
     /// If the node's underlay is unusable, nothing is changed. Objects that are invalid, find no room
     /// in a map or are refused by the kernel fail alone: see [`Status::rejected`].
     pub async fn apply(&mut self, desired: &Desired) -> Result<Report, ApplyError> {
-        let edit = self
-            .applied
-            .as_ref()
-            .and_then(|applied| applied.edit(desired));
-        // An edit fails as a whole; the audit finds the objects concerned.
-        if let Some(edit) = edit
-            && let Ok(report) = self.edit(&edit).await
-        {
-            return Ok(report);
+        // An edit fails as a whole; the full pass finds the objects concerned.
+        match self.edit(desired).await {
+            Some(result) => result,
+            None => self.audit(desired).await,
         }
-        self.audit(desired).await
     }
 
     /// Compares the whole kernel state with `desired` and applies the differences.
@@ -291,6 +285,8 @@ impl Dataplane {
     pub async fn audit(&mut self, desired: &Desired) -> Result<Report, ApplyError> {
         let whole = &*self.keep_from_leaving_unencrypted(desired).await;
         let applied = self.applied.take();
+        self.audit_log = None;
+        self.status.full_passes += 1;
         self.watched.send_replace(None);
         let mut repaired = self.programs.restore_pins().map_err(ApplyError::refused)?;
         let prepared = self.prepare(whole, applied.as_ref()).await;
@@ -304,12 +300,11 @@ impl Dataplane {
         } = prepared.map_err(ApplyError::unchanged)?;
         let desired = &admitted;
         let changes = plan(&wanted, &observed);
-        rejected.extend(rejection::truncated(
-            &wanted.tables,
-            &changes,
-            observed.table_capacity,
-        ));
-        let drift = applied.map(|it| it.drift((desired, &facts, &wanted), &mut observed));
+        let truncated = rejection::truncated(&wanted.tables, &changes, observed.table_capacity);
+        rejected.extend(truncated.clone());
+        self.pairs
+            .send_replace(wanted.pairs.keys().cloned().collect());
+        let drift = applied.map(|it| it.drift(desired, &facts, &wanted, &mut observed));
         self.quarantine_freed(&changes, &observed);
         let (mut outcome, index) = self.execute(&changes, index).await;
         self.close_stale_sockets(&changes, &outcome, &facts.cookies);
@@ -324,37 +319,74 @@ impl Dataplane {
         if outcome.problems.is_empty() {
             outcome.problems.extend(self.finish_startup().err());
         }
-        outcome.problems.extend(rejection::summary(&rejected));
-        rejected.extend(rejections::failed_pairs(
-            desired,
-            &self.names,
-            &outcome.failed,
-        ));
-        let usage = MapUsage::of(&self.maps, &wanted.tables, &observed.table_locations);
-        outcome
-            .degraded
-            .extend(usage.iter().filter_map(MapUsage::warning));
-        self.update_status(desired, &facts, &outcome);
-        (self.status.rejected, self.status.map_usage) = (rejected, usage);
         let mut drift = drift.unwrap_or_default();
         drift.retain(|change| !outcome.skipped.contains(change));
         repaired.extend(repair::repairs(&drift, &changes));
-        if !outcome.problems.is_empty() {
-            return Err(ApplyError {
-                unattached: rejections::unattached(whole, &self.status.rejected),
-                problems: outcome.problems,
-                applied: true,
-                maps_current: !outcome.maps_outdated,
-            });
+        self.status.map_usage = MapUsage::of(&self.maps, &wanted.tables, &observed.table_locations);
+        self.warnings = Warnings {
+            degraded: std::mem::take(&mut outcome.degraded),
+            firewalls: open_firewalls(&self.names.gateway_prefix()),
+            ports: port_warnings(desired, &facts, &mut self.kernel_sockets),
+        };
+        self.update_status(desired, &facts);
+        if outcome.problems.is_empty() && truncated.is_empty() {
+            self.watched
+                .send_replace(Some(Arc::new(Expected::of(&wanted))));
+            let applied = self
+                .applied
+                .insert(Applied::new(admitted, facts, &wanted, observed, index));
+            applied.locations.follow(&changes);
         }
-        self.watched
-            .send_replace(Some(Arc::new(Expected::of(&wanted))));
-        let (from, to) = ((observed, &changes[..]), (facts, &wanted));
-        self.applied = Some(Applied::new(admitted, to, from, index));
         Ok(Report {
-            changes: outcome.done,
             audited: true,
             repaired,
+            ..self.conclude(whole, outcome, rejected)?
+        })
+    }
+
+    /// Puts the problems of a pass into the status.
+    fn conclude(
+        &mut self,
+        desired: &Desired,
+        mut outcome: Outcome,
+        mut rejected: Rejections,
+    ) -> Result<Report, ApplyError> {
+        outcome.problems.extend(rejection::summary(&rejected));
+        if !outcome.failed.is_empty() {
+            rejected.extend(rejections::failed_pairs(
+                desired,
+                &self.names,
+                &outcome.failed,
+            ));
+        }
+        let Warnings {
+            degraded,
+            firewalls,
+            ports,
+        } = &self.warnings;
+        let usage = self
+            .status
+            .map_usage
+            .iter()
+            .filter_map(MapUsage::warning)
+            .collect();
+        self.status.problems = [&outcome.problems, degraded, &usage, firewalls, ports]
+            .into_iter()
+            .flatten()
+            .cloned()
+            .collect();
+        self.status.rejected = rejected;
+        if outcome.problems.is_empty() {
+            return Ok(Report {
+                changes: outcome.done,
+                ..Report::default()
+            });
+        }
+        Err(ApplyError {
+            unattached: rejections::unattached(desired, &self.status.rejected),
+            problems: outcome.problems,
+            applied: true,
+            maps_current: !outcome.maps_outdated,
         })
     }
 
@@ -377,13 +409,18 @@ impl Dataplane {
         (outcome, executor.index)
     }
 
-    /// Watches the node's interfaces and addresses, and the loss of netd's. After each event, apply
-    /// the desired state again.
+    /// Watches the node's interfaces and addresses, and the loss of netd's. After each event, audit
+    /// the desired state.
     ///
     /// # Errors
     /// When the kernel refuses the subscription.
     pub fn events(&self) -> Result<Events, OpenError> {
-        Events::open(self.names.clone(), self.next_hops.subscribe()).map_err(refused)
+        Events::open(
+            self.names.clone(),
+            self.next_hops.subscribe(),
+            self.pairs.subscribe(),
+        )
+        .map_err(refused)
     }
 
     /// Watches for changes that other programs make to netd's objects. After each event, audit the
@@ -439,7 +476,14 @@ impl Dataplane {
         let mut facts = node
             .facts(&self.names, &self.record, nodes)
             .map_err(problem)?;
-        facts.guard = self.guard(desired, &facts).await?;
+        facts.guard = guard::guard(
+            &self.netlink,
+            &self.record,
+            self.forwards_for_others,
+            desired,
+            &facts,
+        )
+        .await?;
         Ok((node, facts))
     }
 
@@ -452,7 +496,7 @@ impl Dataplane {
         let (node, mut facts) = self.facts(desired).await.map_err(one)?;
         self.restore_tunnel_route(&node).await;
         if let Some(applied) = applied {
-            facts.vteps.clone_from(applied.vteps());
+            facts.vteps.clone_from(&applied.facts.vteps);
         }
         let refused =
             |error: &dyn std::error::Error| one(Problem::from_error(ProblemCode::Refused, error));
@@ -462,7 +506,7 @@ impl Dataplane {
             names: &self.names,
             present: &tables,
             usage: MapUsage::of(&self.maps, &tables, &table_locations),
-            namespaces: rejections::unusable_namespaces(desired).map_err(one)?,
+            namespaces: rejections::unusable_namespaces(&desired.namespaces()).map_err(one)?,
             rejections: Rejections::new(),
         };
         let (admitted, rejected) = admission.admit(desired);
@@ -508,38 +552,6 @@ impl Dataplane {
             observed,
             index,
         })
-    }
-
-    /// Freed ranges of the backend table array that a program may still be reading.
-    pub(crate) fn quarantined(&mut self, now: Instant) -> Vec<Range<u32>> {
-        self.quarantine
-            .retain(|(since, _)| now.saturating_duration_since(*since) < QUARANTINE);
-        let ranges = self.quarantine.iter().map(|(_, range)| range.clone());
-        ranges.collect()
-    }
-
-    /// Quarantines the ranges of the backend table array that the plan frees.
-    pub(crate) fn quarantine_freed(&mut self, changes: &[Change], observed: &Observed) {
-        let now = Instant::now();
-        let mut free = |key: &FrontendKey, kept: Range<u32>| {
-            let place = observed
-                .table_locations
-                .get(key)
-                .copied()
-                .unwrap_or_default();
-            let freed = [place.range(), place.previous_range()].into_iter();
-            let freed = freed.filter(|range| !range.is_empty() && *range != kept);
-            self.quarantine.extend(freed.map(|range| (now, range)));
-        };
-        for change in changes {
-            if let Change::Table(TableChange::PutFrontends(frontends)) = change {
-                for (key, value) in frontends {
-                    free(key, TableLocation::of(value).previous_range());
-                }
-            } else if let Change::Table(TableChange::RemoveFrontends(keys)) = change {
-                keys.iter().for_each(|key| free(key, 0..0));
-            }
-        }
     }
 }
 

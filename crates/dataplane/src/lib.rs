@@ -48,10 +48,11 @@ pub use abi::{Algorithm, FlowState, Identity, Load, NetId, Rate, RemoteLoad};
 pub use cleanup::{Cleanup, CleanupReport, DAEMON_STATE_DIR, cleanup};
 pub use desired::*;
 pub use doctor::{CheckInput, Finding, Verdict, run_checks};
-pub use edit::Edit;
 pub use encrypted_device::EncryptedDevice;
 pub use grace::ShortGrace;
-pub use handle::{ApplyError, Dataplane, GARBAGE_INTERVAL, OpenError, Report, Settings};
+pub use handle::{
+    ApplyError, Audit, AuditOutcome, Dataplane, GARBAGE_INTERVAL, OpenError, Report, Settings,
+};
 pub use host_routes::host_prefixes;
 pub use kernel::bpf::AttachMethod;
 #[cfg(any(test, feature = "recycling"))]

@@ -20,7 +20,9 @@ use abi::Address;
 
 use crate::backend_table::Limits;
 use crate::desired::Desired;
-use crate::kernel_state::{Guard, Hook, KernelState, LinkName, Program, SocketHook, Tunnel};
+use crate::kernel_state::{
+    Firewall, Guard, Hook, KernelState, LinkName, Program, SocketHook, Tunnel,
+};
 use crate::lower::direct_return::DirectReturn;
 use crate::lower::encapsulation::{Medium, NextHop};
 use crate::lower::encryption::OverlayMtu;
@@ -149,14 +151,13 @@ pub(crate) fn lower(desired: &Desired, facts: &Facts) -> Result<KernelState, Vec
                 external: true,
             },
         )),
-        sysctls: settings::lower(desired, facts),
-        firewall: firewall::lower(desired, facts),
         files: resolver::files(desired, &facts.names),
         ..KernelState::default()
     };
     pairs::lower(desired, facts, mtu, &mut kernel_state, &mut problems);
     kernel_state.hooks = hooks(facts, &kernel_state);
     kernel_state.tables = tables::lower(desired, facts, mtu, &mut problems);
+    Host::of(desired, facts).put(&mut kernel_state);
     // The kernel limits the number of programs per hook: attach them only if needed.
     if !kernel_state.tables.netns.is_empty() {
         kernel_state.sockets = SocketHook::ALL.into();
@@ -168,26 +169,32 @@ pub(crate) fn lower(desired: &Desired, facts: &Facts) -> Result<KernelState, Vec
     }
 }
 
-/// Computes the desired map contents only.
-///
-/// # Errors
-/// Lists every error in the desired state.
-pub(crate) fn lower_tables(desired: &Desired, facts: &Facts) -> Result<KernelState, Vec<Problem>> {
-    let underlay = underlay(desired, facts).map_err(|problem| vec![problem])?;
-    let mut problems = Vec::new();
-    let tables = tables::lower(
-        desired,
-        facts,
-        OverlayMtu::of(desired, &underlay),
-        &mut problems,
-    );
-    if !problems.is_empty() {
-        return Err(problems);
+/// The part of the kernel state that depends on all published ports or all tasks, and so not on a slice of them.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Host {
+    sysctls: BTreeMap<String, String>,
+    firewall: Option<Firewall>,
+    has_addressed_ports: bool,
+}
+
+impl Host {
+    pub(crate) fn of(desired: &Desired, facts: &Facts) -> Self {
+        Self {
+            sysctls: settings::lower(desired, facts),
+            firewall: firewall::lower(desired, facts),
+            has_addressed_ports: desired
+                .published
+                .keys()
+                .any(|it| !it.address.is_unspecified()),
+        }
     }
-    Ok(KernelState {
-        tables,
-        ..KernelState::default()
-    })
+
+    pub(crate) fn put(&self, state: &mut KernelState) {
+        (state.sysctls, state.firewall) = (self.sysctls.clone(), self.firewall.clone());
+        if let Some(settings) = &mut state.tables.settings {
+            settings.value.addressed_ports = self.has_addressed_ports.into();
+        }
+    }
 }
 
 /// Finds the interface that has the node's underlay address.

@@ -29,7 +29,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    fn of(desired: &Desired) -> Self {
+    pub(crate) fn of(desired: &Desired) -> Self {
         if desired.encapsulation == Encapsulation::Device {
             return Self::default();
         }

@@ -421,7 +421,7 @@ async fn observe_namespaces(
         let namespace = match Netns::open(path) {
             Ok(namespace) => namespace,
             // Settings and rules disappear together with their namespace.
-            Err(_) if !wanted_paths.contains(path) => continue,
+            Err(error) if error.is_missing() || !wanted_paths.contains(path) => continue,
             Err(error) => return Err(error.into()),
         };
         let query = query(path, wanted, record);

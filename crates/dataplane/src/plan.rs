@@ -20,7 +20,7 @@ use ipnetwork::IpNetwork;
 use crate::kernel_state::{
     Firewall, Hook, KernelState, LinkName, Pair, Route, Rule, SocketHook, Tunnel,
 };
-use crate::tables::{FrontendKey, LinkRef, TableLocation, Tables};
+use crate::tables::{FrontendKey, LinkRef, TableLocation};
 
 pub(crate) use links::new_pair;
 pub(crate) use tables::{Purge, TableChange};
@@ -195,13 +195,6 @@ pub(crate) fn plan(wanted: &KernelState, observed: &Observed) -> Vec<Change> {
     changes.extend(tables.remove.into_iter().map(Change::Table));
     changes.extend(links.removal);
     changes
-}
-
-/// As [`plan`], for the maps only.
-pub(crate) fn plan_tables(wanted: &Tables, observed: &Observed) -> Vec<Change> {
-    let tables = tables::plan(wanted, observed);
-    let all = tables.put.into_iter().chain(tables.publish);
-    all.chain(tables.remove).map(Change::Table).collect()
 }
 
 #[cfg(test)]

@@ -85,14 +85,15 @@ pub enum Judgement {
 }
 
 impl Policy {
-    /// Whether it allows all that an earlier policy has, as far as the order of their rules shows that.
-    pub(crate) fn only_adds_to(&self, earlier: &Self) -> bool {
-        let are_kept = |(task, rules): (&Arc<str>, &Vec<Rule>)| {
-            let mut own = self.rules.get(task).into_iter().flatten();
-            rules.iter().all(|rule| own.any(|it| it == rule))
-        };
-        (&self.attachments, &self.gateways) == (&earlier.attachments, &earlier.gateways)
-            && earlier.rules.iter().all(are_kept)
+    /// Whether a task's rules allow all that those of an earlier policy have, as far as their order shows that.
+    pub(crate) fn only_adds_to(&self, earlier: &Self, task: &str) -> bool {
+        let mut own = self.rules.get(task).into_iter().flatten();
+        earlier
+            .rules
+            .get(task)
+            .into_iter()
+            .flatten()
+            .all(|rule| own.any(|it| it == rule))
     }
 
     /// Judges a connection to or from a task that has a policy.

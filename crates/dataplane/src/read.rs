@@ -254,7 +254,7 @@ impl Dataplane {
         let others = self
             .applied
             .iter()
-            .flat_map(|it| it.desired().backends.range(next..));
+            .flat_map(|it| it.desired.backends.range(next..));
         let repaired = self
             .maps
             .repair_loads(&mut self.drift, others.map(|(id, _)| *id))

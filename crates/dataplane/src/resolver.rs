@@ -166,6 +166,12 @@ pub(crate) fn observe(
     files
 }
 
+/// Whether a file exists that belongs to another program.
+pub(crate) fn is_foreign(path: &Path, names: &Names) -> bool {
+    let text = fs::read_to_string(path).unwrap_or_default();
+    path.symlink_metadata().is_ok() && instance_of(FILE, &text) != Some(names.instance())
+}
+
 /// Removes the files of an instance, because the name servers are unreachable.
 pub(crate) fn remove_files(names: &Names) {
     for path in own_files(names).keys() {

@@ -6,13 +6,14 @@
 //! the same entries as translating the whole state, at a cost independent of its size.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use abi::NetId;
-use model::persistent::Persistent as _;
+use model::persistent::{OrdMap, Persistent as _};
 
-use crate::desired::{Backend, Desired, Frontend, Location, Published, Service};
+use crate::desired::{Desired, Frontend, Location, Published};
 use crate::edit::Edit;
+use crate::policy::Policy;
 
 /// An address in a network.
 type EndpointId = (NetId, IpAddr);
@@ -28,271 +29,271 @@ enum FrontendRef {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct References {
     /// The backends at each address.
-    at: BTreeSet<(EndpointId, u32)>,
-    /// The frontends of each backend.
-    before: BTreeSet<(u32, FrontendRef)>,
+    backends: BTreeSet<(EndpointId, u32)>,
+    /// The services of each backend.
+    services: BTreeSet<(u32, u32)>,
+    /// The frontends of each service.
+    frontends: BTreeSet<(u32, FrontendRef)>,
 }
 
 impl References {
     pub(crate) fn of(desired: &Desired) -> Self {
-        let at = desired.backends.iter();
-        let inside = desired.services.iter().flat_map(|(frontend, service)| {
-            let front = FrontendRef::Vip(frontend.clone());
-            service.backends.iter().map(move |id| (*id, front.clone()))
-        });
-        let outside = desired.published.iter().flat_map(|(published, service)| {
-            let front = FrontendRef::Published(published.clone());
-            service.backends.iter().map(move |id| (*id, front.clone()))
-        });
-        Self {
-            at: at
-                .map(|(id, backend)| (endpoint_id(backend), *id))
-                .collect(),
-            before: inside.chain(outside).collect(),
-        }
-    }
-
-    /// Updates the references by an edit of `old`.
-    pub(crate) fn edit(&mut self, old: &Desired, edit: &Edit) {
-        for (id, backend) in &edit.backends {
-            if let Some(old) = old.backends.get(id) {
-                self.at.remove(&(endpoint_id(old), *id));
-            }
-            self.at
-                .extend(backend.iter().map(|it| (endpoint_id(it), *id)));
-        }
-        for (frontend, service) in &edit.services {
-            let front = FrontendRef::Vip(frontend.clone());
-            self.replace(&front, old.services.get(frontend), service.as_ref());
-        }
-        for (published, service) in &edit.published {
-            let front = FrontendRef::Published(published.clone());
-            self.replace(&front, old.published.get(published), Some(service));
-        }
-    }
-
-    fn replace(&mut self, front: &FrontendRef, old: Option<&Service>, new: Option<&Service>) {
-        let [old, new] = [old, new].map(|it| it.map_or(&[][..], |it| &it.backends));
-        // Long lists usually differ in one place.
-        let same = |(a, b): &(&u32, &u32)| a == b;
-        let head = old.iter().zip(new).take_while(same).count();
-        let (old, new) = (&old[head..], &new[head..]);
-        let tail = old
+        let inside = desired
+            .services
             .iter()
-            .rev()
-            .zip(new.iter().rev())
-            .take_while(same)
-            .count();
-        for id in &old[..old.len() - tail] {
-            self.before.remove(&(*id, front.clone()));
+            .map(|(key, it)| (it.id, FrontendRef::Vip(key.clone())));
+        let outside = desired
+            .published
+            .iter()
+            .map(|(key, it)| (it.id, FrontendRef::Published(key.clone())));
+        // The ports of a service often have the same backends.
+        let all = desired.services.values().chain(desired.published.values());
+        let lists = BTreeSet::from_iter(all.map(|it| (it.id, &it.backends)));
+        Self {
+            backends: desired
+                .backends
+                .iter()
+                .map(|(id, it)| ((it.net, it.address), *id))
+                .collect(),
+            services: lists
+                .into_iter()
+                .flat_map(|(service, all)| all.iter().map(move |it| (*it, service)))
+                .collect(),
+            frontends: inside.chain(outside).collect(),
         }
-        let new = new[..new.len() - tail].iter();
-        self.before.extend(new.map(|id| (*id, front.clone())));
     }
 
-    fn backends_at(&self, endpoint_id: EndpointId) -> impl Iterator<Item = u32> {
-        let range = (endpoint_id, u32::MIN)..=(endpoint_id, u32::MAX);
-        self.at.range(range).map(|(_, id)| *id)
+    /// Replaces the references of a slice by those of its new version.
+    pub(crate) fn splice(&mut self, old: &Desired, new: &Desired) {
+        let (old, new) = (Self::of(old), Self::of(new));
+        splice(&mut self.backends, &old.backends, &new.backends);
+        splice(&mut self.services, &old.services, &new.services);
+        splice(&mut self.frontends, &old.frontends, &new.frontends);
     }
 
-    fn frontends_of(&self, id: u32) -> impl Iterator<Item = &FrontendRef> {
+    fn frontends_of(&self, service: u32) -> impl Iterator<Item = &FrontendRef> {
         let first = FrontendRef::Vip(Frontend {
             net: NetId(0),
-            address: IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED),
+            address: Ipv4Addr::UNSPECIFIED.into(),
             port: None,
         });
-        let range = self.before.range((id, first)..);
-        range.take_while(move |(of, _)| *of == id).map(|(_, it)| it)
+        self.frontends
+            .range((service, first)..)
+            .take_while(move |it| it.0 == service)
+            .map(|it| &it.1)
     }
 }
 
-fn endpoint_id(backend: &Backend) -> EndpointId {
-    (backend.net, backend.address)
+/// Replaces a part of a set by its new version.
+pub(crate) fn splice<T: Ord + Clone>(all: &mut BTreeSet<T>, old: &BTreeSet<T>, new: &BTreeSet<T>) {
+    for item in old.difference(new) {
+        all.remove(item);
+    }
+    all.extend(new.difference(old).cloned());
 }
 
-/// The part of `old` that `edit` affects, before and after the edit. `relations` belong to `old`.
-pub(crate) fn slices(old: &Desired, relations: &References, edit: &Edit) -> (Desired, Desired) {
-    let mut new_relations = References::default();
-    // Added references only.
-    new_relations.edit(old, edit);
-    let mut keys = Selection {
-        old,
-        edit,
-        relations: [relations, &new_relations],
-        endpoints: edit.endpoints.keys().copied().collect(),
-        backends: edit.backends.keys().copied().collect(),
-        services: edit.services.keys().cloned().collect(),
-        published: edit.published.keys().cloned().collect(),
+fn numbers<K: Ord + Copy>(index: &BTreeSet<(K, u32)>, key: K) -> impl Iterator<Item = u32> {
+    index.range((key, 0)..=(key, u32::MAX)).map(|it| it.1)
+}
+
+/// The part that `edit` affects of the old and of the new state. `references` belong to the old one: those that the new
+/// one adds start at objects in the edit.
+pub(crate) fn slices(states: [&Desired; 2], references: &References, edit: &Edit) -> [Desired; 2] {
+    let mut selection = Selection {
+        states,
+        references,
+        keys: edit.clone(),
+        attachments: BTreeSet::new(),
+        vteps: BTreeSet::new(),
     };
-    keys.add_dependencies();
-    keys.cut()
+    selection.add_attachments_of_tasks();
+    selection.add_endpoints_of_backends();
+    selection.add_endpoints_of_interfaces();
+    selection.add_backends_at_endpoints();
+    selection.add_services();
+    // All that can change is selected. The rest is only read.
+    selection.add_endpoints_of_backends();
+    selection.add_endpoints_of_interfaces();
+    selection.add_backends_at_endpoints();
+    states.map(|it| selection.cut(it))
 }
 
 struct Selection<'a> {
-    old: &'a Desired,
-    edit: &'a Edit,
-    /// The references of the old state, and those that the edit adds.
-    relations: [&'a References; 2],
-    endpoints: BTreeSet<EndpointId>,
-    backends: BTreeSet<u32>,
-    services: BTreeSet<Frontend>,
-    published: BTreeSet<Published>,
+    states: [&'a Desired; 2],
+    references: &'a References,
+    keys: Edit,
+    attachments: BTreeSet<String>,
+    vteps: BTreeSet<IpAddr>,
 }
 
 impl Selection<'_> {
-    /// Adds all dependencies of the selected objects.
-    fn add_dependencies(&mut self) {
-        self.add_places_of_backends();
-        self.add_backends_at_places();
-        self.add_frontends();
-        self.add_backends_of_frontends();
-        self.add_places_of_backends();
-        self.add_neighbours();
-        self.add_backends_at_places();
+    /// The socket hooks have one entry for all attachments of a task.
+    fn add_attachments_of_tasks(&mut self) {
+        if self.keys.tasks.is_empty() {
+            return;
+        }
+        let all = self.states.into_iter().flat_map(|it| &it.attachments);
+        let own = all.filter(|(_, it)| self.keys.tasks.contains(&it.namespace));
+        self.attachments.extend(own.map(|(name, _)| name.clone()));
+        // The node has the gateway of the default network as long as any task is on that.
+        let mut others = self.states[0]
+            .gateways
+            .iter()
+            .filter(|(path, _)| !self.keys.tasks.contains(*path));
+        let witness = others.find(|(_, it)| it.bridge.is_some());
+        self.keys
+            .tasks
+            .extend(witness.map(|(path, _)| path.clone()));
     }
 
-    fn add_places_of_backends(&mut self) {
-        let old = self.backends.iter();
-        let old = old.filter_map(|id| self.old.backends.get(id));
-        let new = self.edit.backends.values().flatten();
-        self.endpoints.extend(old.chain(new).map(endpoint_id));
-    }
-
-    fn add_backends_at_places(&mut self) {
-        for relations in self.relations {
-            let at = self
-                .endpoints
+    fn add_endpoints_of_backends(&mut self) {
+        for state in self.states {
+            let backends = self
+                .keys
+                .backends
                 .iter()
-                .flat_map(|it| relations.backends_at(*it));
-            self.backends.extend(at);
+                .filter_map(|it| state.backends.get(it));
+            self.keys
+                .endpoints
+                .extend(backends.map(|it| (it.net, it.address)));
         }
     }
 
-    /// Adds the frontends of the selected backends, and the other frontends of their VIPs: a VIP's
-    /// endpoint depends on all of them.
-    fn add_frontends(&mut self) {
-        for relations in self.relations {
-            let fronts = self
-                .backends
+    fn add_backends_at_endpoints(&mut self) {
+        let endpoints = self.keys.endpoints.iter();
+        self.keys
+            .backends
+            .extend(endpoints.flat_map(|it| numbers(&self.references.backends, *it)));
+    }
+
+    /// Adds the locations of the endpoints. The flags of an interface depend on all its addresses.
+    fn add_endpoints_of_interfaces(&mut self) {
+        let keys = &mut self.keys;
+        for state in self.states {
+            for endpoint in keys
+                .endpoints
                 .iter()
-                .flat_map(|it| relations.frontends_of(*it));
-            for front in fronts {
-                match front {
-                    FrontendRef::Vip(frontend) => self.services.insert(frontend.clone()),
-                    FrontendRef::Published(published) => self.published.insert(published.clone()),
+                .filter_map(|it| state.endpoints.get(it))
+            {
+                match &endpoint.location {
+                    Location::Attachment(name) => self.attachments.insert(name.clone()),
+                    Location::Gateway(namespace) => keys.tasks.insert(namespace.clone()),
+                    Location::Node(node) => self.vteps.insert(*node),
                 };
             }
         }
-        let vips: BTreeSet<EndpointId> = self
-            .services
+        for state in self.states {
+            for attachment in self
+                .attachments
+                .iter()
+                .filter_map(|it| state.attachments.get(it))
+            {
+                keys.networks.insert(attachment.net);
+                keys.endpoints.extend(
+                    attachment
+                        .addresses
+                        .iter()
+                        .map(|it| (attachment.net, it.ip())),
+                );
+            }
+            let addresses = keys
+                .tasks
+                .iter()
+                .filter_map(|it| state.gateways.get(it))
+                .flat_map(|it| &it.ingress);
+            keys.endpoints
+                .extend(addresses.map(|it| (state.ingress.unwrap_or_default(), *it)));
+        }
+    }
+
+    /// Adds whole services with their backends: their frontends share cursors, tables and the limit of those. The endpoint
+    /// of a VIP depends on all its frontends.
+    fn add_services(&mut self) {
+        let (keys, mut done) = (&mut self.keys, BTreeSet::new());
+        let users = keys
+            .backends
             .iter()
-            .map(|it| (it.net, it.address))
-            .collect();
-        for (net, address) in vips {
-            let first = Frontend {
-                net,
-                address,
-                port: None,
-            };
-            let is_there = |it: &&Frontend| (it.net, it.address) == (net, address);
-            let old = self.old.services.range(first..).map(|(key, _)| key);
-            self.services.extend(old.take_while(is_there).cloned());
-        }
-    }
-
-    fn add_backends_of_frontends(&mut self) {
-        let old = self.services.iter();
-        let old = old.filter_map(|key| self.old.services.get(key));
-        let new = self.edit.services.values().flatten();
-        let outside = self.published.iter();
-        let outside = outside.filter_map(|key| self.old.published.get(key));
-        let all = old
-            .chain(new)
-            .chain(outside)
-            .chain(self.edit.published.values());
-        self.backends.extend(all.flat_map(|it| &it.backends));
-    }
-
-    /// Adds the other addresses of the selected endpoints' attachments.
-    fn add_neighbours(&mut self) {
-        let mut table_locations = Vec::new();
-        for location in self.locations() {
-            match location {
-                Location::Attachment(name) => {
-                    let attachment = self.old.attachments.get(name);
-                    table_locations.extend(attachment.into_iter().flat_map(|it| {
-                        let net = it.net;
-                        it.addresses.iter().map(move |address| (net, address.ip()))
-                    }));
-                }
-                Location::Gateway(namespace) => {
-                    let ingress = self.old.ingress.unwrap_or_default();
-                    let gateway = self.old.gateways.get(namespace);
-                    let addresses = gateway.into_iter().flat_map(|it| &it.ingress);
-                    table_locations.extend(addresses.map(|address| (ingress, *address)));
-                }
-                Location::Node(_) => {}
+            .flat_map(|it| numbers(&self.references.services, *it));
+        let mut services = BTreeSet::from_iter(users);
+        loop {
+            for frontend in services
+                .difference(&done)
+                .flat_map(|it| self.references.frontends_of(*it))
+            {
+                match frontend {
+                    FrontendRef::Vip(it) => keys.services.insert(it.clone()),
+                    FrontendRef::Published(it) => keys.published.insert(it.clone()),
+                };
+            }
+            done.clone_from(&services);
+            for (net, address) in
+                BTreeSet::from_iter(keys.services.iter().map(|it| (it.net, it.address)))
+            {
+                let others = self.states[0]
+                    .services
+                    .range(
+                        Frontend {
+                            net,
+                            address,
+                            port: None,
+                        }..,
+                    )
+                    .map(|(key, _)| key);
+                keys.services.extend(
+                    others
+                        .take_while(|it| (it.net, it.address) == (net, address))
+                        .cloned(),
+                );
+            }
+            let frontends = self.states.into_iter().flat_map(|state| {
+                let inside = keys.services.iter().filter_map(|it| state.services.get(it));
+                inside.chain(
+                    keys.published
+                        .iter()
+                        .filter_map(|it| state.published.get(it)),
+                )
+            });
+            services.extend(frontends.clone().map(|it| it.id));
+            if services == done {
+                let lists = BTreeSet::from_iter(frontends.map(|it| &it.backends));
+                return keys.backends.extend(lists.into_iter().flatten());
             }
         }
-        self.endpoints.extend(table_locations);
     }
 
-    fn locations(&self) -> impl Iterator<Item = &Location> {
-        let old = self.endpoints.iter();
-        let old = old.filter_map(|key| self.old.endpoints.get(key));
-        let new = self.edit.endpoints.values().flatten();
-        old.chain(new).map(|endpoint| &endpoint.location)
-    }
-
-    fn cut(&self) -> (Desired, Desired) {
-        let old = self.old;
-        let mut slice = Desired {
-            endpoints: old.endpoints.subset(&self.endpoints),
-            backends: old.backends.subset(&self.backends),
-            services: old.services.subset(&self.services),
-            published: old.published.subset(&self.published),
-            identities: old.identities.subset(self.edit.identities.keys()),
-            ..common_part(old)
+    fn cut(&self, all: &Desired) -> Desired {
+        let keys = &self.keys;
+        let (vteps, node_addresses) = if keys.has_other_nodes {
+            (all.vteps.clone(), all.node_addresses.clone())
+        } else {
+            (&self.vteps & &all.vteps, OrdMap::new())
         };
-        for location in self.locations() {
-            match location {
-                Location::Attachment(name) => {
-                    let attachment = old.attachments.get_key_value(name);
-                    let attachment = attachment.map(|(name, it)| (name.clone(), it.clone()));
-                    slice.attachments.extend(attachment);
-                    let guard = old.policy.attachments.get(name);
-                    let guard = guard.map(|it| (name.clone(), *it));
-                    slice.policy.attachments.extend(guard);
-                }
-                Location::Gateway(namespace) => {
-                    let gateway = old.gateways.get_key_value(namespace);
-                    let gateway = gateway.map(|(path, it)| (path.clone(), it.clone()));
-                    slice.gateways.extend(gateway);
-                    let guard = old.policy.gateways.get(namespace);
-                    let guard = guard.map(|it| (namespace.clone(), *it));
-                    slice.policy.gateways.extend(guard);
-                }
-                Location::Node(_) => {}
-            }
+        Desired {
+            encapsulation: all.encapsulation,
+            data_path_port: all.data_path_port,
+            ingress: all.ingress,
+            encryption: all.encryption.clone(),
+            ingress_from: all.ingress_from.clone(),
+            // Frontends depend only on whether there is a block.
+            blocked: all.blocked.first().copied().into_iter().collect(),
+            floating: all.floating.clone(),
+            vteps,
+            node_addresses,
+            attachments: all.attachments.subset(&self.attachments),
+            gateways: all.gateways.subset(&keys.tasks),
+            resolvers: all.resolvers.subset(&keys.tasks),
+            networks: all.networks.subset(&keys.networks),
+            endpoints: all.endpoints.subset(&keys.endpoints),
+            backends: all.backends.subset(&keys.backends),
+            services: all.services.subset(&keys.services),
+            published: all.published.subset(&keys.published),
+            identities: all.identities.subset(&keys.identities),
+            policy: Policy {
+                attachments: all.policy.attachments.subset(&self.attachments),
+                gateways: all.policy.gateways.subset(&keys.tasks),
+                rules: all.policy.rules.subset(&keys.rules),
+            },
+            ..Desired::empty(all.address)
         }
-        let mut edited = slice.clone();
-        self.edit.apply(&mut edited);
-        (slice, edited)
-    }
-}
-
-/// The parts of the state that no edit changes and every map depends on. Networks have independent
-/// entries.
-fn common_part(desired: &Desired) -> Desired {
-    Desired {
-        encapsulation: desired.encapsulation,
-        data_path_port: desired.data_path_port,
-        ingress: desired.ingress,
-        vteps: desired.vteps.clone(),
-        encryption: desired.encryption.clone(),
-        ingress_from: desired.ingress_from.clone(),
-        // Frontends depend only on whether there is a block.
-        blocked: desired.blocked.first().copied().into_iter().collect(),
-        ..Desired::empty(desired.address)
     }
 }

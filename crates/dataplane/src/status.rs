@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::apply::Outcome;
 use crate::desired::{Desired, Encryption};
 use crate::doctor::CheckInput;
 use crate::handle::Dataplane;
@@ -22,7 +21,9 @@ use crate::watch::link_name;
 /// Status of the data plane.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
-    /// Usage of the maps that netd writes, as of the last audit.
+    /// Number of times that changes had to wait while the whole kernel state was read.
+    pub full_passes: u64,
+    /// Usage of the maps that netd writes.
     pub map_usage: Vec<MapUsage>,
     /// `None` until the first state has been applied.
     pub underlay: Option<Underlay>,
@@ -75,7 +76,13 @@ impl Dataplane {
         status
     }
 
-    pub(crate) fn update_status(&mut self, desired: &Desired, facts: &Facts, outcome: &Outcome) {
+    /// The same without `programs` and `flow_capacity`, for which the kernel has to be asked.
+    #[must_use]
+    pub const fn last_status(&self) -> &Status {
+        &self.status
+    }
+
+    pub(crate) fn update_status(&mut self, desired: &Desired, facts: &Facts) {
         let underlay = lower::underlay(desired, facts).ok();
         let vteps = self.maps.vteps.entries().unwrap_or_default().into_iter();
         let names = &self.names;
@@ -105,17 +112,7 @@ impl Dataplane {
                 .map(|(number, vtep)| (number, vtep.address.into()))
                 .collect(),
             check_input: Arc::new(check_input),
-            problems: outcome
-                .problems
-                .iter()
-                .chain(&outcome.degraded)
-                .cloned()
-                .chain(lower::missing_address(desired))
-                .chain(open_firewalls(&names.gateway_prefix()))
-                .chain(ports::report_conflicts(desired, &mut self.kernel_sockets))
-                .chain(direct_return::problems(desired, facts))
-                .collect(),
-            ..Status::default()
+            ..std::mem::take(&mut self.status)
         };
     }
 
@@ -141,8 +138,29 @@ impl Dataplane {
     }
 }
 
+/// Problems that do not keep a state from being applied. Each kind is looked for only when it may have changed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Warnings {
+    /// Optional changes that the kernel has refused.
+    pub(crate) degraded: Vec<Problem>,
+    pub(crate) firewalls: Vec<Problem>,
+    pub(crate) ports: Vec<Problem>,
+}
+
+pub(crate) fn port_warnings(
+    desired: &Desired,
+    facts: &Facts,
+    of_kernel: &mut ports::KernelSockets,
+) -> Vec<Problem> {
+    let missing = lower::missing_address(desired).into_iter();
+    missing
+        .chain(ports::report_conflicts(desired, of_kernel))
+        .chain(direct_return::problems(desired, facts))
+        .collect()
+}
+
 /// Adds netd's rules to iptables where they are missing; returns the warnings that remain.
-fn open_firewalls(gateways: &str) -> Vec<Problem> {
+pub(crate) fn open_firewalls(gateways: &str) -> Vec<Problem> {
     let warnings = requirements::warnings(gateways);
     let is_firewall = |it: &Problem| it.code == ProblemCode::ForeignFirewall;
     // Most hosts have no such firewall, and each look starts a process.

@@ -50,6 +50,13 @@ impl Expected {
         }
     }
 
+    /// Takes the change of a slice, which has all sysctls and the firewall.
+    pub(crate) fn splice(&mut self, old: &KernelState, new: &KernelState) {
+        let (old, new) = (Self::of(old), Self::of(new));
+        crate::slice::splice(&mut self.programs, &old.programs, &new.programs);
+        (self.sysctls, self.firewall) = (new.sysctls, new.firewall);
+    }
+
     fn has_other_settings(&self) -> bool {
         let differs = |(key, value): (&String, &String)| {
             let present = sysctl::read(key).ok().flatten();

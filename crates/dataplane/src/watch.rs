@@ -9,7 +9,7 @@ use crate::kernel::bpf::LinkNames;
 use crate::kernel::netlink::{Netlink, NetlinkError, Watch};
 use crate::kernel_state::LinkName;
 use crate::lower::{Loopback, Uplink};
-use crate::names::Names;
+use crate::names::{LinkRole, Names};
 use crate::next_hops::{self, NextHops};
 use crate::observe::{Node, named};
 use crate::problem::{Problem, ProblemCode};
@@ -24,6 +24,8 @@ pub struct Events {
     routes: Watch,
     policies: Watch,
     next_hop_lookup: watch::Receiver<next_hops::LastLookup>,
+    /// The veth pairs that the node should have.
+    pairs: watch::Receiver<BTreeSet<LinkName>>,
     netlink: Netlink,
     names: Names,
     last: Option<Snapshot>,
@@ -44,10 +46,10 @@ struct Snapshot {
 impl Snapshot {
     /// Whether the state must be applied again, given the previous snapshot. New interfaces of netd
     /// are its own doing; missing ones may be due to the end of a namespace.
-    fn requires_apply(&self, last: &Self) -> bool {
+    fn requires_apply(&self, last: &Self, is_wanted: impl Fn(&String) -> bool) -> bool {
         self.uplinks != last.uplinks
             || self.loopback != last.loopback
-            || !last.ours.is_subset(&self.ours)
+            || last.ours.difference(&self.ours).any(is_wanted)
     }
 }
 
@@ -56,12 +58,14 @@ impl Events {
     pub(crate) fn open(
         names: Names,
         next_hop_lookup: watch::Receiver<next_hops::LastLookup>,
+        pairs: watch::Receiver<BTreeSet<LinkName>>,
     ) -> Result<Self, NetlinkError> {
         Ok(Self {
             links: Watch::links()?,
             routes: Watch::routes()?,
             policies: Watch::policies(),
             next_hop_lookup,
+            pairs,
             netlink: Netlink::open()?,
             names,
             last: None,
@@ -92,10 +96,20 @@ impl Events {
             let last = self.last.replace(snapshot);
             let snapshot = self.last.as_ref()?;
             let has_moved = snapshot.next_hops != self.next_hop_lookup.borrow().hops;
-            if has_moved || last.is_none_or(|last| snapshot.requires_apply(&last)) {
+            if has_moved
+                || last.is_none_or(|last| snapshot.requires_apply(&last, |it| self.is_wanted(it)))
+            {
                 return Some(());
             }
         }
+    }
+
+    /// Whether an interface is not that of a task which has ended.
+    fn is_wanted(&self, link: &str) -> bool {
+        !matches!(
+            self.names.role(link),
+            Some(LinkRole::Attachment | LinkRole::Gateway)
+        ) || LinkName::new(link).is_some_and(|it| self.pairs.borrow().contains(&it))
     }
 
     async fn snapshot(&self) -> Option<Snapshot> {

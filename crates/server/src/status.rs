@@ -119,6 +119,11 @@ fn audit(audit: &agent::Audit) -> Audit {
     Audit {
         last: audit.last.map(Into::into),
         repaired: audit.repaired,
+        full_passes: audit
+            .full_passes
+            .iter()
+            .map(|(cause, count)| ((*cause).to_owned(), *count))
+            .collect(),
         recent: audit.recent.iter().map(repair).collect(),
     }
 }

@@ -58,6 +58,7 @@ impl Shown for Status {
                 needed: "a rule that accepts the underlay".to_owned(),
             }],
             audit: Audit {
+                full_passes: [].into(),
                 last: Some(moment),
                 repaired: 1,
                 recent: vec![Repair {

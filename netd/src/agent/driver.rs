@@ -264,6 +264,7 @@ fn follow_file(config: &Config) -> Result<Option<Watch>> {
 /// When gossip has stopped.
 async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members::Ended> {
     let audit_trigger = agent.audit_trigger();
+    let mut audit_reports = agent.audit_reports();
     let mut garbage = time::interval(GARBAGE_INTERVAL);
     garbage.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut loads = time::interval(LOADS_INTERVAL);
@@ -290,6 +291,7 @@ async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members
                 agent.follow_local(local).await;
             }
             () = audit_trigger.notified() => agent.audit().await,
+            Ok(()) = audit_reports.changed() => agent.finish_audit().await,
             () = time::sleep_until(next) => agent.pass().await,
             _ = garbage.tick() => agent.collect_garbage(),
             _ = loads.tick() => agent.share_loads().await,

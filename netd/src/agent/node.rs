@@ -1,6 +1,7 @@
 //! This node between two passes, and one pass.
 
 mod address;
+mod audit;
 mod desired_state;
 mod edge;
 mod kernel;
@@ -22,6 +23,7 @@ use topology::cluster::Refusal;
 use topology::{LocalConflict, LocalPart, Topology};
 use tracing::warn;
 
+use self::audit::{AuditReport, Cause};
 use super::answer;
 use super::floating::Wanted;
 use super::peers::{MergeOutcome, Peers};
@@ -40,6 +42,9 @@ use node::agent::{Applied, Audit, Load, State};
 
 /// How soon a topology that cannot be on this host yet is tried again.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// Most attempts of one pass.
+const ATTEMPTS: usize = 16;
 
 /// This node.
 #[derive(Debug)]
@@ -101,8 +106,14 @@ pub(super) struct NodeAgent {
     new_backends: NewBackends,
     /// When the next backend that has come has waited long enough.
     grace_ends: Option<Instant>,
-    /// When the kernel is to be looked at though there is nothing new.
+    /// The time at which the desired state is to be applied though the topology is the same.
+    apply_due: Option<Instant>,
+    /// The reason why that has to read the whole kernel state.
+    full_pass: Option<Cause>,
+    /// The time of the next periodic audit, the thread of the last one, and its result.
     audit_due: Instant,
+    auditor: Option<std::thread::JoinHandle<()>>,
+    audit_reports: watch::Sender<Option<AuditReport>>,
 }
 
 impl NodeAgent {
@@ -190,7 +201,11 @@ impl NodeAgent {
             next: Instant::now(),
             new_backends: NewBackends::default(),
             grace_ends: None,
+            apply_due: Some(Instant::now()),
+            full_pass: None,
             audit_due: Instant::now(),
+            auditor: None,
+            audit_reports: watch::Sender::default(),
         }
     }
 
@@ -250,15 +265,16 @@ impl NodeAgent {
     /// file is unchanged.
     pub(super) async fn reload_and_audit(&mut self) {
         self.load.errors.clear();
-        self.audit_due = Instant::now();
+        if !self.consistency_check()() {
+            self.recompute();
+        }
+        self.request_full_pass(Cause::Signal);
         self.reload().await;
-        // An edit of the file alone does not look.
-        self.pass().await;
     }
 
     /// Makes a pass, and looks at the kernel whatever else there is to do.
     pub(super) async fn audit(&mut self) {
-        self.audit_due = Instant::now();
+        self.request_full_pass(Cause::Host);
         self.pass().await;
     }
 
@@ -271,17 +287,26 @@ impl NodeAgent {
     }
 
     async fn pass_once(&mut self) {
-        self.take_desired_state().await;
-        let is_new = match &mut self.peers {
-            Some(peers) => {
-                let merged = peers.join();
-                self.hear(merged)
+        // Tasks may end one after the other, and each spoils an attempt.
+        for attempts_left in (0..ATTEMPTS).rev() {
+            self.take_desired_state().await;
+            let is_new = match &mut self.peers {
+                Some(peers) => {
+                    let merged = peers.join();
+                    self.hear(merged)
+                }
+                None => self.is_fit(),
+            };
+            if !is_new && !self.is_due() {
+                break;
             }
-            None => self.is_fit(),
-        };
-        if is_new || self.is_due() {
             self.bring(is_new).await;
+            if attempts_left == 0 || !self.drop_ended_tasks() {
+                self.report();
+                break;
+            }
         }
+        self.start_audit();
         let whole = BTreeSet::new();
         match (&mut self.peers, &self.reached) {
             (Some(peers), Ok(())) => peers.applied(&whole).await,
@@ -334,7 +359,8 @@ impl NodeAgent {
     /// Has the policies allow the addresses in DNS answers. The tasks get them afterwards.
     pub(super) async fn allow_resolved(&mut self, answers: Vec<Resolved>) {
         if answers.iter().filter(|it| self.policies.learn(it)).count() > 0 {
-            self.audit().await;
+            self.apply_due = Some(Instant::now());
+            self.pass().await;
         }
     }
 
@@ -354,7 +380,7 @@ impl NodeAgent {
     pub(super) fn collect_garbage(&mut self) {
         self.read_traffic();
         if self.policies.expire() {
-            (self.audit_due, self.next) = (Instant::now(), Instant::now());
+            (self.apply_due, self.next) = (Some(Instant::now()), Instant::now());
         }
         let Some(dataplane) = &mut self.dataplane else {
             return;
@@ -444,7 +470,8 @@ impl NodeAgent {
         let others = part_due
             .into_iter()
             .chain(self.rejections.due(now))
-            .chain(self.unblock_due);
+            .chain(self.unblock_due)
+            .chain(self.apply_due);
         let due = others.fold(due, Instant::min);
         let is_coming = self.desired_state.gossip.is_some();
         let may_fit = self.pending.is_some() || self.peers.is_some() || is_coming;

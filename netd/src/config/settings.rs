@@ -55,8 +55,9 @@ pub(super) const SETTINGS: &[Setting] = &[
                where the kernel has it (6.6), else tc]"),
     setting("forwarding", Text, "tasks|all").default("tasks")
         .help("Traffic to forward if IP forwarding was off before netd: only that of tasks, or all"),
-    setting("audit_interval", Number, "SECONDS").default("30")
-        .help("Interval between audits, which compare the kernel with the desired state and repair it"),
+    setting("audit_interval", Number, "SECONDS")
+        .help("Interval between audits, which compare the kernel with the desired state and repair it \
+               [default: 30, or 500 times as long as one takes]"),
     setting("dns", Text, "ADDRESS[:PORT],…")
         .help("Upstream DNS servers for names outside the cluster, comma-separated [default: from /etc/resolv.conf]"),
     setting("ingress_from", Text, "PREFIX,…")

@@ -146,7 +146,7 @@ pub(crate) fn unfit(loaded: &Loaded, node: &NodeName) -> Vec<LoadError> {
 }
 
 /// Why a path is no namespace of this host.
-pub(super) fn namespace_fault(path: &Path) -> Option<String> {
+pub(crate) fn namespace_fault(path: &Path) -> Option<String> {
     match statfs(path) {
         Ok(file_system) if file_system.f_type == NSFS => None,
         Ok(_) => Some("is a file, not a namespace".to_owned()),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Allocated ranges, disjoint.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RangeAllocator {
     /// Start to end.
     taken: BTreeMap<u32, u32>,
@@ -38,6 +38,20 @@ impl RangeAllocator {
             range = start.min(range.start)..end.max(range.end);
         }
         self.taken.insert(range.start, range.end);
+    }
+
+    /// Frees a range that was allocated.
+    pub(crate) fn free(&mut self, range: Range<u32>) {
+        if let Some((&start, &end)) = self.taken.range(..=range.start).next_back() {
+            self.taken.remove(&start);
+            self.take(start..range.start.min(end));
+            self.take(range.end..end);
+        }
+    }
+
+    /// The allocated ranges, merged.
+    pub(crate) fn taken(&self) -> impl Iterator<Item = Range<u32>> {
+        self.taken.iter().map(|(start, end)| *start..*end)
     }
 
     /// Allocates the first free range of `length` entries; `None` if there is none.

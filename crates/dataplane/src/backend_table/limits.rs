@@ -18,10 +18,51 @@ const BUDGET: usize = 1 << 19;
 /// Maximum length of each table by service number; only for services with shortened tables.
 pub(crate) type Limits = BTreeMap<u32, usize>;
 
+/// The entries that the tables of all services take with each share, by its logarithm.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Demand([usize; BUDGET.ilog2() as usize]);
+
+impl Demand {
+    pub(crate) fn of(desired: &Desired) -> Self {
+        let demands = demands(desired);
+        Self(std::array::from_fn(|power| {
+            demands.values().map(|(_, it)| (1 << power).min(*it)).sum()
+        }))
+    }
+
+    /// Replaces some whole services by their new versions.
+    pub(crate) fn splice(&mut self, old: &Desired, new: &Desired) {
+        let (old, new) = (Self::of(old), Self::of(new));
+        self.0 = std::array::from_fn(|power| self.0[power] + new.0[power] - old.0[power]);
+    }
+
+    pub(crate) fn share(&self) -> usize {
+        self.0
+            .iter()
+            .rposition(|used| *used <= BUDGET)
+            .map_or(0, |power| 1 << power)
+    }
+
+    /// The limits of some of the services.
+    pub(crate) fn limits(&self, part: &Desired) -> Limits {
+        let share = self.share();
+        let shortened = demands(part)
+            .into_iter()
+            .filter(|(_, (_, total))| *total > share);
+        shortened
+            .map(|(id, (number, _))| (id, share / number))
+            .collect()
+    }
+}
+
 pub(crate) fn limits(desired: &Desired) -> Limits {
+    Demand::of(desired).limits(desired)
+}
+
+/// Number and total length of the tables of each service.
+fn demands(desired: &Desired) -> BTreeMap<u32, (usize, usize)> {
     let frontends = desired.services.values().chain(desired.published.values());
     let mut tables = BTreeSet::new();
-    // Number and total length of the tables of each service.
     let mut demands: BTreeMap<u32, (usize, usize)> = BTreeMap::new();
     for service in frontends.filter(|it| it.backends.len() > 1) {
         let (algorithm, count) = (service.algorithm, service.backends.len());
@@ -41,13 +82,5 @@ pub(crate) fn limits(desired: &Desired) -> Limits {
             *total += length;
         }
     }
-    let used = |share: usize| -> usize { demands.values().map(|(_, it)| share.min(*it)).sum() };
-    let mut share = BUDGET / 2;
-    while used(share) > BUDGET {
-        share /= 2;
-    }
-    let shortened = demands.into_iter().filter(|(_, (_, total))| *total > share);
-    shortened
-        .map(|(id, (number, _))| (id, share / number))
-        .collect()
+    demands
 }

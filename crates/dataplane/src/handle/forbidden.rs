@@ -12,7 +12,7 @@ use super::Dataplane;
 use crate::desired::Desired;
 use crate::kernel::netns::Netns;
 use crate::kernel::sock_diag::{self, Established};
-use crate::policy::{Connection, Enforcement, Judgement};
+use crate::policy::{Connection, Enforcement, Judgement, Policy};
 use crate::problem::{Problem, ProblemCode};
 
 /// The addresses of a task for which a policy is enforced, each with its network.
@@ -22,18 +22,16 @@ impl Dataplane {
     /// To be called when the maps hold the policy of `desired`. After an error the next call tries again.
     pub(super) fn end_forbidden(&mut self, desired: &Desired) -> Result<(), Problem> {
         self.identities.clone_from(&desired.identities);
-        if self.policy != desired.policy {
-            self.has_unjudged |= !desired.policy.only_adds_to(&self.policy);
-            self.policy.clone_from(&desired.policy);
-        }
-        if self.has_unjudged {
-            self.end_all(desired).map_err(|error| {
+        self.policy.clone_from(&desired.policy);
+        if self.judged.as_ref() != Some(&desired.policy) {
+            let judged = self.judged.take().unwrap_or_default();
+            self.end_all(desired, &judged).map_err(|error| {
                 let message = format!("connections that the policy forbids stay open: {error}");
                 let needed = "a kernel with CONFIG_INET_DIAG_DESTROY, or a restart of their tasks";
                 Problem::new(ProblemCode::Refused, message, needed)
             })?;
-            self.has_unjudged = false;
         }
+        self.judged = Some(desired.policy.clone());
         Ok(())
     }
 
@@ -58,8 +56,8 @@ impl Dataplane {
         Ok(())
     }
 
-    fn end_all(&self, desired: &Desired) -> io::Result<()> {
-        let tasks = guarded(desired);
+    fn end_all(&self, desired: &Desired, judged_by: &Policy) -> io::Result<()> {
+        let tasks = unjudged(desired, judged_by);
         if tasks.is_empty() {
             return Ok(());
         }
@@ -96,20 +94,32 @@ impl Dataplane {
     }
 }
 
-fn guarded(desired: &Desired) -> BTreeMap<&Path, Guarded> {
-    let is_enforced = |it: Option<&Enforcement>| it == Some(&Enforcement::Enforce);
+/// The tasks whose policy may forbid a connection that an `earlier` one has allowed. Listing the sockets of a task takes
+/// milliseconds.
+fn unjudged<'a>(desired: &'a Desired, earlier: &Policy) -> BTreeMap<&'a Path, Guarded> {
     let mut tasks = BTreeMap::<&Path, Guarded>::new();
-    for (name, attachment) in &desired.attachments {
-        if is_enforced(desired.policy.attachments.get(name)) {
-            let addresses = attachment.addresses.iter();
-            let task = tasks.entry(&attachment.namespace).or_default();
-            task.extend(addresses.map(|it| (it.ip(), attachment.net)));
+    let mut add = |namespace, net, address, enforcements: [Option<&Enforcement>; 2]| {
+        let [was_enforced, is_enforced] = enforcements.map(|it| it == Some(&Enforcement::Enforce));
+        let has_same_rules = || {
+            desired
+                .identities
+                .get(&(net, address))
+                .is_some_and(|it| desired.policy.only_adds_to(earlier, it))
+        };
+        if is_enforced && !(was_enforced && has_same_rules()) {
+            tasks.entry(namespace).or_default().insert(address, net);
+        }
+    };
+    for (name, it) in &desired.attachments {
+        let enforcements = [earlier, &desired.policy].map(|it| it.attachments.get(name));
+        for address in &it.addresses {
+            add(it.namespace.as_path(), it.net, address.ip(), enforcements);
         }
     }
-    for (namespace, gateway) in &desired.gateways {
-        if is_enforced(desired.policy.gateways.get(namespace)) {
-            let task = tasks.entry(namespace).or_default();
-            task.extend(gateway.addresses.iter().map(|it| (*it, NetId::GATEWAY)));
+    for (namespace, it) in &desired.gateways {
+        let enforcements = [earlier, &desired.policy].map(|it| it.gateways.get(namespace));
+        for address in &it.addresses {
+            add(namespace, NetId::GATEWAY, *address, enforcements);
         }
     }
     tasks

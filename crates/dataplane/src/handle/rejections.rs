@@ -15,10 +15,10 @@ use crate::problem::{Problem, ProblemCode};
 /// # Errors
 /// When the host fails to open one: that is no reason to detach its task.
 pub(super) fn unusable_namespaces(
-    desired: &Desired,
+    namespaces: &BTreeSet<&Path>,
 ) -> Result<BTreeMap<PathBuf, Problem>, Problem> {
     let mut unusable = BTreeMap::new();
-    for namespace in desired.namespaces() {
+    for &namespace in namespaces {
         unusable.extend(namespace_problem(namespace)?.map(|it| (namespace.to_owned(), it)));
     }
     Ok(unusable)

@@ -124,7 +124,7 @@ fn desired(case: &Case) -> Desired {
     };
     let ingress = Network {
         name: "ingress".to_owned(),
-        subnets: vec![("10.255.0.0/16".parse().unwrap(), v4(10, 255, 0, 1))],
+        subnets: vec![("10.255.0.0/16".parse().unwrap(), v4(10, 255, 0, 254))],
         mtu: None,
         socket_lb: true,
     };
@@ -277,9 +277,13 @@ fn lowered(desired: &Desired, case: &Case, model: &Model) -> (KernelState, Facts
 }
 
 fn cookies(desired: &Desired) -> BTreeMap<PathBuf, u64> {
-    let namespaces = desired.namespaces().into_iter().zip(2..);
-    namespaces
-        .map(|(path, cookie)| (path.to_owned(), cookie))
+    let cookie = |path: &std::path::Path| {
+        abi::hash::murmur3_32(path.as_os_str().as_encoded_bytes(), 0).into()
+    };
+    desired
+        .namespaces()
+        .into_iter()
+        .map(|it| (it.to_owned(), cookie(it)))
         .collect()
 }
 

@@ -71,6 +71,8 @@ impl fmt::Display for Rejection {
 /// Audit results.
 #[derive(Clone, Debug, Default)]
 pub struct Audit {
+    /// The number of times that changes had to wait while the whole kernel state was read, by cause.
+    pub full_passes: BTreeMap<&'static str, u64>,
     /// When the last one was; `None` until there was one.
     pub last: Option<SystemTime>,
     /// How many objects and tables were repaired since the start.

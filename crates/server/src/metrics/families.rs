@@ -142,6 +142,21 @@ impl Scrape {
     }
 
     fn network(&self, out: &mut Output<'_>) -> fmt::Result {
+        let passes = self
+            .status
+            .audit
+            .full_passes
+            .iter()
+            .map(|(cause, count)| (&**cause, *count));
+        out.sums(
+            (
+                Counter,
+                "full_passes",
+                "Passes that have read the whole kernel state",
+            ),
+            "cause",
+            passes,
+        )?;
         let drops = self.drops.iter().map(|it| (&*it.reason, it.count));
         out.sums(
             (Counter, "dropped_packets", "Dropped and refused packets"),

@@ -62,8 +62,8 @@ impl Relations {
             return relations;
         };
         // By the key, since the settings of a service count without its main record.
-        relations.claim(key.strip_prefix(ENDPOINT).map(Claim::Endpoint));
-        relations.claim(key.strip_prefix(SERVICE).map(Claim::Service));
+        relations.extend(key.strip_prefix(ENDPOINT).map(Claim::Endpoint));
+        relations.extend(key.strip_prefix(SERVICE).map(Claim::Service));
         for record in record::read(records).values().flatten() {
             relations.add(owner, record);
         }
@@ -72,14 +72,14 @@ impl Relations {
 
     fn add(&mut self, owner: &NodeName, record: &Record) {
         match record {
-            Record::Node(node) => self.claim(addresses(&node.value.ingress).map(Claim::Ingress)),
+            Record::Node(node) => self.extend(addresses(&node.value.ingress).map(Claim::Ingress)),
             Record::Endpoint(Located {
                 value: endpoint, ..
             }) => {
                 let namespace = text(&endpoint.namespace).map(|it| Path::new(NAMESPACES).join(it));
-                self.claim(namespace.as_deref().map(|it| Claim::Task(owner, it)));
-                self.claim(addresses(&endpoint.ingress).map(Claim::Ingress));
-                self.claim(addresses(&endpoint.gateway).map(Claim::Gateway));
+                self.extend(namespace.as_deref().map(|it| Claim::Task(owner, it)));
+                self.extend(addresses(&endpoint.ingress).map(Claim::Ingress));
+                self.extend(addresses(&endpoint.gateway).map(Claim::Gateway));
                 self.attach(&endpoint.network, &endpoint.addresses);
             }
             Record::Service(Located { value: service, .. }) => {
@@ -87,10 +87,10 @@ impl Relations {
                     .backends
                     .iter()
                     .filter_map(|it| text(&it.value.endpoint));
-                self.claim(backends.map(Claim::Endpoint));
+                self.extend(backends.map(Claim::Endpoint));
                 self.attach(&service.network, &service.vips);
                 for Located { value: port, .. } in &service.publish {
-                    self.claim(port.port.port.given().map(|it| Claim::Port(it.value)));
+                    self.extend(port.port.port.given().map(|it| Claim::Port(it.value)));
                     let nodes = port.nodes.given().into_iter().flat_map(|it| &it.value);
                     self.nodes.extend(nodes.map(|it| it.value.clone()));
                 }
@@ -101,13 +101,9 @@ impl Relations {
 
     fn attach(&mut self, network: &Field<String>, stated: &[Located<String>]) {
         if let Some(network) = text(network) {
-            self.claim(addresses(stated).map(|it| Claim::Address(network, it)));
+            self.extend(addresses(stated).map(|it| Claim::Address(network, it)));
             self.network = Some(network.to_owned());
         }
-    }
-
-    fn claim<'a>(&mut self, claims: impl IntoIterator<Item = Claim<'a>>) {
-        self.claims.extend(claims.into_iter().map(|it| it.digest()));
     }
 
     fn digests(&self) -> impl Iterator<Item = u64> {
@@ -119,6 +115,12 @@ impl Relations {
             .chain(network);
         uses.map(|it| it.digest())
             .chain(self.claims.iter().copied())
+    }
+}
+
+impl<'a> Extend<Claim<'a>> for Relations {
+    fn extend<I: IntoIterator<Item = Claim<'a>>>(&mut self, claims: I) {
+        self.claims.extend(claims.into_iter().map(|it| it.digest()));
     }
 }
 

@@ -49,9 +49,11 @@ impl NodeAgent {
 
     /// Takes a new desired state, then makes a pass.
     pub(in crate::agent) async fn follow(&mut self, desired_state: DesiredState) {
-        if desired_state.encryption != self.desired_state.encryption {
+        if desired_state.encryption != self.desired_state.encryption
+            || desired_state.host != self.desired_state.host
+        {
             // The topology may stay as it is.
-            self.audit_due = Instant::now();
+            self.apply_due = Some(Instant::now());
         }
         self.desired_state = desired_state;
         self.pass().await;
@@ -64,7 +66,7 @@ impl NodeAgent {
             && self.policies.update(part)
         {
             // The topology may stay as it is.
-            self.audit_due = Instant::now();
+            self.apply_due = Some(Instant::now());
         }
         self.take_edge();
         let wanted = self.desired_state.gossip.clone();

@@ -33,7 +33,7 @@ impl NodeAgent {
         if let Some(next) = next.filter(|it| *it != self.edge.get()) {
             self.edge.change(|edge| edge.clone_from(next));
             // The topology may stay as it is.
-            self.audit_due = Instant::now();
+            self.apply_due = Some(Instant::now());
         }
     }
 

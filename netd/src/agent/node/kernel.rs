@@ -11,7 +11,7 @@ use topology::Topology;
 use topology::cluster::Refusal;
 use tracing::{debug, info, warn};
 
-use super::{NodeAgent, RETRY};
+use super::{Cause, NodeAgent, RETRY};
 use crate::agent::answer;
 use crate::agent::saved::now_ms;
 use crate::desired::{self, Translator};
@@ -22,17 +22,17 @@ const RETRY_FAILURE: Duration = Duration::from_secs(5);
 const TRAFFIC_INTERVAL: Duration = Duration::from_secs(1);
 
 impl NodeAgent {
-    /// Whether the kernel is to be looked at, backends have waited long enough, or a block ends.
+    /// Whether the desired state is to be applied again, backends have waited long enough, or a block ends.
     pub(super) fn is_due(&self) -> bool {
-        let now = Instant::now();
-        let ends = [self.grace_ends, self.unblock_due].into_iter().flatten();
-        now >= ends.fold(self.audit_due, Instant::min)
+        [self.apply_due, self.grace_ends, self.unblock_due]
+            .into_iter()
+            .flatten()
+            .any(|it| it <= Instant::now())
     }
 
-    /// Applies the pending topology if it `is_new` and fits, else the current one again. Reports
-    /// the problems.
+    /// Applies the pending topology if it `is_new` and fits, else the current one again.
     pub(super) async fn bring(&mut self, is_new: bool) {
-        self.grace_ends = None;
+        (self.grace_ends, self.apply_due) = (None, None);
         self.unblock_due = self.next_unblock(now_ms());
         if is_new && self.traffic_read.elapsed() >= TRAFFIC_INTERVAL {
             // Tasks that the next topology lacks still have their names.
@@ -47,30 +47,32 @@ impl NodeAgent {
             Ok(()) => self.hold().await,
             Err(problems) => Err(ApplyError::unchanged(problems)),
         };
+        self.full_pass = None;
+    }
+
+    /// Records the problems of the last attempt, and plans the next.
+    pub(super) fn report(&mut self) {
         let mut problems = match &self.reached {
             Ok(()) => Vec::new(),
             Err(error) => error.problems.clone(),
         };
         if let Some(dataplane) = &self.dataplane {
-            let status = dataplane.status();
-            self.applied = answer::applied(&status);
-            problems.extend(status.problems);
-            self.unapplied = status.rejected;
+            let status = dataplane.last_status();
+            self.applied = answer::applied(status);
+            problems.extend_from_slice(&status.problems);
+            self.unapplied.clone_from(&status.rejected);
         }
         problems.extend_from_slice(self.names.problems());
         problems.extend(self.lost_ports());
         self.explain_address(&mut problems);
         self.complain(problems);
-        self.plan_audit();
+        self.plan_retry();
     }
 
-    fn plan_audit(&mut self) {
+    fn plan_retry(&mut self) {
         let now = Instant::now();
-        if self.reached.is_err() {
-            self.audit_due = now + RETRY_FAILURE;
-        } else if self.current.is_none() {
-            // There is nothing to compare the kernel with.
-            self.audit_due = now + self.config.audit_interval;
+        if self.reached.is_err() || !self.names.problems().is_empty() {
+            self.apply_due = Some(now + RETRY_FAILURE);
         }
         let refused = |problem: &Problem| problem.code == ProblemCode::DirectReturn;
         if !self.problems.iter().any(refused) {
@@ -206,7 +208,22 @@ impl NodeAgent {
             self.grace_ends = self.new_backends.hold_back(&mut desired, Instant::now());
         }
         self.names.prepare(topology, &mut desired).await;
-        let outcome = dataplane.apply(&desired).await;
+        let (requested, passes) = (self.full_pass.take(), dataplane.last_status().full_passes);
+        let outcome = match requested {
+            Some(_) => dataplane.audit(&desired).await,
+            None => dataplane.apply(&desired).await,
+        };
+        if dataplane.last_status().full_passes > passes {
+            let cause = requested
+                .unwrap_or(if self.reached.is_err() {
+                    Cause::Retry
+                } else {
+                    Cause::Change
+                })
+                .as_str();
+            debug!(cause, "full pass");
+            *self.audit.full_passes.entry(cause).or_default() += 1;
+        }
         self.names
             .settle(outcome.as_ref().err().is_none_or(|it| it.applied));
         if outcome.as_ref().err().is_none_or(|it| it.maps_current) {

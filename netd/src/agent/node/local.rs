@@ -6,11 +6,13 @@ use std::sync::Arc;
 use dataplane::{Problem, ProblemCode};
 use members::{Discovery, own_address};
 use model::Port;
+use tokio::time::Instant;
 use topology::{LocalPart, Topology};
 use tracing::warn;
 
 use super::NodeAgent;
 use crate::topology_file::Loaded;
+use crate::topology_file::load::namespace_fault;
 
 /// The port of VXLAN, to which a node without a cluster sends nothing.
 const DATA_PATH_PORT: i64 = 4789;
@@ -38,6 +40,34 @@ impl NodeAgent {
             loaded.topology = Arc::new(topology);
         }
         self.pending = Some(loaded);
+    }
+
+    /// Whether the last attempt has failed while the namespace of a task went away. That task has ended, which is no fault
+    /// of the node, and the next attempt leaves it out. Namespaces in a file are the operator's, and are missed.
+    pub(super) fn drop_ended_tasks(&mut self) -> bool {
+        let has_failed = self.reached.is_err() || !self.names.problems().is_empty();
+        let topology = self
+            .pending
+            .as_ref()
+            .map(|it| &it.topology)
+            .or(self.current.as_ref());
+        let mut tasks = topology
+            .into_iter()
+            .flat_map(|it| it.tasks_on(&self.config.node));
+        let has_ended = has_failed
+            && self.config.source.is_managed()
+            && tasks.any(|(id, _)| namespace_fault(&id.namespace).is_some());
+        drop(tasks);
+        if has_ended {
+            Arc::make_mut(&mut self.local)
+                .containers
+                .retain(|it| namespace_fault(&it.namespace).is_none());
+            if let Some(shared) = self.shared.clone() {
+                self.take(shared);
+            }
+            self.apply_due = Some(Instant::now());
+        }
+        has_ended
     }
 
     /// Containers that go on without something that the cluster has got since their start.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use dataplane::{Problem, Report};
-use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
 use super::{NodeAgent, rejections};
@@ -27,7 +26,7 @@ impl NodeAgent {
         }
         if report.audited {
             self.audit.note(SystemTime::now(), report.repaired);
-            self.audit_due = Instant::now() + self.config.audit_interval;
+            self.defer_audit();
         }
     }
 

@@ -6,9 +6,9 @@ use tokio::time::timeout;
 
 use super::in_recycled_node;
 use super::{desired, settings};
-use crate::Dataplane;
 use crate::kernel::netns::Netns;
 use crate::kernel::testing::{Namespace, run};
+use crate::{AuditOutcome, Dataplane};
 
 /// The repairs reported by an audit without a new desired state; a second audit must find nothing.
 async fn repaired(dataplane: &mut Dataplane, task: &Namespace) -> String {
@@ -115,10 +115,10 @@ fn requested_changes_are_no_repairs() {
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane.apply(&desired(&[&one])).await.unwrap();
         let grown = dataplane.apply(&desired(&[&one, &two])).await.unwrap();
-        assert!(grown.audited && grown.changes > 0);
+        assert!(!grown.audited && grown.changes > 0);
         assert_eq!(grown.repaired, Vec::<String>::new());
         run("ip address add 192.0.2.7/24 dev eth0");
-        let moved = dataplane.apply(&desired(&[&one, &two])).await.unwrap();
+        let moved = dataplane.audit(&desired(&[&one, &two])).await.unwrap();
         assert_eq!((moved.changes, moved.repaired.len()), (1, 0), "{moved:?}");
 
         // The edit does not look for the damage; the next audit does.
@@ -221,5 +221,58 @@ fn flushed_routes_are_restored() {
         let reported = repaired(&mut dataplane, &task).await;
         assert!(reported.contains("route to 10.255.0.0/16"), "{reported}");
         assert_eq!(routes(), before);
+    });
+}
+
+#[test]
+fn an_audit_of_a_snapshot_ignores_later_edits_and_finds_all_else() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let (one, two) = (Namespace::new(), Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.apply(&desired(&[&one])).await.unwrap();
+        for tasks in [&[&one][..], &[&one, &two], &[&one], &[], &[&one]] {
+            let audit = dataplane.begin_audit().unwrap();
+            assert!(!dataplane.apply(&desired(tasks)).await.unwrap().audited);
+            assert_eq!(audit.run().await, AuditOutcome::Equal, "{}", tasks.len());
+            assert_eq!(
+                dataplane.begin_audit().unwrap().run().await,
+                AuditOutcome::Equal,
+                "{}",
+                tasks.len()
+            );
+        }
+        let audit = dataplane.begin_audit().unwrap();
+        one.run("ip rule del priority 100");
+        dataplane.apply(&desired(&[&one, &two])).await.unwrap();
+        assert_eq!(audit.run().await, AuditOutcome::Different);
+    });
+}
+
+#[test]
+fn a_rejected_task_costs_no_full_pass() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let (one, two) = (Namespace::new(), Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.apply(&desired(&[&one])).await.unwrap();
+        let mut both = desired(&[&one, &two]);
+        drop(two);
+        for weight in [2, 3] {
+            both.backends[&1].weight = weight;
+            assert_eq!(
+                dataplane.apply(&both).await.unwrap_err().unattached,
+                ["web-2".to_owned()].into()
+            );
+            assert_eq!(
+                dataplane.maps.backends.get(&1).unwrap().unwrap().weight,
+                weight
+            );
+        }
+        dataplane.apply(&desired(&[&one])).await.unwrap();
+        let status = dataplane.status();
+        assert_eq!(
+            (status.full_passes, status.rejected.len(), status.problems),
+            (1, 0, vec![])
+        );
+        assert_eq!(dataplane.audit(&desired(&[&one])).await.unwrap().changes, 0);
     });
 }

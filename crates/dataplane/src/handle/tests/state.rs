@@ -77,7 +77,7 @@ fn events_report_new_addresses_but_not_tasks() {
             Ok(Some(()))
         );
         assert_eq!(
-            dataplane.apply(&desired(&[&task])).await.unwrap().changes,
+            dataplane.audit(&desired(&[&task])).await.unwrap().changes,
             1
         );
 
@@ -88,7 +88,7 @@ fn events_report_new_addresses_but_not_tasks() {
             tokio::time::timeout(patient, events.changed()).await,
             Ok(Some(()))
         );
-        dataplane.apply(&desired(&[&task])).await.unwrap();
+        dataplane.audit(&desired(&[&task])).await.unwrap();
         assert!(dataplane.status().programs["from_uplink"].contains("extra"));
         drop(tokio::time::timeout(quiet, events.changed()).await);
         let host = dataplane.status().host_interfaces["web-1"].clone();
@@ -97,13 +97,13 @@ fn events_report_new_addresses_but_not_tasks() {
             tokio::time::timeout(patient, events.changed()).await,
             Ok(Some(()))
         );
-        assert!(dataplane.apply(&desired(&[&task])).await.unwrap().changes > 0);
+        assert!(dataplane.audit(&desired(&[&task])).await.unwrap().changes > 0);
 
         run("ip link del extra");
-        dataplane.apply(&desired(&[&task])).await.unwrap();
+        dataplane.audit(&desired(&[&task])).await.unwrap();
         assert!(!dataplane.status().programs["from_uplink"].contains("extra"));
         assert_eq!(
-            dataplane.apply(&desired(&[&task])).await.unwrap().changes,
+            dataplane.audit(&desired(&[&task])).await.unwrap().changes,
             0
         );
     });
@@ -147,10 +147,10 @@ fn damage_is_repaired() {
         ] {
             task.run(damage);
             assert!(
-                dataplane.apply(&full).await.unwrap().changes > 0,
+                dataplane.audit(&full).await.unwrap().changes > 0,
                 "{damage}"
             );
-            assert_eq!(dataplane.apply(&full).await.unwrap().changes, 0, "{damage}");
+            assert_eq!(dataplane.audit(&full).await.unwrap().changes, 0, "{damage}");
         }
         let table = format!("nft flush table inet {}", dataplane.names.table());
         let tunnel = dataplane.names.tunnel();
@@ -163,10 +163,10 @@ fn damage_is_repaired() {
         ] {
             run(&damage);
             assert!(
-                dataplane.apply(&full).await.unwrap().changes > 0,
+                dataplane.audit(&full).await.unwrap().changes > 0,
                 "{damage}"
             );
-            assert_eq!(dataplane.apply(&full).await.unwrap().changes, 0, "{damage}");
+            assert_eq!(dataplane.audit(&full).await.unwrap().changes, 0, "{damage}");
         }
     });
 }

@@ -1,4 +1,4 @@
-//! Property tests: an edit gives the same maps as planning the whole state.
+//! Property tests: an edit gives the same kernel state as planning the whole state.
 
 use std::collections::BTreeMap;
 
@@ -6,18 +6,24 @@ use model::persistent::{OrdMap, Persistent as _};
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::{Case, case, desired, lowered, node, v4};
-use crate::applied::Applied;
+use super::{Case, case, cookies, desired, lowered, node, v4};
+use crate::applied::{Applied, EditFacts, Staged};
 use crate::desired::{Backend, Desired, Endpoint, Frontend, Location, Service};
 use crate::edit::Edit;
 use crate::kernel_state::KernelState;
 use crate::lower::Facts;
 use crate::plan::model::Model;
-use crate::plan::{Observed, plan, plan_tables};
+use crate::plan::{Observed, plan};
+use crate::policy::{Enforcement, Peer, Rule};
+use crate::tables::MapUsage;
 
 /// A change of the cluster; the indexes select the objects.
 #[derive(Clone, Debug)]
 enum Event {
+    /// Other tasks, on other nodes and networks, with other ports.
+    Replace(Case),
+    Guard(Index, u16),
+    Bridge(Index),
     Weigh(Index, u16),
     Move(Index, u8),
     Leave(Index),
@@ -37,6 +43,9 @@ fn event() -> impl Strategy<Value = Event> {
         (any(), 0u16..3).prop_map(|(which, weight)| Event::Weigh(which, weight)),
         (any(), 0u8..3).prop_map(|(which, node)| Event::Move(which, node)),
         any().prop_map(Event::Leave),
+        case().prop_map(Event::Replace),
+        (any(), 80u16..83).prop_map(|(which, port)| Event::Guard(which, port)),
+        any().prop_map(Event::Bridge),
         (any(), any()).prop_map(|(at, service)| Event::Join(at, service)),
         (any(), 81u16..84).prop_map(|(like, port)| Event::Open(like, port)),
         any().prop_map(Event::Close),
@@ -64,6 +73,38 @@ fn service(desired: &mut Desired, which: Index) -> Option<&mut Service> {
 /// Applies an event; does nothing if there is no such object.
 fn happen(desired: &mut Desired, event: &Event) -> Option<()> {
     match event {
+        Event::Replace(case) => {
+            let has_address = desired
+                .node_addresses
+                .values()
+                .any(|it| *it == desired.address);
+            *desired = super::desired(&Case {
+                port: desired.data_path_port,
+                mtu: 1400 + u32::from(has_address),
+                ..case.clone()
+            });
+        }
+        Event::Guard(which, port) => {
+            let name = nth(&desired.attachments, *which)?;
+            let attachment = &desired.attachments[&name];
+            desired
+                .identities
+                .insert((attachment.net, attachment.addresses[0].ip()), "web".into());
+            let rule = Rule {
+                peer: Peer::Any(attachment.net),
+                ports: Some((6, 80..=*port)),
+                text: "*".into(),
+            };
+            desired.policy.rules.insert("web".into(), vec![rule]);
+            desired
+                .policy
+                .attachments
+                .insert(name, Enforcement::Enforce);
+        }
+        Event::Bridge(which) => {
+            let gateway = desired.gateways.get_mut(&nth(&desired.gateways, *which)?)?;
+            gateway.bridge = gateway.bridge.xor(Some([172, 17, 0, 1].into()));
+        }
         Event::Weigh(which, weight) => {
             let id = nth(&desired.backends, *which)?;
             desired.backends.get_mut(&id)?.weight = *weight;
@@ -125,8 +166,38 @@ fn reach(model: &mut Model, desired: &Desired, case: &Case) -> Applied {
     let changes = plan(&wanted, &observed);
     changes.iter().for_each(|change| model.apply(change));
     model.begin_flows();
-    let to = (facts, &wanted);
-    Applied::new(desired.clone(), to, (observed, &changes), BTreeMap::new())
+    let mut applied = Applied::new(desired.clone(), facts, &wanted, observed, BTreeMap::new());
+    applied.locations.follow(&changes);
+    applied
+}
+
+/// Brings the model to a state by an edit, with room for so many new backends; returns whether all was admitted.
+fn edit(model: &mut Model, known: &mut Applied, next: &Desired, room: u64) -> bool {
+    let edit = Edit::between(&known.desired, next).unwrap();
+    let usage = vec![MapUsage {
+        name: "backends",
+        used: 0,
+        capacity: room,
+    }];
+    known.index = model.observe().indexes;
+    let facts = EditFacts {
+        usage,
+        cookies: cookies(next),
+        ..EditFacts::default()
+    };
+    let Staged {
+        wanted,
+        mut observed,
+        ..
+    } = known.stage(next, &edit, facts).unwrap();
+    observed.table_capacity = model.observe().table_capacity;
+    let changes = plan(&wanted, &observed);
+    changes.iter().for_each(|change| model.apply(change));
+    model.check_flows();
+    model.begin_flows();
+    known.locations.follow(&changes);
+    known.index.clear();
+    known.desired == *next
 }
 
 proptest! {
@@ -145,18 +216,13 @@ proptest! {
             for event in &events {
                 let _ = happen(&mut next, event);
             }
-            let edit = Edit::between(&desired, &next).expect("nothing but tables differs");
-            let [present, wanted] = known.lower(&edit).unwrap();
-            let observed = Observed { kernel_state: present, ..model.observe() };
-            let changes = plan_tables(&wanted.tables, &observed);
-            changes.iter().for_each(|change| model.apply(change));
-            model.check_flows();
-            model.begin_flows();
-            known.follow(&edit, &changes);
-            let (whole, _) = lowered(&next, &case, &model);
+            let room = if events.len() == 2 { 1 } else { u64::MAX };
+            prop_assert!(edit(&mut model, &mut known, &next, room) || room == 1);
+
+            let (whole, _) = lowered(&known.desired, &case, &model);
             prop_assert_eq!(&model.observe().kernel_state, &whole);
             prop_assert_eq!(plan(&whole, &model.observe()), []);
-            prop_assert_eq!(&known, &reach(&mut model, &next, &case));
+            prop_assert_eq!(&known, &reach(&mut model, &known.desired, &case));
             desired = next;
         }
     }
