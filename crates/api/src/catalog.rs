@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use model::persistent::{OrdMap, Persistent as _, changes};
 use serde::{Deserialize, Serialize};
 
 use crate::Protocol;
@@ -14,7 +15,40 @@ pub struct Catalog {
     /// The nodes, by name.
     pub nodes: Vec<CatalogNode>,
     /// The instances of each service, by ID. A service without tasks has none.
-    pub services: BTreeMap<String, Vec<CatalogInstance>>,
+    pub services: OrdMap<String, Vec<CatalogInstance>>,
+}
+
+/// The difference between two catalogs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CatalogChange {
+    /// All nodes; `null` if they are the same.
+    pub nodes: Option<Vec<CatalogNode>>,
+    /// The instances of the services that have changed; `null` for a removed one.
+    pub services: BTreeMap<String, Option<Vec<CatalogInstance>>>,
+}
+
+impl Catalog {
+    /// The difference to a later catalog.
+    #[must_use]
+    pub fn change_to(&self, next: &Self) -> CatalogChange {
+        let services = changes(&self.services, &next.services)
+            .map(|(name, _, new)| (name.clone(), new.cloned()));
+        CatalogChange {
+            nodes: (self.nodes != next.nodes).then(|| next.nodes.clone()),
+            services: services.collect(),
+        }
+    }
+
+    /// Applies such a difference.
+    pub fn apply(&mut self, change: CatalogChange) {
+        if let Some(nodes) = change.nodes {
+            self.nodes = nodes;
+        }
+        for (name, instances) in change.services {
+            self.services.set(name, instances);
+        }
+    }
 }
 
 /// A node in the catalog.

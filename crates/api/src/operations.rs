@@ -50,8 +50,8 @@ pub use crate::{
     Watched,
 };
 pub use crate::{
-    Catalog, CatalogQuery, HoldRequest, Stack, StackHistory, StackHold, StackReport, StackStep,
-    Token, TokenSecret, TokenSpec, VolumeNames,
+    Catalog, CatalogChange, CatalogQuery, HoldRequest, Stack, StackHistory, StackHold, StackReport,
+    StackStep, Token, TokenSecret, TokenSpec, VolumeNames,
 };
 pub use crate::{History, HistoryQuery, NodeMetrics, NodeWork, Overview, ServiceUsage, TaskUsage};
 
@@ -261,6 +261,8 @@ macro_rules! operations {
 
         /// The catalog now and after each change. Workers get it from a manager.
         fn catalog(query query: &'a CatalogQuery) -> lines Feed<Catalog> = GET "/catalog" Never;
+        /// The same as differences, the first from an empty catalog.
+        fn catalog_changes(query query: &'a CatalogQuery) -> lines Feed<CatalogChange> = GET "/catalog/changes" Never;
 
         /// Every network: on a manager those of the cluster, and those of the node.
         fn networks() -> json Vec<Network> = GET "/networks" Usual;

@@ -2,6 +2,7 @@
 
 mod listing;
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -26,37 +27,164 @@ type Nodes = BTreeMap<Id, CatalogNode>;
 /// # Errors
 /// When the addresses are those of a network that does not exist.
 pub fn build(state: &State, addresses: &CatalogAddresses) -> Result<Catalog, UnknownNetwork> {
-    let source = match addresses {
-        CatalogAddresses::Published => Source::Node,
-        CatalogAddresses::Ingress => {
-            let ingress = state.all::<Network>().find(|it| it.spec.ingress);
-            Source::Network(ingress.map(|it| it.id))
+    Builder::default().update(state, addresses).cloned()
+}
+
+/// The catalog of the last state, from which the next one follows at the cost of the difference.
+#[derive(Debug, Default)]
+pub struct Builder {
+    state: State,
+    source: Source,
+    nodes: Nodes,
+    /// The name of each service, and its ports.
+    listings: BTreeMap<Id, (String, Vec<Listing>)>,
+    /// The service behind each name in the catalog; `None` for containers.
+    holders: BTreeMap<String, Option<Id>>,
+    catalog: Catalog,
+}
+
+impl Builder {
+    /// As [`build`].
+    ///
+    /// # Errors
+    /// As [`build`].
+    pub fn update(
+        &mut self,
+        state: &State,
+        addresses: &CatalogAddresses,
+    ) -> Result<&Catalog, UnknownNetwork> {
+        let source = match addresses {
+            CatalogAddresses::Published => Source::Node,
+            CatalogAddresses::Ingress => {
+                let ingress = state.all::<Network>().find(|it| it.spec.ingress);
+                Source::Network(ingress.map(|it| it.id))
+            }
+            CatalogAddresses::Network(name) => match state.named::<Network>(name) {
+                Some(network) => Source::Network(Some(network.id)),
+                None => return Err(UnknownNetwork(name.clone())),
+            },
+        };
+        if self.source != source {
+            *self = Self {
+                source,
+                ..Self::default()
+            };
         }
-        CatalogAddresses::Network(name) => match state.named::<Network>(name) {
-            Some(network) => Source::Network(Some(network.id)),
-            None => return Err(UnknownNetwork(name.clone())),
-        },
-    };
-    let nodes = nodes(state);
-    let mut services = of_services(state, &nodes, source);
-    // Any node can name a container, so a container never gets the clients of a service.
-    let names = state.all::<Service>().map(|it| it.spec.name.as_str());
-    let names = names.chain(services.keys().map(String::as_str));
-    let taken: BTreeSet<_> = names.map(str::to_ascii_lowercase).collect();
-    let containers = of_containers(state, &nodes).into_iter();
-    let containers = containers.filter(|(key, _)| !taken.contains(key));
-    services.extend(containers.map(|(_, named)| named));
-    for instances in services.values_mut() {
-        instances.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+        let old = std::mem::replace(&mut self.state, state.clone());
+        let mut changed = BTreeSet::from_iter(state.changed_since::<Service>(&old).map(|it| it.id));
+        let mut has_other_names = state.changed_since::<NodeContainers>(&old).next().is_some();
+        for id in &changed {
+            has_other_names |= self.update_listings(*id);
+        }
+        has_other_names |= !old.has_nodes_of(state) && self.update_nodes(&mut changed);
+        if has_other_names {
+            self.assign_names(&mut changed);
+        }
+        changed.extend(state.changed_since::<Task>(&old).map(|it| it.service));
+        for service in changed
+            .into_iter()
+            .filter_map(|it| state.get::<Service>(it))
+        {
+            let places = LazyCell::new(|| places(state, service, &self.nodes, source));
+            let listings = self.listings[&service.id].1.iter();
+            for listing in
+                listings.filter(|it| self.holders.get(&it.name) == Some(&Some(service.id)))
+            {
+                self.catalog.services.insert(
+                    listing.name.clone(),
+                    places.iter().map(|it| it.instance(listing)).collect(),
+                );
+            }
+        }
+        Ok(&self.catalog)
     }
-    let mut nodes: Vec<_> = nodes.into_values().collect();
-    nodes.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-    Ok(Catalog { nodes, services })
+
+    /// Returns whether the service has other names than before.
+    fn update_listings(&mut self, id: Id) -> bool {
+        let old = self.listings.remove(&id);
+        let Some(service) = self.state.get::<Service>(id) else {
+            return true;
+        };
+        let dial = match self.source {
+            Source::Node => Dial::Published,
+            Source::Network(_) => Dial::Target,
+        };
+        let (name, mut labels) = (
+            service.spec.name.to_string(),
+            service.spec.task.process.labels.clone(),
+        );
+        labels.extend(service.spec.labels.clone());
+        let new = listings(&name, &labels, offers(service), dial);
+        let is_same = old.is_some_and(|old| {
+            old.0 == name
+                && old
+                    .1
+                    .iter()
+                    .map(|it| &it.name)
+                    .eq(new.iter().map(|it| &it.name))
+        });
+        self.listings.insert(id, (name, new));
+        !is_same
+    }
+
+    /// Adds the services on the nodes that have changed; returns whether there are such nodes.
+    fn update_nodes(&mut self, services: &mut BTreeSet<Id>) -> bool {
+        let old = std::mem::replace(&mut self.nodes, nodes(&self.state));
+        let changed = old
+            .keys()
+            .chain(self.nodes.keys())
+            .filter(|it| old.get(it) != self.nodes.get(it));
+        services.extend(
+            changed
+                .flat_map(|it| self.state.tasks_on(*it))
+                .map(|it| it.service),
+        );
+        self.catalog.nodes = self.nodes.values().cloned().collect();
+        self.catalog
+            .nodes
+            .sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        old != self.nodes
+    }
+
+    /// Decides which service or containers have each name, and adds the services that get one.
+    fn assign_names(&mut self, services: &mut BTreeSet<Id>) {
+        let old = std::mem::take(&mut self.holders);
+        let mut taken = BTreeSet::from_iter(
+            self.listings
+                .values()
+                .map(|(name, _)| name.to_ascii_lowercase()),
+        );
+        for (id, (own, listings)) in &self.listings {
+            let free = listings
+                .iter()
+                .filter(|it| it.name == *own || !taken.contains(&it.name.to_ascii_lowercase()));
+            self.holders
+                .extend(free.map(|it| (it.name.clone(), Some(*id))));
+        }
+        let new = self
+            .holders
+            .iter()
+            .filter(|(name, it)| old.get(*name) != Some(it));
+        services.extend(new.filter_map(|(_, it)| *it));
+        // Any node can name a container, so a container never gets the clients of a service.
+        taken.extend(self.holders.keys().map(|it| it.to_ascii_lowercase()));
+        for (key, (name, mut instances)) in of_containers(&self.state, &self.nodes) {
+            if !taken.contains(&key) {
+                instances.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+                self.holders.insert(name.clone(), None);
+                self.catalog.services.insert(name, instances);
+            }
+        }
+        for name in old.keys().filter(|it| !self.holders.contains_key(*it)) {
+            self.catalog.services.remove(name);
+        }
+    }
 }
 
 /// The origin of the addresses of tasks.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum Source {
+    #[default]
     Node,
     /// `None` in a cluster without an ingress network.
     Network(Option<Id>),
@@ -83,37 +211,6 @@ fn nodes(state: &State) -> Nodes {
         }
     };
     known.iter().map(|it| (it.id, entry(it))).collect()
-}
-
-fn of_services(
-    state: &State,
-    nodes: &Nodes,
-    source: Source,
-) -> BTreeMap<String, Vec<CatalogInstance>> {
-    let names = state.all::<Service>().map(|it| it.spec.name.as_str());
-    let names: BTreeSet<_> = names.map(str::to_ascii_lowercase).collect();
-    let dial = match source {
-        Source::Node => Dial::Published,
-        Source::Network(_) => Dial::Target,
-    };
-    let mut all = BTreeMap::new();
-    for service in state.all::<Service>() {
-        let name = service.spec.name.as_str();
-        let mut labels = service.spec.task.process.labels.clone();
-        labels.extend(service.spec.labels.clone());
-        let listings = listings(name, &labels, offers(service), dial);
-        if listings.is_empty() {
-            continue;
-        }
-        let places = places(state, service, nodes, source);
-        for listing in listings {
-            if listing.name == name || !names.contains(&listing.name.to_ascii_lowercase()) {
-                let instances = places.iter().map(|it| it.instance(&listing)).collect();
-                all.insert(listing.name, instances);
-            }
-        }
-    }
-    all
 }
 
 /// The published ports, but for those that only admit clients on loopback.

@@ -10,4 +10,4 @@ pub mod consul;
 pub mod dns;
 mod entries;
 
-pub use entries::{UnknownNetwork, build};
+pub use entries::{Builder, UnknownNetwork, build};

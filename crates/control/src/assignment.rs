@@ -12,7 +12,7 @@ use crate::object::{
     Config, Edge, Kind, Network, Node, Object, Secret, Service, Stored, Task, TaskState, Volume,
 };
 use crate::scheduler::meets;
-use crate::state::State;
+use crate::state::{Event, State};
 
 /// The node itself, the edge, and the tasks that it has to run or to end, with their services, networks, secrets, configs
 /// and volumes. Ended tasks are not included.
@@ -37,7 +37,7 @@ impl Assignment {
         let ingress = state.get::<Node>(node).and_then(|it| it.ingress.as_ref());
         needed.extend(ingress.map(|it| (Network::KIND, it.network)));
         for task in state.tasks_on(node) {
-            if task.status.state >= TaskState::Assigned && !task.status.state.has_ended() {
+            if is_assigned(task) {
                 needed.extend(needs(task));
                 all.add(task);
             }
@@ -52,6 +52,48 @@ impl Assignment {
                 .extend(state.object(kind, id).map(|it| ((kind, id), it)));
         }
         all
+    }
+
+    /// The nodes whose assignment, or whose history of tasks, an event may have changed; `None` for all. `state` is that
+    /// after the event, or a later one.
+    #[must_use]
+    pub fn concerned(event: &Event, state: &State) -> Option<BTreeSet<Id>> {
+        let both = event.before.as_ref().zip(event.after.as_ref());
+        if let Some((before @ Object::Task(old), after @ Object::Task(new))) = both
+            && (old.node, is_assigned(old)) == (new.node, is_assigned(new))
+            && tells_same(before, after)
+        {
+            return Some(BTreeSet::new());
+        }
+        let mut nodes = BTreeSet::new();
+        for object in event.before.iter().chain(&event.after) {
+            match object {
+                Object::Node(it) => nodes.extend([it.id]),
+                Object::Task(it) => nodes.extend(it.node),
+                Object::Service(it) => nodes.extend(state.tasks_of(it.id).filter_map(|it| it.node)),
+                Object::Volume(it) => {
+                    nodes.extend(
+                        it.owner
+                            .into_iter()
+                            .chain(it.moving.as_ref().map(|it| it.to)),
+                    );
+                    nodes.extend(it.users.values().map(|it| it.node));
+                    nodes.extend(it.superseded.iter().map(|it| it.node));
+                }
+                // No task has a new one yet.
+                Object::Secret(_) | Object::Config(_) if event.before.is_none() => {}
+                Object::Cluster(_)
+                | Object::Network(_)
+                | Object::Edge(_)
+                | Object::Secret(_)
+                | Object::Config(_) => return None,
+                Object::ApiToken(_)
+                | Object::StackHistory(_)
+                | Object::NodeContainers(_)
+                | Object::NodeVolumes(_) => {}
+            }
+        }
+        Some(nodes)
     }
 
     fn add<T: Stored>(&mut self, object: &Arc<T>) {
@@ -141,6 +183,10 @@ impl Assignment {
     pub fn get<T: Stored>(&self, id: Id) -> Option<&Arc<T>> {
         T::unwrap(self.0.get(&(T::KIND, id))?)
     }
+}
+
+fn is_assigned(task: &Task) -> bool {
+    task.status.state >= TaskState::Assigned && !task.status.state.has_ended()
 }
 
 /// The objects that a node needs to run a task.

@@ -78,6 +78,12 @@ impl State {
         network.spec.is_encrypted() || self.cluster().is_some_and(|it| it.spec.encrypted)
     }
 
+    /// Whether nodes need the keys of each other.
+    #[must_use]
+    pub fn has_encrypted_networks(&self) -> bool {
+        self.all::<Network>().any(|it| self.encrypts(it))
+    }
+
     pub(crate) fn encrypted_networks(&self) -> EncryptedNetworks {
         let networks = || self.all::<Network>().filter(|it| self.encrypts(it));
         EncryptedNetworks {

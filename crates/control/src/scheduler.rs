@@ -36,6 +36,7 @@ pub(crate) struct Scheduler {
     /// Tasks for which there was no node, or whose node is not committed yet.
     waiting: BTreeSet<Id>,
     failures: Failures,
+    nodes: NodeSet,
     /// The nodes with unnamed volumes that have no record during an upgrade, by service.
     unrecorded: BTreeMap<Id, Id>,
     /// Whether that has changed since the last decision.
@@ -67,22 +68,26 @@ impl Scheduler {
             let key = (task.node.is_none(), task.service, task.generation);
             groups.entry(key).or_default().push(task);
         }
-        let mut hosts = NodeSet::of(draft);
+        let hosts = &mut self.nodes;
+        hosts.update(draft);
+        #[cfg(test)]
+        hosts.check(draft);
         for ((is_free, service, generation), mut group) in groups {
             let failures = self.failures.of(service, generation);
             hosts.select_service(service, draft, failures);
             let unrecorded = self.unrecorded.get(&service).copied();
             if is_free && (unrecorded.is_some() || !claims(draft, &group[0]).is_empty()) {
                 for task in &group {
-                    place_with_volumes(draft, &mut hosts, task, unrecorded);
+                    place_with_volumes(draft, hosts, task, unrecorded);
                 }
             } else if is_free {
-                place_on_owner(draft, &mut hosts, &mut group);
-                place(draft, &mut hosts, &group);
+                place_on_owner(draft, hosts, &mut group);
+                place(draft, hosts, &group);
             } else {
-                confirm(draft, &mut hosts, &group);
+                confirm(draft, hosts, &group);
             }
         }
+        hosts.mark_counted(draft);
     }
 
     /// The tasks to place: new ones, and all waiting ones if there may be room.

@@ -106,6 +106,15 @@ impl State {
         T::table(self).values()
     }
 
+    /// The old and the new versions of the objects of a kind that differ from an earlier state.
+    pub fn changed_since<'a, T: Stored + PartialEq + 'static>(
+        &'a self,
+        earlier: &'a Self,
+    ) -> impl Iterator<Item = &'a Arc<T>> {
+        model::persistent::changes(T::table(earlier), T::table(self))
+            .flat_map(|(_, old, new)| old.into_iter().chain(new))
+    }
+
     /// The object of a kind with this name.
     #[must_use]
     pub fn named<T: Stored>(&self, name: &str) -> Option<&Arc<T>> {

@@ -1,5 +1,7 @@
 //! The leader's side of a session: sends a node its assignment, and receives the statuses of its tasks.
 
+mod notifier;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
@@ -25,18 +27,18 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 use super::state_dir::StateDir;
+pub(super) use notifier::Notifier;
 
 /// Maximum number of gossip seeds for a node.
 const SEEDS: usize = 5;
 /// Time per node after which all hear of new keys: when all have new ones, each would get as many lists as there are nodes.
 const KEY_DELAY: Duration = Duration::from_millis(1);
-/// Longest time for which changes of the state collect before a node gets them.
-const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// Exchanges messages with a node until one side closes the session, or another manager leads: the node is sent to that
 /// one.
 pub(super) async fn attend(
     (manager, dir): (&Manager, &StateDir),
+    notifier: &Notifier,
     (node, origin): (Id, Origin),
     session: Session<FromManager, FromNode>,
     (mut logs, mut blobs, mut tunnels): (
@@ -66,7 +68,7 @@ pub(super) async fn attend(
         volumes: None,
     };
     let mut leadership = manager.leadership();
-    let (mut index, mut resume) = (0, Instant::now());
+    let mut changes = notifier.subscribe(node);
     let ended: Result<(), Error> = async {
         session.send_managers().await?;
         if !manager.leads() {
@@ -78,17 +80,8 @@ pub(super) async fn attend(
             session.send_gossip(dir).await?;
             tokio::select! {
                 message = receiver.next() => session.handle(message?).await?,
-                now = changed(manager, index, resume) => {
-                    index = now;
-                    session.register_manager().await;
-                    let begin = Instant::now();
-                    session.send_managers().await?;
-                    session.send_ca().await?;
-                    session.send_encryption().await?;
-                    session.send_assignment().await?;
-                    session.send_kept_logs().await?;
-                    resume = Instant::now() + pause(&manager.state(), begin.elapsed());
-                }
+                Ok(()) = changes.cluster.changed() => session.send_all().await?,
+                Ok(()) = changes.assignment.changed() => session.send_own().await?,
                 () = sleep_until(session.keys_due.unwrap_or_else(Instant::now)),
                     if session.keys_due.is_some() => session.send_keys().await?,
                 Some(request) = logs.recv() => {
@@ -109,20 +102,6 @@ pub(super) async fn attend(
     if let Err(error) = ended {
         debug!(%node, %error, "a session with a node has ended");
     }
-}
-
-/// Waits until `resume`, and for a state after `index`.
-async fn changed(manager: &Manager, index: u64, resume: Instant) -> u64 {
-    if resume > Instant::now() {
-        sleep_until(resume).await;
-    }
-    manager.changed(index).await
-}
-
-/// The pause of a session whose update `took` this long, so that all sessions together use a quarter of a CPU.
-fn pause(state: &State, took: Duration) -> Duration {
-    let nodes = u32::try_from(state.all::<Node>().count()).unwrap_or(u32::MAX);
-    took.saturating_mul(nodes).saturating_mul(4).min(MAX_PAUSE)
 }
 
 /// Session with one node, with the last message of each kind that was sent.
@@ -162,6 +141,7 @@ impl NodeSession<'_> {
                 let report = NodeReport::Heartbeat(self.node);
                 self.manager.report(report).await;
                 self.sender.send(&FromManager::Heartbeat).await?;
+                self.register_manager().await;
                 self.store_containers().await;
                 self.store_volumes().await;
             }
@@ -213,6 +193,26 @@ impl NodeSession<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn send_all(&mut self) -> Result<(), Error> {
+        self.register_manager().await;
+        self.send_managers().await?;
+        self.send_ca().await?;
+        self.send_encryption().await?;
+        self.send_assignment().await?;
+        self.send_kept_logs().await
+    }
+
+    async fn send_own(&mut self) -> Result<(), Error> {
+        // A node must know that a network is encrypted before it has a task there.
+        let is_current = |(known, _): &(State, _)| known.has_networks_of(&self.manager.state());
+        if !self.encryption.as_ref().is_some_and(is_current) {
+            return self.send_all().await;
+        }
+        self.send_assignment().await?;
+        self.register_manager().await;
+        self.send_kept_logs().await
     }
 
     /// Commits the report about standalone containers, as soon as the cluster's format has them.

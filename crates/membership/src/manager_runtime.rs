@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use tracing::info;
 
 use super::blobs::BlobBroker;
+use super::dispatcher::Notifier;
 use super::services::ManagerServices;
 use super::state_dir::{LocalNode, StateDir};
 use super::task_logs::LogBroker;
@@ -58,11 +59,13 @@ impl ManagerRuntime {
             manager: manager.clone(),
             dir: dir.clone(),
             tls: node.tls.clone(),
+            notifier: Notifier::default(),
             logs: LogBroker::default(),
             blobs: BlobBroker::default(),
             tunnels: TunnelBroker::default(),
             images: context.images.clone(),
         };
+        tasks.spawn(services.notifier.clone().run(manager.clone()));
         tasks.spawn(rpc::serve(listener, node.tls.clone(), Arc::new(services)));
         tasks.spawn(roles::run(log.clone(), manager.clone()));
         tasks.spawn(keys::run(manager.clone(), dir.clone()));

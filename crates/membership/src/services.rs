@@ -27,6 +27,7 @@ pub(super) struct ManagerServices {
     pub(super) log: Log,
     pub(super) manager: Manager,
     pub(super) dir: StateDir,
+    pub(super) notifier: dispatcher::Notifier,
     /// Credentials for signing servers.
     pub(super) tls: Tls,
     /// Forwards logs of tasks.
@@ -109,7 +110,14 @@ impl Services for ManagerServices {
         let tunnels = self.tunnels.register(node.node, format);
         let place = (&self.manager, &self.dir);
         let requests = (logs, blobs, tunnels);
-        dispatcher::attend(place, (node.node, origin), session, requests).await;
+        dispatcher::attend(
+            place,
+            &self.notifier,
+            (node.node, origin),
+            session,
+            requests,
+        )
+        .await;
         self.logs.unregister(node.node);
         self.blobs.unregister();
         self.tunnels.unregister();

@@ -5,7 +5,7 @@ use api::operations::*;
 use crate::ThisNode;
 use crate::audit::Request;
 use crate::build::{build as build_image, prune as prune_builds};
-use crate::discovery::feed::catalog;
+use crate::discovery::feed::{catalog, catalog_changes};
 use crate::dns::{counts as dns_counts, show as dns};
 use crate::doctor::list as doctor;
 use crate::drops::{denials as node_denials, list as drops};

@@ -21,12 +21,23 @@ pub(crate) struct SharedCatalog {
     pub(crate) cut_off: watch::Sender<Option<Instant>>,
 }
 
+/// The parts of the cluster's overview that are counted from tasks, with the state that they are of.
+#[derive(Debug, Default)]
+pub(crate) struct Summaries {
+    pub(crate) state: control::State,
+    pub(crate) services: BTreeMap<model::Id, api::ServiceSummary>,
+    /// The number of running tasks by node.
+    pub(crate) running: BTreeMap<model::Id, u64>,
+}
+
 /// The API of the node that this process runs. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ThisNode {
     agent: Handle,
     pub(crate) readings: Readings,
     pub(crate) catalogs: Arc<Mutex<BTreeMap<CatalogAddresses, SharedCatalog>>>,
+    /// Shared by all tabs of the UI and all scrapes of metrics.
+    pub(crate) summaries: Arc<Mutex<Summaries>>,
     /// Whether a manager answers from its own state, without a quorum.
     allows_stale: bool,
 }
@@ -39,6 +50,7 @@ impl ThisNode {
             readings: Readings::start(&agent.live),
             agent,
             catalogs: Arc::default(),
+            summaries: Arc::default(),
             allows_stale: false,
         }
     }

@@ -180,7 +180,7 @@ fn catalog() -> Catalog {
     let web = [1, 2].map(|it| instance("web", it, &["blue", "urlprefix-/"]));
     Catalog {
         nodes: vec![node(1), node(2)],
-        services: BTreeMap::from([
+        services: FromIterator::from_iter([
             ("db".to_owned(), vec![instance("db", 1, &[])]),
             ("web".to_owned(), web.to_vec()),
         ]),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use api::{Catalog, CatalogInstance, CatalogNode};
+use model::persistent::{OrdMap, changes};
 use serde::Serialize;
 
 /// The catalog as Consul's API shows it. Keys are names in lower case.
@@ -17,6 +18,8 @@ pub struct View {
     pub(super) nodes_index: u64,
     /// Only services that have instances, as in Consul.
     pub(super) services: BTreeMap<String, Service>,
+    /// The services of the last catalog.
+    last: OrdMap<String, Vec<CatalogInstance>>,
 }
 
 #[derive(Debug)]
@@ -50,6 +53,7 @@ impl View {
             nodes: BTreeMap::new(),
             nodes_index: 0,
             services: BTreeMap::new(),
+            last: OrdMap::new(),
         }
     }
 
@@ -66,8 +70,15 @@ impl View {
             }
             self.nodes_index = index;
         }
-        let mut before = take(&mut self.services);
-        for (name, instances) in catalog.services.iter().filter(|(_, it)| !it.is_empty()) {
+        let last = std::mem::replace(&mut self.last, catalog.services.clone());
+        let changed = || changes(&last, &catalog.services);
+        // First all go: a name may return in another case.
+        let mut before: BTreeMap<_, _> = changed()
+            .filter_map(|(name, ..)| self.services.remove_entry(&name.to_ascii_lowercase()))
+            .collect();
+        for (name, instances) in
+            changed().filter_map(|(name, _, new)| Some((name, new.filter(|it| !it.is_empty())?)))
+        {
             let key = name.to_ascii_lowercase();
             let service = Service::next(before.remove(&key), name, instances, index);
             self.services.insert(key, service);

@@ -227,7 +227,10 @@ fn catalog() -> Catalog {
     ];
     Catalog {
         nodes: [1, 2, 3].map(node).into(),
-        services: services.map(|(name, all)| (name.to_owned(), all)).into(),
+        services: services
+            .map(|(name, all)| (name.to_owned(), all))
+            .into_iter()
+            .collect(),
     }
 }
 

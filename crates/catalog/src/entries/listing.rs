@@ -37,6 +37,7 @@ impl Dial {
 }
 
 /// A port as a service of the catalog.
+#[derive(Debug)]
 pub(super) struct Listing {
     pub(super) name: String,
     pub(super) address: Option<IpAddr>,

@@ -195,9 +195,21 @@ impl World {
         self.index += 1;
         let mut draft = Draft::new(&self.state, Time::default(), self.index.into());
         change(&mut draft);
+        let old = self.state.clone();
         self.state
             .apply(draft.finish().unwrap(), self.index)
             .unwrap();
+        // Every change of every test is also taken as a difference, there and back.
+        let (mut builder, mut copy) = (Builder::default(), Catalog::default());
+        for addresses in ["published", "network:back"].map(|it| it.parse().unwrap()) {
+            for state in [&old, &self.state, &old] {
+                let copied = builder.update(state, &addresses).map(|it| {
+                    copy.apply(copy.change_to(it));
+                    copy.clone()
+                });
+                assert_eq!(copied, build(state, &addresses));
+            }
+        }
     }
 
     fn change_task(&mut self, number: u128, change: impl FnOnce(&mut Task)) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::persistent::{changed_keys, changes};
 use model::spec::{Availability, Resources};
 use model::{Id, Port, Protocol, PublishMode};
 
@@ -10,12 +11,13 @@ use super::{is_placed, is_wanted};
 use crate::State;
 use crate::encryption::EncryptedNetworks;
 use crate::object::{Network, Node, Task};
+use crate::state::Table;
 
 /// Addresses for tasks in a node's gateway block, a /24. With one task more the node could not apply its topology.
 const GATEWAY_ADDRESSES: u64 = 253;
 
 /// Free resources of a node.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct Room {
     nano_cpus: u64,
     memory_bytes: u64,
@@ -63,7 +65,7 @@ impl Room {
 }
 
 /// A node with its tasks.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) struct NodeInfo {
     pub(super) node: Arc<Node>,
     /// Whether it takes new tasks: it is neither drained nor paused.
@@ -166,27 +168,71 @@ pub(super) fn host_ports(task: &Task) -> impl Iterator<Item = (Protocol, Port)> 
         .map(|it| (it.spec.protocol, it.port))
 }
 
-/// All nodes by identifier.
-#[derive(Debug)]
-pub(super) struct NodeSet(Vec<NodeInfo>);
+/// All nodes by identifier, with the parts of the state that they are counted from.
+#[derive(Debug, Default)]
+pub(super) struct NodeSet {
+    all: Vec<NodeInfo>,
+    nodes: Table<Node>,
+    tasks: Table<Task>,
+    encrypted: Arc<EncryptedNetworks>,
+    internal: Arc<BTreeSet<Id>>,
+}
 
 impl NodeSet {
     pub(super) fn of(state: &State) -> Self {
+        let mut set = Self::default();
+        set.update(state);
+        set
+    }
+
+    /// Counts those nodes again that have changed, or whose tasks have.
+    pub(super) fn update(&mut self, state: &State) {
         let encrypted = Arc::new(state.encrypted_networks());
         let internal = state.all::<Network>().filter(|it| it.spec.internal);
         let internal = Arc::new(internal.map(|it| it.id).collect());
-        let hosts = state.all::<Node>();
-        let mut hosts = Self(
-            hosts
-                .map(|it| NodeInfo::new(it, &encrypted, &internal))
-                .collect(),
-        );
-        for task in state.all::<Task>().filter(|task| is_placed(task)) {
-            if let Some(host) = task.node.and_then(|node| hosts.get_mut(node)) {
-                host.take(task);
-            }
+        if self.encrypted != encrypted || self.internal != internal {
+            *self = Self {
+                encrypted,
+                internal,
+                ..Self::default()
+            };
         }
-        hosts
+        let tasks =
+            changes(&self.tasks, &state.tasks).flat_map(|(_, old, new)| old.into_iter().chain(new));
+        let changed = tasks
+            .filter_map(|it| it.node)
+            .chain(changed_keys(&self.nodes, &state.nodes));
+        for id in BTreeSet::from_iter(changed) {
+            let info = state.get(id).map(|node| {
+                let mut info = NodeInfo::new(node, &self.encrypted, &self.internal);
+                state
+                    .tasks_on(id)
+                    .filter(|it| is_placed(it))
+                    .for_each(|it| info.take(it));
+                info
+            });
+            let place = self
+                .all
+                .binary_search_by_key(&id, |it| it.node.id)
+                .map_or_else(|it| it..it, |it| it..it + 1);
+            self.all.splice(place, info);
+        }
+        self.mark_counted(state);
+    }
+
+    /// Notes that the nodes have taken all tasks that a state places on them.
+    pub(super) fn mark_counted(&mut self, state: &State) {
+        (self.nodes, self.tasks) = (state.nodes.clone(), state.tasks.clone());
+    }
+
+    /// Compares the nodes with a count of the whole state.
+    #[cfg(test)]
+    pub(super) fn check(&mut self, state: &State) {
+        let mut whole = Self::of(state);
+        for set in [&mut *self, &mut whole] {
+            set.select_service(Id::new(0), state, std::iter::empty());
+        }
+        assert_eq!(self.all, whole.all);
     }
 
     /// Selects a service, and counts its failures on each node.
@@ -196,7 +242,7 @@ impl NodeSet {
         state: &State,
         failures: impl Iterator<Item = Id>,
     ) {
-        for host in &mut self.0 {
+        for host in &mut self.all {
             (host.of_service, host.replaced, host.failures) = (0, 0, 0);
         }
         let wanted: Vec<_> = state.tasks_of(service).filter(|it| is_wanted(it)).collect();
@@ -217,11 +263,11 @@ impl NodeSet {
     }
 
     pub(super) fn get_mut(&mut self, node: Id) -> Option<&mut NodeInfo> {
-        let index = self.0.binary_search_by_key(&node, |host| host.node.id);
-        self.0.get_mut(index.ok()?)
+        let index = self.all.binary_search_by_key(&node, |host| host.node.id);
+        self.all.get_mut(index.ok()?)
     }
 
     pub(super) fn all_mut(&mut self) -> &mut [NodeInfo] {
-        &mut self.0
+        &mut self.all
     }
 }

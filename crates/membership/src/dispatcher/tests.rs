@@ -63,11 +63,13 @@ impl Leader {
             manager: manager.clone(),
             dir,
             tls: tls.clone(),
+            notifier: Notifier::default(),
             logs: crate::task_logs::LogBroker::default(),
             blobs: crate::blobs::BlobBroker::default(),
             tunnels: crate::tunnels::TunnelBroker::default(),
             images: Images::new(files.path()),
         };
+        tokio::spawn(services.notifier.clone().run(manager.clone()));
         tokio::spawn(rpc::serve(listener, tls, Arc::new(services)));
         Self {
             manager,

@@ -22,7 +22,7 @@ macro_rules! unfiltered {
 unfiltered! {
     Block, FloatingAddress, History, NodeMetrics, NodeWork, Overview, ServiceUsage, TaskUsage, TrafficMap, TrafficRow,
     Accepted, Acknowledged, Archive, Authority, Backup, Convergence, Denial, Denials, Departure, DiskSize, DnsAnswer, DnsCounts, DropCount,
-    Endpoint, Feed<BuildEvent>, Feed<Catalog>, Feed<LogEvent>, Feed<PullEvent>, FileChange, FileStat, Finding, Flow, Host,
+    Endpoint, Feed<BuildEvent>, Feed<Catalog>, Feed<CatalogChange>, Feed<LogEvent>, Feed<PullEvent>, FileChange, FileStat, Finding, Flow, Host,
     ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, PolicyRule, PolicySuggestion, Port, ProbeSent, Process,
     ProcessTable, Pruned, Reference, Sighting, Stack, Streams, Token, TokenSecret, Trace, UnlockKey, Usage, Vip,
     VolumeOwner, Watched, StackHold,

@@ -21,7 +21,7 @@ macro_rules! rules {
 
 pub(super) const RULES: Rules = rules! {
     Discover:
-        status host events endpoints endpoint vips vip ports membership authority references catalog
+        status host events endpoints endpoint vips vip ports membership authority references catalog catalog_changes
         nodes node services service list_tasks task stacks networks network
         list_containers container images image volumes volume;
     Read:
@@ -52,4 +52,5 @@ pub(super) const RULES: Rules = rules! {
 };
 
 /// The operations that every node of the cluster may ask of a manager.
-pub(super) const OF_NODES: [&str; 3] = ["catalog", "check_token", "volume_claims"];
+pub(super) const OF_NODES: [&str; 4] =
+    ["catalog", "catalog_changes", "check_token", "volume_claims"];

@@ -133,6 +133,6 @@ async fn admin_has_all_operations_and_a_node_has_three() {
     assert_eq!(passed(Grant::Role(Admin)).await.1, 0);
     assert_eq!(
         passed(Grant::Node).await.0,
-        names(&["catalog check_token volume_claims"])
+        names(&["catalog catalog_changes check_token volume_claims"])
     );
 }

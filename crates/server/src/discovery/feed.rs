@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::{Catalog, CatalogAddresses, CatalogQuery, ClientError, Feed, Feeder};
+use api::{Catalog, CatalogAddresses, CatalogChange, CatalogQuery, ClientError, Feed, Feeder};
 use control::Network;
 use membership::Membership;
 use model::chain;
@@ -34,6 +34,24 @@ pub(crate) async fn catalog(
     node: &ThisNode,
     query: &CatalogQuery,
 ) -> Result<Feed<Catalog>, Refusal> {
+    open(node, query, |_, new| new.clone()).await
+}
+
+pub(crate) async fn catalog_changes(
+    node: &ThisNode,
+    query: &CatalogQuery,
+) -> Result<Feed<CatalogChange>, Refusal> {
+    open(node, query, Catalog::change_to).await
+}
+
+/// Makes the item of a feed from the catalog that its reader has, and the new one.
+type Encoder<T> = fn(&Catalog, &Catalog) -> T;
+
+async fn open<T: Send + 'static>(
+    node: &ThisNode,
+    query: &CatalogQuery,
+    encode: Encoder<T>,
+) -> Result<Feed<T>, Refusal> {
     match node.manager() {
         Ok(manager) => {
             let state = manager.latest().await?;
@@ -57,12 +75,19 @@ pub(crate) async fn catalog(
     }
     let (feeder, feed) = Feed::new(1);
     let latest = follow(node, query.addresses.clone());
-    node.runtime.spawn(forward(node.clone(), latest, feeder));
+    node.runtime
+        .spawn(forward(node.clone(), latest, feeder, encode));
     Ok(feed)
 }
 
 /// Ends with the catalog, and when this node's manager loses the quorum: a worker then turns to another.
-async fn forward(node: ThisNode, mut latest: watch::Receiver<Latest>, feeder: Feeder<Catalog>) {
+async fn forward<T: Send + 'static>(
+    node: ThisNode,
+    mut latest: watch::Receiver<Latest>,
+    feeder: Feeder<T>,
+    encode: Encoder<T>,
+) {
+    let mut sent = Arc::default();
     let mut keepalive = interval(KEEPALIVE);
     if latest.borrow_and_update().is_some() {
         latest.mark_changed();
@@ -73,7 +98,8 @@ async fn forward(node: ThisNode, mut latest: watch::Receiver<Latest>, feeder: Fe
                 let Some(catalog) = latest.borrow_and_update().clone() else {
                     return;
                 };
-                spawn_blocking(move || vec![Catalog::clone(&catalog)]).await
+                let known = std::mem::replace(&mut sent, catalog.clone());
+                spawn_blocking(move || vec![encode(&known, &catalog)]).await
             }
             _ = keepalive.tick() => match node.manager() {
                 Ok(it) if it.leader().is_none() && it.latest().await.is_err() => return,
@@ -171,16 +197,24 @@ impl Source {
             sleep(RETRY).await;
         }
         let (mut problem, mut leadership) = (Problem::default(), manager.leadership());
+        let mut builder = ::catalog::Builder::default();
         loop {
             self.set_contact(*leadership.borrow_and_update() != Leadership::Unknown);
             let (index, begin) = (manager.index(), Instant::now());
             let (state, addresses) = (manager.state(), self.addresses.clone());
             let known = self.latest.borrow().clone();
+            let mut lent = std::mem::take(&mut builder);
             let build = move || {
-                let built = ::catalog::build(&state, &addresses);
-                built.map(|it| (known.as_deref() != Some(&it)).then_some(it))
+                let built = lent
+                    .update(&state, &addresses)
+                    .map(|it| (known.as_deref() != Some(it)).then(|| it.clone()));
+                (lent, built)
             };
-            match spawn_blocking(build).await {
+            let built = spawn_blocking(build).await.map(|(lent, built)| {
+                builder = lent;
+                built
+            });
+            match built {
                 Ok(Ok(None)) => {}
                 Ok(Ok(Some(catalog))) => drop(self.latest.send_replace(Some(catalog.into()))),
                 Ok(Err(error)) => {
@@ -226,6 +260,15 @@ impl Source {
         let query = CatalogQuery {
             addresses: self.addresses.clone(),
         };
+        if let Ok(mut changes) = self.node.managers().catalog_changes(&query).await {
+            let mut known = Catalog::default();
+            while let Some(change) = changes.next().await? {
+                known.apply(change);
+                self.take(known.clone());
+            }
+            return Ok(());
+        }
+        // Managers before 0.10.0 send whole catalogs only.
         let feed = self.node.managers().catalog(&query).await;
         if feed.as_ref().is_err_and(|it| it.status() == Some(404)) {
             // The network has been removed.
@@ -233,12 +276,16 @@ impl Source {
         }
         let mut feed = feed?;
         while let Some(catalog) = feed.next().await? {
-            self.set_contact(true);
-            if self.latest.borrow().as_deref() != Some(&catalog) {
-                self.latest.send_replace(Some(catalog.into()));
-            }
+            self.take(catalog);
         }
         Ok(())
+    }
+
+    fn take(&self, catalog: Catalog) {
+        self.set_contact(true);
+        if self.latest.borrow().as_deref() != Some(&catalog) {
+            self.latest.send_replace(Some(catalog.into()));
+        }
     }
 
     fn clear(&self) {

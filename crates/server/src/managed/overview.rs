@@ -1,18 +1,21 @@
 //! Summaries of the cluster, without the specifications that make lists of services and tasks expensive.
 
 use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use api::{NodeSummary, NodeWork, Overview, ServiceSummary};
 use control::{
     Node, NodeState, Service, State, Task, TaskState, Time, Volume, VolumeUsers, stack_of,
 };
+use model::Id;
 use model::spec::Mode;
 use tokio::time::timeout;
 
 use super::{node, service, task, volume};
 use crate::ThisNode;
 use crate::refusal::Refusal;
+use crate::this_node::Summaries;
 
 /// Time for a quorum to confirm the state. An election is shorter.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -22,12 +25,26 @@ const RECENT: Duration = Duration::from_secs(600);
 pub(crate) async fn show(agent: &ThisNode) -> Result<Overview, Refusal> {
     let manager = crate::this_node::manager(agent)?;
     let has_quorum = matches!(timeout(QUORUM_TIMEOUT, manager.latest()).await, Ok(Ok(_)));
+    let mut known = agent
+        .summaries
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
     let (state, now) = (manager.state(), manager.now());
+    forget_changed(&mut known, &state);
+    let Summaries {
+        services, running, ..
+    } = &mut *known;
+    let count = |id: &Id| state.tasks_on(*id).filter(|it| runs(&state, it)).count() as u64;
     let node = |(id, node)| NodeSummary {
-        running: state.tasks_on(id).filter(|it| runs(&state, it)).count() as u64,
+        running: *running.entry(id).or_insert_with_key(count),
         node,
     };
-    let services = state.all::<Service>().map(|it| summary(&state, it, now));
+    let services = state.all::<Service>().map(|it| {
+        services
+            .entry(it.id)
+            .or_insert_with(|| summary(&state, it, now))
+            .clone()
+    });
     let mut services: Vec<_> = services.collect();
     services.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     Ok(Overview {
@@ -37,6 +54,23 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<Overview, Refusal> {
         nodes: node::all(&manager, &state).into_iter().map(node).collect(),
         services,
     })
+}
+
+fn forget_changed(known: &mut Summaries, state: &State) {
+    let old = std::mem::replace(&mut known.state, state.clone());
+    // Failures age without a change of the state.
+    known.services.retain(|_, it| it.recent_failures == 0);
+    if state.changed_since::<Node>(&old).next().is_some() {
+        known.services.clear();
+        known.running.clear();
+    }
+    for service in state.changed_since::<Service>(&old) {
+        known.services.remove(&service.id);
+    }
+    for task in state.changed_since::<Task>(&old) {
+        known.services.remove(&task.service);
+        task.node.and_then(|it| known.running.remove(&it));
+    }
 }
 
 pub(crate) async fn node_work(agent: &ThisNode, name: &str) -> Result<NodeWork, Refusal> {

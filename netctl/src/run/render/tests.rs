@@ -148,6 +148,8 @@ fn catalog() -> Catalog {
     };
     Catalog {
         nodes: vec![node],
-        services: [("web".to_owned(), web), ("idle".to_owned(), Vec::new())].into(),
+        services: [("web".to_owned(), web), ("idle".to_owned(), Vec::new())]
+            .into_iter()
+            .collect(),
     }
 }
