@@ -49,6 +49,7 @@ mod audit;
 mod direct_return;
 mod edit;
 mod forbidden;
+mod growth;
 mod guard;
 mod quarantine;
 mod rejections;
@@ -148,6 +149,8 @@ pub struct Dataplane {
     /// Results of the direct return test by node.
     direct: BTreeMap<IpAddr, DirectReturn>,
     startup_finished: bool,
+    /// Whether a growth of the maps has begun and not ended.
+    is_growing: bool,
     _locks: [Lock; 2],
     previous: PreviousTables,
     pub(crate) drift: LoadDrift,
@@ -241,6 +244,7 @@ impl Dataplane {
             next_hops: NextHopCache::open().map_err(refused)?,
             direct: BTreeMap::new(),
             startup_finished: false,
+            is_growing: false,
             _locks: locks,
             previous: PreviousTables::default(),
             drift: LoadDrift::default(),
@@ -289,6 +293,8 @@ impl Dataplane {
         self.status.full_passes += 1;
         self.watched.send_replace(None);
         let mut repaired = self.programs.restore_pins().map_err(ApplyError::refused)?;
+        self.grow(whole)
+            .map_err(|it| ApplyError::unchanged(vec![it]))?;
         let prepared = self.prepare(whole, applied.as_ref()).await;
         let Prepared {
             admitted,

@@ -24,6 +24,9 @@ impl Dataplane {
         if edit == Edit::default() && self.status.rejected.is_empty() {
             return Some(Ok(Report::default()));
         }
+        if !self.outgrown(desired).is_empty() {
+            return None;
+        }
         let facts = self.edit_facts(desired, &edit).await?;
         let mut applied = self.applied.take()?;
         let mut staged = applied.stage(desired, &edit, facts)?;

@@ -146,3 +146,47 @@ fn connections_outlast_a_silent_task_and_end_with_its_endpoint() {
         });
     }
 }
+
+#[test]
+fn connections_and_their_counts_outlive_the_growth_of_the_maps() {
+    super::in_node("192.0.2.1/24", |directory| async move {
+        let (server, client) = (Namespace::new(), Namespace::new());
+        let mut wanted = desired(&[&server, &client]);
+        wanted.networks.for_each_mut(|it| it.socket_lb = false);
+        wanted.backends.retain(|id, it| {
+            it.weight = (id % 100 == 1).into();
+            true
+        });
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.apply(&wanted).await.unwrap();
+        let listener = listen(&server);
+        let (mut near, mut far) = connect(&client, "10.0.1.100:80", &listener);
+        let (small, backend) = (
+            dataplane.maps.backends.capacity(),
+            wanted.backends[&2].clone(),
+        );
+        wanted
+            .backends
+            .extend((1000..1000 + small).map(|id| (id, backend.clone())));
+        assert_eq!(dataplane.apply(&wanted).await.unwrap().repaired, [""; 0]);
+
+        near.write_all(b"x").unwrap();
+        far.read_exact(&mut [0]).unwrap();
+        let _second = connect(&client, "10.0.1.100:80", &listener);
+        assert_eq!(
+            dataplane
+                .loads()
+                .unwrap()
+                .values()
+                .map(abi::Load::active)
+                .sum::<u64>(),
+            2
+        );
+        dataplane.close();
+        let restarted = Dataplane::open(settings(&directory)).await.unwrap();
+        assert_eq!(
+            restarted.maps.backends.count(|_, _| true).unwrap(),
+            wanted.backends.len()
+        );
+    });
+}

@@ -126,6 +126,25 @@ impl Maps {
         Ok(())
     }
 
+    /// Adds what programs have counted in an `old` map since it was `copied`.
+    pub(crate) fn catch_up_loads(&self, copied: &Loads, old: &Self) -> Result<(), TableError> {
+        let mut missed = old.loads()?;
+        missed.retain(|backend, load| {
+            let before = copied.get(backend).copied().unwrap_or_default();
+            *load = Load {
+                picked: load.picked.wrapping_sub(before.picked),
+                opened: load.opened.wrapping_sub(before.opened),
+                closed: load.closed.wrapping_sub(before.closed),
+                failed: load.failed.wrapping_sub(before.failed),
+                sockets_opened: load.sockets_opened.wrapping_sub(before.sockets_opened),
+                sockets_closed: load.sockets_closed.wrapping_sub(before.sockets_closed),
+                ..Load::default()
+            };
+            *load != Load::default()
+        });
+        self.correct_loads(&missed)
+    }
+
     /// Sets the load that other nodes report for each backend of `present`; 0 for those not in `others`.
     /// Returns the number of backends that changed.
     pub(crate) fn set_remote_loads(

@@ -13,6 +13,7 @@ use aya::{Ebpf, EbpfError, EbpfLoader, Pod};
 use super::attach::{AttachError, AttachMethod, PinnedLink};
 use super::cgroup::{self, CgroupError};
 use super::encapsulation;
+use super::growth::{FIRST_CAPACITY, GROWING};
 use super::pins::{self, PinError, Pins};
 use super::program_cache::ProgramCache;
 use super::sys;
@@ -283,6 +284,9 @@ fn load_object(pins: &Pins, flow_capacity: Option<u32>) -> Result<(Ebpf, Program
     let mut loader = EbpfLoader::new();
     for name in PINNED {
         loader.map_pin_path(name, pins.maps().join(name));
+    }
+    for (name, _) in GROWING {
+        loader.map_max_entries(name, FIRST_CAPACITY);
     }
     loader.map_max_entries("PICKS", BACKEND_TABLE_ENTRIES);
     if let Some(capacity) = flow_capacity {

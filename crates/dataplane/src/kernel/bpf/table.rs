@@ -81,6 +81,10 @@ impl<K: Plain, V: Plain> Table<K, V> {
         })
     }
 
+    pub(crate) const fn name(&self) -> &'static str {
+        self.name
+    }
+
     /// Maximum number of elements.
     pub(crate) const fn capacity(&self) -> u32 {
         self.capacity

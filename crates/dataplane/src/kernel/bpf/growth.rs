@@ -1,0 +1,118 @@
+//! Hash maps that grow with the cluster.
+//!
+//! The kernel allocates a bucket for each possible entry at once: 56 MB for these maps at their limits. It cannot resize a
+//! map, so one grows by a larger copy, for which the programs are loaded again. Flows are in other maps, and stay.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::object::{LoadError, Maps, OBJECT, PINNED};
+use super::pins::{self, PinError, Pins};
+use super::sys;
+use super::table::{Plain, Table};
+
+/// The maps, with their largest capacities.
+pub(super) const GROWING: [(&str, u32); 7] = [
+    ("ENDPOINTS", 1 << 18),
+    ("SERVICES", 1 << 18),
+    ("PUBLISHED", 1 << 18),
+    ("IDENTITIES", 1 << 18),
+    ("CURSORS", 1 << 19),
+    ("BACKENDS", 1 << 20),
+    ("LOADS", 1 << 20),
+];
+/// The capacity of a new one.
+pub(super) const FIRST_CAPACITY: u32 = 1 << 15;
+
+/// Upper bounds of the objects in a desired state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Census {
+    pub(crate) addresses: usize,
+    pub(crate) vips: usize,
+    pub(crate) ports: usize,
+    pub(crate) identities: usize,
+    pub(crate) backends: usize,
+}
+
+impl Maps {
+    /// The maps to replace, with their new capacities; none until one would be half full. New entries are written
+    /// before old ones are removed.
+    pub(crate) fn outgrown(&self, census: Census) -> Vec<(&'static str, u32)> {
+        let Census {
+            addresses,
+            vips,
+            ports,
+            identities,
+            backends,
+        } = census;
+        let usage = [
+            (addresses, self.endpoints.capacity()),
+            (vips, self.services.capacity()),
+            (ports, self.published.capacity()),
+            (identities, self.identities.capacity()),
+            (2 * (vips + ports), self.cursors.capacity()),
+            (backends, self.backends.capacity()),
+            (backends, self.loads.capacity()),
+        ];
+        let short_of = |factor: usize| {
+            GROWING.into_iter().zip(usage).filter_map(
+                move |((name, limit), (entries, capacity))| {
+                    let wanted = u32::try_from((factor * entries).next_power_of_two())
+                        .map_or(limit, |it| it.min(limit));
+                    (wanted > capacity).then_some((name, wanted))
+                },
+            )
+        };
+        if short_of(2).next().is_none() {
+            return Vec::new();
+        }
+        // Each growth takes the verifier about a second, so it reaches far.
+        short_of(8).collect()
+    }
+
+    /// Pins larger copies in the places of maps. The attached programs go on with the old ones, and so does this value.
+    pub(crate) fn pin_copies(
+        &self,
+        pins: &Pins,
+        capacities: &[(&'static str, u32)],
+    ) -> Result<(), LoadError> {
+        let mut loader = aya::EbpfLoader::new();
+        for name in PINNED {
+            loader.map_pin_path(name, pins.maps().join(name));
+        }
+        for (name, _) in GROWING {
+            pins::remove(&staged(pins, name))?;
+        }
+        for &(name, capacity) in capacities {
+            loader
+                .map_pin_path(name, staged(pins, name))
+                .map_max_entries(name, capacity);
+        }
+        loader
+            .load(OBJECT)
+            .map_err(|it| LoadError::Object(Box::new(it)))?;
+        fill(pins, &self.endpoints)?;
+        fill(pins, &self.services)?;
+        fill(pins, &self.published)?;
+        fill(pins, &self.identities)?;
+        fill(pins, &self.cursors)?;
+        fill(pins, &self.backends)?;
+        fill(pins, &self.loads)
+    }
+}
+
+/// A copy takes the place of its map only when it is complete: netd may end at any time.
+fn fill<K: Plain, V: Plain>(pins: &Pins, map: &Table<K, V>) -> Result<(), LoadError> {
+    let path = staged(pins, map.name());
+    if path.exists() {
+        let copy = sys::object_get(&path).map_err(|it| PinError::new("open", &path, it))?;
+        Table::new(map.name(), copy)?.put_all(&map.entries()?)?;
+        fs::rename(&path, pins.maps().join(map.name()))
+            .map_err(|it| PinError::new("rename", &path, it))?;
+    }
+    Ok(())
+}
+
+fn staged(pins: &Pins, name: &str) -> PathBuf {
+    pins.maps().join(format!("{name}_LARGER"))
+}
