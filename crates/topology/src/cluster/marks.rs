@@ -57,7 +57,7 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
 }
 
 /// Removes the tasks of lost nodes in whose slot a ready task runs: only managers start one there. Others stay, since
-/// their node may only be cut off from gossip.
+/// their node may only be cut off from gossip. A global service gets no new task, so any ready one replaces the lost one.
 pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
     let lost = owners.iter().filter(|it| it.is_lost);
     let lost: BTreeSet<&NodeName> = lost.map(|it| it.name).collect();
@@ -77,7 +77,7 @@ pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
         for (_, task) in backends.filter(|(_, task)| lost.contains(&task.node)) {
             if topology.tasks[task]
                 .slot
-                .is_some_and(|it| it != crate::Slot::Global && slots.contains(&it))
+                .is_some_and(|it| slots.contains(&it))
             {
                 replaced.insert(task.clone());
             }

@@ -183,20 +183,28 @@ fn joined_without_first(mut tables: Tables) -> Cluster {
 
 #[test]
 fn the_task_of_a_lost_node_is_left_out_once_its_slot_has_another() {
-    let task = |host: u8, slot: u8| {
+    let task = |host: u8, slot: &str| {
         let (mut file, name) = (file(host), format!("web.{slot}.{host}{host}"));
         file.endpoints[0].value.name = name.as_str().into();
         file.endpoints[0].value.namespace = format!("n-{host}{host}").into();
         file.services[0].value.backends[0].value.endpoint = name.into();
         file
     };
-    let beside = joined_without_first(tables(vec![task(1, 1), task(2, 2)]));
+    let beside = joined_without_first(tables(vec![task(1, "1"), task(2, "2")]));
     assert_eq!(beside.topology.endpoints.len(), 2);
-    let replaced = joined_without_first(tables(vec![task(1, 1), task(2, 1)]));
+    let replaced = joined_without_first(tables(vec![task(1, "1"), task(2, "1")]));
     let mut without = file(1);
     without.endpoints.clear();
     without.services[0].value.backends.clear();
-    assert_eq!(replaced, joined(&tables(vec![without, task(2, 1)])));
+    let global = [1, 2].map(|it| task(it, &model::Id::new(it.into()).to_string()));
+    assert_eq!(
+        joined_without_first(tables(global.into()))
+            .topology
+            .endpoints
+            .len(),
+        1
+    );
+    assert_eq!(replaced, joined(&tables(vec![without, task(2, "1")])));
 }
 
 #[test]
