@@ -15,7 +15,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use crate::desired::Desired;
-use crate::handle::Dataplane;
+use crate::kernel::bpf::Maps;
 use crate::kernel::tunnel_ping::PingTarget;
 use crate::lower::encryption::OverlayMtu;
 use crate::lower::{Facts, Underlay};
@@ -147,23 +147,17 @@ impl CheckInput {
     }
 }
 
-impl Dataplane {
-    /// Input of the checks as of the last call of [`Self::apply`], with current map usage; `bpffs`
-    /// is the mount point of the BPF file system.
-    #[must_use]
-    pub fn check_input(&self, bpffs: PathBuf) -> CheckInput {
-        let check_input = self.status.check_input.as_ref().clone();
-        // Use the current state rather than that of the last audit: tasks come and go.
-        let desired = self.applied.as_ref().map(|it| &it.desired);
-        let underlay = check_input.underlay.as_ref();
-        let mtu = desired.zip(underlay);
-        let mtu = mtu.map(|(desired, underlay)| OverlayMtu::of(desired, underlay));
-        let targets = desired.zip(mtu);
-        CheckInput {
+impl CheckInput {
+    /// Adds the usage of the maps, and the tasks of the present state: they come and go.
+    pub(crate) fn completed(&self, bpffs: PathBuf, desired: Option<&Desired>, maps: &Maps) -> Self {
+        let targets = desired
+            .zip(self.underlay.as_ref())
+            .map(|(desired, underlay)| tunnel::targets(desired, OverlayMtu::of(desired, underlay)));
+        Self {
             bpffs,
-            map_usage: tables::map_usage(&self.maps).unwrap_or_default(),
-            targets: targets.map_or_else(Vec::new, |(desired, mtu)| tunnel::targets(desired, mtu)),
-            ..check_input
+            map_usage: tables::map_usage(maps).unwrap_or_default(),
+            targets: targets.unwrap_or_default(),
+            ..self.clone()
         }
     }
 }

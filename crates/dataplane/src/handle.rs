@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use abi::hash::murmur3_32;
 use ipnetwork::IpNetwork;
@@ -16,15 +16,11 @@ use crate::apply::{Executor, Outcome};
 use crate::backend_table;
 use crate::desired::Desired;
 use crate::host;
-use crate::kernel::bpf::{
-    self, AttachMethod, LoadDrift, LoadError, LoadOptions, Maps, Pins, Programs, Samples,
-    TableError,
-};
+use crate::kernel::bpf::{self, AttachMethod, LoadDrift, Maps, Programs};
 use crate::kernel::cookie;
 use crate::kernel::netlink::Netlink;
-use crate::kernel::requirements;
 use crate::kernel_state::{KernelState, LinkName};
-use crate::lock::{self, Lock};
+use crate::lock::Lock;
 use crate::lower::admission::Admission;
 use crate::lower::direct_return::DirectReturn;
 use crate::lower::{self, Facts};
@@ -36,13 +32,13 @@ use crate::plan::{Change, Observed, plan};
 use crate::policy::{Identities, Policy};
 use crate::ports::KernelSockets;
 use crate::problem::{Problem, ProblemCode};
+use crate::reader::{Consumed, Reader, locked};
 use crate::record::Record;
 use crate::repair;
 use crate::resolver;
 use crate::status::{Status, Warnings, open_firewalls, port_warnings};
 use crate::tables::{MapUsage, PreviousTables};
 use crate::tampering::{Expected, Tampering, Watched};
-use crate::traffic::TrafficReader;
 use crate::watch::Events;
 
 mod audit;
@@ -51,9 +47,11 @@ mod edit;
 mod forbidden;
 mod growth;
 mod guard;
+mod open;
 mod quarantine;
 mod rejections;
 mod tunnel_route;
+mod upkeep;
 
 pub use audit::{Audit, AuditOutcome};
 
@@ -140,9 +138,7 @@ pub struct Dataplane {
     netlink: Netlink,
     pub(crate) programs: Programs,
     pub(crate) maps: Arc<Maps>,
-    pub(crate) samples: Samples,
-    /// The last sample for each drop reason, with the wall-clock time of the drop.
-    pub(crate) last_samples: BTreeMap<abi::DropReason, (abi::DropSample, SystemTime)>,
+    consumed: Arc<Consumed>,
     record: Record,
     forwards_for_others: bool,
     next_hops: NextHopCache,
@@ -174,7 +170,6 @@ pub struct Dataplane {
     judged: Option<Policy>,
     /// The blocked clients whose flows have been removed.
     blocked: BTreeSet<IpNetwork>,
-    pub(crate) traffic: TrafficReader,
 }
 
 /// Input of the planner.
@@ -189,85 +184,6 @@ struct Prepared {
 }
 
 impl Dataplane {
-    /// Takes over the maps and links of an earlier process, or creates them. Traffic is not
-    /// interrupted. Must be called inside a tokio runtime, in the node's network namespace.
-    ///
-    /// # Errors
-    /// Lists all missing requirements at once, or the operation that failed.
-    pub async fn open(settings: Settings) -> Result<Self, OpenError> {
-        let missing = requirements::missing();
-        if !missing.is_empty() {
-            return Err(OpenError { problems: missing });
-        }
-        let locks = take_locks(&settings).map_err(|problem| OpenError {
-            problems: vec![problem],
-        })?;
-        let names = Names::new(&settings.instance);
-        let host = lock::host(Path::new(lock::DIRECTORY)).map_err(|problem| OpenError {
-            problems: vec![problem],
-        })?;
-        bpf::mount_bpffs(&settings.bpffs).map_err(refused)?;
-        let root = names.pins(&settings.bpffs);
-        let others = bpf::other_layouts(&root).map_err(refused)?;
-        if !others.is_empty() && !settings.replace_layout {
-            return Err(OpenError {
-                problems: vec![Problem::layout(&others)],
-            });
-        }
-        let pins = Pins::create(root).map_err(refused)?;
-        drop(host);
-        let loading = LoadOptions {
-            flow_capacity: settings.flow_capacity,
-            replace_layout: settings.replace_layout,
-            attach: settings.attach,
-        };
-        let (programs, maps, samples) = bpf::load(pins, loading).map_err(|error| OpenError {
-            problems: vec![load_problem(&error)],
-        })?;
-        let adopted = programs.adopt().map_err(refused)?;
-        let attach = programs.attach_method().as_str();
-        tracing::debug!(links = adopted.len(), attach, "kernel programs loaded");
-        let record = Record::open(&settings.state_dir)
-            .map_err(|error| Problem::from_error(ProblemCode::Record, &error))
-            .map_err(|problem| OpenError {
-                problems: vec![problem],
-            })?;
-        let mut dataplane = Self {
-            names,
-            netlink: Netlink::open().map_err(refused)?,
-            programs,
-            maps: Arc::new(maps),
-            samples,
-            last_samples: BTreeMap::new(),
-            record,
-            forwards_for_others: settings.forwards_for_others,
-            next_hops: NextHopCache::open().map_err(refused)?,
-            direct: BTreeMap::new(),
-            startup_finished: false,
-            is_growing: false,
-            _locks: locks,
-            previous: PreviousTables::default(),
-            drift: LoadDrift::default(),
-            with_remote_load: None,
-            kernel_sockets: KernelSockets::new(),
-            quarantine: Vec::new(),
-            status: Status::default(),
-            applied: None,
-            watched: Watched::default(),
-            pairs: watch::Sender::default(),
-            warnings: Warnings::default(),
-            audit_log: None,
-            policy: Policy::default(),
-            identities: Identities::new(),
-            judged: None,
-            blocked: BTreeSet::new(),
-            traffic: TrafficReader::default(),
-        };
-        dataplane.status.problems = requirements::warnings(&dataplane.names.gateway_prefix());
-        Node::observe(&dataplane.netlink).await.map_err(refused)?;
-        Ok(dataplane)
-    }
-
     /// Brings the kernel to `desired`, changing only differences. The kernel is assumed to hold the last applied
     /// state; it is read only after a failure, and for a change of the node's own settings.
     ///
@@ -318,7 +234,7 @@ impl Dataplane {
             outcome.degraded.extend(self.end_forbidden(desired).err());
             outcome.degraded.extend(self.end_blocked(desired).err());
         }
-        self.traffic.note(&facts.cookies);
+        locked(&self.consumed.traffic).note(&facts.cookies);
         if outcome.lacks_socket_hooks() {
             resolver::remove_files(&self.names);
         }
@@ -334,7 +250,7 @@ impl Dataplane {
             firewalls: open_firewalls(&self.names.gateway_prefix()),
             ports: port_warnings(desired, &facts, &mut self.kernel_sockets),
         };
-        self.update_status(desired, &facts);
+        self.status.update(desired, &facts, &self.maps);
         if outcome.problems.is_empty() && truncated.is_empty() {
             self.watched
                 .send_replace(Some(Arc::new(Expected::of(&wanted))));
@@ -437,6 +353,26 @@ impl Dataplane {
     pub fn tampering(&self) -> Result<Tampering, OpenError> {
         let pins = self.programs.pins().clone();
         Tampering::open(self.names.clone(), pins, &self.watched).map_err(refused)
+    }
+
+    /// A reader with the state of the last pass.
+    #[must_use]
+    pub fn reader(&self) -> Reader {
+        Reader {
+            maps: self.maps.clone(),
+            pins: self.programs.pins().clone(),
+            status: self.status.clone(),
+            desired: self.applied.as_ref().map(|it| it.desired.clone()),
+            policy: self.policy.clone(),
+            identities: self.identities.clone(),
+            consumed: self.consumed.clone(),
+        }
+    }
+
+    /// As [`Reader::status`] without `programs` and `flow_capacity`, for which the kernel has to be asked.
+    #[must_use]
+    pub const fn last_status(&self) -> &Status {
+        &self.status
     }
 
     /// Releases the process's resources. Programs, maps and devices stay, and traffic continues.
@@ -559,27 +495,6 @@ impl Dataplane {
             index,
         })
     }
-}
-
-fn load_problem(error: &LoadError) -> Problem {
-    if let LoadError::Table(TableError::Layout { .. }) = error {
-        let problem = Problem::from_error(ProblemCode::Layout, error);
-        return Problem {
-            message: format!(
-                "pinned by another build of this layout: {}",
-                problem.message
-            ),
-            ..Problem::layout(&[])
-        };
-    }
-    problem(error)
-}
-
-fn take_locks(settings: &Settings) -> Result<[Lock; 2], Problem> {
-    Ok([
-        Lock::instance(Path::new(lock::DIRECTORY), &settings.instance)?,
-        Lock::state(&settings.state_dir)?,
-    ])
 }
 
 fn problem(error: impl std::error::Error) -> Problem {

@@ -1,7 +1,7 @@
 //! Probes: real packets, traced by the eBPF programs on their way.
 //!
-//! [`Dataplane::watch`] enables tracing on this node for a short time; [`send`] sends a probe from
-//! a task or the node; [`Dataplane::trace_events`] returns the recorded events. The three calls may
+//! [`Reader::watch`] enables tracing on this node for a short time; [`send`] sends a probe from
+//! a task or the node; [`Reader::trace_events`] returns the recorded events. The three calls may
 //! happen on different nodes.
 
 mod frame;
@@ -11,9 +11,9 @@ use std::time::{Duration, SystemTime};
 
 use abi::{Address, DropReason, Observer, ProbeRole, TunnelKey, decision, protocol, tcp};
 
-use crate::handle::Dataplane;
 use crate::kernel::bpf::{TableError, clock_ns, clocks};
 use crate::read::{ReadError, ReadFailure};
+use crate::reader::{Reader, locked};
 use crate::trace::{Outcome, Packet};
 use crate::watch::link_name;
 
@@ -71,13 +71,15 @@ pub enum PacketRole {
     Later,
 }
 
-impl Dataplane {
+impl Reader {
     /// Traces the packets selected by `filter` for `time`, or until [`Self::trace_events`] is
     /// called. Returns `false` if another trace is active.
     ///
     /// # Errors
     /// When a map cannot be accessed.
-    pub fn watch(&mut self, filter: &ProbeFilter, time: Duration) -> Result<bool, ReadError> {
+    pub fn watch(&self, filter: &ProbeFilter, time: Duration) -> Result<bool, ReadError> {
+        // The lock also keeps two callers from starting a trace at once.
+        let mut samples = locked(&self.consumed.samples);
         let now = clock_ns();
         let table = &self.maps.probe;
         let present = table.get(&0).map_err(failure)?.unwrap_or_default();
@@ -85,7 +87,7 @@ impl Dataplane {
             return Ok(false);
         }
         // Discard events of an earlier trace.
-        drop(self.samples.trace_events());
+        drop(samples.trace_events());
         let until = now.saturating_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
         let [address, alias] = filter
             .addresses
@@ -114,14 +116,14 @@ impl Dataplane {
     ///
     /// # Errors
     /// When a map cannot be accessed.
-    pub fn trace_events(&mut self) -> Result<Vec<TraceEvent>, ReadError> {
+    pub fn trace_events(&self) -> Result<Vec<TraceEvent>, ReadError> {
         let table = &self.maps.probe;
         table.put(&0, &abi::Probe::default()).map_err(failure)?;
         let settings = self.maps.settings.get(&0).map_err(failure)?;
         let settings = settings.unwrap_or_default();
         // Read the wall clock as soon as possible, because it may be adjusted.
         let (now, wall) = clocks();
-        let mut noted = self.samples.trace_events();
+        let mut noted = locked(&self.consumed.samples).trace_events();
         noted.sort_by_key(|it| it.time_ns);
         let time = |noted: &abi::TraceRecord| {
             let age = Duration::from_nanos(now.saturating_sub(noted.time_ns));

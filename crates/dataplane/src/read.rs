@@ -1,16 +1,16 @@
 //! Reads flows, drops and loads from the maps, in the types of the API.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
 use abi::{
-    Address, DropReason, DropSample, FlowKey, FlowState, Identity, Load, NetId, RemoteLoad, Seen,
-    Side, TransferCount,
+    Address, DropReason, DropSample, FlowKey, FlowState, Identity, Load, NetId, Seen, Side,
+    TransferCount,
 };
 
-use crate::handle::Dataplane;
 use crate::kernel::bpf::{TableError, now_ns, source_node};
+use crate::reader::{Consumed, Reader, locked};
 use crate::traffic::Traffic;
 use crate::watch::link_name;
 
@@ -112,14 +112,16 @@ pub struct Denial {
     pub last: SystemTime,
 }
 
-impl Dataplane {
+impl Reader {
     /// The connections that have closed since the last call, and the failed attempts. The first call after a restart
     /// also returns the sums that the last process has read.
     ///
     /// # Errors
     /// When the map cannot be read.
-    pub fn closed_connections(&mut self) -> Result<Vec<Traffic>, ReadError> {
-        Ok(self.traffic.read(&self.maps).map_err(failure)?)
+    pub fn closed_connections(&self) -> Result<Vec<Traffic>, ReadError> {
+        Ok(locked(&self.consumed.traffic)
+            .read(&self.maps)
+            .map_err(failure)?)
     }
 
     /// The traffic that the policies of this node's tasks have refused or audited.
@@ -185,16 +187,15 @@ impl Dataplane {
     ///
     /// # Errors
     /// When a map cannot be read.
-    pub fn drops(&mut self) -> Result<Vec<Drop>, ReadError> {
-        self.take_samples();
+    pub fn drops(&self) -> Result<Vec<Drop>, ReadError> {
+        self.consumed.take_samples();
         let mut drops = Vec::with_capacity(DropReason::COUNT);
         for reason in DropReason::ALL {
             let cpus = self.maps.dropped(*reason).map_err(failure)?;
             drops.push(Drop {
                 reason: *reason,
                 count: cpus.iter().map(|counter| counter.count).sum(),
-                last: self
-                    .last_samples
+                last: locked(&self.consumed.last_samples)
                     .get(reason)
                     .map(|(sample, time)| describe_sample(sample, *time)),
             });
@@ -210,69 +211,17 @@ impl Dataplane {
     pub fn loads(&self) -> Result<BTreeMap<u32, Load>, ReadError> {
         Ok(self.maps.loads().map_err(failure)?)
     }
+}
 
-    /// As [`Self::loads`], for these backends only.
-    ///
-    /// # Errors
-    /// When a map cannot be read.
-    pub fn loads_of(&self, backends: &BTreeSet<u32>) -> Result<BTreeMap<u32, Load>, ReadError> {
-        Ok(self.maps.loads_of(backends).map_err(failure)?)
-    }
-
-    /// Sets the load that other nodes report for each backend, by its number; 0 for those not in
-    /// `others`. The values stay until the next call, even when netd restarts. Returns the number
-    /// of backends that changed.
-    ///
-    /// # Errors
-    /// When a map cannot be accessed.
-    pub fn set_remote_loads(
-        &mut self,
-        others: &BTreeMap<u32, RemoteLoad>,
-    ) -> Result<usize, ReadError> {
-        let named: BTreeSet<u32> = others.keys().copied().collect();
-        let present = match self.with_remote_load.take() {
-            Some(before) => self.loads_of(&(&before | &named))?,
-            None => self.loads()?,
-        };
-        let changed = self
-            .maps
-            .set_remote_loads(present, others)
-            .map_err(failure)?;
-        self.with_remote_load = Some(named);
-        Ok(changed)
-    }
-
-    /// Removes expired flows and reads the sample buffer. Returns the number of flows removed. To
-    /// be called every [`crate::GARBAGE_INTERVAL`]; delays are harmless.
-    ///
-    /// # Errors
-    /// When a map cannot be accessed.
-    pub fn collect_garbage(&mut self) -> Result<usize, ReadError> {
-        self.take_samples();
-        let removed = self.maps.collect_garbage(now_ns()).map_err(failure)?;
-        let next = self.drift.next;
-        let others = self
-            .applied
-            .iter()
-            .flat_map(|it| it.desired.backends.range(next..));
-        let repaired = self
-            .maps
-            .repair_loads(&mut self.drift, others.map(|(id, _)| *id))
-            .map_err(failure)?;
-        if repaired > 0 {
-            tracing::debug!(backends = repaired, "counts of flows repaired");
-        }
-        Ok(removed)
-    }
-
-    fn take_samples(&mut self) {
+impl Consumed {
+    pub(crate) fn take_samples(&self) {
         // Read the wall clock once and as soon as possible, because it may be adjusted.
         let (now, wall) = (now_ns(), SystemTime::now());
-        for sample in self.samples.drops() {
+        for sample in locked(&self.samples).drops() {
             if let Some(reason) = DropReason::from_u32(sample.reason) {
                 let age = Duration::from_nanos(now.saturating_sub(sample.time_ns));
                 let time = wall.checked_sub(age).unwrap_or(wall);
-                self.last_samples.insert(reason, (sample, time));
+                locked(&self.last_samples).insert(reason, (sample, time));
             }
         }
     }
@@ -281,7 +230,7 @@ impl Dataplane {
 type Backends = BTreeMap<u32, abi::Backend>;
 type Vteps = BTreeMap<u32, IpAddr>;
 
-fn failure(error: TableError) -> ReadFailure {
+pub(crate) fn failure(error: TableError) -> ReadFailure {
     error.into()
 }
 

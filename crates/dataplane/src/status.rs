@@ -7,16 +7,14 @@ use std::sync::Arc;
 
 use crate::desired::{Desired, Encryption};
 use crate::doctor::CheckInput;
-use crate::handle::Dataplane;
-use crate::kernel::{bpf, iptables, requirements};
-use crate::kernel_state::{Program, SocketHook};
+use crate::kernel::bpf::Maps;
+use crate::kernel::{iptables, requirements};
 use crate::lower::encryption::OverlayMtu;
 use crate::lower::{self, Facts, Underlay, direct_return, encapsulation};
 use crate::plan::rejection::Object;
 use crate::ports;
 use crate::problem::{Problem, ProblemCode};
 use crate::tables::MapUsage;
-use crate::watch::link_name;
 
 /// Status of the data plane.
 #[derive(Clone, Debug, Default)]
@@ -66,29 +64,14 @@ pub struct NodeRoute {
     pub next_hop: Option<IpAddr>,
 }
 
-impl Dataplane {
-    /// The status as of the last call of [`Self::apply`].
-    #[must_use]
-    pub fn status(&self) -> Status {
-        let mut status = self.status.clone();
-        status.flow_capacity = self.maps.flows.capacity();
-        status.programs = self.attached();
-        status
-    }
-
-    /// The same without `programs` and `flow_capacity`, for which the kernel has to be asked.
-    #[must_use]
-    pub const fn last_status(&self) -> &Status {
-        &self.status
-    }
-
-    pub(crate) fn update_status(&mut self, desired: &Desired, facts: &Facts) {
+impl Status {
+    pub(crate) fn update(&mut self, desired: &Desired, facts: &Facts, maps: &Maps) {
         let underlay = lower::underlay(desired, facts).ok();
-        let vteps = self.maps.vteps.entries().unwrap_or_default().into_iter();
-        let names = &self.names;
+        let vteps = maps.vteps.entries().unwrap_or_default().into_iter();
+        let names = &facts.names;
         let check_input = CheckInput::of(desired, facts, underlay.clone());
         let mtu = underlay.as_ref().map(|it| OverlayMtu::of(desired, it));
-        self.status = Status {
+        *self = Self {
             overlay_mtu: mtu.map(|it| it.plain),
             encrypted_mtu: mtu.map(|it| it.encrypted),
             encryption: desired.encryption.clone(),
@@ -112,29 +95,8 @@ impl Dataplane {
                 .map(|(number, vtep)| (number, vtep.address.into()))
                 .collect(),
             check_input: Arc::new(check_input),
-            ..std::mem::take(&mut self.status)
+            ..std::mem::take(self)
         };
-    }
-
-    fn attached(&self) -> BTreeMap<&'static str, BTreeSet<String>> {
-        let mut programs: BTreeMap<&'static str, BTreeSet<String>> = Program::ALL
-            .iter()
-            .map(|p| (p.name(), BTreeSet::new()))
-            .collect();
-        for link in self.programs.pins().pinned_links().unwrap_or_default() {
-            let name = link_name(link.ifindex).filter(|_| link.alive);
-            programs
-                .entry(link.program.name())
-                .or_default()
-                .extend(name);
-        }
-        let cgroup = bpf::cgroup_top().map(|top| top.display().to_string());
-        let pinned = self.programs.pins().pinned_sockets().unwrap_or_default();
-        for hook in SocketHook::ALL {
-            let attached = cgroup.as_ref().ok().filter(|_| pinned.contains(&hook));
-            programs.insert(hook.name(), attached.into_iter().cloned().collect());
-        }
-        programs
     }
 }
 

@@ -14,7 +14,7 @@ use model::{HostNetworks, NodeName, Port};
 use topology::raw;
 
 pub use live::{
-    Answer, Attached, Direction, DrainError, Drop, Flow, FlowState, Interface, Live,
+    Answer, Attached, Direction, DrainError, DrainRequest, Drop, Flow, FlowState, Interface, Live,
     Load as BackendLoad, Question, Sample, TraceOrigin, TrafficSums, Transfer, Unanswered,
 };
 pub use reconcile::complete;

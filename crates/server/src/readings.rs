@@ -1,5 +1,5 @@
-//! The values of `status` that the agent reads from the kernel. It does that between two reconciliations, and `status` must not
-//! wait for one: it gets the last reading if a new one takes too long.
+//! The values of `status` that come from the kernel. Counting a million flows takes long, and `status` must not wait for
+//! that: it gets the last reading then.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub(crate) struct Kernel {
 #[derive(Clone, Debug)]
 pub(crate) struct Readings {
     live: Live,
-    /// Locked during a reading, so that requests do not pile up at a busy agent.
+    /// Locked during a reading, so that requests do not pile up.
     turn: Arc<Mutex<()>>,
     last: watch::Sender<Result<Kernel, Unanswered>>,
 }

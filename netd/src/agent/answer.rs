@@ -1,89 +1,115 @@
-//! The data plane's words in those of the API.
+//! Answers the API's questions from the kernel. Reads never wait for the agent, whose pass may take seconds.
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use dataplane::{Dataplane, NetId, Status, mac_of, mac_text};
-use model::chain;
-use topology::Topology;
-
-use node::agent::Applied;
+use dataplane::{CheckInput, NetId, Reader, Status, mac_of, mac_text};
+use model::{NodeName, chain};
 use node::agent::{
-    Answer, Attached, BackendLoad as Load, Direction, Drop, Flow, FlowState, Interface, Question,
-    Sample, Transfer, Unanswered,
+    Answer, Applied, Attached, BackendLoad as Load, Direction, Drop, Flow, FlowState, Interface,
+    Question, Sample, Transfer, Unanswered,
 };
+use node::traffic::Closed;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use topology::Topology;
+use tracing::warn;
 
-/// Answers a question, or replies with an error.
-pub(super) fn answer(
-    dataplane: Option<&mut Dataplane>,
-    topology: Option<&Topology>,
-    question: Question,
+/// Most questions that are answered at once: a list of flows may take much memory.
+const THREADS: usize = 4;
+
+/// The data plane as of the agent's last pass.
+#[derive(Debug)]
+pub(super) struct DataplaneView {
+    pub(super) node: NodeName,
+    pub(super) bpffs: PathBuf,
+    pub(super) reader: Option<Reader>,
+    pub(super) topology: Option<Arc<Topology>>,
+    /// All views share it, since the kernel reports each connection once.
+    pub(super) traffic: Arc<Mutex<Closed>>,
+}
+
+impl DataplaneView {
+    /// Adds the connections that have closed to the traffic map, by the names in this topology, and looks at that.
+    pub(super) fn read_traffic<T>(&self, look: impl FnOnce(&Closed) -> T) -> T {
+        let mut traffic = self.traffic.lock().unwrap_or_else(PoisonError::into_inner);
+        if let (Some(reader), Some(topology)) = (&self.reader, &self.topology) {
+            match reader.closed_connections() {
+                Ok(closed) => traffic.add((topology, &self.node), &closed),
+                Err(error) => warn!(error = chain(&error), "cannot read the traffic map"),
+            }
+        }
+        look(&traffic)
+    }
+}
+
+/// Runs until the API has ended.
+pub(super) async fn serve(
+    mut questions: mpsc::Receiver<Question>,
+    views: watch::Receiver<Arc<DataplaneView>>,
 ) {
-    let Some(dataplane) = dataplane else {
-        return refuse(question);
-    };
+    let mut running = JoinSet::new();
+    while let Some(question) = questions.recv().await {
+        if running.len() == THREADS {
+            running.join_next().await;
+        }
+        let view = views.borrow().clone();
+        running.spawn_blocking(move || answer(&view, question));
+    }
+}
+
+fn answer(view: &DataplaneView, question: Question) {
+    let reader = view.reader.as_ref();
     match question {
         Question::Flows(to) => send(
             to,
-            dataplane
-                .flows()
-                .map(|flows| flows.iter().map(flow).collect()),
+            reader.map(|it| Ok(it.flows()?.iter().map(flow).collect())),
         ),
-        Question::FlowCount(to) => send(to, dataplane.flow_count()),
-        Question::Drops(to) => {
-            let all = dataplane.drops();
-            send(to, all.map(|all| all.iter().map(dropped).collect()));
+        Question::FlowCount(to) => send(to, reader.map(|it| Ok(it.flow_count()?))),
+        Question::Drops(to) => send(
+            to,
+            reader.map(|it| Ok(it.drops()?.iter().map(dropped).collect())),
+        ),
+        Question::Denials(to) => send(to, reader.map(|it| Ok(it.denials()?))),
+        Question::Loads(to) => send(
+            to,
+            reader.map(|it| {
+                Ok(it
+                    .loads()?
+                    .iter()
+                    .map(|(id, it)| (*id, backend_load(it)))
+                    .collect())
+            }),
+        ),
+        Question::Attached(to) => send(
+            to,
+            reader.map(|it| Ok(attached(it.status(), view.topology.as_deref()))),
+        ),
+        Question::Trace(place, packet, to) => {
+            send(to, reader.map(|it| Ok(it.trace(&place, packet)?)))
         }
-        Question::Denials(to) => send(to, dataplane.denials()),
-        Question::Loads(to) => {
-            let load = |(id, load): (u32, _)| (id, backend_load(&load));
-            send(
-                to,
-                dataplane
-                    .loads()
-                    .map(|all| all.into_iter().map(load).collect()),
-            );
+        Question::Watch(client, time, to) => {
+            send(to, reader.map(|it| Ok(it.watch(&client, time)?)))
         }
-        Question::Attached(to) => {
-            send(
-                to,
-                Ok::<_, dataplane::ReadError>(attached(dataplane.status(), topology)),
-            );
+        Question::Sightings(to) => send(to, reader.map(|it| Ok(it.trace_events()?))),
+        Question::Traffic(to) => send(to, Some(Ok(view.read_traffic(Closed::sums)))),
+        Question::Subject(to) => {
+            let input = match reader {
+                Some(reader) => reader.check_input(view.bpffs.clone()),
+                None => CheckInput::bare(view.bpffs.clone()),
+            };
+            send(to, Some(Ok(input)));
         }
-        Question::Trace(place, packet, to) => send(to, dataplane.trace(&place, packet)),
-        Question::Watch(client, time, to) => send(to, dataplane.watch(&client, time)),
-        Question::Sightings(to) => send(to, dataplane.trace_events()),
-        // The agent has already answered these: they need no data plane.
-        Question::Subject(_)
-        | Question::Traffic(_)
-        | Question::Drain(..)
-        | Question::Depart(..) => {}
     }
 }
 
-fn refuse(question: Question) {
-    let why = || Unanswered::Dataplane("it is not open".to_owned());
+/// `result` is `None` without a data plane.
+fn send<T>(to: Answer<T>, result: Option<Result<T, Box<dyn Error>>>) {
+    let result = result.unwrap_or_else(|| Err("it is not open".into()));
     // The caller may have stopped waiting.
-    match question {
-        Question::Flows(to) => drop(to.send(Err(why()))),
-        Question::FlowCount(to) => drop(to.send(Err(why()))),
-        Question::Drops(to) => drop(to.send(Err(why()))),
-        Question::Denials(to) => drop(to.send(Err(why()))),
-        Question::Traffic(to) => drop(to.send(Err(why()))),
-        Question::Loads(to) => drop(to.send(Err(why()))),
-        Question::Attached(to) => drop(to.send(Err(why()))),
-        Question::Subject(to) => drop(to.send(Err(why()))),
-        Question::Trace(_, _, to) => drop(to.send(Err(why()))),
-        Question::Watch(_, _, to) => drop(to.send(Err(why()))),
-        Question::Sightings(to) => drop(to.send(Err(why()))),
-        Question::Drain(.., to) => drop(to.send(Err(why()))),
-        Question::Depart(_, to) => drop(to.send(Err(why()))),
-    }
-}
-
-fn send<T>(to: Answer<T>, result: Result<T, impl Error>) {
-    // The caller may have stopped waiting.
-    drop(to.send(result.map_err(|error| Unanswered::Dataplane(chain(&error)))));
+    drop(to.send(result.map_err(|error| Unanswered::Dataplane(chain(&*error)))));
 }
 
 /// Host resources that the data plane uses.

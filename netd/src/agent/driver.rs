@@ -16,9 +16,9 @@ use tracing::{error, info};
 use super::docker::Listeners;
 use super::node::NodeAgent;
 use super::peers::{LOADS_INTERVAL, Peers};
-use super::{discovery, state_dir, supervisor};
+use super::{answer, discovery, state_dir, supervisor};
 use node::agent::DesiredState;
-use node::agent::{Live, Question};
+use node::agent::{DrainRequest, Live};
 use server::{Handle, Parts};
 
 use crate::config::{Config, Source};
@@ -51,8 +51,8 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         Some(gossip) => Some(Peers::start(&config, gossip).await?),
         None => None,
     };
-    let (live, questions) = Live::new(BACKLOG);
-    inputs.questions = questions;
+    let (live, questions, drains) = Live::new(BACKLOG);
+    inputs.drains = drains;
     let managed = match &config.source {
         Source::Managers(managed) => Some((config.membership(), managed.clone())),
         Source::File | Source::Others(_) => None,
@@ -72,6 +72,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let local = inputs.local.borrow_and_update().clone();
     let (host, listeners) = (config.host(), config.listeners());
     let mut agent = NodeAgent::new(config, peers, local, inputs.reports.clone());
+    tokio::spawn(answer::serve(questions, agent.views()));
     sockets.hold();
     containers.start(agent.states());
     let place = managed.map(|(config, managed)| {
@@ -182,7 +183,7 @@ async fn wind_up(
                 agent.close().await;
                 return ended.context("serve the local API");
             }
-            Some(question) = inputs.questions.recv() => agent.answer(question),
+            Some(request) = inputs.drains.recv() => agent.drain(request),
         }
     }
 }
@@ -198,7 +199,7 @@ struct Inputs {
     local: watch::Receiver<Arc<LocalPart>>,
     /// Desired state from the managers; `None` with a topology file.
     desired_state: Option<watch::Receiver<DesiredState>>,
-    questions: mpsc::Receiver<Question>,
+    drains: mpsc::Receiver<DrainRequest>,
     /// DNS answers that wait for the policy, and their sender.
     resolved: mpsc::Receiver<Resolved>,
     reports: mpsc::Sender<Resolved>,
@@ -209,7 +210,7 @@ struct Inputs {
 impl Inputs {
     fn open(config: &Config) -> Result<Self> {
         let listen = |kind| signal(kind).context("listen for signals");
-        let (_, questions) = mpsc::channel(1);
+
         let (reports, resolved) = mpsc::channel(BACKLOG);
         Ok(Self {
             resolved,
@@ -220,7 +221,7 @@ impl Inputs {
             edits: follow_file(config)?,
             local: watch::channel(Arc::default()).1,
             desired_state: None,
-            questions,
+            drains: mpsc::channel(1).1,
             end: Arc::default(),
         })
     }
@@ -295,8 +296,8 @@ async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members
             () = time::sleep_until(next) => agent.pass().await,
             _ = garbage.tick() => agent.collect_garbage(),
             _ = loads.tick() => agent.share_loads().await,
-            question = inputs.questions.recv() => match question {
-                Some(question) => agent.answer(question),
+            request = inputs.drains.recv() => match request {
+                Some(request) => agent.drain(request),
                 None => {
                     error!("the API is unavailable");
                     return Ok(());

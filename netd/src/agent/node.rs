@@ -24,7 +24,7 @@ use topology::{LocalConflict, LocalPart, Topology};
 use tracing::warn;
 
 use self::audit::{AuditReport, Cause};
-use super::answer;
+use super::answer::DataplaneView;
 use super::floating::Wanted;
 use super::peers::{MergeOutcome, Peers};
 use super::policies::Policies;
@@ -36,8 +36,8 @@ use dns::server::{Lookup, Names, Observer, Resolved};
 use model::edge::Edge;
 use node::agent::DesiredState;
 use node::agent::DrainError;
+use node::agent::DrainRequest;
 use node::agent::Gossip;
-use node::agent::Question;
 use node::agent::{Applied, Audit, Load, State};
 
 /// How soon a topology that cannot be on this host yet is tried again.
@@ -71,8 +71,8 @@ pub(super) struct NodeAgent {
     answered: BTreeSet<IpAddr>,
     /// The end of the next block.
     unblock_due: Option<Instant>,
-    traffic: node::traffic::Closed,
-    /// The time at which the kernel's sums were added to it.
+    view: watch::Sender<Arc<DataplaneView>>,
+    /// The time at which the kernel's sums were added to the traffic map.
     traffic_read: Instant,
     gossip: Option<Arc<Gossip>>,
     /// Until when the node waits for what managers assign to it.
@@ -161,7 +161,13 @@ impl NodeAgent {
             edge,
             answered: BTreeSet::new(),
             unblock_due: None,
-            traffic: node::traffic::Closed::default(),
+            view: watch::Sender::new(Arc::new(DataplaneView {
+                node: config.node.clone(),
+                bpffs: config.bpffs.clone(),
+                reader: None,
+                topology: None,
+                traffic: Arc::default(),
+            })),
             traffic_read: Instant::now(),
             names: Names::start(
                 config.node.clone(),
@@ -212,6 +218,10 @@ impl NodeAgent {
     /// Where the states appear.
     pub(super) fn states(&self) -> watch::Receiver<Arc<State>> {
         self.state.subscribe()
+    }
+
+    pub(super) fn views(&self) -> watch::Receiver<Arc<DataplaneView>> {
+        self.view.subscribe()
     }
 
     /// Asks for names in tasks' places.
@@ -364,16 +374,11 @@ impl NodeAgent {
         }
     }
 
-    /// Adds the connections that have closed to the traffic map, by the names in the current topology.
+    /// Adds the connections that have closed to the traffic map. No change waits for that.
     fn read_traffic(&mut self) {
-        let (Some(dataplane), Some(topology)) = (&mut self.dataplane, &self.current) else {
-            return;
-        };
         self.traffic_read = Instant::now();
-        match dataplane.closed_connections() {
-            Ok(closed) => self.traffic.add((topology, &self.config.node), &closed),
-            Err(error) => warn!(error = model::chain(&error), "cannot read the traffic map"),
-        }
+        let view = self.view.borrow().clone();
+        tokio::task::spawn_blocking(move || view.read_traffic(|_| ()));
     }
 
     /// Removes expired flows and resolved addresses, and reads the traffic map.
@@ -414,38 +419,16 @@ impl NodeAgent {
         }
     }
 
-    /// Answers a question.
-    pub(super) fn answer(&mut self, question: Question) {
-        if let Question::Subject(to) = question {
-            let bpffs = self.config.bpffs.clone();
-            let subject = match &self.dataplane {
-                Some(dataplane) => dataplane.check_input(bpffs),
-                None => dataplane::CheckInput::bare(bpffs),
-            };
-            // The caller may have stopped waiting.
-            return drop(to.send(Ok(subject)));
+    /// Takes a request for the next pass. Its caller may have stopped waiting.
+    pub(super) fn drain(&mut self, request: DrainRequest) {
+        let peers = self.peers.as_mut().ok_or(DrainError::Static);
+        match request {
+            DrainRequest::Endpoint(endpoint, state, ack, to) => {
+                drop(to.send(Ok(peers.and_then(|it| it.drain(&endpoint, state, ack)))))
+            }
+            DrainRequest::Node(ack, to) => drop(to.send(Ok(peers.map(|it| it.depart(ack))))),
         }
-        if let Question::Traffic(to) = question {
-            self.read_traffic();
-            return drop(to.send(Ok(self.traffic.sums())));
-        }
-        if let Question::Drain(endpoint, state, ack, to) = question {
-            let taken = match &mut self.peers {
-                Some(peers) => peers.drain(&endpoint, state, ack),
-                None => Err(DrainError::Static),
-            };
-            self.next = Instant::now();
-            return drop(to.send(Ok(taken)));
-        }
-        if let Question::Depart(ack, to) = question {
-            let taken = match &mut self.peers {
-                Some(peers) => Ok(peers.depart(ack)),
-                None => Err(DrainError::Static),
-            };
-            self.next = Instant::now();
-            return drop(to.send(Ok(taken)));
-        }
-        answer::answer(self.dataplane.as_mut(), self.current.as_deref(), question);
+        self.next = Instant::now();
     }
 
     /// Ends the daemon's part; the data plane runs on.

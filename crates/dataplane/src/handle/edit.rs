@@ -13,6 +13,7 @@ use crate::edit::Edit;
 use crate::kernel::{cookie, iptables, sysctl};
 use crate::lower::settings::RESERVED_PORTS;
 use crate::plan::{Change, plan, rejection};
+use crate::reader::locked;
 use crate::status::{open_firewalls, port_warnings};
 use crate::tables::MapUsage;
 use crate::{observe, resolver, slice};
@@ -139,14 +140,14 @@ impl Dataplane {
             self.warnings.ports = port_warnings(desired, facts, &mut self.kernel_sockets);
         }
         if !edit.tasks.is_empty() {
-            self.traffic.note(&facts.cookies);
+            locked(&self.consumed.traffic).note(&facts.cookies);
             // Unlike nftables, these report no changes.
             if iptables::legacy_tools().next().is_some() {
                 self.warnings.firewalls = open_firewalls(&self.names.gateway_prefix());
             }
         }
         if edit.has_other_ports || edit.has_other_nodes || !edit.tasks.is_empty() {
-            self.update_status(desired, facts);
+            self.status.update(desired, facts, &self.maps);
         }
     }
 }

@@ -6,6 +6,7 @@ use super::{Dataplane, problem};
 use crate::desired::Desired;
 use crate::kernel::bpf::{self, Census, LoadOptions};
 use crate::problem::Problem;
+use crate::reader::locked;
 
 impl Dataplane {
     /// The maps that have to grow, with their new capacities.
@@ -43,8 +44,8 @@ impl Dataplane {
         if maps.loads.capacity() != self.maps.loads.capacity() {
             maps.catch_up_loads(&copied, &self.maps).map_err(problem)?;
         }
-        (self.programs, self.maps, self.samples, self.is_growing) =
-            (programs, Arc::new(maps), samples, false);
+        (self.programs, self.maps, self.is_growing) = (programs, Arc::new(maps), false);
+        *locked(&self.consumed.samples) = samples;
         tracing::info!(?capacities, "eBPF maps have grown");
         Ok(())
     }

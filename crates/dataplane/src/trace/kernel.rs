@@ -11,10 +11,10 @@ use abi::{
 };
 
 use super::{Entry, Packet, PacketPath, Tables, simulate};
-use crate::handle::Dataplane;
 use crate::kernel::bpf::{Maps, TableError, now_ns};
 use crate::policy::{Connection, Identities, Judgement, Policy};
 use crate::read::{ReadError, ReadFailure};
+use crate::reader::Reader;
 use crate::watch::link_index;
 
 /// Origin of a packet, in terms of the desired state.
@@ -56,7 +56,7 @@ struct Kernel<'a> {
     error: RefCell<Option<TableError>>,
 }
 
-impl Dataplane {
+impl Reader {
     /// Simulates this node's programs for a packet, with the current contents of their maps.
     ///
     /// # Errors

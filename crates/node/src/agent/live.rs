@@ -1,4 +1,4 @@
-//! Questions about what changes with every packet, answered by the agent from the kernel.
+//! Questions about what changes with every packet, answered from the kernel, and requests to drain.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -18,6 +18,7 @@ pub type TrafficSums = BTreeMap<(String, String, u16), dataplane::traffic::Traff
 #[derive(Clone, Debug)]
 pub struct Live {
     questions: mpsc::Sender<Question>,
+    drains: mpsc::Sender<DrainRequest>,
 }
 
 /// Why there is no answer.
@@ -52,7 +53,7 @@ pub enum DrainError {
     Unwritten(#[from] std::io::Error),
 }
 
-/// A request to the agent, with its reply channel.
+/// A read of the data plane, with its reply channel.
 #[derive(Debug)]
 pub enum Question {
     /// Every flow that has not expired.
@@ -77,16 +78,21 @@ pub enum Question {
     Watch(ProbeFilter, Duration, Answer<bool>),
     /// Trace events recorded since then.
     Sightings(Answer<Vec<TraceEvent>>),
+}
+
+/// A request that waits for a pass of the agent.
+#[derive(Debug)]
+pub enum DrainRequest {
     /// Drain an endpoint of this node, or return it to service; acknowledged when all nodes have
     /// applied it.
-    Drain(
+    Endpoint(
         String,
         BackendState,
         oneshot::Sender<Acknowledgement>,
         Answer<Result<(), DrainError>>,
     ),
     /// Have all endpoints of this node drain, for it is about to leave; how many those are.
-    Depart(
+    Node(
         oneshot::Sender<Acknowledgement>,
         Answer<Result<usize, DrainError>>,
     ),
@@ -96,10 +102,11 @@ pub enum Question {
 pub type Answer<T> = oneshot::Sender<Result<T, Unanswered>>;
 
 impl Live {
-    /// Creates a handle and the agent's receiver. `backlog` is the queue length.
-    pub fn new(backlog: usize) -> (Self, mpsc::Receiver<Question>) {
-        let (questions, heard) = mpsc::channel(backlog);
-        (Self { questions }, heard)
+    /// Creates a handle and its receivers. `backlog` is the length of each queue.
+    pub fn new(backlog: usize) -> (Self, mpsc::Receiver<Question>, mpsc::Receiver<DrainRequest>) {
+        let ((questions, asked), (drains, requested)) =
+            (mpsc::channel(backlog), mpsc::channel(backlog));
+        (Self { questions, drains }, asked, requested)
     }
 
     /// Every flow that has not expired, in no particular order.
@@ -168,9 +175,10 @@ impl Live {
         state: BackendState,
     ) -> Result<Result<Acknowledgement, DrainError>, Unanswered> {
         let (told, known) = oneshot::channel();
-        let taken = self
-            .ask(|to| Question::Drain(endpoint, state, told, to))
-            .await?;
+        let taken = request(&self.drains, |to| {
+            DrainRequest::Endpoint(endpoint, state, told, to)
+        })
+        .await?;
         if let Err(error) = taken {
             return Ok(Err(error));
         }
@@ -181,7 +189,7 @@ impl Live {
     /// many they are, too.
     pub async fn depart(&self) -> Result<Result<(usize, Acknowledgement), DrainError>, Unanswered> {
         let (told, known) = oneshot::channel();
-        let endpoints = match self.ask(|to| Question::Depart(told, to)).await? {
+        let endpoints = match request(&self.drains, |to| DrainRequest::Node(told, to)).await? {
             Ok(endpoints) => endpoints,
             Err(error) => return Ok(Err(error)),
         };
@@ -189,11 +197,18 @@ impl Live {
     }
 
     async fn ask<T>(&self, question: impl FnOnce(Answer<T>) -> Question) -> Result<T, Unanswered> {
-        let (answer, answered) = oneshot::channel();
-        let sent = self.questions.send(question(answer)).await;
-        sent.map_err(|_| Unanswered::Stopping)?;
-        answered.await.map_err(|_| Unanswered::Stopping)?
+        request(&self.questions, question).await
     }
+}
+
+async fn request<R, T>(
+    queue: &mpsc::Sender<R>,
+    request: impl FnOnce(Answer<T>) -> R,
+) -> Result<T, Unanswered> {
+    let (answer, answered) = oneshot::channel();
+    let sent = queue.send(request(answer)).await;
+    sent.map_err(|_| Unanswered::Stopping)?;
+    answered.await.map_err(|_| Unanswered::Stopping)?
 }
 
 fn unapplied() -> Unanswered {

@@ -17,8 +17,8 @@ use crate::Parts;
 use crate::Server;
 use dns::server::Names;
 use node::agent::{
-    self, Applied, Attached, Audit, BackendLoad, Direction, DrainError, Drop, Interface, Live,
-    Load, Obstacle, Question, Sample, State, Transfer, Unanswered,
+    self, Applied, Attached, Audit, BackendLoad, Direction, DrainError, DrainRequest, Drop,
+    Interface, Live, Load, Obstacle, Question, Sample, State, Transfer, Unanswered,
 };
 use node::containers::Containers;
 use node::images::Images;
@@ -140,9 +140,10 @@ impl Node {
     pub(super) fn with_manager(kernel: Kernel, manager: watch::Receiver<Option<Manager>>) -> Self {
         let dir = TempDir::new().unwrap();
         let (state, current) = watch::channel(Arc::new(state(dir.path())));
-        let (live, questions) = Live::new(4);
+        let (live, questions, drains) = Live::new(4);
         let topology = current.borrow().topology.clone().unwrap();
         let busy = Arc::default();
+        tokio::spawn(refuse(drains));
         tokio::spawn(answer(questions, kernel, topology, Arc::clone(&busy)));
         let socket = dir.path().join("netd.sock");
         let server = Server::bind(&socket).unwrap();
@@ -269,11 +270,6 @@ async fn answer(
                 drop(to.send(Ok(dataplane::CheckInput::bare("/nowhere".into()))));
             }
             Question::Attached(to) => drop(to.send(works.then(attached).ok_or_else(silent))),
-            Question::Drain(endpoint, _, _, to) => {
-                let node = "n1".parse().unwrap();
-                drop(to.send(Ok(Err(DrainError::Foreign { endpoint, node }))));
-            }
-            Question::Depart(_, to) => drop(to.send(Ok(Err(DrainError::Static)))),
         }
     }
 }
@@ -431,4 +427,16 @@ pub(super) fn ip(text: &str) -> std::net::IpAddr {
 
 fn place(text: &str) -> SocketAddr {
     text.parse().unwrap()
+}
+
+async fn refuse(mut drains: mpsc::Receiver<DrainRequest>) {
+    while let Some(request) = drains.recv().await {
+        match request {
+            DrainRequest::Endpoint(endpoint, _, _, to) => {
+                let node = "n1".parse().unwrap();
+                drop(to.send(Ok(Err(DrainError::Foreign { endpoint, node }))));
+            }
+            DrainRequest::Node(_, to) => drop(to.send(Ok(Err(DrainError::Static)))),
+        }
+    }
 }

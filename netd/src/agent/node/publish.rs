@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use dataplane::{Problem, Report};
+use dataplane::{Dataplane, Problem, Report};
 use tracing::{debug, error, info, warn};
 
 use super::{NodeAgent, rejections};
+use crate::agent::answer::DataplaneView;
 use crate::agent::peers::Peers;
 use crate::topology_file::LoadError;
 use node::agent::{Obstacle, Rejection, State};
@@ -116,6 +117,15 @@ impl NodeAgent {
 
     /// Publishes the agent's state.
     pub(super) fn publish(&self) {
+        self.view.send_modify(|view| {
+            *view = Arc::new(DataplaneView {
+                node: self.config.node.clone(),
+                bpffs: self.config.bpffs.clone(),
+                reader: self.dataplane.as_ref().map(Dataplane::reader),
+                topology: self.current.clone(),
+                traffic: view.traffic.clone(),
+            })
+        });
         let obstacle = |problem: &Problem| Obstacle {
             code: problem.code.as_str().to_owned(),
             message: problem.message.clone(),

@@ -31,13 +31,16 @@ fn connections_are_counted_once_by_their_client() {
             stream.read_exact(&mut [0; 999]).unwrap();
             let listed = open_connections(client.path(), &[]).unwrap();
             assert!(open_connections(server.path(), &[]).unwrap().is_empty());
-            assert!(dataplane.closed_connections().unwrap().is_empty());
+            assert!(dataplane.reader().closed_connections().unwrap().is_empty());
             stream.shutdown(Shutdown::Write).unwrap();
             assert_eq!(stream.read(&mut [0]).unwrap(), 0);
             drop(stream);
             assert!(!reaches(&client, TCP, (address, 82).into()));
 
-            let (open, closed) = (&listed[..], dataplane.closed_connections().unwrap());
+            let (open, closed) = (
+                &listed[..],
+                dataplane.reader().closed_connections().unwrap(),
+            );
             let with_port = |port| closed.iter().find(|it| it.port == port).unwrap();
             let backend = addresses(2)[usize::from(address.is_ipv6())];
             for it in [&open[0], with_port(80), with_port(82)] {
@@ -88,7 +91,7 @@ fn a_block_cuts_connections_and_a_rate_limits_each_client() {
         let mut streams = [(); 3].map(|()| open(&outside, port));
         assert!(is_ignored() && streams.iter_mut().all(is_open));
         assert_eq!(
-            dataplane.drops().unwrap()[DropReason::RateLimited as usize].count,
+            dataplane.reader().drops().unwrap()[DropReason::RateLimited as usize].count,
             1
         );
 
@@ -102,7 +105,7 @@ fn a_block_cuts_connections_and_a_rate_limits_each_client() {
             .unwrap();
         stream.write_all(b"x").unwrap();
         assert!(stream.read(&mut [0]).is_err() && is_ignored());
-        assert!(dataplane.drops().unwrap()[DropReason::Blocked as usize].count >= 2);
+        assert!(dataplane.reader().drops().unwrap()[DropReason::Blocked as usize].count >= 2);
         desired.blocked.clear();
         dataplane.apply(&desired).await.unwrap();
         open(&outside, port);

@@ -29,7 +29,7 @@ fn repairs_are_reported_by_object() {
         assert!(first.changes > 0 && first.repaired.is_empty(), "{first:?}");
         let table = dataplane.names.table();
         let tunnel = dataplane.names.tunnel();
-        let link = dataplane.status().host_interfaces["web-1"].clone();
+        let link = dataplane.reader().status().host_interfaces["web-1"].clone();
         let pins = dataplane.names.pins(&directory.join("bpf"));
         let pins = pins.display();
         let outside = [
@@ -140,7 +140,7 @@ fn foreign_changes_are_detected_and_own_passes_ignored() {
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         let mut tampering = dataplane.tampering().unwrap();
         dataplane.apply(&full).await.unwrap();
-        let link = dataplane.status().host_interfaces["web-1"].clone();
+        let link = dataplane.reader().status().host_interfaces["web-1"].clone();
         let pins = dataplane.names.pins(&directory.join("bpf"));
         let uplink = crate::watch::link_index("eth0").unwrap();
         for damage in [
@@ -268,7 +268,7 @@ fn a_rejected_task_costs_no_full_pass() {
             );
         }
         dataplane.apply(&desired(&[&one])).await.unwrap();
-        let status = dataplane.status();
+        let status = dataplane.reader().status();
         assert_eq!(
             (status.full_passes, status.rejected.len(), status.problems),
             (1, 0, vec![])

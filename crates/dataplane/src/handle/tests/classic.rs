@@ -60,7 +60,7 @@ fn tc_filters_carry_traffic_and_are_taken_over() {
         let after = uplink();
         assert_ne!(before, after, "the program is the new process's");
         assert_eq!(after.matches("direct-action").count(), 1, "{after}");
-        assert!(dataplane.status().programs["from_uplink"].contains("eth0"));
+        assert!(dataplane.reader().status().programs["from_uplink"].contains("eth0"));
         assert_eq!(ask(&one, "10.0.1.12:8080"), "10.0.1.11");
 
         dataplane.apply(&desired(&[&one])).await.unwrap();
@@ -81,7 +81,7 @@ fn deleted_tc_filters_are_restored() {
         let mut dataplane = Dataplane::open(classic(&directory)).await.unwrap();
         let full = desired(&[&task]);
         dataplane.apply(&full).await.unwrap();
-        let link = dataplane.status().host_interfaces["web-1"].clone();
+        let link = dataplane.reader().status().host_interfaces["web-1"].clone();
         for (damage, named) in [
             (
                 "tc filter del dev eth0 ingress".to_owned(),

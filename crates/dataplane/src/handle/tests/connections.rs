@@ -149,7 +149,7 @@ fn connections_outlast_a_silent_task_and_end_with_its_endpoint() {
 
 #[test]
 fn connections_and_their_counts_outlive_the_growth_of_the_maps() {
-    super::in_node("192.0.2.1/24", |directory| async move {
+    crate::kernel::testing::in_node("192.0.2.1/24", |directory| async move {
         let (server, client) = (Namespace::new(), Namespace::new());
         let mut wanted = desired(&[&server, &client]);
         wanted.networks.for_each_mut(|it| it.socket_lb = false);
@@ -175,6 +175,7 @@ fn connections_and_their_counts_outlive_the_growth_of_the_maps() {
         let _second = connect(&client, "10.0.1.100:80", &listener);
         assert_eq!(
             dataplane
+                .reader()
                 .loads()
                 .unwrap()
                 .values()

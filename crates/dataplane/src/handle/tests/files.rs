@@ -27,7 +27,7 @@ fn unwritable_resolv_conf_is_not_fatal() {
         run("mount -o remount,ro /etc/netns");
         let mut desired = named(&task);
         dataplane.apply(&desired).await.unwrap();
-        let problems = dataplane.status().problems;
+        let problems = dataplane.reader().status().problems;
         assert!(problems[0].message.contains(FILE), "{problems:?}");
 
         // An edit does not check files.
@@ -51,7 +51,7 @@ fn resolv_conf_is_removed_without_socket_hooks() {
         run("umount -l /sys/fs/cgroup");
         for _ in 0..2 {
             dataplane.audit(&named(&task)).await.unwrap();
-            let problems = dataplane.status().problems;
+            let problems = dataplane.reader().status().problems;
             assert_eq!(problems[0].code, ProblemCode::SocketHooks, "{problems:?}");
             assert!(!Path::new(FILE).exists());
         }

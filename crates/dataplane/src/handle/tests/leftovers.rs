@@ -234,7 +234,10 @@ fn other_layout_is_only_replaced_on_request() {
         assert!(old.exists(), "replaced before anything else is there");
         dataplane.apply(&desired(&[])).await.unwrap();
         assert!(!old.exists());
-        assert_eq!(dataplane.status().programs["from_overlay"].len(), 1);
+        assert_eq!(
+            dataplane.reader().status().programs["from_overlay"].len(),
+            1
+        );
     });
 }
 

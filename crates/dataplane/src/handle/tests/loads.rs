@@ -10,7 +10,7 @@ use crate::Dataplane;
 use crate::kernel::testing::Namespace;
 
 fn others(dataplane: &Dataplane) -> BTreeMap<u32, RemoteLoad> {
-    let loads = dataplane.loads().unwrap().into_iter();
+    let loads = dataplane.reader().loads().unwrap().into_iter();
     let applied = loads.map(|(backend, load)| (backend, load.remote));
     applied
         .filter(|(_, others)| *others != RemoteLoad::default())

@@ -205,8 +205,14 @@ fn apply_in(node: &Namespace, directory: &Path, desired: &Desired) -> u64 {
 
 /// The packets that policies have refused, on which both counters agree.
 fn refusals(dataplane: &mut Dataplane) -> u64 {
-    let counted: u64 = dataplane.denials().unwrap().iter().map(|it| it.count).sum();
-    let dropped = dataplane.drops().unwrap()[DropReason::Policy as usize].count;
+    let counted: u64 = dataplane
+        .reader()
+        .denials()
+        .unwrap()
+        .iter()
+        .map(|it| it.count)
+        .sum();
+    let dropped = dataplane.reader().drops().unwrap()[DropReason::Policy as usize].count;
     assert_eq!(counted, dropped);
     counted
 }
@@ -270,7 +276,7 @@ fn random_policies_allow_what_the_oracle_allows_on_every_path() {
                             destination,
                         };
                         let origin = TraceOrigin::Attachment(format!("web-{client}"));
-                        let outcome = dataplane.trace(&origin, packet).unwrap().outcome;
+                        let outcome = dataplane.reader().trace(&origin, packet).unwrap().outcome;
                         assert_eq!(matches!(outcome, Outcome::Task(_)), expected, "{case}");
                     }
                 }
@@ -328,7 +334,7 @@ fn audit_only_counts_and_enforcement_ends_forbidden_connections() {
         echo(&server);
         echo(&client);
         let mut streams = PORTS.map(|port| addresses(2).map(|it| open(&client, (it, port).into())));
-        let denial = dataplane.denials().unwrap().pop().unwrap();
+        let denial = dataplane.reader().denials().unwrap().pop().unwrap();
         assert_eq!((denial.port, denial.count, denial.is_audit), (81, 3, true));
         assert_eq!(
             [denial.client, denial.server],
@@ -395,7 +401,7 @@ fn task_reaches_only_the_outside_prefixes_and_ports_of_its_rules() {
 
         // The node's published ports are outside, too. Its processes still get answers.
         assert!(!reaches(&task, TCP, (ip("192.0.2.1"), 8080).into()));
-        let denials = dataplane.denials().unwrap();
+        let denials = dataplane.reader().denials().unwrap();
         assert!(denials.iter().any(|it| it.outside == Some(ip("192.0.2.1"))));
         TcpStream::connect_timeout(&(ip("172.30.1.1"), 80).into(), WAIT).unwrap();
     });

@@ -17,7 +17,7 @@ fn state_is_reached_kept_and_removed() {
         let report = dataplane.apply(&full).await.unwrap();
         assert!(report.changes > 40, "{report:?}");
         assert_eq!(dataplane.apply(&full).await.unwrap().changes, 0);
-        let status = dataplane.status();
+        let status = dataplane.reader().status();
         assert_eq!(status.overlay_mtu, Some(1450));
         assert_eq!(status.programs["from_task"].len(), 5);
         assert_eq!(status.programs["to_task"].len(), 2);
@@ -31,7 +31,7 @@ fn state_is_reached_kept_and_removed() {
         let half = desired(&[&one]);
         dataplane.apply(&half).await.unwrap();
         assert_eq!(dataplane.apply(&half).await.unwrap().changes, 0);
-        assert_eq!(dataplane.status().programs["from_task"].len(), 3);
+        assert_eq!(dataplane.reader().status().programs["from_task"].len(), 3);
         assert!(!two.run("ip rule list").contains("100:"));
 
         let none = desired(&[]);
@@ -89,9 +89,9 @@ fn events_report_new_addresses_but_not_tasks() {
             Ok(Some(()))
         );
         dataplane.audit(&desired(&[&task])).await.unwrap();
-        assert!(dataplane.status().programs["from_uplink"].contains("extra"));
+        assert!(dataplane.reader().status().programs["from_uplink"].contains("extra"));
         drop(tokio::time::timeout(quiet, events.changed()).await);
-        let host = dataplane.status().host_interfaces["web-1"].clone();
+        let host = dataplane.reader().status().host_interfaces["web-1"].clone();
         run(&format!("ip link del {host}"));
         assert_eq!(
             tokio::time::timeout(patient, events.changed()).await,
@@ -101,7 +101,7 @@ fn events_report_new_addresses_but_not_tasks() {
 
         run("ip link del extra");
         dataplane.audit(&desired(&[&task])).await.unwrap();
-        assert!(!dataplane.status().programs["from_uplink"].contains("extra"));
+        assert!(!dataplane.reader().status().programs["from_uplink"].contains("extra"));
         assert_eq!(
             dataplane.audit(&desired(&[&task])).await.unwrap().changes,
             0
@@ -117,7 +117,7 @@ fn dropping_chains_are_reported() {
         run("nft add chain ip own FORWARD { type filter hook forward priority 0; policy drop; }");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane.apply(&desired(&[])).await.unwrap();
-        let problems = dataplane.status().problems;
+        let problems = dataplane.reader().status().problems;
         assert_eq!(problems.len(), 1, "{problems:?}");
         assert_eq!(problems[0].code, ProblemCode::ForeignFirewall);
         assert!(
@@ -135,7 +135,7 @@ fn damage_is_repaired() {
         let full = desired(&[&task]);
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane.apply(&full).await.unwrap();
-        let names = dataplane.status().host_interfaces;
+        let names = dataplane.reader().status().host_interfaces;
         for damage in [
             "ip link del eth0",
             "ip route flush table 28260",
@@ -209,7 +209,7 @@ fn failed_pairs_are_removed_and_the_rest_is_applied() {
             two.run("ip -o link").contains("eth0"),
             "the other pair is made"
         );
-        assert!(!dataplane.status().problems.is_empty());
+        assert!(!dataplane.reader().status().problems.is_empty());
 
         // A pass without further changes succeeds as well.
         dataplane.close();
@@ -220,7 +220,7 @@ fn failed_pairs_are_removed_and_the_rest_is_applied() {
         two.run("ip route del default dev other");
         dataplane.apply(&wanted).await.unwrap();
         assert_eq!(dataplane.apply(&wanted).await.unwrap().changes, 0);
-        assert_eq!(dataplane.status().problems, []);
+        assert_eq!(dataplane.reader().status().problems, []);
     });
 }
 
@@ -236,7 +236,7 @@ fn invalid_namespace_fails_its_endpoint_only() {
             let error = dataplane.apply(&wanted).await.unwrap_err();
             assert!(error.applied && error.maps_current, "{error:?}");
             assert_eq!(Vec::from_iter(error.unattached), ["web-1"]);
-            let rejected = Vec::from_iter(dataplane.status().rejected);
+            let rejected = Vec::from_iter(dataplane.reader().status().rejected);
             let [(object, problem)] = &rejected[..] else {
                 panic!("{rejected:?}");
             };
@@ -264,7 +264,7 @@ fn full_map_is_announced_and_blocks_no_removal() {
             wanted
         };
         dataplane.apply(&with(0..capacity * 9 / 10)).await.unwrap();
-        let problems = dataplane.status().problems;
+        let problems = dataplane.reader().status().problems;
         assert_eq!(problems.len(), 1, "{problems:?}");
         assert_eq!(problems[0].code, ProblemCode::Capacity);
 
@@ -272,14 +272,14 @@ fn full_map_is_announced_and_blocks_no_removal() {
         assert!(error.applied && error.maps_current, "{error:?}");
         let last = Object::Network(abi::NetId(10_000 + capacity - 2));
         assert_eq!(
-            Vec::from_iter(dataplane.status().rejected.into_keys()),
+            Vec::from_iter(dataplane.reader().status().rejected.into_keys()),
             [last]
         );
 
         // The first pass makes room.
         dataplane.apply(&with(1..capacity - 1)).await.unwrap_err();
         dataplane.apply(&with(1..capacity - 1)).await.unwrap();
-        assert!(dataplane.status().rejected.is_empty());
+        assert!(dataplane.reader().status().rejected.is_empty());
     });
 }
 

@@ -61,8 +61,9 @@ fn traffic_flows_on_one_node() {
             assert!(["10.0.1.11", "10.0.1.1"].contains(&seen.as_str()), "{seen}");
         }
         assert_eq!(ask(&client, "192.0.2.1:8080"), "192.0.2.100");
-        assert!(dataplane.flows().unwrap().len() >= 4);
+        assert!(dataplane.reader().flows().unwrap().len() >= 4);
         let opened: u64 = dataplane
+            .reader()
             .loads()
             .unwrap()
             .values()
@@ -70,7 +71,10 @@ fn traffic_flows_on_one_node() {
             .sum();
         assert_eq!(opened, 4);
         assert_eq!(dataplane.collect_garbage().unwrap(), 0);
-        assert_eq!(dataplane.drops().unwrap().len(), abi::DropReason::COUNT);
+        assert_eq!(
+            dataplane.reader().drops().unwrap().len(),
+            abi::DropReason::COUNT
+        );
     });
 }
 
@@ -164,18 +168,18 @@ fn expired_flows_are_removed_and_counted() {
 
         insert_flow(&dataplane, protocol::TCP);
         assert_eq!(dataplane.collect_garbage().unwrap(), 0);
-        assert_eq!(dataplane.flows().unwrap().len(), 1);
+        assert_eq!(dataplane.reader().flows().unwrap().len(), 1);
         let later = bpf::now_ns() + 8_000_000_000_000;
         assert_eq!(dataplane.maps.collect_garbage(later).unwrap(), 1);
         assert_eq!(dataplane.maps.flows.entries().unwrap(), []);
-        assert_eq!(dataplane.loads().unwrap()[&1], ended(1));
+        assert_eq!(dataplane.reader().loads().unwrap()[&1], ended(1));
 
         // The next process finishes what an earlier one has left undone.
         insert_flow(&dataplane, protocol::TCP);
         dataplane.maps.backends.remove(&1).unwrap();
         assert_eq!(dataplane.maps.remove_stale_flows(bpf::now_ns()).unwrap(), 2);
         assert_eq!(dataplane.maps.flows.entries().unwrap(), []);
-        assert_eq!(dataplane.loads().unwrap()[&1], ended(2));
+        assert_eq!(dataplane.reader().loads().unwrap()[&1], ended(2));
         dataplane.apply(&desired(&[&one, &two])).await.unwrap();
         assert_eq!(dataplane.maps.remove_stale_flows(bpf::now_ns()).unwrap(), 0);
 
@@ -183,7 +187,7 @@ fn expired_flows_are_removed_and_counted() {
         insert_flow(&dataplane, protocol::TCP);
         dataplane.apply(&desired(&[&one])).await.unwrap();
         assert_eq!(dataplane.maps.flows.entries().unwrap(), []);
-        assert_eq!(dataplane.loads().unwrap()[&1], ended(3));
+        assert_eq!(dataplane.reader().loads().unwrap()[&1], ended(3));
     });
 }
 

@@ -102,7 +102,7 @@ fn large_states_fit_the_kernel_and_lose_a_backend_by_an_edit() {
             desired.backends.get_mut(&1).unwrap().is_draining = true;
             assert!(!dataplane.apply(&desired).await.unwrap().audited);
             assert_eq!(dataplane.audit(&desired).await.unwrap().changes, 0);
-            assert_eq!(dataplane.status().problems, []);
+            assert_eq!(dataplane.reader().status().problems, []);
         }
     });
 }

@@ -1,0 +1,124 @@
+//! Loads the programs, and takes over the data plane of an earlier process.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::{Dataplane, OpenError, Settings, problem, refused};
+use crate::kernel::bpf::{self, LoadDrift, LoadError, LoadOptions, Pins, TableError};
+use crate::kernel::netlink::Netlink;
+use crate::kernel::requirements;
+use crate::lock::{self, Lock};
+use crate::names::Names;
+use crate::next_hops::NextHopCache;
+use crate::observe::Node;
+use crate::policy::{Identities, Policy};
+use crate::ports::KernelSockets;
+use crate::problem::{Problem, ProblemCode};
+use crate::reader::Consumed;
+use crate::record::Record;
+use crate::status::{Status, Warnings};
+use crate::tables::PreviousTables;
+use crate::tampering::Watched;
+
+impl Dataplane {
+    /// Takes over the maps and links of an earlier process, or creates them. Traffic is not
+    /// interrupted. Must be called inside a tokio runtime, in the node's network namespace.
+    ///
+    /// # Errors
+    /// Lists all missing requirements at once, or the operation that failed.
+    pub async fn open(settings: Settings) -> Result<Self, OpenError> {
+        let missing = requirements::missing();
+        if !missing.is_empty() {
+            return Err(OpenError { problems: missing });
+        }
+        let locks = take_locks(&settings).map_err(|problem| OpenError {
+            problems: vec![problem],
+        })?;
+        let names = Names::new(&settings.instance);
+        let host = lock::host(Path::new(lock::DIRECTORY)).map_err(|problem| OpenError {
+            problems: vec![problem],
+        })?;
+        bpf::mount_bpffs(&settings.bpffs).map_err(refused)?;
+        let root = names.pins(&settings.bpffs);
+        let others = bpf::other_layouts(&root).map_err(refused)?;
+        if !others.is_empty() && !settings.replace_layout {
+            return Err(OpenError {
+                problems: vec![Problem::layout(&others)],
+            });
+        }
+        let pins = Pins::create(root).map_err(refused)?;
+        drop(host);
+        let loading = LoadOptions {
+            flow_capacity: settings.flow_capacity,
+            replace_layout: settings.replace_layout,
+            attach: settings.attach,
+        };
+        let (programs, maps, samples) = bpf::load(pins, loading).map_err(|error| OpenError {
+            problems: vec![load_problem(&error)],
+        })?;
+        let adopted = programs.adopt().map_err(refused)?;
+        let attach = programs.attach_method().as_str();
+        tracing::debug!(links = adopted.len(), attach, "kernel programs loaded");
+        let record = Record::open(&settings.state_dir)
+            .map_err(|error| Problem::from_error(ProblemCode::Record, &error))
+            .map_err(|problem| OpenError {
+                problems: vec![problem],
+            })?;
+        let mut dataplane = Self {
+            names,
+            netlink: Netlink::open().map_err(refused)?,
+            programs,
+            maps: Arc::new(maps),
+            consumed: Arc::new(Consumed::new(samples)),
+            record,
+            forwards_for_others: settings.forwards_for_others,
+            next_hops: NextHopCache::open().map_err(refused)?,
+            direct: BTreeMap::new(),
+            startup_finished: false,
+            is_growing: false,
+            _locks: locks,
+            previous: PreviousTables::default(),
+            drift: LoadDrift::default(),
+            with_remote_load: None,
+            kernel_sockets: KernelSockets::new(),
+            quarantine: Vec::new(),
+            status: Status::default(),
+            applied: None,
+            watched: Watched::default(),
+            pairs: watch::Sender::default(),
+            warnings: Warnings::default(),
+            audit_log: None,
+            policy: Policy::default(),
+            identities: Identities::new(),
+            judged: None,
+            blocked: BTreeSet::new(),
+        };
+        dataplane.status.problems = requirements::warnings(&dataplane.names.gateway_prefix());
+        Node::observe(&dataplane.netlink).await.map_err(refused)?;
+        Ok(dataplane)
+    }
+}
+
+fn load_problem(error: &LoadError) -> Problem {
+    if let LoadError::Table(TableError::Layout { .. }) = error {
+        let problem = Problem::from_error(ProblemCode::Layout, error);
+        return Problem {
+            message: format!(
+                "pinned by another build of this layout: {}",
+                problem.message
+            ),
+            ..Problem::layout(&[])
+        };
+    }
+    problem(error)
+}
+
+fn take_locks(settings: &Settings) -> Result<[Lock; 2], Problem> {
+    Ok([
+        Lock::instance(Path::new(lock::DIRECTORY), &settings.instance)?,
+        Lock::state(&settings.state_dir)?,
+    ])
+}

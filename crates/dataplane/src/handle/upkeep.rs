@@ -1,0 +1,65 @@
+//! Periodic work on the maps that the programs write.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use abi::{Load, RemoteLoad};
+
+use super::Dataplane;
+use crate::kernel::bpf::now_ns;
+use crate::read::{ReadError, failure};
+
+impl Dataplane {
+    /// As [`crate::Reader::loads`], for these backends only.
+    ///
+    /// # Errors
+    /// When a map cannot be read.
+    pub fn loads_of(&self, backends: &BTreeSet<u32>) -> Result<BTreeMap<u32, Load>, ReadError> {
+        Ok(self.maps.loads_of(backends).map_err(failure)?)
+    }
+
+    /// Sets the load that other nodes report for each backend, by its number; 0 for those not in
+    /// `others`. The values stay until the next call, even when netd restarts. Returns the number
+    /// of backends that changed.
+    ///
+    /// # Errors
+    /// When a map cannot be accessed.
+    pub fn set_remote_loads(
+        &mut self,
+        others: &BTreeMap<u32, RemoteLoad>,
+    ) -> Result<usize, ReadError> {
+        let named: BTreeSet<u32> = others.keys().copied().collect();
+        let present = match self.with_remote_load.take() {
+            Some(before) => self.loads_of(&(&before | &named))?,
+            None => self.maps.loads().map_err(failure)?,
+        };
+        let changed = self
+            .maps
+            .set_remote_loads(present, others)
+            .map_err(failure)?;
+        self.with_remote_load = Some(named);
+        Ok(changed)
+    }
+
+    /// Removes expired flows and reads the sample buffer. Returns the number of flows removed. To
+    /// be called every [`crate::GARBAGE_INTERVAL`]; delays are harmless.
+    ///
+    /// # Errors
+    /// When a map cannot be accessed.
+    pub fn collect_garbage(&mut self) -> Result<usize, ReadError> {
+        self.consumed.take_samples();
+        let removed = self.maps.collect_garbage(now_ns()).map_err(failure)?;
+        let next = self.drift.next;
+        let others = self
+            .applied
+            .iter()
+            .flat_map(|it| it.desired.backends.range(next..));
+        let repaired = self
+            .maps
+            .repair_loads(&mut self.drift, others.map(|(id, _)| *id))
+            .map_err(failure)?;
+        if repaired > 0 {
+            tracing::debug!(backends = repaired, "counts of flows repaired");
+        }
+        Ok(removed)
+    }
+}

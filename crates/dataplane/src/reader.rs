@@ -1,0 +1,92 @@
+//! Reads the data plane from any thread, without waiting for a pass.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use abi::{DropReason, DropSample};
+
+use crate::desired::Desired;
+use crate::doctor::CheckInput;
+use crate::kernel::bpf::{self, Maps, Pins, Samples};
+use crate::kernel_state::{Program, SocketHook};
+use crate::policy::{Identities, Policy};
+use crate::status::Status;
+use crate::traffic::TrafficReader;
+use crate::watch::link_name;
+
+/// The live maps, with a snapshot of the last pass to interpret them by.
+#[derive(Debug)]
+pub struct Reader {
+    pub(crate) maps: Arc<Maps>,
+    pub(crate) pins: Pins,
+    pub(crate) status: Status,
+    pub(crate) desired: Option<Desired>,
+    pub(crate) policy: Policy,
+    pub(crate) identities: Identities,
+    pub(crate) consumed: Arc<Consumed>,
+}
+
+/// The data that only one read gets from the kernel, which all readers therefore share.
+#[derive(Debug)]
+pub(crate) struct Consumed {
+    pub(crate) samples: Mutex<Samples>,
+    /// The last sample for each drop reason, with the wall-clock time of the drop.
+    pub(crate) last_samples: Mutex<BTreeMap<DropReason, (DropSample, SystemTime)>>,
+    pub(crate) traffic: Mutex<TrafficReader>,
+}
+
+impl Consumed {
+    pub(crate) fn new(samples: Samples) -> Self {
+        Self {
+            samples: samples.into(),
+            last_samples: Mutex::default(),
+            traffic: Mutex::default(),
+        }
+    }
+}
+
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Reader {
+    /// Input of [`crate::run_checks`]; `bpffs` is the mount point of the BPF file system.
+    #[must_use]
+    pub fn check_input(&self, bpffs: PathBuf) -> CheckInput {
+        self.status
+            .check_input
+            .completed(bpffs, self.desired.as_ref(), &self.maps)
+    }
+
+    /// The status as of the last pass.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let mut status = self.status.clone();
+        status.flow_capacity = self.maps.flows.capacity();
+        status.programs = self.attached();
+        status
+    }
+
+    fn attached(&self) -> BTreeMap<&'static str, BTreeSet<String>> {
+        let mut programs: BTreeMap<&'static str, BTreeSet<String>> = Program::ALL
+            .iter()
+            .map(|p| (p.name(), BTreeSet::new()))
+            .collect();
+        for link in self.pins.pinned_links().unwrap_or_default() {
+            let name = link_name(link.ifindex).filter(|_| link.alive);
+            programs
+                .entry(link.program.name())
+                .or_default()
+                .extend(name);
+        }
+        let cgroup = bpf::cgroup_top().map(|top| top.display().to_string());
+        let pinned = self.pins.pinned_sockets().unwrap_or_default();
+        for hook in SocketHook::ALL {
+            let attached = cgroup.as_ref().ok().filter(|_| pinned.contains(&hook));
+            programs.insert(hook.name(), attached.into_iter().cloned().collect());
+        }
+        programs
+    }
+}
