@@ -10,8 +10,6 @@ use model::spec::Role;
 use serde::{Deserialize, Serialize};
 
 use crate::Time;
-use crate::draft::Draft;
-use crate::object::{Cluster, Node};
 
 pub use key::{BadKey, UnlockKey};
 pub use token::{BadToken, Digest, JoinSecret, JoinToken};
@@ -78,22 +76,6 @@ impl Trust {
     }
 }
 
-/// Replaces the CA by the next one as soon as every node has a certificate of that.
-pub(crate) fn decide(draft: &mut Draft) {
-    let cluster = draft.cluster();
-    let Some((id, next)) = cluster.and_then(|it| Some((it.id, it.trust.next.clone()?))) else {
-        return;
-    };
-    let mut nodes = draft.all::<Node>();
-    if nodes.all(|node| node.status.authority == next.id) {
-        drop(nodes);
-        draft.change(id, |cluster: &mut Cluster| {
-            cluster.trust.authority = next;
-            cluster.trust.next = None;
-        });
-    }
-}
-
 /// Private key of a CA, in PKCS #8.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaKey(pub Vec<u8>);
@@ -139,7 +121,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::ca_rotation::decide;
     use crate::command::replace_ca;
+    use crate::object::Node;
     use crate::testing::{World, signer};
 
     #[test]

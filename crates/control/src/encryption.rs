@@ -10,9 +10,8 @@ use formats::Format;
 use model::{Id, PublishMode};
 use serde::{Deserialize, Serialize};
 
-use crate::object::{Network, Node, Task};
+use crate::object::{Network, Node, Task, TunnelEnd};
 use crate::state::State;
-use crate::time::Time;
 
 /// The first format that passes encryption settings to nodes: older nodes would send packets of the
 /// network in plain text.
@@ -33,21 +32,6 @@ pub struct EncryptingNode {
     /// Its underlay address.
     pub address: IpAddr,
     pub tunnel: TunnelEnd,
-}
-
-/// A node's end of the tunnels to all others.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TunnelEnd {
-    /// UDP port.
-    pub port: u16,
-    /// Public key in base64.
-    pub key: String,
-    /// When the key was made.
-    #[serde(default)]
-    pub since: Option<Time>,
-    /// `kernel` or `netd`; empty until the tunnel runs.
-    #[serde(default)]
-    pub implementation: String,
 }
 
 /// All encrypted networks.
@@ -96,13 +80,14 @@ impl State {
     /// nodes are to hear of changes.
     #[must_use]
     pub fn has_networks_of(&self, other: &Self) -> bool {
-        self.networks.ptr_eq(&other.networks) && self.clusters.ptr_eq(&other.clusters)
+        self.tables.networks.ptr_eq(&other.tables.networks)
+            && self.tables.clusters.ptr_eq(&other.tables.clusters)
     }
 
     /// The same for nodes.
     #[must_use]
     pub fn has_nodes_of(&self, other: &Self) -> bool {
-        self.nodes.ptr_eq(&other.nodes)
+        self.tables.nodes.ptr_eq(&other.tables.nodes)
     }
 
     #[must_use]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use model::Id;
 
 use crate::allocator::Allocator;
-use crate::ca;
+use crate::ca_rotation;
 use crate::draft::Draft;
 use crate::enforcer::Enforcer;
 use crate::nodes::{Faults, GossipState, Nodes};
@@ -132,7 +132,7 @@ impl Leader {
         rewind::decide(&mut draft);
         self.nodes.decide(&mut draft);
         upgrade::decide(&mut draft);
-        ca::decide(&mut draft);
+        ca_rotation::decide(&mut draft);
         self.reports.decide(&mut draft);
         self.enforcer.decide(&mut draft);
         // Services need addresses before their tasks are created.

@@ -15,6 +15,7 @@ mod allocator;
 mod api_socket;
 mod assignment;
 pub mod ca;
+mod ca_rotation;
 pub mod command;
 mod draft;
 mod encoded;
@@ -23,12 +24,14 @@ mod enforcer;
 mod hosts;
 mod keys;
 mod leader;
+mod new_tasks;
 mod nodes;
 mod object;
 mod orchestrator;
 mod ownership;
 mod parts;
 mod reaper;
+mod replacement;
 mod reports;
 mod restart;
 mod rewind;
@@ -46,7 +49,7 @@ mod volumes;
 pub use api_socket::{API_LABEL, has_api_socket};
 pub use assignment::{Assignment, Difference};
 pub use draft::Draft;
-pub use encryption::{ENCRYPTION_SINCE, EncryptingNode, Encryption, TunnelEnd};
+pub use encryption::{ENCRYPTION_SINCE, EncryptingNode, Encryption};
 pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
 pub use nodes::{Faults, GossipState};
@@ -56,15 +59,16 @@ pub use object::{
     MoveFailure, MoveProgress, MoveState, Network, Node, NodeContainers, NodeCopy, NodeState,
     NodeStatus, NodeVolumes, Object, Origin, Published, Reachability, RemovedService, Revision,
     STACK_LABEL, Secret, Service, Slot, StackHistory, StackHold, StandaloneContainer,
-    StandalonePort, Stored, Task, TaskState, TaskStatus, TokenRole, UnnamedVolumes, Update,
-    UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
+    StandalonePort, Stored, Table, Task, TaskState, TaskStatus, TokenRole, TunnelEnd,
+    UnnamedVolumes, Update, UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport,
+    VolumeUser, stack_of,
 };
+pub use replacement::{awaits_move, is_outdated};
 pub use roles::{Step, next_step};
 pub use scheduler::meets;
-pub use state::{Change, Event, FindError, Refusal, State, Table, Transaction};
+pub use state::{Change, Event, FindError, Refusal, State, Transaction};
 pub use template::{BadTemplate, Facts, Files};
 pub use time::Time;
-pub use updater::{awaits_move, is_outdated};
 pub use upgrade::held_back_by;
 pub use volumes::claim::{ScopeLabel, device_of, is_shared_device};
 pub use volumes::unnamed::{keeps_unnamed, may_have, passes_on, unnamed_volume};

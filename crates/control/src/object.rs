@@ -15,6 +15,7 @@ mod volume;
 use std::fmt;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use model::Id;
 use model::spec::{ClusterSpec, ConfigSpec, SecretSpec};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,7 @@ pub use edge::{Edge, FloatingAddress};
 pub use generic::{BadGenericResource, GenericResources};
 pub use network::Network;
 pub use node::{Description, Manager, Node, NodeState, NodeStatus, Origin, Reachability};
+pub use report::TunnelEnd;
 pub use service::{Endpoint, Published, Service, Update, UpdateState, Vip};
 pub use stack::{Revision, STACK_LABEL, StackHistory, StackHold, UnnamedVolumes, stack_of};
 pub use standalone::{CONTAINERS_SINCE, NodeContainers, StandaloneContainer, StandalonePort};
@@ -37,7 +39,6 @@ pub use volume::{
 use crate::Time;
 use crate::ca::Trust;
 use crate::keys::GossipKeyRing;
-use crate::state::Table;
 
 /// Common fields of all objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +49,8 @@ pub struct Meta {
     pub updated: Time,
 }
 
+pub type Table<T> = OrdMap<Id, Arc<T>>;
+
 /// An object with a table of its own in [`crate::State`].
 pub trait Stored: Clone + fmt::Debug {
     const KIND: Kind;
@@ -57,7 +60,7 @@ pub trait Stored: Clone + fmt::Debug {
     fn meta_mut(&mut self) -> &mut Meta;
     /// The name, if it is unique among objects of the kind.
     fn name(&self) -> Option<&str>;
-    fn table(state: &crate::State) -> &Table<Self>;
+    fn table(tables: &ObjectTables) -> &Table<Self>;
     fn wrap(this: Arc<Self>) -> Object;
     /// The object, if it is of this kind.
     fn unwrap(object: &Object) -> Option<&Arc<Self>>;
@@ -65,6 +68,12 @@ pub trait Stored: Clone + fmt::Debug {
 
 macro_rules! objects {
     ($($(#[$doc:meta])* $kind:ident $table:ident $text:literal $name:expr;)*) => {
+        /// The objects of all kinds.
+        #[derive(Clone, Debug, Default)]
+        pub struct ObjectTables {
+            $(pub(crate) $table: Table<$kind>,)*
+        }
+
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
         pub enum Object {
             $($(#[$doc])* $kind(Arc<$kind>),)*
@@ -147,8 +156,8 @@ macro_rules! objects {
                 name(self)
             }
 
-            fn table(state: &crate::State) -> &Table<Self> {
-                &state.$table
+            fn table(tables: &ObjectTables) -> &Table<Self> {
+                &tables.$table
             }
 
             fn wrap(this: Arc<Self>) -> Object {

@@ -11,12 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::Id;
-use model::spec::{Mode, TaskSpec};
-
-pub(crate) use global::takes_task;
+use model::spec::Mode;
 
 use crate::draft::Draft;
-use crate::object::{Endpoint, Kind, Node, Service, Slot, Task, TaskState, TaskStatus};
+use crate::object::{Kind, Node, Service, Slot, Task, TaskState};
 use crate::restart;
 
 /// Maximum number of a service's tasks that wait for addresses or a node. Further slots are filled as those are placed,
@@ -117,52 +115,4 @@ fn tasks_in(draft: &Draft, service: &Service, slot: Slot) -> Vec<Arc<Task>> {
     let tasks = draft.tasks_in(service.id, slot);
     let tasks = tasks.filter(|task| task.desired != TaskState::Remove);
     tasks.cloned().collect()
-}
-
-/// Creates tasks from a service's present spec. They share the common parts.
-#[derive(Debug)]
-pub(crate) struct NewTasks {
-    service: Id,
-    spec: Arc<TaskSpec>,
-    endpoint: Arc<Endpoint>,
-    generation: u64,
-    iteration: u64,
-}
-
-impl NewTasks {
-    pub(crate) fn of(service: &Service) -> Self {
-        Self {
-            service: service.id,
-            spec: Arc::new(service.spec.task.clone()),
-            endpoint: Arc::new(service.endpoint.clone()),
-            generation: service.generation,
-            iteration: service.iteration,
-        }
-    }
-
-    /// A task that is desired to run. The caller adds it to the draft.
-    pub(crate) fn task(&self, draft: &mut Draft, slot: Slot) -> Task {
-        Task {
-            id: draft.new_id(),
-            meta: crate::Meta::default(),
-            service: self.service,
-            slot,
-            spec: self.spec.clone(),
-            endpoint: self.endpoint.clone(),
-            generation: self.generation,
-            iteration: self.iteration,
-            update: None,
-            node: match slot {
-                Slot::Node(node) => Some(node),
-                Slot::Number(_) | Slot::Attachment | Slot::Container => None,
-            },
-            attachments: Vec::new(),
-            desired: TaskState::Running,
-            status: TaskStatus {
-                since: draft.time(),
-                message: "created".to_owned(),
-                ..TaskStatus::default()
-            },
-        }
-    }
 }

@@ -100,7 +100,9 @@ fn remove_containers(draft: &mut Draft) {
 /// Removes the history of stacks without services: `docker stack rm` does not know it, and it holds secrets.
 fn remove_histories(draft: &mut Draft) {
     let has_changed = |kind| !draft.changed(kind).is_empty();
-    if draft.stacks.is_empty() || !has_changed(Kind::Service) && !has_changed(Kind::StackHistory) {
+    if draft.tables.stacks.is_empty()
+        || !has_changed(Kind::Service) && !has_changed(Kind::StackHistory)
+    {
         return;
     }
     let services = draft.all::<Service>();

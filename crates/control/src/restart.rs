@@ -14,10 +14,10 @@ use model::Id;
 use model::spec::{Availability, RestartCondition};
 
 use crate::draft::Draft;
+use crate::new_tasks::{NewTasks, takes_task};
 use crate::object::{Kind, Node, NodeState, Service, Slot, Task, TaskState};
-use crate::orchestrator::{NewTasks, takes_task};
+use crate::replacement::{is_preceded, stops_first};
 use crate::time::Time;
-use crate::updater::{is_preceded, stops_first};
 
 /// How long a new task waits for the end of the old one, which may be longer for its grace period: see [`ending_since`].
 pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(60);

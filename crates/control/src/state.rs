@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::object::{
     ApiToken, Cluster, Config, Edge, Kind, Meta, Network, Node, NodeContainers, NodeVolumes,
-    Object, Secret, Service, Slot, StackHistory, Stored, Task, Volume,
+    Object, ObjectTables, Secret, Service, Slot, StackHistory, Stored, Table, Task, Volume,
 };
 use crate::time::Time;
 
@@ -20,25 +20,11 @@ mod recent;
 pub use find::FindError;
 use recent::Recent;
 
-pub type Table<T> = OrdMap<Id, Arc<T>>;
-
 /// All objects of the cluster. Clones share unchanged objects, so that decisions and snapshots can work on a copy.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Contents", into = "Contents")]
 pub struct State {
-    pub(crate) clusters: Table<Cluster>,
-    pub(crate) nodes: Table<Node>,
-    pub(crate) networks: Table<Network>,
-    pub(crate) services: Table<Service>,
-    pub(crate) tasks: Table<Task>,
-    pub(crate) secrets: Table<Secret>,
-    pub(crate) configs: Table<Config>,
-    pub(crate) volumes: Table<Volume>,
-    pub(crate) tokens: Table<ApiToken>,
-    pub(crate) stacks: Table<StackHistory>,
-    pub(crate) containers: Table<NodeContainers>,
-    pub(crate) edges: Table<Edge>,
-    pub(crate) inventories: Table<NodeVolumes>,
+    pub(crate) tables: ObjectTables,
     names: OrdMap<(Kind, Arc<str>), Id>,
     tasks_of_services: OrdSet<(Id, Slot, Id)>,
     tasks_on_nodes: OrdSet<(Id, Id)>,
@@ -98,12 +84,12 @@ pub enum Refusal {
 impl State {
     #[must_use]
     pub fn get<T: Stored>(&self, id: Id) -> Option<&Arc<T>> {
-        T::table(self).get(&id)
+        T::table(&self.tables).get(&id)
     }
 
     /// All objects of a kind, by identifier.
     pub fn all<T: Stored + 'static>(&self) -> impl Iterator<Item = &Arc<T>> {
-        T::table(self).values()
+        T::table(&self.tables).values()
     }
 
     /// The old and the new versions of the objects of a kind that differ from an earlier state.
@@ -111,7 +97,7 @@ impl State {
         &'a self,
         earlier: &'a Self,
     ) -> impl Iterator<Item = &'a Arc<T>> {
-        model::persistent::changes(T::table(earlier), T::table(self))
+        model::persistent::changes(T::table(&earlier.tables), T::table(&self.tables))
             .flat_map(|(_, old, new)| old.into_iter().chain(new))
     }
 
@@ -145,25 +131,25 @@ impl State {
         fn each<T: Stored>(table: &Table<T>) -> impl Iterator<Item = (Kind, Id)> {
             table.keys().map(|id| (T::KIND, *id))
         }
-        each(&self.clusters)
-            .chain(each(&self.nodes))
-            .chain(each(&self.networks))
-            .chain(each(&self.services))
-            .chain(each(&self.tasks))
-            .chain(each(&self.secrets))
-            .chain(each(&self.configs))
-            .chain(each(&self.volumes))
-            .chain(each(&self.tokens))
-            .chain(each(&self.stacks))
-            .chain(each(&self.containers))
-            .chain(each(&self.edges))
-            .chain(each(&self.inventories))
+        each(&self.tables.clusters)
+            .chain(each(&self.tables.nodes))
+            .chain(each(&self.tables.networks))
+            .chain(each(&self.tables.services))
+            .chain(each(&self.tables.tasks))
+            .chain(each(&self.tables.secrets))
+            .chain(each(&self.tables.configs))
+            .chain(each(&self.tables.volumes))
+            .chain(each(&self.tables.tokens))
+            .chain(each(&self.tables.stacks))
+            .chain(each(&self.tables.containers))
+            .chain(each(&self.tables.edges))
+            .chain(each(&self.tables.inventories))
     }
 
     /// The cluster's settings, once it is created.
     #[must_use]
     pub fn cluster(&self) -> Option<&Arc<Cluster>> {
-        self.clusters.values().next()
+        self.tables.clusters.values().next()
     }
 
     /// Tasks of a service in the order of their slots, including ended ones.
@@ -187,14 +173,14 @@ impl State {
             (last.0, last.1, Id::new(u128::MAX)),
         );
         let range = self.tasks_of_services.range(first..=last);
-        range.filter_map(|(_, _, task)| self.tasks.get(task))
+        range.filter_map(|(_, _, task)| self.tables.tasks.get(task))
     }
 
     /// Tasks of a node, including ended ones.
     pub fn tasks_on(&self, node: Id) -> impl Iterator<Item = &Arc<Task>> {
         let (first, last) = ((node, Id::new(0)), (node, Id::new(u128::MAX)));
         let range = self.tasks_on_nodes.range(first..=last);
-        range.filter_map(|(_, task)| self.tasks.get(task))
+        range.filter_map(|(_, task)| self.tables.tasks.get(task))
     }
 
     /// Applies the transaction at `index`, with the same result on every manager; returns the changes. A recently
@@ -304,20 +290,20 @@ impl State {
             self.names.remove(&name_key(object.kind(), name));
         }
         match object {
-            Object::Cluster(_) => drop(self.clusters.remove(&id)),
-            Object::Node(_) => drop(self.nodes.remove(&id)),
-            Object::Network(_) => drop(self.networks.remove(&id)),
-            Object::Service(_) => drop(self.services.remove(&id)),
-            Object::Secret(_) => drop(self.secrets.remove(&id)),
-            Object::Config(_) => drop(self.configs.remove(&id)),
-            Object::Volume(_) => drop(self.volumes.remove(&id)),
-            Object::ApiToken(_) => drop(self.tokens.remove(&id)),
-            Object::StackHistory(_) => drop(self.stacks.remove(&id)),
-            Object::NodeContainers(_) => drop(self.containers.remove(&id)),
-            Object::Edge(_) => drop(self.edges.remove(&id)),
-            Object::NodeVolumes(_) => drop(self.inventories.remove(&id)),
+            Object::Cluster(_) => drop(self.tables.clusters.remove(&id)),
+            Object::Node(_) => drop(self.tables.nodes.remove(&id)),
+            Object::Network(_) => drop(self.tables.networks.remove(&id)),
+            Object::Service(_) => drop(self.tables.services.remove(&id)),
+            Object::Secret(_) => drop(self.tables.secrets.remove(&id)),
+            Object::Config(_) => drop(self.tables.configs.remove(&id)),
+            Object::Volume(_) => drop(self.tables.volumes.remove(&id)),
+            Object::ApiToken(_) => drop(self.tables.tokens.remove(&id)),
+            Object::StackHistory(_) => drop(self.tables.stacks.remove(&id)),
+            Object::NodeContainers(_) => drop(self.tables.containers.remove(&id)),
+            Object::Edge(_) => drop(self.tables.edges.remove(&id)),
+            Object::NodeVolumes(_) => drop(self.tables.inventories.remove(&id)),
             Object::Task(task) => {
-                self.tasks.remove(&id);
+                self.tables.tasks.remove(&id);
                 self.tasks_of_services
                     .remove(&(task.service, task.slot, id));
                 if let Some(node) = task.node {
@@ -333,20 +319,20 @@ impl State {
             self.names.insert(name_key(object.kind(), name), id);
         }
         match object {
-            Object::Cluster(it) => drop(self.clusters.insert(id, it.clone())),
-            Object::Node(it) => drop(self.nodes.insert(id, it.clone())),
-            Object::Network(it) => drop(self.networks.insert(id, it.clone())),
-            Object::Service(it) => drop(self.services.insert(id, it.clone())),
-            Object::Secret(it) => drop(self.secrets.insert(id, it.clone())),
-            Object::Config(it) => drop(self.configs.insert(id, it.clone())),
-            Object::Volume(it) => drop(self.volumes.insert(id, it.clone())),
-            Object::ApiToken(it) => drop(self.tokens.insert(id, it.clone())),
-            Object::StackHistory(it) => drop(self.stacks.insert(id, it.clone())),
-            Object::NodeContainers(it) => drop(self.containers.insert(id, it.clone())),
-            Object::Edge(it) => drop(self.edges.insert(id, it.clone())),
-            Object::NodeVolumes(it) => drop(self.inventories.insert(id, it.clone())),
+            Object::Cluster(it) => drop(self.tables.clusters.insert(id, it.clone())),
+            Object::Node(it) => drop(self.tables.nodes.insert(id, it.clone())),
+            Object::Network(it) => drop(self.tables.networks.insert(id, it.clone())),
+            Object::Service(it) => drop(self.tables.services.insert(id, it.clone())),
+            Object::Secret(it) => drop(self.tables.secrets.insert(id, it.clone())),
+            Object::Config(it) => drop(self.tables.configs.insert(id, it.clone())),
+            Object::Volume(it) => drop(self.tables.volumes.insert(id, it.clone())),
+            Object::ApiToken(it) => drop(self.tables.tokens.insert(id, it.clone())),
+            Object::StackHistory(it) => drop(self.tables.stacks.insert(id, it.clone())),
+            Object::NodeContainers(it) => drop(self.tables.containers.insert(id, it.clone())),
+            Object::Edge(it) => drop(self.tables.edges.insert(id, it.clone())),
+            Object::NodeVolumes(it) => drop(self.tables.inventories.insert(id, it.clone())),
             Object::Task(task) => {
-                self.tasks.insert(id, task.clone());
+                self.tables.tasks.insert(id, task.clone());
                 self.tasks_of_services.insert((task.service, task.slot, id));
                 if let Some(node) = task.node {
                     self.tasks_on_nodes.insert((node, id));
@@ -404,19 +390,19 @@ impl From<State> for Contents {
             table.into_iter().map(|(_, object)| T::wrap(object))
         }
         let recent = state.recent.iter().collect();
-        let objects = each(state.clusters)
-            .chain(each(state.nodes))
-            .chain(each(state.networks))
-            .chain(each(state.services))
-            .chain(each(state.tasks))
-            .chain(each(state.secrets))
-            .chain(each(state.configs))
-            .chain(each(state.volumes))
-            .chain(each(state.tokens))
-            .chain(each(state.stacks))
-            .chain(each(state.containers))
-            .chain(each(state.edges))
-            .chain(each(state.inventories));
+        let objects = each(state.tables.clusters)
+            .chain(each(state.tables.nodes))
+            .chain(each(state.tables.networks))
+            .chain(each(state.tables.services))
+            .chain(each(state.tables.tasks))
+            .chain(each(state.tables.secrets))
+            .chain(each(state.tables.configs))
+            .chain(each(state.tables.volumes))
+            .chain(each(state.tables.tokens))
+            .chain(each(state.tables.stacks))
+            .chain(each(state.tables.containers))
+            .chain(each(state.tables.edges))
+            .chain(each(state.tables.inventories));
         Self {
             objects: objects.collect(),
             recent,

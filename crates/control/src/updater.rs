@@ -4,7 +4,6 @@
 //! continues it, and only timers are kept here. A marked task is needed after its end, too: the reaper keeps it until
 //! the service changes again.
 
-mod outdated;
 mod service_update;
 mod slot_update;
 
@@ -12,10 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::Id;
 
-pub use outdated::{awaits_move, is_outdated};
 use service_update::ServiceUpdate;
 use slot_update::SlotUpdate;
-pub(crate) use slot_update::{is_preceded, stops_first};
 
 use crate::draft::Draft;
 use crate::object::{Kind, Service, Task};

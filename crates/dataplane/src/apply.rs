@@ -4,52 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::change_error::ChangeError;
 use crate::host;
-use crate::kernel::bpf::{AttachError, CgroupError, ContentsError, Maps, PinError, Programs};
+use crate::kernel::bpf::{ContentsError, Maps, Programs};
 use crate::kernel::netlink::{Netlink, NetlinkError, NewPair};
-use crate::kernel::netns::{Netns, NetnsError};
-use crate::kernel::nft::{self, NftError};
-use crate::kernel::sysctl::{self, SysctlError};
-use crate::kernel_state::{Hook, LinkName, Pair, Route};
+use crate::kernel::netns::Netns;
+use crate::kernel::nft::{self};
+use crate::kernel::sysctl::{self};
+use crate::kernel_state::{Hook, Pair, Route};
+use crate::names::LinkName;
 use crate::observe::end_sysctl;
 use crate::plan::{Change, EndChange, EndRef, Side, TableChange, new_pair};
 use crate::problem::{Problem, ProblemCode};
-use crate::record::{Record, RecordError};
+use crate::record::Record;
 use crate::resolver;
 use crate::tables::LinkRef;
-
-/// A change failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ChangeError {
-    #[error(transparent)]
-    Netlink(#[from] NetlinkError),
-    #[error(transparent)]
-    Netns(#[from] NetnsError),
-    #[error(transparent)]
-    Sysctl(#[from] SysctlError),
-    #[error(transparent)]
-    Nft(#[from] NftError),
-    #[error(transparent)]
-    Contents(#[from] ContentsError),
-    #[error(transparent)]
-    Pin(#[from] PinError),
-    #[error(transparent)]
-    Attach(#[from] AttachError),
-    #[error(transparent)]
-    Cgroup(#[from] CgroupError),
-    #[error(transparent)]
-    Record(#[from] RecordError),
-    /// A file cannot be written or removed.
-    #[error("change {path}")]
-    File {
-        path: PathBuf,
-        #[source]
-        source: io::Error,
-    },
-    /// The interface disappeared after planning, or could not be created.
-    #[error("interface {0} does not exist")]
-    MissingInterface(LinkName),
-}
 
 /// Applies changes through the kernel interfaces.
 #[derive(Debug)]

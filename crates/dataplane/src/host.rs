@@ -1,7 +1,7 @@
 //! The node's sysctls: changed for netd, and restored later. Values that the administrator writes
 //! while netd runs are preserved as well.
 
-use crate::apply::ChangeError;
+use crate::change_error::ChangeError;
 use crate::kernel::sysctl::{self, SysctlError};
 use crate::lower::settings::{self, FORWARDING_V4, FORWARDING_V6};
 use crate::record::{Record, Settings, Value};

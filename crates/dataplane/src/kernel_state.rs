@@ -5,40 +5,14 @@
 //! to ones that do not exist yet.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use abi::Mac;
 use ipnetwork::IpNetwork;
 
+use crate::names::LinkName;
 use crate::tables::{LinkRef, Tables};
-
-/// Name of an interface: 1 to 15 bytes, as the kernel requires.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct LinkName(String);
-
-impl LinkName {
-    /// Validates a name (`dev_valid_name` in net/core/dev.c).
-    pub(crate) fn new(name: &str) -> Option<Self> {
-        let forbidden = |c: char| c == '/' || c == ':' || c.is_ascii_whitespace() || c == '\0';
-        let valid = (1..=15).contains(&name.len())
-            && name != "."
-            && name != ".."
-            && !name.contains(forbidden);
-        valid.then(|| Self(name.to_owned()))
-    }
-
-    pub(crate) fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Display for LinkName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 /// The objects of one instance on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

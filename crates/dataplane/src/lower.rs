@@ -8,6 +8,7 @@ mod firewall;
 pub(crate) mod ipsec;
 mod node;
 mod pairs;
+pub(crate) mod resolv_conf;
 pub(crate) mod settings;
 mod sockets;
 mod tables;
@@ -20,15 +21,12 @@ use abi::Address;
 
 use crate::backend_table::Limits;
 use crate::desired::Desired;
-use crate::kernel_state::{
-    Firewall, Guard, Hook, KernelState, LinkName, Program, SocketHook, Tunnel,
-};
+use crate::kernel_state::{Firewall, Guard, Hook, KernelState, Program, SocketHook, Tunnel};
 use crate::lower::direct_return::DirectReturn;
 use crate::lower::encapsulation::{Medium, NextHop};
 use crate::lower::encryption::OverlayMtu;
-use crate::names::Names;
+use crate::names::{LinkName, Names};
 use crate::problem::{Problem, ProblemCode};
-use crate::resolver;
 use crate::tables::LinkRef;
 
 pub(crate) use node::missing_address;
@@ -151,7 +149,7 @@ pub(crate) fn lower(desired: &Desired, facts: &Facts) -> Result<KernelState, Vec
                 external: true,
             },
         )),
-        files: resolver::files(desired, &facts.names),
+        files: resolv_conf::files(desired, &facts.names),
         ..KernelState::default()
     };
     pairs::lower(desired, facts, mtu, &mut kernel_state, &mut problems);

@@ -1,12 +1,37 @@
 //! Names of kernel objects. Each contains the instance, so that several instances can run on a
 //! host.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use abi::hash::murmur3_32;
 use abi::{Mac, NetId};
 
-use crate::kernel_state::LinkName;
+/// Name of an interface: 1 to 15 bytes, as the kernel requires.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct LinkName(String);
+
+impl LinkName {
+    /// Validates a name (`dev_valid_name` in net/core/dev.c).
+    pub(crate) fn new(name: &str) -> Option<Self> {
+        let forbidden = |c: char| c == '/' || c == ':' || c.is_ascii_whitespace() || c == '\0';
+        let valid = (1..=15).contains(&name.len())
+            && name != "."
+            && name != ".."
+            && !name.contains(forbidden);
+        valid.then(|| Self(name.to_owned()))
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for LinkName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
 
 /// Generates the names for an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,14 +11,12 @@ use crate::kernel::netlink::{
 use crate::kernel::netns::{Netns, NetnsError};
 use crate::kernel::nft::{self, NftError};
 use crate::kernel::sysctl::{self, SysctlError};
-use crate::kernel_state::{
-    End, Hook, KernelState, LinkName, Namespace, Pair, Route, SocketHook, Tunnel,
-};
+use crate::kernel_state::{End, Hook, KernelState, Namespace, Pair, Route, SocketHook, Tunnel};
 use crate::lower::direct_return::DirectReturn;
 use crate::lower::encapsulation::{Medium, NextHop};
 use crate::lower::settings::{FORWARDING_V6, RESERVED_PORTS};
 use crate::lower::{Facts, Loopback, Uplink};
-use crate::names::{self, LinkRole, Names};
+use crate::names::{self, LinkName, LinkRole, Names};
 use crate::plan::Observed;
 use crate::record::Record;
 use crate::resolver;

@@ -6,7 +6,6 @@
 //! backends. Obsolete objects are removed in reverse order.
 
 mod links;
-pub(crate) mod rejection;
 mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +16,10 @@ use std::path::PathBuf;
 use abi::Mac;
 use ipnetwork::IpNetwork;
 
-use crate::kernel_state::{
-    Firewall, Hook, KernelState, LinkName, Pair, Route, Rule, SocketHook, Tunnel,
-};
-use crate::tables::{FrontendKey, LinkRef, TableLocation};
+use crate::kernel_state::{Firewall, Hook, KernelState, Pair, Route, Rule, SocketHook, Tunnel};
+use crate::names::LinkName;
+use crate::rejection::{Object, Rejections, explain, frontend_name, full};
+use crate::tables::{FrontendKey, LinkRef, TableLocation, Tables};
 
 pub(crate) use links::new_pair;
 pub(crate) use tables::{Purge, TableChange};
@@ -195,6 +194,26 @@ pub(crate) fn plan(wanted: &KernelState, observed: &Observed) -> Vec<Change> {
     changes.extend(tables.remove.into_iter().map(Change::Table));
     changes.extend(links.removal);
     changes
+}
+
+/// The services whose backend tables found no room in an array of `capacity` entries.
+pub(crate) fn truncated(wanted: &Tables, changes: &[Change], capacity: u32) -> Rejections {
+    let mut rejections = Rejections::new();
+    for change in changes {
+        let Change::Table(TableChange::PutFrontends(frontends)) = change else {
+            continue;
+        };
+        for (key, value) in frontends {
+            if (value.table_length as usize) < wanted.frontends[key].backend_table.len() {
+                let consequence = format!("{} is balanced unevenly", frontend_name(key));
+                let problem = explain(&consequence, &full("picks", capacity.into()));
+                rejections
+                    .entry(Object::Service(value.id))
+                    .or_insert(problem);
+            }
+        }
+    }
+    rejections
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use crate::kernel_state::{Hook, LinkName};
+use crate::kernel_state::Hook;
+use crate::names::LinkName;
 use crate::plan::{Change, EndChange, EndRef, Side, TableChange};
 use crate::tables::LinkRef;
 

@@ -4,19 +4,17 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
+use std::net::{SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use rustix::net::sockopt::set_socket_recv_buffer_size_force;
 
-use crate::desired::{Desired, Resolver};
+use crate::desired::Resolver;
 use crate::kernel::netlink::{Netlink, NetlinkError};
 use crate::kernel::netns::{Netns, NetnsError};
 use crate::lock;
+use crate::lower::resolv_conf::{FILE, FILES, HEADER, RESOLVER_ADDRESS};
 use crate::names::Names;
-
-/// Address of every task's name server; clients use port 53, UDP and TCP.
-pub const RESOLVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 /// Preferred ports: stable across restarts, so that connected clients continue to work, and outside
 /// of the ephemeral range (`ip_local_port_range`).
@@ -28,13 +26,6 @@ const RECEIVE_BUFFER: usize = 1 << 20;
 /// Index of the loopback interface in every namespace.
 pub(crate) const LOOPBACK: u32 = 1;
 
-/// Directory of named namespaces.
-const NAMESPACES: &str = "/run/netns";
-/// Directory in which `ip netns exec` looks for files to mount over those in /etc.
-pub(crate) const FILES: &str = "/etc/netns";
-const FILE: &str = "resolv.conf";
-/// First characters of netd's files, followed by the instance name.
-const HEADER: &str = "# netd ";
 /// Name prefix of temporary files, followed by the instance name.
 const TEMPORARY: &str = "resolv.conf.netd-";
 
@@ -134,21 +125,6 @@ fn bind_first_free<T>(bind: impl Fn(SocketAddrV4) -> io::Result<T>) -> io::Resul
         }
     }
     bind(0)
-}
-
-/// The desired files: one for each named namespace with a name server.
-pub(crate) fn files(desired: &Desired, names: &Names) -> BTreeMap<PathBuf, String> {
-    let text = format!(
-        "{HEADER}{}: for `ip netns exec`. Without this line, netd leaves the file alone.\n\
-         nameserver {RESOLVER_ADDRESS}\nsearch .\noptions ndots:0\n",
-        names.instance()
-    );
-    let files = desired.resolvers.keys().filter_map(|path| {
-        let name = path.strip_prefix(NAMESPACES).ok()?;
-        let is_name = name.components().count() == 1;
-        is_name.then(|| (Path::new(FILES).join(name).join(FILE), text.clone()))
-    });
-    files.collect()
 }
 
 /// The present files of an instance. A desired file that exists but belongs to another program

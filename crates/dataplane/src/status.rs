@@ -11,9 +11,9 @@ use crate::kernel::bpf::Maps;
 use crate::kernel::{iptables, requirements};
 use crate::lower::encryption::OverlayMtu;
 use crate::lower::{self, Facts, Underlay, direct_return, encapsulation};
-use crate::plan::rejection::Object;
 use crate::ports;
 use crate::problem::{Problem, ProblemCode};
+use crate::rejection::Object;
 use crate::tables::MapUsage;
 
 /// Status of the data plane.

@@ -13,7 +13,7 @@ use abi::{
 };
 
 use crate::backend_table::BackendTable;
-use crate::kernel_state::LinkName;
+use crate::names::LinkName;
 
 pub(crate) use previous::PreviousTables;
 

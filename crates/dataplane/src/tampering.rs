@@ -16,8 +16,8 @@ use crate::kernel::bpf::Pins;
 use crate::kernel::netlink::{Link, LinkAddress, Netlink, NetlinkError};
 use crate::kernel::notifications::Notifications;
 use crate::kernel::{iptables, nft, sysctl};
-use crate::kernel_state::{Firewall, Hook, KernelState, LinkName, Program, SocketHook};
-use crate::names::Names;
+use crate::kernel_state::{Firewall, Hook, KernelState, Program, SocketHook};
+use crate::names::{LinkName, Names};
 use crate::tables::LinkRef;
 use crate::watch::{link_index, link_name};
 

@@ -7,9 +7,8 @@ use tokio::sync::watch;
 
 use crate::kernel::bpf::LinkNames;
 use crate::kernel::netlink::{Netlink, NetlinkError, Watch};
-use crate::kernel_state::LinkName;
 use crate::lower::{Loopback, Uplink};
-use crate::names::{LinkRole, Names};
+use crate::names::{LinkName, LinkRole, Names};
 use crate::next_hops::{self, NextHops};
 use crate::observe::{Node, named};
 use crate::problem::{Problem, ProblemCode};

@@ -15,14 +15,6 @@ use crate::workspace::Workspace;
 const KNOWN: &[(&str, &str)] = &[
     ("crates/api", "probe trace"),
     (
-        "crates/control",
-        "ca draft encryption object orchestrator restart state updater",
-    ),
-    (
-        "crates/dataplane",
-        "applied apply doctor handle host kernel kernel_state lower plan resolver status tables",
-    ),
-    (
         "crates/docker",
         "archive build container data events exec image logs network node server service swarm system \
          task usage volume",

@@ -23,7 +23,7 @@ pub fn create_network(draft: &mut Draft, spec: NetworkSpec) -> Result<Id, Comman
     /// The eBPF map of networks has room for so many, besides those of a node itself.
     const LIMIT: u64 = 8000;
     spec.check()?;
-    let wanted = draft.networks.len() as u64 + 1;
+    let wanted = draft.tables.networks.len() as u64 + 1;
     if wanted > LIMIT {
         return Err(CommandError::Limit {
             owner: "a cluster",

@@ -269,7 +269,7 @@ pub fn awaited_volumes(state: &State) -> Vec<String> {
     };
     let services = state
         .all::<Service>()
-        .filter(|it| state.nodes.len() > 1 && claim::writes_any(it));
+        .filter(|it| state.tables.nodes.len() > 1 && claim::writes_any(it));
     services
         .filter(waits)
         .flat_map(|it| unknown_volumes(state, it))

@@ -4,9 +4,9 @@
 use formats::Format;
 use model::HostNetworks;
 use model::spec::Labels;
+use serde::{Deserialize, Serialize};
 
 use super::{Description, GenericResources};
-use crate::encryption::TunnelEnd;
 use crate::time::Time;
 
 const PREFIX: &str = "netd.";
@@ -20,6 +20,21 @@ const TUNNEL: &str = "netd.tunnel";
 const TUNNEL_SINCE: &str = "netd.tunnel-since";
 const TUNNEL_IMPLEMENTATION: &str = "netd.tunnel-implementation";
 const NO_TUNNEL: &str = "netd.no-tunnel";
+
+/// A node's end of the tunnels to all others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TunnelEnd {
+    /// UDP port.
+    pub port: u16,
+    /// Public key in base64.
+    pub key: String,
+    /// When the key was made.
+    #[serde(default)]
+    pub since: Option<Time>,
+    /// `kernel` or `netd`; empty until the tunnel runs.
+    #[serde(default)]
+    pub implementation: String,
+}
 
 impl Description {
     /// Adds the newest format that the node knows, the addresses that its host uses besides networks of the cluster,

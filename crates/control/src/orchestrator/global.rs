@@ -4,11 +4,11 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use model::Id;
-use model::spec::Availability;
 
-use super::{NewTasks, dismiss, is_filled, tasks_in};
+use super::{dismiss, is_filled, tasks_in};
 use crate::draft::Draft;
-use crate::object::{Node, NodeState, Service, Slot};
+use crate::new_tasks::{NewTasks, takes_task};
+use crate::object::{Node, Service, Slot};
 use crate::scheduler::meets;
 
 pub(super) fn decide(draft: &mut Draft, service: &Service, nodes: &BTreeSet<Id>) {
@@ -27,21 +27,14 @@ pub(super) fn decide(draft: &mut Draft, service: &Service, nodes: &BTreeSet<Id>)
     }
 }
 
-/// Whether a node is eligible for a task of a global service.
-pub(crate) fn takes_task(node: &Node, service: &Service) -> bool {
-    node.status.state == NodeState::Ready
-        && node.spec.availability == Availability::Active
-        && meets(node, &service.spec.task.placement.constraints)
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use model::spec::{Constraint, Mode, Operator, RestartCondition};
+    use model::spec::{Availability, Constraint, Mode, Operator, RestartCondition};
 
     use super::*;
-    use crate::object::{Task, TaskState};
+    use crate::object::{NodeState, Task, TaskState};
     use crate::orchestrator;
     use crate::testing::{World, node, service};
 

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use model::Id;
 use model::spec::MAX_REPLICAS;
 
-use super::{NewTasks, dismiss, is_filled, room, takes_task, tasks_in};
+use super::{dismiss, is_filled, room, tasks_in};
 use crate::draft::Draft;
+use crate::new_tasks::{NewTasks, takes_task};
 use crate::object::{Node, Service, Slot, Task, TaskState};
 
 pub(super) fn decide_replicated(

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use model::Id;
 use model::spec::MAX_REPLICAS;
 
-use super::{NewTasks, dismiss, is_filled, room};
+use super::{dismiss, is_filled, room};
 use crate::draft::Draft;
+use crate::new_tasks::NewTasks;
 use crate::object::{Service, Slot, Task, TaskState, Volume};
 use crate::volumes::claim::{self, Claim};
 

@@ -17,16 +17,16 @@ use model::spec::{Availability, Mode, Process};
 
 use super::all;
 use crate::draft::Draft;
+use crate::new_tasks::NewTasks;
 use crate::object::{
     Arrival, Move, MoveFailure, MoveProgress, MoveState, Node, Service, Task, TaskState, Volume,
     is_wanted,
 };
-use crate::orchestrator::NewTasks;
+use crate::replacement::is_outdated;
 use crate::scheduler::node_for_all;
 use crate::state::State;
 use crate::template::Facts;
 use crate::time::Time;
-use crate::updater::is_outdated;
 use crate::volumes::{VOLUME_CHECKS_SINCE, claim, claimants};
 
 /// Time for [`MoveState::Verifying`], besides that for the files.

@@ -10,9 +10,9 @@ use model::spec::{Availability, Source};
 use super::is_lost;
 use crate::draft::Draft;
 use crate::object::{Node, Service, Slot, Task, TaskState};
+use crate::replacement::{is_outdated, stops_first};
 use crate::state::State;
 use crate::time::Time;
-use crate::updater::{is_outdated, stops_first};
 
 /// Delay before a task with a volume is replaced: its replacement has other data, or has to wait for this node.
 const VOLUME_DELAY: Duration = Duration::from_secs(15);

@@ -10,8 +10,8 @@ use model::{Id, Port, Protocol, PublishMode};
 use super::{is_placed, is_wanted};
 use crate::State;
 use crate::encryption::EncryptedNetworks;
+use crate::object::Table;
 use crate::object::{Network, Node, Task};
-use crate::state::Table;
 
 /// Addresses for tasks in a node's gateway block, a /24. With one task more the node could not apply its topology.
 const GATEWAY_ADDRESSES: u64 = 253;
@@ -197,11 +197,11 @@ impl NodeSet {
                 ..Self::default()
             };
         }
-        let tasks =
-            changes(&self.tasks, &state.tasks).flat_map(|(_, old, new)| old.into_iter().chain(new));
+        let tasks = changes(&self.tasks, &state.tables.tasks)
+            .flat_map(|(_, old, new)| old.into_iter().chain(new));
         let changed = tasks
             .filter_map(|it| it.node)
-            .chain(changed_keys(&self.nodes, &state.nodes));
+            .chain(changed_keys(&self.nodes, &state.tables.nodes));
         for id in BTreeSet::from_iter(changed) {
             let info = state.get(id).map(|node| {
                 let mut info = NodeInfo::new(node, &self.encrypted, &self.internal);
@@ -222,7 +222,7 @@ impl NodeSet {
 
     /// Notes that the nodes have taken all tasks that a state places on them.
     pub(super) fn mark_counted(&mut self, state: &State) {
-        (self.nodes, self.tasks) = (state.nodes.clone(), state.tasks.clone());
+        (self.nodes, self.tasks) = (state.tables.nodes.clone(), state.tables.tasks.clone());
     }
 
     /// Compares the nodes with a count of the whole state.

@@ -64,7 +64,7 @@ impl State {
         if T::KIND != Kind::Node {
             return Vec::new();
         }
-        let nodes = self.nodes.values();
+        let nodes = self.tables.nodes.values();
         let called = nodes.filter(|node| node.description.hostname == text);
         called.filter_map(|node| self.get(node.id)).collect()
     }
@@ -79,7 +79,7 @@ impl State {
         // Not every text of 25 digits is an identifier: the last one begins with f.
         let last = format!("{text:z<25}").parse();
         let last = last.unwrap_or(Id::new(u128::MAX));
-        let matches = T::table(self).range(first..=last);
+        let matches = T::table(&self.tables).range(first..=last);
         matches.map(|(_, object)| object).collect()
     }
 }

@@ -7,8 +7,8 @@ use model::spec::{FailureAction, RestartCondition, UpdateOrder, UpdateSpec};
 
 use super::slot_update::SlotUpdate;
 use crate::draft::Draft;
+use crate::new_tasks::NewTasks;
 use crate::object::{Service, Task, TaskState, Update, UpdateState};
-use crate::orchestrator::NewTasks;
 use crate::time::Time;
 use crate::volumes::claim::writes_any;
 use crate::volumes::directories::has_one_writer;

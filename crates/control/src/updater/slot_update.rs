@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::Id;
-use model::spec::{Availability, UpdateOrder};
+use model::spec::Availability;
 
-use super::outdated::{awaits_move, is_outdated};
 use crate::draft::Draft;
-use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, UpdateState, is_placed};
+use crate::object::{Node, NodeState, Service, Slot, Task, TaskState, is_placed};
+use crate::replacement::{awaits_move, is_outdated, is_preceded, stops_first};
 use crate::restart::{END_TIMEOUT, ending_since, has_ended_by_itself};
 use crate::scheduler::fits_in_place;
 use crate::time::Time;
-use crate::volumes::directories::has_one_writer;
 
 /// A slot and the progress of an update in it.
 #[derive(Debug)]
@@ -188,25 +187,9 @@ impl SlotUpdate {
     }
 }
 
-/// Whether another task of the slot is to run until this one can take its place.
-pub(crate) fn is_preceded(task: &Task, slot: &[Arc<Task>]) -> bool {
-    let mut others = slot.iter().filter(|other| other.id != task.id);
-    others.any(|other| other.desired == TaskState::Running && !other.status.state.has_ended())
-}
-
 /// The latest start of a task whose predecessor was asked to shut down at `since`.
 fn latest_start(task: &Task, since: Time) -> Time {
     task.meta.created.max(since).after(END_TIMEOUT)
-}
-
-/// Whether tasks of a service are stopped before their successors start: a volume has one writer.
-pub(crate) fn stops_first(service: &Service) -> bool {
-    let state = service.update.as_ref().map(|update| update.state);
-    let rule = match state {
-        Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused) => service.spec.rollback,
-        _ => service.spec.update,
-    };
-    rule.order == UpdateOrder::StopFirst || has_one_writer(service)
 }
 
 fn takes_task(node: &Node) -> bool {

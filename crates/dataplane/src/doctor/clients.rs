@@ -7,8 +7,10 @@ use abi::protocol;
 use ipnetwork::IpNetwork;
 
 use super::{CheckInput, Finding};
-use crate::kernel::netlink::{self, Direction, Policy};
+use crate::kernel::netlink::{self};
 use crate::kernel::nft;
+use crate::lower::ipsec::Direction;
+use crate::lower::ipsec::Policy;
 use crate::ports::{PortClaims, name};
 
 const CHECK: &str = "clients";

@@ -12,7 +12,7 @@ use crate::desired::Desired;
 use crate::edit::Edit;
 use crate::kernel::{cookie, iptables, sysctl};
 use crate::lower::settings::RESERVED_PORTS;
-use crate::plan::{Change, plan, rejection};
+use crate::plan::{Change, plan, truncated};
 use crate::reader::locked;
 use crate::status::{open_firewalls, port_warnings};
 use crate::tables::MapUsage;
@@ -93,7 +93,7 @@ impl Dataplane {
             &staged.observed.kernel_state,
         );
         let mut changes = plan(wanted, observed);
-        if !rejection::truncated(&wanted.tables, &changes, observed.table_capacity).is_empty() {
+        if !truncated(&wanted.tables, &changes, observed.table_capacity).is_empty() {
             return None;
         }
         changes.retain(|it| !matches!(it, Change::WriteFile { path, .. } | Change::RemoveFile { path } if resolver::is_foreign(path, &self.names)));

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 
 use crate::desired::Desired;
 use crate::kernel::netns::Netns;
-use crate::kernel_state::LinkName;
-use crate::names::Names;
-use crate::plan::rejection::{Object, Rejections};
+use crate::names::{LinkName, Names};
 use crate::problem::{Problem, ProblemCode};
+use crate::rejection::{Object, Rejections};
 
 /// The task namespaces that cannot be used.
 ///

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::kernel::netns::Netns;
-use crate::{lock, resolver};
+use crate::lock;
 use rustix::mount::{MountPropagationFlags, mount_change};
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 
@@ -24,7 +24,7 @@ pub(crate) fn in_node<F: Future<Output = ()>>(
     }
     // The directories that all instances on a host share. Removing one unmounts what other mount
     // namespaces have mounted there.
-    let shared = [lock::DIRECTORY, resolver::FILES];
+    let shared = [lock::DIRECTORY, crate::lower::resolv_conf::FILES];
     let _kept = shared.map(keep);
     let thread = std::thread::spawn(move || {
         enter_new(UnshareFlags::NEWNET | UnshareFlags::NEWNS);

@@ -6,7 +6,7 @@ use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
-use crate::kernel_state::LinkName;
+use crate::names::LinkName;
 
 const DEVICE: &str = "/dev/net/tun";
 // The kernel defines these requests for `int`, but reads them by their own rules.

@@ -14,11 +14,10 @@ use model::persistent::Persistent as _;
 use super::pairs;
 use super::tables::{allowed, policy, published_key, service_key, unresolved};
 use crate::desired::{Desired, Location, Service};
-use crate::kernel_state::LinkName;
-use crate::names::Names;
-use crate::plan::rejection::{Object, Rejections, explain, frontend_name, full};
+use crate::names::{LinkName, Names};
 use crate::policy::Peer;
 use crate::problem::Problem;
+use crate::rejection::{Object, Rejections, explain, frontend_name, full};
 use crate::tables::{FrontendKey, LinkRef, MapUsage, Tables};
 
 /// The state of the node that decides on admission.

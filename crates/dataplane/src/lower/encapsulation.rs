@@ -8,7 +8,7 @@ use abi::{Address, Vtep, vtep};
 use super::ipsec::Ipsec;
 use super::{Facts, underlay};
 use crate::desired::{Desired, Encapsulation};
-use crate::kernel_state::LinkName;
+use crate::names::LinkName;
 use crate::tables::{LinkRef, Linked};
 
 /// The next hop to another node.

@@ -3,8 +3,34 @@
 use std::net::IpAddr;
 
 use abi::protocol;
+use ipnetwork::IpNetwork;
 
-use crate::kernel::netlink::{Direction, Policy};
+/// An IPsec policy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Policy {
+    pub(crate) direction: Direction,
+    pub(crate) source: IpNetwork,
+    pub(crate) destination: IpNetwork,
+    /// IP protocol number; 0 for every protocol.
+    pub(crate) protocol: u8,
+    /// The destination port and its mask.
+    pub(crate) port: (u16, u16),
+    /// Whether it only applies to certain source ports or interfaces.
+    pub(crate) is_partial: bool,
+    /// The matching policy with the lowest number applies.
+    pub(crate) priority: u32,
+    /// Whether matching packets pass unchanged.
+    pub(crate) is_plain: bool,
+}
+
+/// Direction of a policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    /// Packets to the node.
+    In,
+    /// Packets from the node.
+    Out,
+}
 
 /// Tunnel packets between this node and another.
 #[derive(Clone, Copy, Debug)]

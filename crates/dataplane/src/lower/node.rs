@@ -12,8 +12,8 @@ use super::Facts;
 use super::pairs::{node_end, task_sysctls};
 use super::tables::by_family;
 use crate::desired::Desired;
-use crate::kernel_state::{End, LinkName, Pair, Route};
-use crate::names::mac_of;
+use crate::kernel_state::{End, Pair, Route};
+use crate::names::{LinkName, mac_of};
 use crate::problem::{Problem, ProblemCode};
 use crate::tables::LinkRef;
 

@@ -10,8 +10,8 @@ use ipnetwork::IpNetwork;
 use super::encryption::OverlayMtu;
 use super::{Facts, node};
 use crate::desired::{Attachment, Desired, Gateway};
-use crate::kernel_state::{End, KernelState, LinkName, Namespace, Pair, Route, Rule};
-use crate::names::mac_of;
+use crate::kernel_state::{End, KernelState, Namespace, Pair, Route, Rule};
+use crate::names::{LinkName, mac_of};
 use crate::problem::{Problem, ProblemCode};
 
 /// Next hops of tasks' default routes. No interface has these addresses; permanent neighbour

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::{Change, EndChange, EndRef, Observed, Side};
-use crate::kernel_state::{End, Hook, KernelState, LinkName, Namespace, Pair, Route, Tunnel};
+use crate::kernel_state::{End, Hook, KernelState, Namespace, Pair, Route, Tunnel};
 use crate::lower::settings::FORWARDING_V6;
+use crate::names::LinkName;
 use crate::tables::LinkRef;
 
 /// Changes by phase.

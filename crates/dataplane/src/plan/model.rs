@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 use abi::{Backend, Endpoint, EndpointKey, Iface, PublishedKey, Service, Settings, service_flag};
 
 use super::{Change, EndChange, EndRef, Observed, Side, TableChange, new_pair};
-use crate::kernel_state::{
-    End, Hook, KernelState, LinkName, Namespace, Pair, Program, SocketHook, Tunnel,
-};
+use crate::kernel_state::{End, Hook, KernelState, Namespace, Pair, Program, SocketHook, Tunnel};
+use crate::names::LinkName;
 use crate::tables::{Balancer, FrontendKey, HasIfindex, LinkRef, Linked, TableLocation, Tables};
 
 pub(super) const PICKS: u32 = 65_536;

@@ -19,10 +19,10 @@ use crate::desired::{
     Attachment, Backend, Desired, Endpoint, Frontend, Gateway, Location, Network, Published,
     Service,
 };
-use crate::kernel_state::{Hook, KernelState, LinkName, Program};
+use crate::kernel_state::{Hook, KernelState, Program};
 use crate::lower::encapsulation::Medium;
 use crate::lower::{Facts, Loopback, Uplink, lower};
-use crate::names::Names;
+use crate::names::{LinkName, Names};
 use crate::tables::{LinkRef, Tables};
 
 const INGRESS: NetId = NetId(4096);

@@ -63,7 +63,7 @@ const OF_CLUSTER: [Limit; 4] = [
 ];
 
 pub(super) fn check(state: &State, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
-    let nodes = state.nodes.len() as u64;
+    let nodes = state.tables.nodes.len() as u64;
     let before = state.get::<Service>(id);
     let of_service = OF_SERVICE.iter().map(|it| (it, false));
     for (&(what, limit, measure), is_sum) in

@@ -58,7 +58,7 @@ impl Transition<'_> {
         let history = self.draft.named::<StackHistory>(self.name);
         let is_checkout = path.rsplit('/').next() == next.rsplit('/').next()
             && history.is_none_or(|it| !it.was_forced);
-        (path == next || is_checkout) && (node == next_node || self.draft.nodes.len() == 1)
+        (path == next || is_checkout) && (node == next_node || self.draft.tables.nodes.len() == 1)
     }
 
     /// Whether tasks may have written data to the files that a service has at a path.

@@ -156,10 +156,10 @@ fn a_job_runs_again_after_a_failure_and_never_by_a_rollback() {
     assert_eq!(run(&mut world, "a", TaskState::Complete), 1);
     assert_eq!(run(&mut world, "a", TaskState::Complete), 1);
     assert_eq!(run(&mut world, "b", TaskState::Complete), 2);
-    let tasks = world.state.tasks.clone();
+    let tasks = world.state.tables.tasks.clone();
     assert_eq!(roll_back(&mut world), [""; 0]);
     assert_eq!(web(&world).spec.task.process.secrets[0].name, "password");
-    assert!(world.state.tasks.keys().eq(tasks.keys()));
+    assert!(world.state.tables.tasks.keys().eq(tasks.keys()));
 
     let warnings = deploy(&mut world, &shop("a"));
     assert!(
@@ -299,7 +299,7 @@ fn a_rollback_stops_a_job_that_runs_or_retries() {
         converge(&mut world, end);
         world.lead();
         assert!(world.state.all::<Task>().any(|it| it.is_wanted()));
-        let known = world.state.tasks.clone();
+        let known = world.state.tables.tasks.clone();
         let remarks = world
             .ask(|draft| roll_back_stack(draft, SHOP, RollbackScope::OneRelease))
             .unwrap();

@@ -66,10 +66,10 @@ fn a_service_has_as_many_tasks_as_there_is_room_for_and_a_thousand_that_wait() {
     let mut lab = lab(10);
     lab.command(|draft| command::create_service(draft, spec("huge", MAX_REPLICAS)).unwrap());
     lab.decide();
-    assert_eq!((placed(&lab), lab.state.tasks.len()), (2530, 3530));
+    assert_eq!((placed(&lab), lab.state.tables.tasks.len()), (2530, 3530));
     lab.command(|draft| draft.put(node(11)));
     lab.decide();
-    assert_eq!((placed(&lab), lab.state.tasks.len()), (2783, 3783));
+    assert_eq!((placed(&lab), lab.state.tables.tasks.len()), (2783, 3783));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::flows::{clock_ns, source_node};
 use super::object::Maps;
 use super::table::{Plain, Table, TableError};
 use crate::backend_table::BackendTable;
-use crate::kernel_state::LinkName;
+use crate::names::LinkName;
 use crate::plan::{Purge, TableChange};
 use crate::tables::{Balancer, FrontendKey, HasIfindex, LinkRef, Linked, TableLocation, Tables};
 

@@ -11,7 +11,8 @@ use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan, LinkWiregua
 
 use super::{Netlink, NetlinkError, collect};
 use crate::kernel::netns::Netns;
-use crate::kernel_state::{LinkName, Tunnel};
+use crate::kernel_state::Tunnel;
+use crate::names::LinkName;
 
 /// An interface as the kernel describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]

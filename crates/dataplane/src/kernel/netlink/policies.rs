@@ -7,6 +7,8 @@ use ipnetwork::IpNetwork;
 use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
 use rtnetlink::sys::{AsyncSocket, Socket, SocketAddr, TokioSocket};
 
+use crate::lower::ipsec::{Direction, Policy};
+
 const NETLINK_XFRM: isize = 6;
 const XFRM_MSG_NEWPOLICY: u16 = 0x13;
 const XFRM_MSG_GETPOLICY: u16 = 0x15;
@@ -19,33 +21,6 @@ const XFRMA_IF_ID: u16 = 31;
 const INFO: usize = 168;
 /// Size of `struct nlmsghdr`.
 const HEADER: usize = 16;
-
-/// An IPsec policy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Policy {
-    pub(crate) direction: Direction,
-    pub(crate) source: IpNetwork,
-    pub(crate) destination: IpNetwork,
-    /// IP protocol number; 0 for every protocol.
-    pub(crate) protocol: u8,
-    /// The destination port and its mask.
-    pub(crate) port: (u16, u16),
-    /// Whether it only applies to certain source ports or interfaces.
-    pub(crate) is_partial: bool,
-    /// The matching policy with the lowest number applies.
-    pub(crate) priority: u32,
-    /// Whether matching packets pass unchanged.
-    pub(crate) is_plain: bool,
-}
-
-/// Direction of a policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Direction {
-    /// Packets to the node.
-    In,
-    /// Packets from the node.
-    Out,
-}
 
 /// The node's policies; empty on a kernel without IPsec.
 ///

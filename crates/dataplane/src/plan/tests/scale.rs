@@ -8,7 +8,8 @@ use crate::Dataplane;
 use crate::handle::tests::settings;
 use crate::kernel::testing::in_node;
 use crate::lower::admission::Admission;
-use crate::plan::rejection::{Object, Rejections, truncated};
+use crate::plan::truncated;
+use crate::rejection::{Object, Rejections};
 use crate::tables::MapUsage;
 
 /// Services with published ports and tasks on another node. The ports of a service lead to

@@ -6,9 +6,8 @@ use std::path::PathBuf;
 
 use abi::{NetId, protocol};
 
-use super::{Change, TableChange};
 use crate::problem::{Problem, ProblemCode};
-use crate::tables::{FrontendKey, Tables};
+use crate::tables::FrontendKey;
 
 /// Maximum number of rejections in a list of problems.
 const LISTED: usize = 20;
@@ -64,26 +63,6 @@ pub(crate) fn frontend_name(key: &FrontendKey) -> String {
         FrontendKey::Service(it) if it.port == 0 => format!("VIP {}", IpAddr::from(it.address)),
         FrontendKey::Service(it) => format!("VIP {}", SocketAddr::new(it.address.into(), it.port)),
     }
-}
-
-/// The services whose backend tables found no room in an array of `capacity` entries.
-pub(crate) fn truncated(wanted: &Tables, changes: &[Change], capacity: u32) -> Rejections {
-    let mut rejections = Rejections::new();
-    for change in changes {
-        let Change::Table(TableChange::PutFrontends(frontends)) = change else {
-            continue;
-        };
-        for (key, value) in frontends {
-            if (value.table_length as usize) < wanted.frontends[key].backend_table.len() {
-                let consequence = format!("{} is balanced unevenly", frontend_name(key));
-                let problem = explain(&consequence, &full("picks", capacity.into()));
-                rejections
-                    .entry(Object::Service(value.id))
-                    .or_insert(problem);
-            }
-        }
-    }
-    rejections
 }
 
 /// The first problems, and the number of the others.

@@ -1,11 +1,14 @@
-//! Comparison of a task with its service's spec.
+//! The rules for replacing a task, which updates and restarts share.
 
-use model::spec::{PublishSpec, TaskSpec};
+use std::sync::Arc;
 
-use crate::object::{Endpoint, Node, Published, Service, Task};
+use model::spec::{PublishSpec, TaskSpec, UpdateOrder};
+
+use crate::object::{Endpoint, Node, Published, Service, Task, TaskState, UpdateState};
 use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::claim::scopes;
+use crate::volumes::directories::has_one_writer;
 
 /// Whether a task has to be replaced to match the spec.
 #[must_use]
@@ -28,6 +31,22 @@ pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
     let may_stay = node.is_some_and(|node| meets(node, &wanted.placement.constraints));
     // It leaves with its volume.
     differ(&moved, wanted) || !may_stay && !state.is_pinned(task.id)
+}
+
+/// Whether another task of the slot is to run until this one can take its place.
+pub(crate) fn is_preceded(task: &Task, slot: &[Arc<Task>]) -> bool {
+    let mut others = slot.iter().filter(|other| other.id != task.id);
+    others.any(|other| other.desired == TaskState::Running && !other.status.state.has_ended())
+}
+
+/// Whether tasks of a service are stopped before their successors start: a volume has one writer.
+pub(crate) fn stops_first(service: &Service) -> bool {
+    let state = service.update.as_ref().map(|update| update.state);
+    let rule = match state {
+        Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused) => service.spec.rollback,
+        _ => service.spec.update,
+    };
+    rule.order == UpdateOrder::StopFirst || has_one_writer(service)
 }
 
 /// Whether a task runs on a node that its service's constraints exclude, until its volume has moved.

@@ -1,0 +1,65 @@
+//! New tasks of a service, for scaling, restarts and updates.
+
+use std::sync::Arc;
+
+use model::Id;
+use model::spec::{Availability, TaskSpec};
+
+use crate::draft::Draft;
+use crate::object::{Endpoint, Node, NodeState, Service, Slot, Task, TaskState, TaskStatus};
+use crate::scheduler::meets;
+
+/// Creates tasks from a service's present spec. They share the common parts.
+#[derive(Debug)]
+pub(crate) struct NewTasks {
+    service: Id,
+    spec: Arc<TaskSpec>,
+    endpoint: Arc<Endpoint>,
+    generation: u64,
+    iteration: u64,
+}
+
+impl NewTasks {
+    pub(crate) fn of(service: &Service) -> Self {
+        Self {
+            service: service.id,
+            spec: Arc::new(service.spec.task.clone()),
+            endpoint: Arc::new(service.endpoint.clone()),
+            generation: service.generation,
+            iteration: service.iteration,
+        }
+    }
+
+    /// A task that is desired to run. The caller adds it to the draft.
+    pub(crate) fn task(&self, draft: &mut Draft, slot: Slot) -> Task {
+        Task {
+            id: draft.new_id(),
+            meta: crate::Meta::default(),
+            service: self.service,
+            slot,
+            spec: self.spec.clone(),
+            endpoint: self.endpoint.clone(),
+            generation: self.generation,
+            iteration: self.iteration,
+            update: None,
+            node: match slot {
+                Slot::Node(node) => Some(node),
+                Slot::Number(_) | Slot::Attachment | Slot::Container => None,
+            },
+            attachments: Vec::new(),
+            desired: TaskState::Running,
+            status: TaskStatus {
+                since: draft.time(),
+                message: "created".to_owned(),
+                ..TaskStatus::default()
+            },
+        }
+    }
+}
+
+/// Whether a node is eligible for a task of a global service.
+pub(crate) fn takes_task(node: &Node, service: &Service) -> bool {
+    node.status.state == NodeState::Ready
+        && node.spec.availability == Availability::Active
+        && meets(node, &service.spec.task.placement.constraints)
+}
