@@ -11,7 +11,6 @@ use control::{
     VolumeEvent, VolumeReport,
 };
 use model::Id;
-use raft::NodeReport;
 use rpc::{ATTACH_SINCE, Denied, Error, FromManager, FromNode, Session, Tls};
 use runtime::Executor;
 use tokio::sync::{mpsc, watch};
@@ -39,7 +38,7 @@ pub(super) struct LeaderSession {
     /// The manager on this node, while there is one.
     pub(super) manager: watch::Receiver<Option<raft::Member>>,
     /// Statuses of the node's tasks.
-    pub(super) reports: mpsc::Receiver<NodeReport>,
+    pub(super) reports: mpsc::Receiver<(Id, TaskStatus)>,
     /// Reports about its volumes, which are repeated if they get lost.
     pub(super) volumes: mpsc::Receiver<VolumeReport>,
     /// Becomes `true` when the node leaves the cluster.
@@ -351,7 +350,7 @@ impl LeaderSession {
             }
             FromManager::Assignment(assignment) => {
                 let leader = (progress.search.present().to_owned(), self.tls.clone());
-                self.context.images.set_leader(leader);
+                self.context.others.set_leader(leader);
                 let tasks = assignment.tasks().count();
                 debug!(tasks, "the leader has sent the node's assignment");
                 progress.removed_since = None;
@@ -397,16 +396,14 @@ impl LeaderSession {
 }
 
 impl Progress {
-    fn collect(&mut self, report: NodeReport) {
-        if let NodeReport::Status(_, task, status) = report {
-            self.unsent.insert(task, status);
-        }
+    fn collect(&mut self, (task, status): (Id, TaskStatus)) {
+        self.unsent.insert(task, status);
     }
 }
 
 /// Waits for a future and collects the reports of tasks meanwhile: tasks must not wait for managers.
 async fn collecting<T>(
-    reports: &mut mpsc::Receiver<NodeReport>,
+    reports: &mut mpsc::Receiver<(Id, TaskStatus)>,
     progress: &mut Progress,
     work: impl Future<Output = T>,
 ) -> T {

@@ -16,6 +16,7 @@ mod description;
 mod dispatcher;
 mod encryption;
 mod error;
+mod events;
 mod init;
 mod issuing;
 mod join;
@@ -24,9 +25,11 @@ mod leader_search;
 mod leader_session;
 mod leaving;
 mod liveness;
+mod machine;
 mod manager_runtime;
 mod member;
 mod membership_state;
+mod other_nodes;
 mod ports;
 mod registration;
 mod roles;
@@ -37,6 +40,7 @@ mod state_dir;
 mod task_logs;
 mod tunnels;
 mod volume_names;
+mod volumes;
 
 pub use address::{RequestedAddresses, parse_address};
 pub use control::GenericResources;
@@ -44,6 +48,8 @@ pub use encryption::TunnelStatus;
 pub use error::MembershipError;
 pub use init::{InitRequest, RestoreRequest, external_signer, signer};
 pub use join::{JoinRequest, ManagerSource};
+pub use machine::Machine;
+pub use other_nodes::{NodeClient, OtherNodes};
 pub use settings::{Config, Managed};
 
 use std::sync::Arc;
@@ -123,6 +129,7 @@ struct NodeContext {
     config: Config,
     managed: Managed,
     images: Images,
+    others: OtherNodes,
     containers: Containers,
     /// Drains endpoints.
     live: Live,
@@ -173,6 +180,7 @@ pub fn is_member(state_dir: &std::path::Path) -> bool {
 pub fn start(
     (config, managed): (Config, Managed),
     (images, containers): (Images, Containers),
+    others: OtherNodes,
     (live, gossip): (Live, watch::Receiver<Option<members::Cluster>>),
     agent: watch::Receiver<Arc<State>>,
 ) -> Handles {
@@ -183,6 +191,7 @@ pub fn start(
         config,
         managed,
         images,
+        others,
         containers,
         live,
         gossip,
@@ -199,6 +208,11 @@ pub fn start(
         observed: watch::Sender::default(),
         agent: agent.clone(),
     });
+    events::follow(
+        context.manager.subscribe(),
+        agent.clone(),
+        context.containers.events(),
+    );
     tokio::spawn(description::observe(context.clone(), agent));
     tokio::spawn(encryption::keep(context.clone()));
     tokio::spawn(registration::keep(context.clone()));

@@ -21,7 +21,8 @@ use super::state_dir::{LocalNode, StateDir};
 use super::task_logs::LogBroker;
 use super::tunnels::TunnelBroker;
 use super::{NodeContext, keys, liveness, roles};
-use node::host::{Machine, random};
+use crate::machine::Machine;
+use node::host::random;
 
 /// Delay before the next attempt to read the committed state.
 const RETRY: Duration = Duration::from_secs(1);
@@ -63,6 +64,7 @@ impl ManagerRuntime {
             logs: LogBroker::default(),
             blobs: BlobBroker::default(),
             tunnels: TunnelBroker::default(),
+            others: context.others.clone(),
             images: context.images.clone(),
         };
         tasks.spawn(services.notifier.clone().run(manager.clone()));

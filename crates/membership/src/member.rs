@@ -27,12 +27,12 @@ use super::leader_session::{LeaderSession, LeaderUpdates, SessionHandle, UpdateR
 use super::manager_runtime::ManagerRuntime;
 use super::state_dir::{LocalNode, StateDir};
 use super::{MembershipStatus, NodeContext};
+use crate::volumes::Keeper;
 pub(super) use agent::resume_encryption;
 use agent::{AgentInput, EncryptionInput};
 pub(super) use ending::Ending;
 pub(super) use gossip::gossip;
 use manager::ManagerSlot;
-use node::volumes::Keeper;
 use node::worker::{Host, TASKS, Worker, shim};
 use renewal::Renewal;
 

@@ -15,6 +15,7 @@ use rpc::{
 use super::blobs::BlobBroker;
 use super::dispatcher;
 use super::issuing::issue;
+use super::other_nodes::OtherNodes;
 use super::state_dir::StateDir;
 use super::task_logs::LogBroker;
 use super::tunnels::TunnelBroker;
@@ -38,6 +39,7 @@ pub(super) struct ManagerServices {
     pub(super) tunnels: TunnelBroker,
     /// The images of this node.
     pub(super) images: Images,
+    pub(super) others: OtherNodes,
 }
 
 impl Services for ManagerServices {
@@ -183,7 +185,7 @@ impl Services for ManagerServices {
             }
         };
         tokio::select! {
-            () = self.images.others().serve_client(tunnel, has_api_task) => {}
+            () = self.others.serve_client(tunnel, has_api_task) => {}
             () = forbidden => {}
         }
     }

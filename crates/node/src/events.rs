@@ -6,7 +6,6 @@
 //! daemon (the agent) ───┘              └─► netd's log, if they have a message
 //! ```
 
-mod cluster;
 mod daemon;
 mod journal;
 mod store;
@@ -19,19 +18,17 @@ use std::sync::{Arc, Mutex};
 
 use api::Event;
 use model::spec::STACK_LABEL;
-use raft::Manager;
 use runtime::{Condition, Signal};
 use tokio::sync::broadcast::{self, Receiver};
-use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::agent::State;
 use crate::host::lock;
 use store::Store;
 
+pub use daemon::follow_agent;
 pub use journal::Past;
 pub use store::Selection;
-pub use task::{HEALTH_CHECK, failure};
+pub use task::{HEALTH_CHECK, describe_task, failure};
 
 /// Events after which a slow client loses some.
 const QUEUE: usize = 1024;
@@ -83,7 +80,7 @@ impl Events {
     }
 
     /// Records an event without a line in the log.
-    fn record(&self, mut event: Event) {
+    pub fn record(&self, mut event: Event) {
         event.message = one_line(&event.message);
         let live = lock(&self.0.live);
         if live.receiver_count() > 0 {
@@ -189,21 +186,6 @@ impl Events {
             ..Event::now(kind, action, id)
         });
     }
-}
-
-/// Starts the tasks that publish the events of this node's manager and agent.
-pub fn follow_all(
-    managers: &watch::Receiver<Option<Manager>>,
-    states: &watch::Receiver<Arc<State>>,
-    events: &Events,
-) {
-    tokio::spawn(daemon::follow_agent(states.clone(), events.clone()));
-    tokio::spawn(daemon::follow_leadership(
-        managers.clone(),
-        states.clone(),
-        events.clone(),
-    ));
-    tokio::spawn(cluster::follow(managers.clone(), events.clone()));
 }
 
 /// Messages quote the output of programs, which must not forge lines of the log or control a terminal.

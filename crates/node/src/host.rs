@@ -17,20 +17,6 @@ pub(crate) const CONTAINERS: &str = "containers";
 /// The record of a standalone container, in its directory.
 pub(crate) const RECORD: &str = "container.json";
 
-/// This machine, for those who do not ask it themselves.
-#[derive(Clone, Copy, Debug)]
-pub struct Machine;
-
-impl raft::Host for Machine {
-    fn now(&self) -> Time {
-        now()
-    }
-
-    fn random(&self) -> u128 {
-        random()
-    }
-}
-
 /// The time by this host's clock.
 pub fn now() -> Time {
     let time = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -58,7 +44,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Reads the error output of a program to its end; returns the last lines as one.
-pub(crate) async fn read_tail(errors: ChildStderr) -> String {
+pub async fn read_tail(errors: ChildStderr) -> String {
     const LINES: usize = 4;
     let (mut lines, mut tail) = (BufReader::new(errors).split(b'\n'), VecDeque::new());
     while let Ok(Some(line)) = lines.next_segment().await {

@@ -1,23 +1,23 @@
 //! The images of this node, for its API and its tasks.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use images::{Credentials, Digest, Error, Image, Name, Progress, Registry, Settings, Store};
 use model::spec::{Container, RegistryLogin};
-use raft::Manager;
-use rpc::Tls;
 use runtime::{Executor, Root};
-use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::info;
 
 use crate::host::{CONTAINERS, RECORD, TASKS, shim};
-use crate::other_nodes::OtherNodes;
 use model::chain;
 
+mod peers;
 mod resolve;
+
+pub use peers::{ImagePeers, Lease, PeerReply};
 
 /// Where images are, in the state directory.
 const DIRECTORY: &str = "images";
@@ -30,13 +30,21 @@ pub struct Images {
     /// Knows which images tasks use.
     executor: Executor,
     /// They may have what this node lacks.
-    others: OtherNodes,
+    others: Arc<dyn ImagePeers>,
     /// Images of tasks that are about to start.
     reserved: Arc<Mutex<Vec<Digest>>>,
     /// How registries are reached.
     registries: Settings,
     /// The manager on this node, while there is one.
-    manager: Arc<OnceLock<watch::Receiver<Option<Manager>>>>,
+    manager: Arc<OnceLock<ManagerState>>,
+}
+
+struct ManagerState(Box<dyn Fn() -> Option<control::State> + Send + Sync>);
+
+impl fmt::Debug for ManagerState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ManagerState")
+    }
 }
 
 /// Keeps an image until its task has started.
@@ -61,7 +69,7 @@ impl Images {
             state: state.to_owned(),
             store: Arc::default(),
             executor: Executor::new(shim(), state.join(TASKS)),
-            others: OtherNodes::default(),
+            others: Arc::new(peers::Alone),
             reserved: Arc::default(),
             registries: Settings::default(),
             manager: Arc::default(),
@@ -74,13 +82,14 @@ impl Images {
     }
 
     /// Keeps the images of this manager's services when the disk is short of space. Only the first call counts.
-    pub fn keep_for(&self, manager: watch::Receiver<Option<Manager>>) {
-        self.manager.get_or_init(|| manager);
+    pub fn keep_for(&self, state: impl Fn() -> Option<control::State> + Send + Sync + 'static) {
+        self.manager.get_or_init(|| ManagerState(Box::new(state)));
     }
 
-    /// The other nodes of the cluster.
-    pub const fn others(&self) -> &OtherNodes {
-        &self.others
+    /// Gets images from these nodes before it asks a registry.
+    #[must_use]
+    pub fn with_peers(self, others: Arc<dyn ImagePeers>) -> Self {
+        Self { others, ..self }
     }
 
     /// The files of all images.
@@ -132,11 +141,6 @@ impl Images {
         let digest = self.registry()?.push(name, credentials, progress).await?;
         let found = blocking(move || store.image(&digest)).await?;
         found.ok_or_else(|| Error::NotFound(name.short()))
-    }
-
-    /// Asks this leader for the images of other nodes from now on.
-    pub fn set_leader(&self, leader: (String, Tls)) {
-        self.others.set_leader(leader);
     }
 
     /// Makes an image ready for a container: copies it from another node or its registry if this node does not have it, and
@@ -266,13 +270,12 @@ impl Images {
 
     async fn copy(&self, name: &Name, digest: &Digest) -> Result<Option<Image>, Error> {
         self.make_room().await;
-        self.store()?.copy(name, digest, &self.others).await
+        self.store()?.copy(name, digest, self).await
     }
 
     /// On a manager, the images of all services and of their previous versions: no registry may have them.
     pub fn of_services(&self) -> BTreeSet<Digest> {
-        let manager = self.manager.get().and_then(|it| it.borrow().clone());
-        let state = manager.map(|it| it.state()).unwrap_or_default();
+        let state = self.manager.get().and_then(|it| it.0()).unwrap_or_default();
         let services = state.all::<control::Service>();
         let specs = services.flat_map(|it| [&it.spec].into_iter().chain(it.previous.as_deref()));
         let revisions = state

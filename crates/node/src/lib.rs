@@ -15,10 +15,8 @@ mod generic;
 pub mod host;
 pub mod images;
 mod lifecycle;
-pub mod other_nodes;
 pub mod spec;
 pub mod traffic;
-pub mod volumes;
 pub mod worker;
 
 pub use cleanup::clean;

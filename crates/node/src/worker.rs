@@ -25,7 +25,6 @@ use anyhow::Result;
 use control::{Assignment, Difference, Object, Service, Slot, Task, TaskState, TaskStatus};
 use dataplane::Namespace;
 use model::{EndpointMode, Id};
-use raft::NodeReport;
 use runtime::{Executor, Volumes};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -42,7 +41,7 @@ pub use assigned::Assigned;
 pub(crate) use assigned::Interruption;
 pub use attachments::Attachments;
 pub(crate) use files::etc;
-pub(crate) use files::open_owned;
+pub use files::open_owned;
 pub use files::volumes;
 pub use part::{full_name, part};
 use steps::TaskSteps;
@@ -91,7 +90,7 @@ pub struct Worker {
     lives: JoinSet<()>,
     /// Cloned for each task's life cycle.
     statuses: mpsc::Sender<(Id, TaskStatus)>,
-    said: mpsc::Sender<NodeReport>,
+    said: mpsc::Sender<(Id, TaskStatus)>,
     part: watch::Sender<raw::Topology>,
 }
 
@@ -114,7 +113,7 @@ impl Worker {
         host: Host,
         assignments: watch::Receiver<Arc<Assignment>>,
         sessions: watch::Receiver<()>,
-        said: mpsc::Sender<NodeReport>,
+        said: mpsc::Sender<(Id, TaskStatus)>,
     ) -> Result<watch::Receiver<raw::Topology>, runtime::Error> {
         let (statuses, heard) = mpsc::channel(BACKLOG);
         let (part, parts) = watch::channel(raw::Topology::default());
@@ -370,10 +369,7 @@ impl Worker {
 
     async fn say(&self, task: Id, status: TaskStatus) {
         // If no manager is listening, the report is resent later.
-        let _ = self
-            .said
-            .send(NodeReport::Status(self.host.node, task, status))
-            .await;
+        let _ = self.said.send((task, status)).await;
     }
 
     fn publish(&self) {

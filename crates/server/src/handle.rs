@@ -46,6 +46,8 @@ pub struct Parts {
     pub membership: Option<Membership>,
     /// The images of this node.
     pub images: Images,
+    /// The other nodes of the cluster.
+    pub others: membership::OtherNodes,
     /// The containers of this node that belong to no service.
     pub containers: Containers,
     /// The settings for containers and images.

@@ -9,7 +9,7 @@ use model::Id;
 use model::spec::ClusterSpec;
 use raft::{Answer, Directory, Key, Leadership, Log, Manager, Member, Transport, Unreachable};
 
-use node::host::Machine;
+use membership::Machine;
 
 /// There is nobody else.
 #[derive(Debug)]

@@ -69,7 +69,7 @@ impl ThisNode {
         if self.agent.manager.borrow().is_some() {
             return Arc::new(self.clone());
         }
-        let others = self.images.others().clone();
+        let others = self.others.clone();
         Arc::new(Client::with_dial("a manager", move || {
             let others = others.clone();
             Box::pin(async move { others.connect_manager().await })

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use crate::config::{Config, DockerCluster};
 use crate::sockets::{self, Sockets};
-use node::other_nodes::OtherNodes;
+use membership::OtherNodes;
 use server::access::{guard, restrict, serve_nodes, serve_tasks, serve_tokens};
 use server::{Server, Strategy, ThisNode, cluster_router};
 

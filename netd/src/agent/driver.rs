@@ -58,7 +58,10 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         Source::File | Source::Others(_) => None,
     };
     ShortGrace::recover();
-    let images = Images::new(&config.state_dir).with_registries(config.registries.clone());
+    let others = membership::OtherNodes::default();
+    let images = Images::new(&config.state_dir)
+        .with_registries(config.registries.clone())
+        .with_peers(Arc::new(others.clone()));
     let containers = Containers::open(
         &config.state_dir,
         &config.instance,
@@ -76,9 +79,14 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     sockets.hold();
     containers.start(agent.states());
     let place = managed.map(|(config, managed)| {
-        let (live, others) = (live.clone(), agent.cluster());
         let stored = (images.clone(), containers.clone());
-        membership::start((config, managed), stored, (live, others), agent.states())
+        membership::start(
+            (config, managed),
+            stored,
+            others.clone(),
+            (live.clone(), agent.cluster()),
+            agent.states(),
+        )
     });
     if let Some(place) = &place {
         agent.hold_addresses();
@@ -94,10 +102,11 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         }
         None => (None, watch::channel(None).1),
     };
-    events::follow_all(&manager, &agent.states(), &containers.events());
+    tokio::spawn(events::follow_agent(agent.states(), containers.events()));
     tokio::spawn(shut_down(power_off, containers.clone(), inputs.end.clone()));
-    images.keep_for(manager.clone());
-    let others = images.others().clone();
+    let managers = manager.clone();
+    images.keep_for(move || Some(managers.borrow().as_ref()?.state()));
+
     let handle = Handle::from(Parts {
         state: agent.states(),
         live,
@@ -107,6 +116,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         manager,
         membership: membership.clone(),
         images,
+        others: others.clone(),
         containers,
         host,
         listeners,

@@ -204,8 +204,6 @@ const LAYERS: &[Layer] = &[
             "netd-members",
             "netd-model",
             "netd-mounts",
-            "netd-raft",
-            "netd-rpc",
             "netd-runtime",
             "netd-topology",
         ],
@@ -214,10 +212,10 @@ const LAYERS: &[Layer] = &[
     Layer {
         package: "netd-membership",
         ours: &[
+            "netd-api",
             "netd-control",
             "netd-dataplane",
             "netd-formats",
-            "netd-gossip",
             "netd-images",
             "netd-members",
             "netd-model",

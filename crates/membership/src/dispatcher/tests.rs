@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use crate::machine::Machine;
 use control::ca::Trust;
 use control::command::{self, Removal};
 use control::{Cluster, Description, Task, TaskState, TaskStatus};
 use model::spec::{ClusterSpec, NodeSpec, ServiceSpec};
-use node::host::{Machine, now};
+use node::host::now;
 use node::images::Images;
 use raft::{Directory, Leadership, Log};
 use rpc::{Credentials, Denied, Identity, Key, LogTransport, RootCa, Tls};
@@ -67,6 +68,7 @@ impl Leader {
             logs: crate::task_logs::LogBroker::default(),
             blobs: crate::blobs::BlobBroker::default(),
             tunnels: crate::tunnels::TunnelBroker::default(),
+            others: crate::OtherNodes::default(),
             images: Images::new(files.path()),
         };
         tokio::spawn(services.notifier.clone().run(manager.clone()));

@@ -348,16 +348,15 @@ impl Networks {
     }
 
     fn save(&self) -> io::Result<()> {
-        use raft::Disk as _;
-
         let (Some(directory), Some(name)) = (self.file.parent(), self.file.file_name()) else {
             return Err(io::ErrorKind::InvalidFilename.into());
         };
         if self.all.is_empty() {
             return std::fs::remove_file(&self.file);
         }
-        let directory = raft::Directory::new(directory);
-        directory.replace(&name.to_string_lossy(), &serde_json::to_vec(&self.all)?)
+        std::fs::create_dir_all(directory)?;
+        super::record::write(directory, (&name.to_string_lossy(), true), &self.all)?;
+        std::fs::File::open(directory)?.sync_all()
     }
 }
 

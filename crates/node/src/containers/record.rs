@@ -237,7 +237,11 @@ pub(super) fn save_state(directory: &Path, record: &Record) -> io::Result<()> {
     write(directory, (STATE, false), record)
 }
 
-fn write(directory: &Path, (name, is_durable): (&str, bool), record: &Record) -> io::Result<()> {
+pub(super) fn write(
+    directory: &Path,
+    (name, is_durable): (&str, bool),
+    record: &impl Serialize,
+) -> io::Result<()> {
     let unfinished = directory.join(name).with_extension(UNFINISHED);
     let mut options = fs::File::options();
     options.write(true).create(true).truncate(true).mode(0o600);

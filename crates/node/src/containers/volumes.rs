@@ -245,10 +245,7 @@ impl Containers {
     }
 
     /// Fetches the image of a task that is to come with its volume, and checks that it can run here.
-    pub(crate) async fn prepare_for(
-        &self,
-        process: &Process,
-    ) -> anyhow::Result<Option<Reservation>> {
+    pub async fn prepare_for(&self, process: &Process) -> anyhow::Result<Option<Reservation>> {
         let Some(container) = &process.container else {
             return Ok(None);
         };
@@ -325,7 +322,7 @@ impl Containers {
         Ok(users)
     }
 
-    pub(crate) async fn blocking<T: Send + 'static>(
+    pub async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> Result<T, VolumeError> + Send + 'static,
     ) -> Result<T, VolumeError> {

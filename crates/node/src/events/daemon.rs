@@ -1,22 +1,16 @@
-//! Events of netd itself: its start, the problems of its host, and its part in Raft.
+//! Events of the daemon and its agent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::Event;
-use raft::Manager;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
 
 use super::Events;
 use crate::agent::State;
 
-/// Time between two tests of the quorum, and the limit of each. An election is shorter.
-const QUORUM_TEST: Duration = Duration::from_secs(5);
-
 /// Records the start of netd, and the problems and repairs of its agent, which logs them itself.
-pub(super) async fn follow_agent(mut states: watch::Receiver<Arc<State>>, events: Events) {
+pub async fn follow_agent(mut states: watch::Receiver<Arc<State>>, events: Events) {
     let record = |action: &str, text: &str, is_warning| {
         let message = text.to_owned();
         events.record(Event {
@@ -56,64 +50,5 @@ pub(super) async fn follow_agent(mut states: watch::Receiver<Arc<State>>, events
         if states.changed().await.is_err() {
             return;
         }
-    }
-}
-
-/// Publishes when the manager on this node becomes the leader, loses its quorum, and has it again.
-pub(super) async fn follow_leadership(
-    mut managers: watch::Receiver<Option<Manager>>,
-    states: watch::Receiver<Arc<State>>,
-    events: Events,
-) {
-    let publish = |action: &str, text: &str| {
-        let node = states.borrow().node.clone();
-        events.publish(Event {
-            message: format!("manager {node} {text}"),
-            is_warning: action == "quorum-lost",
-            ..Event::now("netd", action, "")
-        });
-    };
-    loop {
-        let manager = managers.borrow_and_update().clone();
-        let followed = async {
-            if let Some(manager) = manager {
-                tokio::join!(terms(&manager, &publish), quorum(&manager, &publish));
-            }
-            std::future::pending().await
-        };
-        tokio::select! {
-            () = followed => {}
-            changed = managers.changed() => if changed.is_err() {
-                return;
-            },
-        }
-    }
-}
-
-async fn terms(manager: &Manager, publish: &impl Fn(&str, &str)) {
-    let (mut leadership, mut known) = (manager.leadership(), None);
-    loop {
-        let now = leadership.borrow_and_update().clone();
-        if now.is_leader() && known.as_ref() != Some(&now) {
-            publish("leader", "is the leader");
-            known = Some(now);
-        }
-        if leadership.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-async fn quorum(manager: &Manager, publish: &impl Fn(&str, &str)) {
-    let mut had_quorum = true;
-    loop {
-        sleep(QUORUM_TEST).await;
-        let has_quorum = matches!(timeout(QUORUM_TEST, manager.latest()).await, Ok(Ok(_)));
-        match (had_quorum, has_quorum) {
-            (true, false) => publish("quorum-lost", "has no quorum: it accepts no changes"),
-            (false, true) => publish("quorum", "has a quorum again"),
-            (true, true) | (false, false) => {}
-        }
-        had_quorum = has_quorum;
     }
 }

@@ -8,7 +8,7 @@ use model::spec::Availability;
 pub const HEALTH_CHECK: &str = "the last health check";
 
 /// Completes the event of a task. The tasks of a removed service are routine.
-pub(super) fn describe(state: &State, before: Option<&Task>, task: &Task, event: &mut Event) {
+pub fn describe_task(state: &State, before: Option<&Task>, task: &Task, event: &mut Event) {
     let Some(service) = state.get::<Service>(task.service) else {
         return;
     };

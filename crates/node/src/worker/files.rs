@@ -138,7 +138,7 @@ pub(super) fn facts<'a>(assignment: &'a Assignment, task: &'a Task) -> Result<Fa
 }
 
 /// Makes sure that this node has the valid copy of a volume that it owns. This blocks.
-pub(crate) fn open_owned(volumes: &Volumes, volume: &Volume) -> Result<(), VolumeError> {
+pub fn open_owned(volumes: &Volumes, volume: &Volume) -> Result<(), VolumeError> {
     let is_marked = volume.files == VolumeFiles::Marked;
     volumes.open(&volume.name, (volume.id, volume.copy), is_marked)
 }

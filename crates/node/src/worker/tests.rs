@@ -51,7 +51,7 @@ struct Site {
     directory: TempDir,
     instance: String,
     assignments: watch::Sender<Arc<Assignment>>,
-    said: mpsc::Receiver<NodeReport>,
+    said: mpsc::Receiver<(Id, TaskStatus)>,
 }
 
 impl Site {
@@ -106,9 +106,7 @@ impl Site {
         let mut all: Vec<TaskStatus> = Vec::new();
         while all.last().is_none_or(|last| last.state != state) {
             let said = timeout(Duration::from_secs(20), self.said.recv()).await;
-            let Some(NodeReport::Status(NODE, _, status)) = said.unwrap() else {
-                panic!("something else is said");
-            };
+            let (_, status) = said.unwrap().unwrap();
             // It is said again from time to time.
             if all.last() != Some(&status) {
                 all.push(status);

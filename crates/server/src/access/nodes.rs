@@ -12,7 +12,7 @@ use axum::serve::Listener;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use node::other_nodes::OtherNodes;
+use membership::OtherNodes;
 use tokio::io::{DuplexStream, copy_bidirectional};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
@@ -37,7 +37,7 @@ pub async fn serve_nodes(node: ThisNode) {
     });
     let routes =
         |_: &mut _, has_task| axum::Router::clone(if has_task { &with_task } else { &plain });
-    let clients = Clients(node.images.others().clone());
+    let clients = Clients(node.others.clone());
     docker::serve_each(clients, routes, std::future::pending()).await;
 }
 
@@ -73,9 +73,7 @@ pub async fn serve_tasks(node: ThisNode) {
             served.entry(service).or_insert_with(|| {
                 let mut task = JoinSet::new();
                 match socket.try_clone().and_then(UnixListener::from_std) {
-                    Ok(listener) => {
-                        drop(task.spawn(accept(listener, node.images.others().clone())))
-                    }
+                    Ok(listener) => drop(task.spawn(accept(listener, node.others.clone()))),
                     Err(error) => {
                         warn!(%service, %error, "cannot serve the API socket of a service")
                     }

@@ -24,7 +24,7 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The API of any node of the cluster, through the leader.
 pub(super) fn client(agent: &ThisNode, node: Id) -> Client {
-    let others = agent.images.others().clone();
+    let others = agent.others.clone();
     Client::with_dial("its API", move || {
         let others = others.clone();
         Box::pin(async move { others.connect(&node.to_string()).await })

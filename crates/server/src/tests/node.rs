@@ -162,6 +162,7 @@ impl Node {
                 Default::default(),
             )
             .unwrap(),
+            others: membership::OtherNodes::default(),
             images: Images::new(dir.path()),
             host: api::Host {
                 state_dir: dir.path().to_owned(),

@@ -4,22 +4,18 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use images::{Digest, Name, Peers};
+use images::{Digest, Name};
+use node::images::{ImagePeers, Lease, PeerReply};
 use rpc::{BlobPart, BlobQuery, MessageReceiver, Tls, Tunnel};
 use tokio::io::{DuplexStream, duplex};
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, mpsc, watch};
-use tokio::task::JoinSet;
 use tracing::debug;
 
 /// Capacity of the queues for the parts of a blob, and for clients.
 const QUEUE: usize = 16;
 /// Bytes that may wait in each direction of a client's connection.
 const BUFFER: usize = 64 << 10;
-
-/// Keeps other nodes from pulling an image until it is dropped.
-#[derive(Debug, Default)]
-pub struct Lease(JoinSet<()>);
 
 /// Other nodes of the cluster: the leader and this node's credentials, while there is a session.
 #[derive(Clone, Debug, Default)]
@@ -51,16 +47,6 @@ impl OtherNodes {
     /// Asks this leader from now on.
     pub fn set_leader(&self, leader: (String, Tls)) {
         self.leader.send_replace(Some(leader));
-    }
-
-    /// The digest that the name of an image stands for on another node. Images from a registry count only if that is wanted.
-    pub async fn resolve(&self, name: &Name, is_from_registry: bool) -> Option<Digest> {
-        let query = BlobQuery::Name {
-            name: name.to_string(),
-            is_from_registry,
-        };
-        let mut parts = self.query(query).await?;
-        std::str::from_utf8(&parts.recv().await?).ok()?.parse().ok()
     }
 
     /// Connects with the API of a node, by its identifier. Only managers may.
@@ -108,26 +94,6 @@ impl OtherNodes {
         leader.ok_or_else(|| io::Error::other("the leader is not known"))
     }
 
-    /// Takes the lease for an image; `None` after waiting for that of another node. Without an answer of the leader,
-    /// every node pulls.
-    pub async fn lease(&self, name: &Name) -> Option<Lease> {
-        let mut lease = Lease::default();
-        let Some(mut receiver) = self.ask(BlobQuery::Lease(name.to_string())).await else {
-            return Some(lease);
-        };
-        loop {
-            match receiver.next().await {
-                Ok(BlobPart::Data(_)) => {}
-                Ok(BlobPart::Missing) => return None,
-                Ok(BlobPart::End) | Err(_) => break,
-            }
-        }
-        lease
-            .0
-            .spawn(async move { while receiver.next().await.is_ok() {} });
-        Some(lease)
-    }
-
     async fn ask(&self, query: BlobQuery) -> Option<MessageReceiver<BlobPart>> {
         let (leader, tls) = self.leader.borrow().clone()?;
         let asked = rpc::query_blob(&leader, &tls, query).await;
@@ -157,9 +123,41 @@ impl OtherNodes {
     }
 }
 
-impl Peers for OtherNodes {
-    async fn open(&self, blob: &Digest) -> Option<mpsc::Receiver<Bytes>> {
-        self.query(BlobQuery::Content(blob.to_string())).await
+impl ImagePeers for OtherNodes {
+    fn resolve<'a>(&'a self, name: &'a Name, is_from_registry: bool) -> PeerReply<'a, Digest> {
+        Box::pin(async move {
+            let query = BlobQuery::Name {
+                name: name.to_string(),
+                is_from_registry,
+            };
+            let mut parts = self.query(query).await?;
+            std::str::from_utf8(&parts.recv().await?).ok()?.parse().ok()
+        })
+    }
+
+    /// Without an answer of the leader, every node pulls.
+    fn lease<'a>(&'a self, name: &'a Name) -> PeerReply<'a, Lease> {
+        Box::pin(async move {
+            let mut lease = Lease::default();
+            let Some(mut receiver) = self.ask(BlobQuery::Lease(name.to_string())).await else {
+                return Some(lease);
+            };
+            loop {
+                match receiver.next().await {
+                    Ok(BlobPart::Data(_)) => {}
+                    Ok(BlobPart::Missing) => return None,
+                    Ok(BlobPart::End) | Err(_) => break,
+                }
+            }
+            lease
+                .0
+                .spawn(async move { while receiver.next().await.is_ok() {} });
+            Some(lease)
+        })
+    }
+
+    fn blob(&self, digest: &Digest) -> PeerReply<'_, mpsc::Receiver<Bytes>> {
+        Box::pin(self.query(BlobQuery::Content(digest.to_string())))
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
 use super::{Context, REPEAT, rsync, sparse};
-use crate::worker::open_owned;
+use node::worker::open_owned;
 
 /// Time by which the target's assignment may be ahead of this node's.
 const LAG: Duration = Duration::from_secs(10);

@@ -29,8 +29,8 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tracing::warn;
 
-use crate::containers::Containers;
-use crate::worker::open_owned;
+use node::containers::Containers;
+use node::worker::open_owned;
 
 /// Interval of rounds and of repeated reports.
 const REPEAT: Duration = Duration::from_secs(1);
@@ -126,7 +126,7 @@ fn only_reads(task: &Task, volume: &str) -> bool {
 
 /// Keeps the node's volumes as its assignment says.
 #[derive(Debug)]
-pub struct Keeper {
+pub(crate) struct Keeper {
     context: Context,
     /// Open while a volume of this node moves.
     listener: Option<TcpListener>,
@@ -145,7 +145,7 @@ pub struct Keeper {
 
 impl Keeper {
     /// Follows assignments until their channel closes; returns the reports. Moves use the port after that of gossip.
-    pub fn start(
+    pub(crate) fn start(
         containers: Containers,
         (tls, gossip_port): (Tls, Port),
         socket: PathBuf,

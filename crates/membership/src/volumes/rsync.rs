@@ -19,7 +19,7 @@ use tokio::net::UnixStream;
 use tokio::process::{ChildStdout, Command};
 use tokio::time::sleep;
 
-use crate::host::{random, read_tail, shim};
+use node::host::{random, read_tail, shim};
 
 const CONFIG: &str = "\
 log file = /dev/null

@@ -13,8 +13,8 @@ use model::spec::Mode;
 use raft::{Manager, StateEvent};
 use tokio::sync::watch;
 
-use super::{Events, Selection, task};
-use crate::spec::timestamp;
+use node::events::{Events, Selection, describe_task};
+use node::spec::timestamp;
 
 type Attributes = BTreeMap<String, String>;
 
@@ -161,7 +161,7 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
             event
                 .attributes
                 .insert("service.id".to_owned(), now.service.to_string());
-            task::describe(state, before.map(Arc::as_ref), now, &mut event);
+            describe_task(state, before.map(Arc::as_ref), now, &mut event);
         }
         Object::Network(_) | Object::Secret(_) | Object::Config(_) => {}
     }
