@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use members::{
+use model::NodeName;
+use swim::{
     Cluster, Discovery, Key, KeyRing, NetworkFaults, Presence, Settings, Snapshot, StartError,
 };
-use model::NodeName;
 use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

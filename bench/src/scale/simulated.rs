@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use control::{Assignment, TaskState};
 use integration::lab::Lab;
-use members::{Change, Cluster, Discovery, Key, KeyRing, Settings};
+use swim::{Change, Cluster, Discovery, Key, KeyRing, Settings};
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;

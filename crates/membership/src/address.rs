@@ -3,12 +3,12 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use members::Discovery;
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::{SockaddrIn6, SockaddrStorage};
+use swim::Discovery;
 
 use super::{MembershipError, NodeContext};
-use members::own_address;
+use swim::own_address;
 
 /// The port of managers, as in Swarm.
 pub(super) const PORT: u16 = 2377;

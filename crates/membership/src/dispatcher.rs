@@ -15,13 +15,13 @@ use control::{
     StandaloneContainer, State, VOLUME_CHECKS_SINCE,
 };
 use formats::Format;
-use members::KeyRing;
 use model::Id;
 use model::spec::Role;
 use raft::{Manager, Member, NodeReport, NotDone};
 use rpc::{
     BlobRequest, Error, FromManager, FromNode, GossipKeys, LogRequest, MessageSender, Session,
 };
+use swim::KeyRing;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};

@@ -71,7 +71,7 @@ pub enum MembershipError {
     },
     /// The file or the store that lists managers cannot be read.
     #[error("{}", chain(.0))]
-    Discovery(#[from] members::SeedsError),
+    Discovery(#[from] swim::SeedsError),
     /// A name, a file or a store has no addresses.
     #[error(
         "{list} lists no manager (managers register in a store after `netctl cluster update --discovery URL`)"

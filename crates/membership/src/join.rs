@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::ca::JoinToken;
-use members::{BadDiscovery, Discovery, Seed};
 use model::chain;
 use model::spec::{Availability, Role};
 use rpc::{Credentials, Denied};
+use swim::{BadDiscovery, Discovery, Seed};
 
 use super::address::{Addresses, PORT, RequestedAddresses};
 use super::manager_runtime::random_member_id;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use control::GossipKey;
 use control::command::{adopt_keys, advance_keys};
 use formats::Format;
-use members::{Key, KeyRing};
 use raft::{Leadership, Manager};
+use swim::{Key, KeyRing};
 use tokio::time::sleep;
 use tracing::warn;
 

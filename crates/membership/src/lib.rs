@@ -79,7 +79,7 @@ pub struct Membership {
     tls: watch::Receiver<Option<Tls>>,
     rotation: Arc<KeyRotation>,
     tunnel: watch::Receiver<TunnelStatus>,
-    registration: watch::Receiver<Option<members::Registration>>,
+    registration: watch::Receiver<Option<swim::Registration>>,
     settings: Arc<Managed>,
 }
 
@@ -134,7 +134,7 @@ struct NodeContext {
     /// Drains endpoints.
     live: Live,
     /// Gossip, while it runs.
-    gossip: watch::Receiver<Option<members::Cluster>>,
+    gossip: watch::Receiver<Option<swim::Cluster>>,
     desired_state: watch::Sender<DesiredState>,
     manager: watch::Sender<Option<Manager>>,
     status: watch::Sender<Option<MembershipStatus>>,
@@ -149,7 +149,7 @@ struct NodeContext {
     tunnel: watch::Sender<Option<Tunnel>>,
     tunnel_status: watch::Sender<TunnelStatus>,
     /// The entry of this node's manager in the cluster's store.
-    registration: watch::Sender<Option<members::Registration>>,
+    registration: watch::Sender<Option<swim::Registration>>,
     /// `None` before the first observation of the host.
     observed: watch::Sender<Option<Observed>>,
     agent: watch::Receiver<Arc<State>>,
@@ -181,7 +181,7 @@ pub fn start(
     (config, managed): (Config, Managed),
     (images, containers): (Images, Containers),
     others: OtherNodes,
-    (live, gossip): (Live, watch::Receiver<Option<members::Cluster>>),
+    (live, gossip): (Live, watch::Receiver<Option<swim::Cluster>>),
     agent: watch::Receiver<Arc<State>>,
 ) -> Handles {
     let (requests, received) = mpsc::channel(1);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::{Faults, GossipState, Node, NodeState, State};
-use members::Presence;
 use model::Id;
 use raft::{Manager, NodeReport};
+use swim::Presence;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -35,7 +35,7 @@ struct Observations {
 }
 
 /// Runs until it is dropped.
-pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<members::Cluster>>) {
+pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<swim::Cluster>>) {
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut observed: BTreeMap<Id, Observations> = BTreeMap::new();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use members::{Group, Registration, Store};
+use swim::{Group, Registration, Store};
 use tokio::time::sleep;
 
 use super::NodeContext;

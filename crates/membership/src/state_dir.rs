@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use control::Encryption;
 use control::ca::UnlockKey;
-use members::KeyRing;
 use raft::{Directory, Disk as _};
 use rpc::{BadCredentials, Credentials, Identity, Tls};
 use serde::{Deserialize, Serialize};
+use swim::KeyRing;
 
 use super::address::Addresses;
 

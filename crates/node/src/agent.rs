@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use members::Discovery;
 use model::{HostNetworks, NodeName, Port};
+use swim::Discovery;
 use topology::raw;
 
 pub use live::{

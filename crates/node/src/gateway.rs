@@ -6,8 +6,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::IpNetwork;
-use members::Snapshot;
 use model::{Family, HostNetworks, NodeName};
+use swim::Snapshot;
 use topology::raw;
 use topology::record::Record;
 

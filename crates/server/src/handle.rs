@@ -35,7 +35,7 @@ pub struct Parts {
     /// Questions that only the kernel can answer.
     pub live: Live,
     /// The other nodes; `None` where one file names them all, and outside a cluster.
-    pub cluster: watch::Receiver<Option<members::Cluster>>,
+    pub cluster: watch::Receiver<Option<swim::Cluster>>,
     /// Has the daemon end.
     pub end: Arc<Notify>,
     /// DNS lookups from a task's view.

@@ -3,8 +3,8 @@ use std::time::{Duration, Instant, SystemTime};
 use api::{
     Acknowledged, Convergence, Departure, EndpointState, Holder, KeyRotation, Member, MemberState,
 };
-use members::{Acknowledgement, Cluster, RotateError};
 use model::{BackendState, NodeName};
+use swim::{Acknowledgement, Cluster, RotateError};
 
 use super::digest::digest;
 use super::refusal::Refusal;
@@ -29,15 +29,15 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Member>, Refusal> {
         let mut peers = encryption.peers.iter();
         peers.find(|it| it.node == name.as_str())
     };
-    let member = |it: &members::Member| Member {
+    let member = |it: &swim::Member| Member {
         id: id(&it.name),
         name: it.name.to_string(),
         address: it.address,
         state: match it.state {
-            members::State::Alive => MemberState::Alive,
-            members::State::Suspect => MemberState::Suspect,
-            members::State::Dead => MemberState::Dead,
-            members::State::Left => MemberState::Left,
+            swim::State::Alive => MemberState::Alive,
+            swim::State::Suspect => MemberState::Suspect,
+            swim::State::Dead => MemberState::Dead,
+            swim::State::Left => MemberState::Left,
         },
         incarnation: it.incarnation,
         round_trip_us: it.round_trip.map(|time| rounded(time.as_micros())),
@@ -57,8 +57,8 @@ pub(crate) async fn convergence(agent: &Handle) -> Result<Vec<Convergence>, Refu
     let owners = cluster.convergence().await;
     let members = cluster.members().await;
     let own = agent.state.borrow().node.clone();
-    let is_there = |it: &&members::Member| {
-        it.name != own && matches!(it.state, members::State::Alive | members::State::Suspect)
+    let is_there = |it: &&swim::Member| {
+        it.name != own && matches!(it.state, swim::State::Alive | swim::State::Suspect)
     };
     let there: Vec<&NodeName> = members.iter().filter(is_there).map(|it| &it.name).collect();
     Ok(owners.iter().map(|it| converged(it, &there)).collect())
@@ -141,9 +141,7 @@ pub(crate) async fn rotate(agent: &Handle) -> Result<KeyRotation, Refusal> {
         membership.rotate_keys().await?;
         let others = cluster.members().await.into_iter();
         return Ok(KeyRotation {
-            members: others
-                .filter(|it| it.state == members::State::Alive)
-                .count() as u64,
+            members: others.filter(|it| it.state == swim::State::Alive).count() as u64,
             missing: Vec::new(),
             after_ms: milliseconds(begin.elapsed()),
         });

@@ -273,7 +273,7 @@ fn follow_file(config: &Config) -> Result<Option<Watch>> {
 ///
 /// # Errors
 /// When gossip has stopped.
-async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), members::Ended> {
+async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), swim::Ended> {
     let audit_trigger = agent.audit_trigger();
     let mut audit_reports = agent.audit_reports();
     let mut garbage = time::interval(GARBAGE_INTERVAL);

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use dataplane::floating::{FloatingError, Host};
 use gossip::floating::Claim;
-use members::{Cluster, Snapshot};
 use model::edge::Floating;
 use model::{NodeName, chain};
+use swim::{Cluster, Snapshot};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{error, warn};

@@ -61,7 +61,7 @@ pub(super) struct NodeAgent {
     /// The other nodes; `None` where one file names them all, and outside a cluster.
     peers: Option<Peers>,
     /// Publishes the gossip cluster handle.
-    cluster: watch::Sender<Option<members::Cluster>>,
+    cluster: watch::Sender<Option<swim::Cluster>>,
     /// Latest desired state from the managers, including peer discovery.
     desired_state: DesiredState,
     policies: Policies,
@@ -235,7 +235,7 @@ impl NodeAgent {
     }
 
     /// Subscribes to the gossip cluster handle.
-    pub(super) fn cluster(&self) -> watch::Receiver<Option<members::Cluster>> {
+    pub(super) fn cluster(&self) -> watch::Receiver<Option<swim::Cluster>> {
         self.cluster.subscribe()
     }
 
@@ -243,7 +243,7 @@ impl NodeAgent {
     ///
     /// # Errors
     /// When gossip has stopped.
-    pub(super) async fn heard(&mut self) -> Result<(), members::Ended> {
+    pub(super) async fn heard(&mut self) -> Result<(), swim::Ended> {
         match &mut self.peers {
             Some(peers) => peers.changed().await,
             None => std::future::pending().await,

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use gossip::{Body, Mark, limits};
 use ipnetwork::IpNetwork;
-use members::{Acknowledgement, Change, Cluster, Ended, Snapshot, WriteError};
 use model::{BackendState, HostNetworks, NodeName};
+use swim::{Acknowledgement, Change, Cluster, Ended, Snapshot, WriteError};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};

@@ -3,11 +3,11 @@
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use members::{BadDiscovery, BadStore, Discovery};
 use membership::Managed;
 use model::Port;
 use model::spec::Labels;
 use node::agent::Gossip;
+use swim::{BadDiscovery, BadStore, Discovery};
 
 use super::{Given, Source};
 

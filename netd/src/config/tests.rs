@@ -171,7 +171,7 @@ fn without_a_file_for_all_nodes_find_each_other() {
     let config = typed(line).config().unwrap();
     assert_eq!(config.topology, Path::new("/etc/netd/local.toml"));
     let gossip = config.source.gossip().unwrap();
-    let members::Discovery::Static(seeds) = &gossip.seeds else {
+    let swim::Discovery::Static(seeds) = &gossip.seeds else {
         panic!("{:?}", gossip.seeds);
     };
     let seeds: Vec<_> = seeds.iter().map(ToString::to_string).collect();
@@ -184,7 +184,7 @@ fn without_a_file_for_all_nodes_find_each_other() {
         typed("--node n2").over(written("discovery = 'file:/etc/peers'\ngossip_port = 80"));
     let config = listed.config().unwrap();
     let gossip = config.source.gossip().unwrap();
-    assert!(matches!(gossip.seeds, members::Discovery::File(_)));
+    assert!(matches!(gossip.seeds, swim::Discovery::File(_)));
     assert_eq!(gossip.port.get(), 80);
 }
 

@@ -20,7 +20,7 @@ const KNOWN: &[(&str, &str)] = &[
          task usage volume",
     ),
     (
-        "crates/members",
+        "crates/swim",
         "cluster member_table membership message_queue settings snapshot start transport wire",
     ),
     (

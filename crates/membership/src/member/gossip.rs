@@ -1,7 +1,7 @@
 //! Gossip of the node: settings, keys, and the name by which other nodes know it.
 
-use members::Discovery;
 use model::{Id, Port};
+use swim::Discovery;
 use tracing::{error, warn};
 
 use super::MemberTask;

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use dataplane::probe::{ProbeFilter, TraceEvent};
 pub use dataplane::trace::TraceOrigin;
 use dataplane::trace::{Packet, PacketPath};
-use members::Acknowledgement;
 use model::{BackendState, NodeName};
+use swim::Acknowledgement;
 use tokio::sync::{mpsc, oneshot};
 
 /// Sums of connections by client, server and the server's port.

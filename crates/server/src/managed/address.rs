@@ -7,7 +7,7 @@ use api::cluster::Reference;
 use api::{AddressMode, AddressSpec, FloatingAddress};
 use control::{Edge, Node, command};
 use gossip::floating::{Claim, Stance};
-use members::Presence;
+use swim::Presence;
 use tokio::time::{Instant, sleep};
 
 use crate::ThisNode;
@@ -144,7 +144,7 @@ impl Claims {
             .cluster
             .borrow()
             .as_ref()
-            .map(members::Cluster::snapshots)
+            .map(swim::Cluster::snapshots)
         else {
             return Self::default();
         };

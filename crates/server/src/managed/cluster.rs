@@ -333,7 +333,7 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
         docker,
     } = wanted;
     if let Some(url) = discovery.as_deref().filter(|it| !it.is_empty()) {
-        let store = url.parse::<members::Store>();
+        let store = url.parse::<swim::Store>();
         store.map_err(|error| Refusal::Unusable(error.to_string()))?;
     }
     spec.discovery = discovery.unwrap_or(spec.discovery);

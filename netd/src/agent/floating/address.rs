@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use dataplane::floating::{Choice, FloatingError, Host, Interface};
 use gossip::floating::{Claim, Peer, Stance, Step};
-use members::{Presence, Snapshot};
 use model::edge::Floating;
 use model::{NodeName, chain};
+use swim::{Presence, Snapshot};
 use tokio::time::Instant;
 use tracing::{info, warn};
 

@@ -8,8 +8,8 @@ use tracing::{info, warn};
 use super::{NodeAgent, RETRY};
 use crate::agent::peers::Peers;
 use crate::config::Source;
-use members::own_address;
 use model::chain;
+use swim::own_address;
 
 impl NodeAgent {
     /// Moves gossip to the node's current address, if the former one is gone and was not

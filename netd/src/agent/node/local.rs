@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use dataplane::{Problem, ProblemCode};
-use members::{Discovery, own_address};
 use model::Port;
+use swim::{Discovery, own_address};
 use tokio::time::Instant;
 use topology::{LocalPart, Topology};
 use tracing::warn;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gossip::{Body, Table, Tables};
-use members::{Liveness, Presence, Snapshot};
 use model::NodeName;
 use model::persistent::{Persistent as _, changes};
+use swim::{Liveness, Presence, Snapshot};
 use topology::cluster::{Owner, OwnerState, Owners, RecordMap};
 use topology::loads;
 use topology::record::Record;

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
-use members::{Presence, Snapshot};
 use model::NodeName;
 use serde::{Deserialize, Serialize};
+use swim::{Presence, Snapshot};
 use topology::cluster::Owners;
 use topology::record::{self, Record};
 use tracing::warn;
@@ -287,7 +287,7 @@ fn boot() -> String {
 mod tests {
     use std::sync::Arc;
 
-    use members::Liveness;
+    use swim::Liveness;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use members::Acknowledgement;
+use swim::Acknowledgement;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
-use members::{Cluster, Discovery, KeyRing, Seed, Settings, own_address};
 use model::HostNetworks;
+use swim::{Cluster, Discovery, KeyRing, Seed, Settings, own_address};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

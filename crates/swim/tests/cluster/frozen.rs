@@ -4,7 +4,7 @@ use std::os::unix::process::parent_id;
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use members::{Cluster, Key, KeyRing, Presence};
+use swim::{Cluster, Key, KeyRing, Presence};
 
 use crate::site::{Site, alive, presence, until};
 

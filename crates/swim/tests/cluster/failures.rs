@@ -1,4 +1,4 @@
-use members::{Cluster, Presence};
+use swim::{Cluster, Presence};
 
 use crate::site::{Site, alive, all_see, presence, record, set, until};
 

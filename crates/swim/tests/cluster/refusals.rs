@@ -1,7 +1,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 
-use members::{Cluster, Difference, JoinError, Key, KeyRing, Reason, Settings, StartError};
+use swim::{Cluster, Difference, JoinError, Key, KeyRing, Reason, Settings, StartError};
 
 use crate::site::{Site, alive, until};
 

@@ -1,7 +1,7 @@
 use std::fs;
 use std::time::Duration;
 
-use members::{Cluster, Discovery, Presence, State};
+use swim::{Cluster, Discovery, Presence, State};
 
 use crate::site::{Site, alive, all_see, presence, record, set, until};
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use members::{Cluster, Discovery, Key, KeyRing, NetworkFaults, Presence, Settings};
+use swim::{Cluster, Discovery, Key, KeyRing, NetworkFaults, Presence, Settings};
 
 /// The network of a test; each has its own.
 #[derive(Clone, Debug)]
@@ -115,6 +115,6 @@ pub(crate) fn record(node: &Cluster, owner: &str, key: &str) -> Option<String> {
 }
 
 /// A change that sets a record to a text.
-pub(crate) fn set(key: &str, text: &str) -> members::Change {
+pub(crate) fn set(key: &str, text: &str) -> swim::Change {
     (key.to_owned(), Some(text.as_bytes().into()))
 }

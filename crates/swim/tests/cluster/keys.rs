@@ -2,7 +2,7 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use members::{Cluster, Key, KeyRing, NetworkFaults, RotateError};
+use swim::{Cluster, Key, KeyRing, NetworkFaults, RotateError};
 
 use crate::site::{Site, alive, all_see, record, set, until};
 
