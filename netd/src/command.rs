@@ -111,10 +111,11 @@ fn check_own(check: &Check) -> Result<String> {
     // The result is the same for every address of a family.
     let address = IpAddr::from([192, 0, 2, 1]);
     let own = Own::read(&check.topology, &Place { node, address }).map_err(listed)?;
-    let (part, missing) = own.present(|_, _| false);
+    let (_, missing) = own.present(|_, _| false);
     if !missing.is_empty() {
         return Err(listed(missing));
     }
+    let part = own.records.alone().ok().context("validate the file")?;
     Ok(format!(
         "{}: no errors; networks: {}, endpoints: {}, services: {}",
         check.topology.display(),

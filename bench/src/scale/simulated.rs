@@ -14,8 +14,8 @@ use swim::{Change, Cluster, Discovery, Key, KeyRing, Settings};
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
+use topology::Place;
 use topology::record;
-use topology::{Place, raw};
 
 use super::workers::{Received, Workers};
 use super::{NODES, TIMEOUT, progress};
@@ -160,14 +160,13 @@ fn records(assignments: &[Assignment], place: &Place) -> Result<BTreeMap<String,
     {
         all.apply(difference);
     }
-    let mut part = node::worker::part(&all, |_| TaskState::Running, "simulated");
-    part.nodes.truncate(1);
+    let part = node::worker::part(&all, |_| TaskState::Running, "simulated");
+
     let IpAddr::V4(address) = place.address else {
         anyhow::bail!("the underlay is not IPv4");
     };
     let block = format!("100.{}.0.0/16", 64 + address.octets()[3] % 64);
-    node::gateway::put(&mut part, &[block.parse()?]);
-    let completed = node::agent::complete(part, &raw::Topology::default(), place);
-    let (part, _) = completed.map_err(|problems| anyhow::anyhow!("{problems:?}"))?;
-    Ok(record::cut(part))
+    let completed = record::OwnRecords::default().assigned(&part, &[block.parse()?], place);
+    let (own, _) = completed.map_err(|problems| anyhow::anyhow!("{problems:?}"))?;
+    Ok(own.encode(&own.endpoints().map(|it| it.name).collect(), |_, _| false))
 }

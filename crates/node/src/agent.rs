@@ -2,7 +2,6 @@
 //! ([`DesiredState`]), its snapshots ([`State`]), and questions to it ([`Live`]).
 
 mod live;
-mod reconcile;
 mod state;
 
 use std::net::IpAddr;
@@ -11,13 +10,12 @@ use std::sync::Arc;
 
 use model::{HostNetworks, NodeName, Port};
 use swim::Discovery;
-use topology::raw;
+use topology::NodePart;
 
 pub use live::{
     Answer, Attached, Direction, DrainError, DrainRequest, Drop, Flow, FlowState, Interface, Live,
     Load as BackendLoad, Question, Sample, TraceOrigin, TrafficSums, Transfer, Unanswered,
 };
-pub use reconcile::complete;
 pub use state::{Applied, Audit, Load, LoadError, Obstacle, Rejection, Repair, State};
 
 /// Desired state of this node, set by the managers.
@@ -26,7 +24,7 @@ pub struct DesiredState {
     /// How it finds the others; `None` outside a cluster. Another value, be it equal, has it begin anew.
     pub gossip: Option<Arc<Gossip>>,
     /// This node's part of the topology; `None` until known.
-    pub part: Option<Arc<raw::Topology>>,
+    pub part: Option<Arc<NodePart>>,
     /// Whether that is about to be known.
     pub is_part_coming: bool,
     /// Addresses that its host uses besides networks of the cluster.

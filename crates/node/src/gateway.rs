@@ -8,42 +8,23 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnetwork::IpNetwork;
 use model::{Family, HostNetworks, NodeName};
 use swim::Snapshot;
-use topology::raw;
-use topology::record::Record;
+use topology::record::{NODE, node_addresses};
 
 /// The default pool, and the half of the addresses for benchmarks (RFC 2544) that hosts rarely use.
 const POOLS: [Ipv4Addr; 2] = [Ipv4Addr::new(172, 30, 0, 0), Ipv4Addr::new(198, 19, 0, 0)];
 const POOL_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x6e65, 0x7464, 0, 0, 0, 0, 0);
 
-/// States the blocks in a node's part. There is no pool for all nodes: it could have the address of one.
-pub fn put(part: &mut raw::Topology, blocks: &[IpNetwork]) {
-    if part.nodes.is_empty() {
-        part.nodes.push(raw::Node::default().into());
-    }
-    for node in &mut part.nodes {
-        let blocks = blocks.iter().map(|it| it.to_string().into());
-        node.value.gateway = blocks.collect();
-    }
-    part.gateway = Some(raw::Gateway::default().into());
-}
-
 /// Blocks that belong to other nodes. If two nodes published the same block concurrently, the one
 /// whose name sorts first wins.
 pub fn taken(node: &NodeName, snapshot: &Snapshot) -> Vec<IpNetwork> {
-    const KEY: &str = "node";
     let own = snapshot.tables.get(node);
-    let is_told = own.is_some_and(|it| it.get(KEY).is_some());
+    let is_told = own.is_some_and(|it| it.get(NODE).is_some());
     let others = snapshot.tables.iter();
     let others = others.filter(|(name, _)| *name != node && (!is_told || *name < node));
-    let blocks = others.filter_map(|(_, table)| {
-        let record = Record::decode(table.get(KEY)?).ok()?;
-        let Record::Node(node) = record else {
-            return None;
-        };
-        Some(node.value.gateway)
-    });
-    let blocks = blocks.flatten();
-    blocks.filter_map(|it| it.value.parse().ok()).collect()
+    others
+        .filter_map(|(_, table)| node_addresses(table.get(NODE)?))
+        .flat_map(|(_, blocks)| blocks)
+        .collect()
 }
 
 /// A block of each family: the present one unless it is taken, else the first that is free.

@@ -29,7 +29,7 @@ use runtime::{Executor, Volumes};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
-use topology::{NAMESPACES, raw};
+use topology::{NAMESPACES, NodePart};
 use tracing::error;
 
 use crate::agent::{Live, State};
@@ -91,7 +91,7 @@ pub struct Worker {
     /// Cloned for each task's life cycle.
     statuses: mpsc::Sender<(Id, TaskStatus)>,
     said: mpsc::Sender<(Id, TaskStatus)>,
-    part: watch::Sender<raw::Topology>,
+    part: watch::Sender<NodePart>,
 }
 
 /// A task that is alive, or whose end the manager has not noted yet.
@@ -114,9 +114,9 @@ impl Worker {
         assignments: watch::Receiver<Arc<Assignment>>,
         sessions: watch::Receiver<()>,
         said: mpsc::Sender<(Id, TaskStatus)>,
-    ) -> Result<watch::Receiver<raw::Topology>, runtime::Error> {
+    ) -> Result<watch::Receiver<NodePart>, runtime::Error> {
         let (statuses, heard) = mpsc::channel(BACKLOG);
-        let (part, parts) = watch::channel(raw::Topology::default());
+        let (part, parts) = watch::channel(NodePart::default());
         let worker = Self {
             found: found(&host.instance, &host.executor)?,
             host: Arc::new(host),

@@ -29,6 +29,7 @@ pub use owners::{OwnerState, Owners, RecordMap};
 use sources::Sources;
 pub use store::Store;
 
+pub use crate::object::Refusal;
 use crate::validate::validate_noting_allocation;
 use crate::{ProblemKind, Topology};
 
@@ -55,17 +56,6 @@ pub struct Cluster {
     pub refusals: Vec<Refusal>,
     /// New objects that were refused and must not be published: see [`crate::record::object`].
     pub untold: BTreeSet<String>,
-}
-
-/// A record that was left out, completely or in part.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Refusal {
-    /// The node that owns it.
-    pub owner: NodeName,
-    /// Its key: `service/web`.
-    pub key: String,
-    /// The reason, one sentence without full stop.
-    pub why: String,
 }
 
 /// Joins the records of all nodes.

@@ -8,6 +8,8 @@
 pub mod cluster;
 pub mod loads;
 mod local;
+mod object;
+mod part;
 mod problem;
 pub mod raw;
 pub mod record;
@@ -17,6 +19,8 @@ mod validate;
 pub use local::{
     LocalBridge, LocalConflict, LocalContainer, LocalNetwork, LocalPart, LocalPlace, LocalPort,
 };
+pub use object::ObjectName;
+pub use part::{NodePart, NodeSteering, PartEndpoint, PartNetwork, PartService};
 pub use problem::{OtherRange, Position, Problem, ProblemKind};
 pub use topology::{
     Backend, BackendKind, Changes, Endpoint, Frontend, FrontendKind, HOSTNAME_LENGTH, Ingress,

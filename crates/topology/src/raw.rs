@@ -1,11 +1,6 @@
 //! A topology as somebody wrote it: nothing checked but the shape, every value with its line. Its parts
 //! also travel between nodes that find each other, each node's own.
 
-use std::collections::BTreeMap;
-
-use model::edge::Edge;
-use model::policy::TaskPolicy;
-use model::steering::ServiceSteering;
 use serde::{Deserialize, Serialize};
 
 /// A value and the line, from 1, on which it was written.
@@ -82,19 +77,6 @@ pub struct Topology {
     pub endpoints: Vec<Located<Endpoint>>,
     /// The services, in order.
     pub services: Vec<Located<Service>>,
-    /// The policies of a node's own tasks by their namespaces' names, as far as it knows them; `None` for an open
-    /// task. They come from managers, and are in no file and no record.
-    #[serde(skip)]
-    pub policies: BTreeMap<String, Option<TaskPolicy>>,
-    /// The node's part of the edge; `None` unless managers have assigned this.
-    #[serde(skip)]
-    pub edge: Option<Edge>,
-    /// The node's zone. Like `steering` it comes from managers, and has a record of its own.
-    #[serde(skip)]
-    pub zone: Option<String>,
-    /// The settings of the services that have any, by their names.
-    #[serde(skip)]
-    pub steering: BTreeMap<String, ServiceSteering>,
 }
 
 /// The network of the mesh.

@@ -6,15 +6,19 @@
 //! Published ports for certain clients only have a record of their own, with a key that nodes of release 0.1 do not
 //! know: those nodes do not answer such ports, instead of answering every client. Ports that exceed a record travel as [`spans`].
 
+mod assigned;
+mod own;
 mod spans;
-pub(crate) mod steering;
+mod steering;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use gossip::limits;
+use ipnetwork::IpNetwork;
 use model::persistent::OrdMap;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +27,7 @@ use crate::raw::{
 };
 
 pub use gossip::RECORD_VERSION as VERSION;
+pub use own::{OwnEndpoint, OwnRecords};
 
 /// A part of a node's file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +63,6 @@ pub(crate) const SERVICE: &str = "service/";
 /// Cuts a node's file, completed by [`crate::complete`], into records.
 #[must_use]
 pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
-    let steering = steering::cut(&file);
     let services = std::mem::take(&mut file.services);
     let single = [
         file.ingress.map(Record::Ingress),
@@ -73,7 +77,6 @@ pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
     records
         .map(|record| (record.key(), record.encode()))
         .chain(services.into_iter().flat_map(cut_service))
-        .chain(steering)
         .collect()
 }
 
@@ -206,9 +209,7 @@ fn is_same_place(one: &Publish, other: &Publish) -> bool {
 #[must_use]
 pub fn join(records: &BTreeMap<String, Arc<[u8]>>) -> Topology {
     let mut file = Topology::default();
-    for (key, body) in records {
-        steering::add(&mut file, key, body);
-    }
+
     let records = read(records.iter().map(|(key, body)| (key.as_str(), body)));
     for record in records.into_values().filter_map(Result::ok) {
         match record {
@@ -223,6 +224,19 @@ pub fn join(records: &BTreeMap<String, Arc<[u8]>>) -> Topology {
     file
 }
 
+/// The key of the record about the node itself.
+pub const NODE: &str = "node";
+
+/// The underlay address and the gateway blocks in that record.
+#[must_use]
+pub fn node_addresses(body: &[u8]) -> Option<(IpAddr, Vec<IpNetwork>)> {
+    let Record::Node(Located { value: node, .. }) = Record::decode(body).ok()? else {
+        return None;
+    };
+    let blocks = node.gateway.iter().filter_map(|it| it.value.parse().ok());
+    Some((node.address.given()?.value.parse().ok()?, blocks.collect()))
+}
+
 impl Record {
     /// The key: `service/web`.
     #[must_use]
@@ -234,7 +248,7 @@ impl Record {
         match self {
             Self::Ingress(_) => "ingress".to_owned(),
             Self::Gateway(_) => "gateway".to_owned(),
-            Self::Node(_) => "node".to_owned(),
+            Self::Node(_) => NODE.to_owned(),
             Self::Network(it) => named("network", &it.value.name),
             Self::Endpoint(it) => named("endpoint", &it.value.name),
             Self::Service(it) => named("service", &it.value.name),

@@ -59,18 +59,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     };
     ShortGrace::recover();
     let others = membership::OtherNodes::default();
-    let images = Images::new(&config.state_dir)
-        .with_registries(config.registries.clone())
-        .with_peers(Arc::new(others.clone()));
-    let containers = Containers::open(
-        &config.state_dir,
-        &config.instance,
-        images.clone(),
-        config.containers(),
-    )?;
-    if managed.is_some() && membership::is_member(&config.state_dir) {
-        containers.expect_managers();
-    }
+    let (images, containers) = open_stores(&config, &others)?;
     inputs.local = containers.part();
     let local = inputs.local.borrow_and_update().clone();
     let (host, listeners) = (config.host(), config.listeners());
@@ -148,6 +137,22 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     };
     info!("netd exits; the data plane keeps running");
     outcome
+}
+
+fn open_stores(config: &Config, others: &membership::OtherNodes) -> Result<(Images, Containers)> {
+    let images = Images::new(&config.state_dir)
+        .with_registries(config.registries.clone())
+        .with_peers(Arc::new(others.clone()));
+    let containers = Containers::open(
+        &config.state_dir,
+        &config.instance,
+        images.clone(),
+        config.containers(),
+    )?;
+    if config.source.is_managed() && membership::is_member(&config.state_dir) {
+        containers.expect_managers();
+    }
+    Ok((images, containers))
 }
 
 fn log_start(config: &Config) {

@@ -356,7 +356,7 @@ impl NodeAgent {
                     .iter()
                     .any(|it| it.owner == *owner && it.key == *key)
                 {
-                    warn!(%owner, record = key, "not believed: {why}");
+                    warn!(%owner, record = key, "record refused: {why}");
                 }
             }
             self.take(loaded);

@@ -23,8 +23,8 @@ use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
 use topology::cluster::{self, Owners, Refusal, Store};
 use topology::loads::{Loads, Others};
-use topology::record;
-use topology::{Place, Topology, raw};
+use topology::record::{self, OwnRecords};
+use topology::{NodePart, Place, Topology};
 use tracing::{debug, warn};
 
 use self::feed::{Feed, published};
@@ -54,7 +54,7 @@ pub(super) struct Peers {
     own: Own,
     mistakes: Vec<LoadError>,
     /// The managers' latest assignment, if any, and the other addresses that the host uses.
-    assigned: Option<raw::Topology>,
+    assigned: Option<Arc<NodePart>>,
     host: Arc<HostNetworks>,
     drains: Drains,
     memory: Memory,
@@ -126,11 +126,11 @@ impl Peers {
     }
 
     /// Takes what managers have assigned to this node, in the place of a file.
-    pub(super) fn assign(&mut self, mut part: raw::Topology) {
+    pub(super) fn assign(&mut self, part: &Arc<NodePart>) {
         self.assigned = Some(part.clone());
         self.receive();
-        gateway::put(&mut part, &self.gateway());
-        match self.own.assigned(part, &self.place) {
+
+        match self.own.assigned(part, &self.gateway(), &self.place) {
             Ok(next) => {
                 self.mistakes.clear();
                 self.replace(next);
@@ -145,8 +145,8 @@ impl Peers {
     }
 
     /// The managers' latest assignment; `None` in gossip mode.
-    pub(super) const fn assigned(&self) -> Option<&raw::Topology> {
-        self.assigned.as_ref()
+    pub(super) fn assigned(&self) -> Option<&NodePart> {
+        self.assigned.as_deref()
     }
 
     /// Notes which addresses the host uses besides networks of the cluster.
@@ -171,7 +171,7 @@ impl Peers {
     /// The blocks of addresses by which this node's tasks leave it.
     fn gateway(&self) -> Vec<IpNetwork> {
         gateway::choose(
-            &self.own.gateway(),
+            &self.own.records.gateway(),
             self.place.address,
             &self.taken,
             &self.host,
@@ -180,19 +180,17 @@ impl Peers {
 
     /// Gives this node's tasks other ways out if another node has turned out to have theirs.
     fn resolve_gateway_conflict(&mut self) {
-        let is_settled = self.pending_drain.is_none();
-        if let Some(part) = self.assigned.take_if(|_| is_settled) {
-            if self.gateway() == self.own.gateway() {
-                self.assigned = Some(part);
-            } else {
-                self.assign(part);
-            }
+        if self.pending_drain.is_none()
+            && let Some(part) = self.assigned.clone()
+            && self.gateway() != self.own.records.gateway()
+        {
+            self.assign(&part);
         }
     }
 
     /// Puts another version of the file into the place of the last, after its backends have taken leave.
     fn replace(&mut self, next: Own) {
-        let (before, after) = (self.own.backends(), next.backends());
+        let (before, after) = (self.own.records.backends(), next.records.backends());
         let leaving: BTreeSet<_> = before.difference(&after).cloned().collect();
         if leaving.is_empty() {
             self.pending_drain = None;
@@ -312,7 +310,7 @@ impl Peers {
     pub(super) fn depart(&mut self, ack: oneshot::Sender<Acknowledgement>) -> usize {
         self.departs = true;
         self.asking.push(ack);
-        let backends = self.own.backends().into_iter();
+        let backends = self.own.records.backends().into_iter();
         let endpoints: BTreeSet<_> = backends.map(|(_, endpoint)| endpoint).collect();
         endpoints.len()
     }
@@ -367,8 +365,7 @@ impl Peers {
                 || self.unattached.contains(endpoint)
                 || pending_drain.is_some_and(|pending_drain| pending_drain.leaving.contains(&pair))
         };
-        let (part, missing) = self.own.present(leaves);
-        (record::cut(part), missing)
+        self.own.present(leaves)
     }
 
     /// Publishes this node's part of the applied merge and acknowledges the peers' parts. Backends that are
@@ -384,12 +381,12 @@ impl Peers {
             return;
         }
         let snapshot = self.receive();
-        let said = published(&snapshot, &self.place.node);
-        if joined.records != said {
+        let known = published(&snapshot, &self.place.node);
+        if joined.records != known {
             // Records received meanwhile may conflict with the new local ones.
             joined.publishable = publishable(&joined.records, self.store.update(&self.feed.owners));
         }
-        let changes = changes(&said, &joined.publishable);
+        let changes = changes(&known, &joined.publishable);
         self.joined = Some(joined);
         let asking = std::mem::take(&mut self.asking);
         if !asking.is_empty() {
@@ -433,7 +430,7 @@ impl Peers {
         };
         let round = self.loads.round(topology, &owners, carried);
         for refusal in &round.refusals {
-            debug!(owner = %refusal.owner, record = refusal.key, "not believed: {}", refusal.why);
+            debug!(owner = %refusal.owner, record = refusal.key, "record refused: {}", refusal.why);
         }
         if !round.changes.is_empty()
             && let Err(error) = self.cluster.write(round.changes).await
@@ -447,12 +444,10 @@ impl Peers {
     pub(super) async fn leave(mut self) -> Option<Loaded> {
         self.memory.erase();
         self.cluster.leave().await;
-        let alone = self
-            .own
-            .assigned(raw::Topology::default(), &self.place)
-            .ok()?;
-        let topology = topology::validate(&alone.present(|_, _| false).0).ok()?;
-        Some(alone.within(topology))
+        Some(
+            self.own
+                .within(OwnRecords::empty(&self.place).alone().ok()?),
+        )
     }
 
     /// Ends this node's part in gossip. To the others it dies, unless it has taken leave.
@@ -503,12 +498,12 @@ async fn ask(
     Ok(())
 }
 
-fn changes(said: &Records, records: &Records) -> Vec<Change> {
-    let gone = said.keys().filter(|key| !records.contains_key(*key));
+fn changes(known: &Records, records: &Records) -> Vec<Change> {
+    let gone = known.keys().filter(|key| !records.contains_key(*key));
     let gone = gone.map(|key| (key.clone(), None));
     let new = records
         .iter()
-        .filter(|(key, body)| said.get(*key) != Some(body));
+        .filter(|(key, body)| known.get(*key) != Some(body));
     let new = new.map(|(key, body)| (key.clone(), Some(Arc::clone(body))));
     gone.chain(new).collect()
 }

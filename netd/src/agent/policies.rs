@@ -10,7 +10,7 @@ use dataplane::traffic::open_connections;
 use dns::server::Resolved;
 use model::policy::{Destination, TaskPolicy};
 use tokio::sync::watch;
-use topology::{NAMESPACES, raw};
+use topology::{NAMESPACES, NodePart};
 use tracing::warn;
 
 use super::saved::{Saved, now_ms};
@@ -61,7 +61,7 @@ impl Policies {
 
     /// Takes the policies in an assignment, and forgets tasks whose namespaces are gone. Returns whether the policy
     /// of a task has changed.
-    pub(super) fn update(&mut self, part: &raw::Topology) -> bool {
+    pub(super) fn update(&mut self, part: &NodePart) -> bool {
         let has_changed = self.all.change(|all| {
             all.retain(|namespace, _| namespace.exists());
             let mut has_changed = false;
@@ -207,7 +207,7 @@ mod tests {
         let mut spec = ServiceSpec::new("web".parse().unwrap(), &["serve"]);
         spec.labels
             .insert("netd.allow.to".to_owned(), "*.example.com".to_owned());
-        let mut part = raw::Topology::default();
+        let mut part = NodePart::default();
         part.policies.insert(
             "gone".to_owned(),
             TaskPolicy::new("web".to_owned(), Some(&spec), &[]),

@@ -6,11 +6,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use gossip::Body;
 use ipnetwork::IpNetwork;
-use model::EndpointName;
 use topology::cluster::Refusal;
-use topology::raw::{self, Field, Located};
-use topology::{NAMESPACES, Place, Problem, Topology};
+use topology::record::OwnRecords;
+use topology::{NodePart, Place, Problem, Topology};
 
 use super::LoadError;
 use super::load::{Loaded, fault_message, namespace_fault};
@@ -24,8 +24,8 @@ const ASSIGNMENT: &str = "the node's assignment";
 #[derive(Clone, Debug)]
 pub(crate) struct Own {
     file: PathBuf,
-    part: raw::Topology,
-    /// Objects of an assignment that are not in `part`.
+    pub(crate) records: OwnRecords,
+    /// Objects of an assignment that are not in `records`.
     pub(crate) refusals: Vec<Refusal>,
 }
 
@@ -47,16 +47,14 @@ impl Own {
             Err(cause) => return Err(vec![error(0, cause.to_string())]),
         };
         let (written, mistakes) = parse(&text);
-        let completed = topology::complete(written, place);
-        let checked = completed.and_then(|part| topology::validate(&part).map(|_| part));
         let mistake = |it: Mistake| error(it.line, it.message);
         let mut errors: Vec<_> = mistakes.into_iter().map(mistake).collect();
         let problem = |it: &Problem| error(it.line, it.to_string());
-        match checked {
-            Ok(part) if errors.is_empty() => {
+        match OwnRecords::of_file(written, place) {
+            Ok(records) if errors.is_empty() => {
                 return Ok(Self {
                     file: file.to_owned(),
-                    part,
+                    records,
                     refusals: Vec::new(),
                 });
             }
@@ -74,14 +72,15 @@ impl Own {
     /// When the node itself or the ingress network is invalid.
     pub(crate) fn assigned(
         &self,
-        part: raw::Topology,
+        part: &NodePart,
+        blocks: &[IpNetwork],
         place: &Place,
     ) -> Result<Self, Vec<LoadError>> {
         let file = PathBuf::from(ASSIGNMENT);
-        match node::agent::complete(part, &self.part, place) {
-            Ok((part, refusals)) => Ok(Self {
+        match self.records.assigned(part, blocks, place) {
+            Ok((records, refusals)) => Ok(Self {
                 file,
-                part,
+                records,
                 refusals,
             }),
             Err(problems) => {
@@ -96,214 +95,50 @@ impl Own {
     }
 
     /// Uses the node's saved records until the file has been read.
-    pub(crate) fn remembered(file: &Path, said: raw::Topology, place: &Place) -> Self {
-        let part = if said.nodes.is_empty() {
-            // An empty file is always valid.
-            topology::complete(raw::Topology::default(), place).unwrap_or_default()
-        } else {
-            said
-        };
+    pub(crate) fn remembered(file: &Path, saved: &BTreeMap<String, Body>, place: &Place) -> Self {
         Self {
             file: file.to_owned(),
-            part,
+            records: OwnRecords::decode(saved).unwrap_or_else(|| OwnRecords::empty(place)),
             refusals: Vec::new(),
         }
     }
 
-    /// The blocks of addresses by which the node's tasks leave it.
-    pub(crate) fn gateway(&self) -> Vec<IpNetwork> {
-        let blocks = self.part.nodes.iter().flat_map(|it| &it.value.gateway);
-        blocks.filter_map(|it| it.value.parse().ok()).collect()
-    }
-
-    /// Services, each with the endpoints that back it here.
-    pub(crate) fn backends(&self) -> BTreeSet<(String, String)> {
-        let mut backends = BTreeSet::new();
-        for service in &self.part.services {
-            let name = service.value.name.given().map(|it| it.value.clone());
-            let name = name.unwrap_or_default();
-            let endpoints = service.value.backends.iter();
-            let endpoints = endpoints.filter_map(|it| endpoint(&it.value));
-            backends.extend(endpoints.map(|it| (name.clone(), it.to_owned())));
-        }
-        backends
-    }
-
-    /// Returns the part that can be published now; endpoints without a namespace are omitted and reported. `drains`
+    /// Returns the records that can be published now; endpoints without a namespace are omitted and reported. `drains`
     /// decides whether an endpoint of a service is draining.
     pub(crate) fn present(
         &self,
         drains: impl Fn(&str, &str) -> bool,
-    ) -> (raw::Topology, Vec<LoadError>) {
-        let mut part = self.part.clone();
-        let mut missing = Vec::new();
-        part.endpoints.retain(|endpoint| {
-            let Some(namespace) = endpoint.value.namespace.given() else {
-                return false;
-            };
-            let path = Path::new(NAMESPACES).join(&namespace.value);
-            let fault = namespace_fault(&path);
-            if fault.is_some() && self.file == Path::new(ASSIGNMENT) {
+    ) -> (BTreeMap<String, Body>, Vec<LoadError>) {
+        let (mut present, mut missing) = (BTreeSet::new(), Vec::new());
+        for endpoint in self.records.endpoints() {
+            match namespace_fault(&endpoint.namespace) {
+                None => drop(present.insert(endpoint.name)),
                 // Its task has just ended, and is about to leave the assignment.
-                return false;
-            }
-            missing.extend(fault.iter().map(|fault| LoadError {
-                file: self.file.clone(),
-                line: namespace.line,
-                message: fault_message(&path, fault),
-            }));
-            fault.is_none()
-        });
-        let there: BTreeSet<String> = part.endpoints.iter().filter_map(name).collect();
-        for service in &mut part.services {
-            let name = service.value.name.given().map(|it| it.value.clone());
-            let name = name.unwrap_or_default();
-            let backends = &mut service.value.backends;
-            backends.retain(|it| endpoint(&it.value).is_some_and(|name| there.contains(name)));
-            for Located { line, value } in backends {
-                if endpoint(value).is_some_and(|endpoint| drains(&name, endpoint)) {
-                    let state = model::BackendState::Draining.as_str().to_owned();
-                    value.state = Field::Given(Located {
-                        line: *line,
-                        value: state,
-                    });
-                }
+                Some(_) if self.file == Path::new(ASSIGNMENT) => {}
+                Some(fault) => missing.push(LoadError {
+                    file: self.file.clone(),
+                    line: endpoint.line,
+                    message: fault_message(&endpoint.namespace, &fault),
+                }),
             }
         }
-        (part, missing)
+        (self.records.encode(&present, drains), missing)
     }
 
     /// The whole cluster, as far as problems of it are this file's.
     pub(crate) fn within(&self, topology: Topology) -> Loaded {
-        let line = |it: &Located<raw::Endpoint>| {
-            let name: EndpointName = name(it)?.parse().ok()?;
-            Some((name, it.value.namespace.given()?.line))
-        };
-        let namespaces: BTreeMap<_, _> = self.part.endpoints.iter().filter_map(line).collect();
+        let lines = self
+            .records
+            .endpoints()
+            .filter_map(|it| Some((it.name.parse().ok()?, it.line)));
         Loaded {
             topology: Arc::new(topology),
             file: self.file.clone(),
-            namespaces,
+            namespaces: lines.collect(),
         }
     }
 
-    /// Whether the file has an endpoint of this name.
     pub(crate) fn has(&self, endpoint: &str) -> bool {
-        let names = self.part.endpoints.iter().filter_map(name);
-        names.into_iter().any(|name| name == endpoint)
-    }
-}
-
-fn name(endpoint: &Located<raw::Endpoint>) -> Option<String> {
-    Some(endpoint.value.name.given()?.value.clone())
-}
-
-fn endpoint(backend: &raw::Backend) -> Option<&str> {
-    Some(backend.endpoint.given()?.value.as_str())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FILE: &str = r#"
-[[network]]
-name = "app"
-vni = 4097
-subnets = ["10.0.1.0/24"]
-
-[[endpoint]]
-name = "web-1"
-namespace = "/proc/self/ns/net"
-network = "app"
-addresses = ["10.0.1.11"]
-
-[[endpoint]]
-name = "web-2"
-namespace = "netd-unit-no-such"
-network = "app"
-addresses = ["10.0.1.12"]
-
-[[service]]
-name = "web"
-network = "app"
-vips = ["10.0.1.2"]
-backends = ["web-1", "web-2"]
-
-[[service]]
-name = "api"
-network = "app"
-vips = ["10.0.1.3"]
-backends = ["web-1"]
-"#;
-
-    fn place() -> Place {
-        Place {
-            node: "n1".parse().unwrap(),
-            address: [192, 0, 2, 11].into(),
-        }
-    }
-
-    fn own(text: &str) -> Result<Own, Vec<LoadError>> {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("local.toml");
-        fs::write(&file, text).unwrap();
-        Own::read(&file, &place())
-    }
-
-    /// The states of the backends that are told, by service.
-    fn told(part: &raw::Topology) -> Vec<(String, Vec<String>)> {
-        let state = |it: &Located<raw::Backend>| {
-            let state = it
-                .value
-                .state
-                .given()
-                .map_or("ready", |it| it.value.as_str());
-            format!("{} {state}", endpoint(&it.value).unwrap())
-        };
-        let service = |it: &Located<raw::Service>| {
-            let name = it.value.name.given().unwrap().value.clone();
-            (name, it.value.backends.iter().map(state).collect())
-        };
-        part.services.iter().map(service).collect()
-    }
-
-    #[test]
-    fn an_endpoint_without_namespace_is_told_to_nobody_but_the_operator() {
-        let (part, missing) = own(FILE).unwrap().present(|_, _| false);
-        let ready = vec!["web-1 ready".to_owned()];
-        assert_eq!(
-            told(&part),
-            [("web".to_owned(), ready.clone()), ("api".to_owned(), ready)]
-        );
-        assert_eq!(part.endpoints.len(), 1);
-        assert!(missing[0].message.contains("does not exist"), "{missing:?}");
-        assert_eq!(missing[0].line, 15);
-    }
-
-    #[test]
-    fn a_backend_drains_in_the_service_that_it_leaves() {
-        let (part, _) = own(FILE).unwrap().present(|service, _| service == "api");
-        let states: Vec<_> = told(&part).into_iter().flat_map(|it| it.1).collect();
-        assert_eq!(states, ["web-1 ready", "web-1 draining"]);
-    }
-
-    #[test]
-    fn what_was_said_before_stands_in_for_a_file_with_mistakes() {
-        assert!(own(&FILE.replace("vni = 4097", "vni = 0")).is_err());
-        let file = Path::new("local.toml");
-        let said = own(FILE).unwrap().part;
-        let remembered = Own::remembered(file, said, &place());
-        assert_eq!(remembered.backends(), own(FILE).unwrap().backends());
-        let nothing = Own::remembered(file, raw::Topology::default(), &place());
-        let (part, _) = nothing.present(|_, _| false);
-        assert_eq!(topology::validate(&part).unwrap().nodes.len(), 1);
-    }
-
-    #[test]
-    fn a_file_that_is_not_there_says_that_there_is_only_the_node() {
-        let own = Own::read(Path::new("/nonexistent/local.toml"), &place()).unwrap();
-        assert_eq!(own.backends().len(), 0);
-        assert!(!own.has("web-1"));
+        self.records.endpoints().any(|it| it.name == endpoint)
     }
 }

@@ -1,7 +1,5 @@
 //! The topology file's keys.
 
-use std::collections::BTreeMap;
-
 use toml::Spanned;
 use toml::de::DeValue;
 use topology::raw::{
@@ -20,9 +18,6 @@ pub(super) fn parse(text: &str) -> (Topology, Vec<Mistake>) {
 impl Reader {
     fn topology(&mut self, root: &mut Table<'_>) -> Topology {
         Topology {
-            edge: None,
-            zone: None,
-            steering: BTreeMap::new(),
             data_path_port: self.integer(root, "data_path_port"),
             ingress: self
                 .table(root, ("ingress", "[ingress]"))
@@ -33,7 +28,6 @@ impl Reader {
             nodes: self.all(root, ("node", "[[node]]"), Self::node),
             networks: self.all(root, ("network", "[[network]]"), Self::network),
             endpoints: self.all(root, ("endpoint", "[[endpoint]]"), Self::endpoint),
-            policies: BTreeMap::new(),
             services: self.all(root, ("service", "[[service]]"), Self::service),
         }
     }

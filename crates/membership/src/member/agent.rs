@@ -6,7 +6,7 @@ use std::sync::Arc;
 use control::{EncryptingNode, Encryption};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use topology::{Topology, raw};
+use topology::{NodePart, Topology};
 use tunnel::inner_address;
 
 use crate::NodeContext;
@@ -18,7 +18,7 @@ use node::agent::Gossip;
 pub(super) struct AgentInput {
     desired_state: DesiredState,
     /// Endpoints of the node's tasks, as a part of the topology.
-    topology: watch::Receiver<raw::Topology>,
+    topology: watch::Receiver<NodePart>,
     observed: watch::Receiver<Option<Observed>>,
     encryption: EncryptionInput,
 }
@@ -126,7 +126,7 @@ fn has_network(topology: &Topology, vni: u32) -> bool {
 impl AgentInput {
     pub(super) fn new(
         context: &NodeContext,
-        topology: watch::Receiver<raw::Topology>,
+        topology: watch::Receiver<NodePart>,
         encryption: EncryptionInput,
     ) -> Self {
         let observed = context.observed.subscribe();

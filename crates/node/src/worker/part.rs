@@ -10,22 +10,18 @@ use control::{
 use dataplane::{NetId, mac_of, mac_text};
 use model::spec::NetworkUse;
 use model::steering::{Prefer, ServiceSteering};
-use model::{Alias, BackendState, EndpointMode, Id, PublishMode};
-use topology::raw::{self, Field, Located};
+use model::{Alias, BackendState, EndpointMode, Id, NetworkName, PublishMode};
+use topology::{NodePart, NodeSteering, PartEndpoint, PartNetwork, PartService};
 
 use super::files::{default_hostname, facts};
 use super::{namespace_name, policy};
 
-/// This node's part of the topology, in the form of a file. `state` returns a task's current state.
+/// This node's part of the topology. `state` returns a task's current state.
 ///
 /// A task or service on several networks appears once for each: on the first under its own name, on
 /// the others under its name and the network's, with its own name as an alias. One without networks
 /// still has egress and published ports.
-pub fn part(
-    assignment: &Assignment,
-    state: impl Fn(Id) -> TaskState,
-    instance: &str,
-) -> raw::Topology {
+pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: &str) -> NodePart {
     let networks = || assignment.all::<Network>();
     let ingress = networks().find(|network| network.spec.ingress);
     let view = View {
@@ -53,25 +49,28 @@ pub fn part(
             policy::of_task(assignment, task)?,
         ))
     });
-    raw::Topology {
-        policies: policies.collect(),
-        edge: Some(assignment.edge()),
-        zone: assignment
-            .all()
-            .find_map(|it: &Arc<Node>| it.zone().cloned()),
-        steering: assignment
-            .all()
-            .flat_map(|it: &Arc<Service>| steering(assignment, it))
-            .collect(),
-        ingress: ingress.map(|it| ingress_table(it).into()),
-        nodes: assignment.all().map(|it| node(it).into()).collect(),
+    let node = assignment.all::<Node>().next();
+    NodePart {
+        ingress: ingress.map(network),
+        ingress_addresses: node
+            .and_then(|it| it.ingress.clone())
+            .map(|it| it.addresses)
+            .unwrap_or_default(),
         networks: networks()
             .filter(|it| !it.spec.ingress && !it.subnets.is_empty())
-            .map(|it| network(it).into())
+            .map(network)
             .collect(),
-        endpoints: endpoints.map(Into::into).collect(),
-        services: services.map(Into::into).collect(),
-        ..raw::Topology::default()
+        endpoints: endpoints.collect(),
+        services: services.collect(),
+        steering: NodeSteering {
+            zone: node.and_then(|it| it.zone().cloned()),
+            services: assignment
+                .all::<Service>()
+                .flat_map(|it| steering(assignment, it))
+                .collect(),
+        },
+        policies: policies.collect(),
+        edge: Some(assignment.edge()),
     }
 }
 
@@ -126,11 +125,10 @@ pub(super) fn stated_hostname(assignment: &Assignment, task: &Task) -> Option<St
 }
 
 /// The names of a task besides that of its endpoint: its default host name, and the one that its service states.
-fn host_names(assignment: &Assignment, task: &Task) -> Vec<Located<String>> {
+fn host_names(assignment: &Assignment, task: &Task) -> Vec<Alias> {
     let stated = stated_hostname(assignment, task);
     let names = [default_hostname(task)].into_iter().chain(stated);
-    let names = names.filter(|it| it.parse::<Alias>().is_ok());
-    names.map(Into::into).collect()
+    names.filter_map(|it| it.parse().ok()).collect()
 }
 
 /// One of the networks that a task and its service are on.
@@ -164,22 +162,20 @@ fn homes<'a>(assignment: &'a Assignment, uses: &'a [NetworkUse]) -> Vec<Home<'a>
 
 impl Home<'_> {
     /// The name and aliases of `name` on this network.
-    fn call(&self, name: &str) -> (String, Vec<Located<String>>) {
-        let aliases = self.aliases.iter().map(|it| it.as_str().into());
+    fn call(&self, name: &str) -> (String, Vec<Alias>) {
+        let aliases = self.aliases.iter().cloned();
         match self.network.filter(|_| !self.is_first) {
             None => (name.to_owned(), aliases.collect()),
             Some(network) => {
-                let own = Some(name).filter(|it| it.parse::<Alias>().is_ok());
-                let own = own.map(Into::into).into_iter();
+                let own = name.parse().into_iter();
                 let name = format!("{name}.{}", network.spec.name);
                 (name, own.chain(aliases).collect())
             }
         }
     }
 
-    fn name(&self) -> Field<String> {
-        let network = self.network.map(|it| it.spec.name.as_str().into());
-        network.unwrap_or(Field::Absent)
+    fn name(&self) -> Option<NetworkName> {
+        self.network.map(|it| it.spec.name.clone())
     }
 }
 
@@ -192,8 +188,12 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    fn endpoints(self, task: &Task) -> Vec<raw::Endpoint> {
-        let addresses = |id| attachment(task, id).map(texts).unwrap_or_default();
+    fn endpoints(self, task: &Task) -> Vec<PartEndpoint> {
+        let addresses = |id| {
+            attachment(task, id)
+                .map(|it| it.addresses.clone())
+                .unwrap_or_default()
+        };
         let endpoint = |home: Home<'_>| {
             // Services have the aliases of their tasks.
             let has_service = task.slot.has_service();
@@ -204,14 +204,14 @@ impl View<'_> {
                 aliases.extend(host_names(self.assignment, task));
             }
             let ingress = self.ingress.filter(|_| home.is_first);
-            raw::Endpoint {
-                name: name.into(),
-                namespace: namespace_name(self.instance, task.id).into(),
+            PartEndpoint {
+                name,
+                task: task.id,
+                namespace: namespace_name(self.instance, task.id),
                 network: home.name(),
                 addresses: home.network.map(|it| addresses(it.id)).unwrap_or_default(),
                 ingress: ingress.map(addresses).unwrap_or_default(),
                 aliases,
-                ..raw::Endpoint::default()
             }
         };
         let homes = homes(self.assignment, &task.spec.networks).into_iter();
@@ -219,25 +219,25 @@ impl View<'_> {
     }
 
     /// Without those that have no address yet, or nothing by which they are reached.
-    fn services(self, service: &Service, mut working: Vec<&Task>) -> Vec<raw::Service> {
+    fn services(self, service: &Service, mut working: Vec<&Task>) -> Vec<PartService> {
         working.retain(|it| !self.clashes(service, it));
         let homes = homes(self.assignment, &service.spec.task.networks).into_iter();
         let services = homes.filter_map(|home| self.service(service, &working, home));
         services.collect()
     }
 
-    fn service(self, service: &Service, tasks: &[&Task], home: Home<'_>) -> Option<raw::Service> {
+    fn service(self, service: &Service, tasks: &[&Task], home: Home<'_>) -> Option<PartService> {
         let id = home.network.map(|it| it.id);
         let vips = service.endpoint.vips.iter();
         let vips = vips.filter(|vip| Some(vip.network) == id);
-        let vips: Vec<Located<String>> = vips.map(|it| it.address.to_string().into()).collect();
+        let vips: Vec<_> = vips.map(|it| it.address).collect();
         let endpoint = &service.spec.endpoint;
         let ports = service.endpoint.ports.iter();
         let ports = ports.filter(|_| home.is_first && self.ingress.is_some());
-        let publish: Vec<_> = ports.map(|it| publish(it).into()).collect();
+        let published: Vec<_> = ports.map(|it| (it.port, it.spec.clone())).collect();
         let is_reached = match id {
             Some(_) => endpoint.mode == EndpointMode::RoundRobin || !vips.is_empty(),
-            None => !publish.is_empty(),
+            None => !published.is_empty(),
         };
         if !is_reached {
             return None;
@@ -249,21 +249,17 @@ impl View<'_> {
         };
         let (name, aliases) = home.call(service.spec.name.as_str());
         let backends = tasks.iter().filter(is_here);
-        Some(raw::Service {
-            name: name.into(),
+        Some(PartService {
+            name,
             network: home.name(),
             // Unlike the service's own count, it goes on when a service takes the name of another that is gone.
-            generation: i64::try_from(service.meta.version)
-                .unwrap_or(i64::MAX)
-                .into(),
+            generation: service.meta.version,
             aliases,
-            endpoint_mode: endpoint.mode.as_str().into(),
+            mode: endpoint.mode,
             vips,
-            algorithm: endpoint.balancing.algorithm.as_str().into(),
-            affinity: i64::from(endpoint.balancing.affinity.seconds()).into(),
-            ports: Field::Absent,
-            publish,
-            backends: backends.map(|it| self.backend(it, home).into()).collect(),
+            balancing: endpoint.balancing,
+            published,
+            backends: backends.map(|it| self.backend(it, home)).collect(),
         })
     }
 
@@ -286,7 +282,7 @@ impl View<'_> {
         })
     }
 
-    fn backend(self, task: &Task, home: Home<'_>) -> raw::Backend {
+    fn backend(self, task: &Task, home: Home<'_>) -> (String, BackendState) {
         let is_wanted = task.desired < TaskState::Shutdown;
         let state = if is_wanted {
             BackendState::Ready
@@ -298,11 +294,7 @@ impl View<'_> {
         let id = home.network.map(|it| it.id);
         let own = own.find(|it| it.network.map(|it| it.id) == id);
         let (name, _) = own.unwrap_or(home).call(&full_name(self.assignment, task));
-        raw::Backend {
-            endpoint: name.into(),
-            weight: Field::Absent,
-            state: state.as_str().into(),
-        }
+        (name, state)
     }
 }
 
@@ -321,63 +313,13 @@ fn attachment(task: &Task, network: Id) -> Option<&Attachment> {
     task.attachments.iter().find(|it| it.network == network)
 }
 
-fn texts(attachment: &Attachment) -> Vec<Located<String>> {
-    let addresses = attachment.addresses.iter();
-    addresses.map(|it| it.to_string().into()).collect()
-}
-
-fn ingress_table(network: &Network) -> raw::Ingress {
-    raw::Ingress {
-        vni: vni(network),
-        subnets: subnets(network),
-    }
-}
-
-fn node(node: &Arc<Node>) -> raw::Node {
-    raw::Node {
-        ingress: node.ingress.as_ref().map(texts).unwrap_or_default(),
-        ..raw::Node::default()
-    }
-}
-
-fn network(network: &Network) -> raw::Network {
-    let mtu = network.spec.mtu;
-    raw::Network {
-        name: network.spec.name.as_str().into(),
-        vni: vni(network),
-        subnets: subnets(network),
-        internal: network.spec.internal.into(),
-        mtu: mtu.map_or(Field::Absent, |mtu| i64::from(mtu).into()),
-        socket_lb: Field::Absent,
-    }
-}
-
-fn vni(network: &Network) -> Field<i64> {
-    let vni = network.vni;
-    vni.map_or(Field::Absent, |vni| i64::from(vni.get()).into())
-}
-
-fn subnets(network: &Network) -> Field<Vec<Located<String>>> {
-    let subnets = network.subnets.iter().map(|it| it.to_string().into());
-    subnets.collect::<Vec<_>>().into()
-}
-
-fn publish(Published { spec, port }: &Published) -> raw::Publish {
-    let from = spec.from.iter().map(|it| it.to_string().into());
-    let from = (!spec.from.is_empty()).then(|| from.collect::<Vec<_>>());
-    raw::Publish {
-        port: raw::Port {
-            port: i64::from(port.get()).into(),
-            target: i64::from(spec.target.get()).into(),
-            protocol: spec.protocol.as_str().into(),
-        },
-        algorithm: spec.balancing.algorithm.as_str().into(),
-        affinity: i64::from(spec.balancing.affinity.seconds()).into(),
-        mode: spec.mode.as_str().into(),
-        nodes: Field::Absent,
-        addresses: Field::Absent,
-        returns: spec.returns.as_str().into(),
-        from: from.map_or(Field::Absent, Into::into),
+fn network(network: &Arc<Network>) -> PartNetwork {
+    PartNetwork {
+        name: network.spec.name.clone(),
+        vni: network.vni,
+        subnets: network.subnets.clone(),
+        internal: network.spec.internal,
+        mtu: network.spec.mtu,
     }
 }
 

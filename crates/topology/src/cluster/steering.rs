@@ -6,9 +6,8 @@ use model::ServiceName;
 use model::steering::{ServiceSteering, Steering};
 
 use super::Owner;
-use crate::raw::Topology;
+use crate::part::NodeSteering;
 use crate::record::SERVICE;
-use crate::record::steering::add;
 
 /// Joins the records of all nodes. Dead nodes count only for services that no live node has: they would keep a
 /// setting that has been removed.
@@ -16,14 +15,11 @@ pub(super) fn join(owners: &[Owner<'_>]) -> Steering {
     let mut steering = Steering::default();
     let mut newest = BTreeMap::<String, (bool, ServiceSteering)>::new();
     for owner in owners {
-        let mut file = Topology::default();
-        for (key, body) in &owner.records {
-            add(&mut file, key, body);
-        }
-        let zone = file.zone.map(|it| (owner.name.clone(), it));
+        let own = NodeSteering::decode(owner.records.iter().copied());
+        let zone = own.zone.map(|it| (owner.name.clone(), it));
         steering.zones.extend(zone);
         let is_alive = owner.dead_since.is_none();
-        for (name, settings) in file.steering {
+        for (name, settings) in own.services {
             let rank = (is_alive, settings.generation);
             if newest
                 .get(&name)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{decode, encode};
-use crate::raw::Topology;
+use crate::part::NodeSteering;
 
 const ZONE: &str = "zone";
 /// Prefix of the key of a service's settings.
@@ -13,19 +13,29 @@ pub(super) fn has_key(key: &str) -> bool {
     key == ZONE || key.starts_with(STEERING)
 }
 
-pub(super) fn cut(file: &Topology) -> Vec<(String, Arc<[u8]>)> {
-    let zone = file.zone.iter().map(|it| (ZONE.to_owned(), encode(it)));
-    let services = file.steering.iter();
-    let services = services.map(|(name, it)| (format!("{STEERING}{name}"), encode(it)));
-    zone.chain(services).collect()
-}
+impl NodeSteering {
+    /// Its records.
+    pub fn encode(&self) -> impl Iterator<Item = (String, Arc<[u8]>)> {
+        let zone = self.zone.iter().map(|it| (ZONE.to_owned(), encode(it)));
+        zone.chain(
+            self.services
+                .iter()
+                .map(|(name, it)| (format!("{STEERING}{name}"), encode(it))),
+        )
+    }
 
-/// Adds one of a node's records to its file. Other and malformed records are left out.
-pub(crate) fn add(file: &mut Topology, key: &str, body: &[u8]) {
-    if key == ZONE {
-        file.zone = decode(body).ok();
-    } else if let Some(name) = key.strip_prefix(STEERING) {
-        let settings = decode(body).ok().map(|it| (name.to_owned(), it));
-        file.steering.extend(settings);
+    /// Other and malformed records are left out.
+    pub(crate) fn decode<'a>(records: impl IntoIterator<Item = (&'a str, &'a Arc<[u8]>)>) -> Self {
+        let mut steering = Self::default();
+        for (key, body) in records {
+            if key == ZONE {
+                steering.zone = decode(body).ok();
+            } else if let Some(name) = key.strip_prefix(STEERING) {
+                steering
+                    .services
+                    .extend(decode(body).ok().map(|it| (name.to_owned(), it)));
+            }
+        }
+        steering
     }
 }

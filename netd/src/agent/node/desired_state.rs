@@ -127,7 +127,7 @@ impl NodeAgent {
             peers.keep_clear_of(&self.desired_state.host);
         }
         if let (Some(peers), Some(part)) = (&mut self.peers, self.desired_state.part.take()) {
-            peers.assign(Arc::unwrap_or_clone(part));
+            peers.assign(&part);
         }
         if self.desired_state.is_alone && self.peers.is_none() {
             self.stay_alone().await;

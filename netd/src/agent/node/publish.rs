@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use dataplane::{Dataplane, Problem, Report};
+use topology::ObjectName;
 use tracing::{debug, error, info, warn};
 
 use super::{NodeAgent, rejections};
@@ -105,14 +106,18 @@ impl NodeAgent {
             .refusals
             .iter()
             .filter(|it| it.owner == self.config.node);
-        let own = own.map(|it| (it.key.clone(), it.why.clone()));
+        let own = own.map(|it| (ObjectName::of_record(&it.key), it.why.clone()));
         let kernel = self
             .current
             .iter()
             .flat_map(|it| rejections::of_kernel(&self.unapplied, it));
         let all = own.chain(kernel).take(rejections::MAX);
-        all.map(|(key, reason)| Rejection::of(&key, reason, part))
-            .collect()
+        all.map(|(name, reason)| Rejection {
+            tasks: part.dependents(&name),
+            object: name.to_string(),
+            reason,
+        })
+        .collect()
     }
 
     /// Publishes the agent's state.

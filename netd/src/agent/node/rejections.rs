@@ -7,7 +7,7 @@ use std::time::Duration;
 use dataplane::{Object, Problem};
 use node::agent::Rejection;
 use tokio::time::Instant;
-use topology::{TaskId, Topology};
+use topology::{ObjectName, TaskId, Topology};
 use tracing::warn;
 
 /// Time for a conflict to pass: other nodes withdraw their records a moment after managers have
@@ -17,30 +17,32 @@ const GRACE: Duration = Duration::from_secs(2);
 /// Most rejections that are listed: a full map may reject thousands of objects for one reason.
 pub(super) const MAX: usize = 256;
 
-/// The objects that the data plane has left out, as keys of records, each with its reason.
+/// The objects that the data plane has left out, each with its reason.
 pub(super) fn of_kernel<'a>(
     unapplied: &'a BTreeMap<Object, Problem>,
     topology: &'a Topology,
-) -> impl Iterator<Item = (String, String)> + 'a {
+) -> impl Iterator<Item = (ObjectName, String)> + 'a {
     let key = |object: &Object| {
         Some(match object {
-            Object::Node(address) => format!("node/{address}"),
-            Object::Address(_, address) => format!("address/{address}"),
-            Object::Policy(identity) => format!("service/{identity}"),
-            Object::Endpoint(name) => format!("endpoint/{name}"),
+            Object::Node(address) => ObjectName::Other(format!("node {address}")),
+            Object::Address(_, address) => ObjectName::Other(format!("address {address}")),
+            Object::Policy(identity) => ObjectName::Service(identity.clone()),
+            Object::Endpoint(name) => ObjectName::Endpoint(name.clone()),
             Object::Network(net) => {
                 let mut networks = topology.networks.iter();
                 let found = networks.find(|(_, it)| it.vni.get() == net.0);
-                found.map_or("ingress".to_owned(), |(name, _)| format!("network/{name}"))
+                found.map_or(ObjectName::Other("ingress".to_owned()), |(name, _)| {
+                    ObjectName::Network(name.to_string())
+                })
             }
             Object::Task(path) => {
                 let is_it = |(id, _): &(&TaskId, _)| id.namespace == *path;
                 let (_, task) = topology.tasks.iter().find(is_it)?;
-                format!("endpoint/{}", task.endpoints.first()?)
+                ObjectName::Endpoint(task.endpoints.first()?.to_string())
             }
             Object::Service(id) => {
                 let mut services = topology.services.iter();
-                format!("service/{}", services.find(|(_, it)| it.id.get() == *id)?.0)
+                ObjectName::Service(services.find(|(_, it)| it.id.get() == *id)?.0.to_string())
             }
         })
     };

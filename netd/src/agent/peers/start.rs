@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use topology::cluster::Store;
 use topology::loads::Loads;
 use topology::record;
-use topology::{Place, raw};
+use topology::{NodePart, Place};
 use tracing::info;
 
 use super::{Drains, Feed, Memory, Peers};
@@ -46,7 +46,7 @@ impl Peers {
     pub(crate) async fn resume(
         config: &Config,
         gossip: &Gossip,
-        assigned: Option<(&raw::Topology, &HostNetworks)>,
+        assigned: Option<(&NodePart, &HostNetworks)>,
     ) -> Result<Self> {
         let address = match gossip.address {
             Some(address) => address,
@@ -54,26 +54,22 @@ impl Peers {
         };
         let mut memory = Memory::load(&config.state_dir, &config.node);
         memory.has_managers = config.source.is_managed();
-        let mut said = memory.records(&config.node);
+        let mut saved = memory.records(&config.node);
         let place = Place {
             node: config.node.clone(),
             address,
         };
         let drains = Drains::load(&config.state_dir);
-        let mut own = Own::remembered(&config.topology, record::join(&said), &place);
-        if !said.is_empty()
+        let mut own = Own::remembered(&config.topology, &saved, &place);
+        if !saved.is_empty()
             && let Some((part, host)) = assigned
         {
-            let mut part = part.clone();
-            gateway::put(
-                &mut part,
-                &gateway::choose(&own.gateway(), address, &[], host),
-            );
-            if let Ok(assigned) = own.assigned(part, &place) {
+            let blocks = gateway::choose(&own.records.gateway(), address, &[], host);
+            if let Ok(assigned) = own.assigned(part, &blocks, &place) {
                 own = assigned;
-                let (part, _) = own.present(|_, endpoint| drains.names().contains(endpoint));
-                said = record::cut(part);
-                super::take_oversized(&mut said, &place.node);
+                (saved, _) = own.present(|_, endpoint| drains.names().contains(endpoint));
+
+                super::take_oversized(&mut saved, &place.node);
             }
         }
         let listen = SocketAddr::new(address, gossip.port.get());
@@ -81,7 +77,7 @@ impl Peers {
         let settings = Settings {
             bind: SocketAddr::new(config.private_address.unwrap_or(address), listen.port()),
             data_path_port: gossip.data_path_port.get(),
-            records: said
+            records: saved
                 .iter()
                 .map(|(key, body)| (key.clone(), Some(body.clone())))
                 .collect(),
@@ -157,9 +153,11 @@ fn former_members(discovery: &Discovery, memory: &Memory) -> Vec<Seed> {
         return seeds;
     }
     for node in memory.nodes() {
-        let said = record::join(&memory.records(node));
-        let addresses = said.nodes.iter().filter_map(|it| it.value.address.given());
-        seeds.extend(addresses.filter_map(|address| address.value.parse().ok()));
+        let addresses = memory
+            .records(node)
+            .get(record::NODE)
+            .and_then(|it| record::node_addresses(it));
+        seeds.extend(addresses.and_then(|(address, _)| address.to_string().parse().ok()));
     }
     seeds
 }

@@ -117,6 +117,8 @@ fn records(part: &raw::Topology, node: u8) -> RecordMap {
 
 struct History {
     rng: Rng,
+    /// Each node publishes it with its next change.
+    steering: topology::NodeSteering,
     parts: BTreeMap<u8, raw::Topology>,
     owners: Owners,
     policies: PolicyInput,
@@ -154,7 +156,8 @@ impl History {
                 );
             }
         }
-        let (next, is_whole) = (records(&part, node), self.below(4) > 0);
+        let (mut next, is_whole) = (records(&part, node), self.below(4) > 0);
+        next.extend(self.steering.encode());
         for (key, _, body) in changes(&owner.records.clone(), &next) {
             if is_whole || self.below(2) == 0 {
                 owner.records.set(key.clone(), body.cloned());
@@ -172,7 +175,7 @@ impl History {
             0 => part.networks[0].value.vni = 6000.into(),
             1 => part.networks.truncate(1),
             2 => part.ingress.as_mut().unwrap().value.vni = 7000.into(),
-            3 | 4 => part.zone = Some(self.below(2).to_string()),
+            3 | 4 => self.steering.zone = Some(self.below(2).to_string()),
             _ => (part.ingress, part.networks) = (empty_part().ingress, empty_part().networks),
         }
     }
@@ -199,7 +202,8 @@ impl History {
                     prefer: "zone".parse().unwrap(),
                     ..Default::default()
                 };
-                part.steering
+                self.steering
+                    .services
                     .insert(service.name.given().unwrap().value.clone(), settings);
             }
             _ => drop(part.services.remove(index)),
@@ -271,6 +275,7 @@ fn differences_give_the_result_of_the_whole_computation() {
     let seeds = std::env::var("NETD_TEST_SEED").map_or(0, |it| it.parse::<u64>().unwrap()) * 30;
     for seed in seeds..seeds + 30 {
         let mut history = History {
+            steering: topology::NodeSteering::default(),
             rng: Rng::new(seed),
             parts: BTreeMap::new(),
             owners: Owners::new(),

@@ -88,8 +88,10 @@ fn topology(world: &World, state: TaskState) -> Topology {
         node: "n1".parse().unwrap(),
         address: [192, 0, 2, 11].into(),
     };
-    let (own, _) = crate::agent::complete(part, &raw::Topology::default(), &place).unwrap();
-    topology::validate(&own).unwrap()
+    let (own, _) = topology::record::OwnRecords::default()
+        .assigned(&part, &["172.30.11.0/24".parse().unwrap()], &place)
+        .unwrap();
+    own.alone().unwrap()
 }
 
 #[test]

@@ -11,9 +11,9 @@ use gossip::{Rng, limits};
 use ipnetwork::IpNetwork;
 use model::spec::{ClusterSpec, Mode, NetworkSpec, NetworkUse, PublishSpec, SubnetSpec};
 use model::{EndpointMode, HostNetworks, NodeName, Protocol, PublishMode, Returns, Sources};
+use topology::Place;
 use topology::cluster::{Cluster as Joined, Owner, join};
 use topology::record;
-use topology::{Place, raw};
 
 use super::*;
 use crate::gateway;
@@ -282,17 +282,17 @@ impl Sites {
     fn joined(&self) -> Joined {
         let records = self.working().map(|(id, site)| {
             let assignment = Assignment::of(&self.state, id);
-            let mut part = part(&assignment, |_| TaskState::Running, &name(id));
-            gateway::put(&mut part, &site.gateway);
+            let part = part(&assignment, |_| TaskState::Running, &name(id));
+
             let node: NodeName = name(id).parse().unwrap();
             let place = Place {
                 node: node.clone(),
                 address: site.address,
             };
-            let completed = crate::agent::complete(part, &raw::Topology::default(), &place);
+            let completed = record::OwnRecords::default().assigned(&part, &site.gateway, &place);
             let (own, refusals) = completed.unwrap();
             assert_eq!(refusals, []);
-            let records = record::cut(own);
+            let records = own.encode(&own.endpoints().map(|it| it.name).collect(), |_, _| false);
             let fits = |(key, body): (&String, &Arc<[u8]>)| {
                 key.len() <= limits::KEY && body.len() <= limits::BODY
             };

@@ -1,0 +1,268 @@
+//! Encodes an assignment in the form that records have had since the first release: that of a file.
+
+use std::collections::BTreeMap;
+
+use ipnetwork::IpNetwork;
+use model::spec::PublishSpec;
+use model::{EndpointMode, NetworkName, Port};
+
+use super::own::{OwnRecords, text};
+use super::{ENDPOINT, SERVICE};
+use crate::object::Refusal;
+use crate::raw::{self, Field, Located};
+use crate::{
+    NodePart, PartEndpoint, PartNetwork, PartService, Place, Problem, ProblemKind, complete,
+    validate,
+};
+
+impl OwnRecords {
+    /// The records that follow these for an assignment, and the objects that have none since they lack an address. Other
+    /// faults of single objects are found by the join.
+    ///
+    /// # Errors
+    /// When the node itself or the ingress network is invalid, on which all objects depend.
+    pub fn assigned(
+        &self,
+        part: &NodePart,
+        blocks: &[IpNetwork],
+        place: &Place,
+    ) -> Result<(Self, Vec<Refusal>), Vec<Problem>> {
+        let (mut file, refusals) = objects(part, place);
+        file.nodes.push(
+            raw::Node {
+                gateway: texts(blocks),
+                ingress: texts(&part.ingress_addresses),
+                ..raw::Node::default()
+            }
+            .into(),
+        );
+        // There is no pool for all nodes: it could contain the address of one.
+        file.gateway = Some(raw::Gateway::default().into());
+        self.keep_gateway_addresses(&mut file, blocks);
+        let mut file = complete(file, place)?;
+        // Only now, since managers assign its addresses: they need no defaults.
+        file.ingress = part.ingress.as_ref().map(network).map(|it| {
+            raw::Ingress {
+                vni: it.vni,
+                subnets: it.subnets,
+            }
+            .into()
+        });
+        validate(&raw::Topology {
+            ingress: file.ingress.clone(),
+            gateway: file.gateway.clone(),
+            nodes: file.nodes.clone(),
+            ..raw::Topology::default()
+        })?;
+        Ok((
+            Self {
+                file,
+                steering: part.steering.clone(),
+            },
+            refusals,
+        ))
+    }
+
+    /// Without this a new task could take the address of a running one, whose name hashes alike.
+    fn keep_gateway_addresses(&self, next: &mut raw::Topology, blocks: &[IpNetwork]) {
+        let addressed = self
+            .file
+            .endpoints
+            .iter()
+            .map(|it| &it.value)
+            .filter(|it| !it.gateway.is_empty());
+        let mut known = BTreeMap::from_iter(addressed.map(|it| (text(&it.namespace), &it.gateway)));
+        let stays = |it: &&Located<String>| {
+            it.value
+                .parse()
+                .is_ok_and(|address| blocks.iter().any(|it| it.contains(address)))
+        };
+        for Located { value, .. } in &mut next.endpoints {
+            value.gateway.extend(
+                known
+                    .remove(text(&value.namespace))
+                    .into_iter()
+                    .flatten()
+                    .filter(stays)
+                    .cloned(),
+            );
+        }
+    }
+}
+
+fn objects(part: &NodePart, place: &Place) -> (raw::Topology, Vec<Refusal>) {
+    let (mut file, mut refusals) = (raw::Topology::default(), Vec::new());
+    let needed = |name| part.network(name).map_or(0, |it| it.subnets.len());
+    let mut refuse = |record, noun, key| {
+        refusals.push(Refusal {
+            owner: place.node.clone(),
+            key: record,
+            why: ProblemKind::AddressNeeded { noun, key }.to_string(),
+        })
+    };
+    file.networks
+        .extend(part.networks.iter().map(|it| network(it).into()));
+    for it in &part.endpoints {
+        if it.addresses.len() < needed(it.network.as_ref()) {
+            refuse([ENDPOINT, &it.name].concat(), "endpoint", "addresses");
+        } else {
+            file.endpoints.push(endpoint(it).into());
+        }
+    }
+    for it in &part.services {
+        if it.mode == EndpointMode::Vip && it.vips.len() < needed(it.network.as_ref()) {
+            refuse([SERVICE, &it.name].concat(), "service", "vips");
+        } else {
+            file.services.push(service(it).into());
+        }
+    }
+    (file, refusals)
+}
+
+fn network(network: &PartNetwork) -> raw::Network {
+    raw::Network {
+        name: network.name.as_str().into(),
+        vni: network
+            .vni
+            .map_or(Field::Absent, |it| i64::from(it.get()).into()),
+        subnets: texts(&network.subnets).into(),
+        internal: network.internal.into(),
+        mtu: network.mtu.map_or(Field::Absent, |it| i64::from(it).into()),
+        socket_lb: Field::Absent,
+    }
+}
+
+fn endpoint(endpoint: &PartEndpoint) -> raw::Endpoint {
+    raw::Endpoint {
+        name: endpoint.name.as_str().into(),
+        namespace: endpoint.namespace.as_str().into(),
+        network: reference(endpoint.network.as_ref()),
+        addresses: texts(&endpoint.addresses),
+        ingress: texts(&endpoint.ingress),
+        aliases: texts(&endpoint.aliases),
+        ..raw::Endpoint::default()
+    }
+}
+
+fn service(service: &PartService) -> raw::Service {
+    let backends = service.backends.iter().map(|(name, state)| raw::Backend {
+        endpoint: name.as_str().into(),
+        weight: Field::Absent,
+        state: state.as_str().into(),
+    });
+    raw::Service {
+        name: service.name.as_str().into(),
+        network: reference(service.network.as_ref()),
+        generation: i64::try_from(service.generation).unwrap_or(i64::MAX).into(),
+        aliases: texts(&service.aliases),
+        endpoint_mode: service.mode.as_str().into(),
+        vips: texts(&service.vips),
+        algorithm: service.balancing.algorithm.as_str().into(),
+        affinity: i64::from(service.balancing.affinity.seconds()).into(),
+        ports: Field::Absent,
+        publish: service
+            .published
+            .iter()
+            .map(|it| publish(it).into())
+            .collect(),
+        backends: backends.map(Into::into).collect(),
+    }
+}
+
+fn publish((port, spec): &(Port, PublishSpec)) -> raw::Publish {
+    let from = spec.from.iter().map(|it| it.to_string().into());
+    let from = (!spec.from.is_empty()).then(|| from.collect::<Vec<_>>());
+    raw::Publish {
+        port: raw::Port {
+            port: i64::from(port.get()).into(),
+            target: i64::from(spec.target.get()).into(),
+            protocol: spec.protocol.as_str().into(),
+        },
+        algorithm: spec.balancing.algorithm.as_str().into(),
+        affinity: i64::from(spec.balancing.affinity.seconds()).into(),
+        mode: spec.mode.as_str().into(),
+        nodes: Field::Absent,
+        addresses: Field::Absent,
+        returns: spec.returns.as_str().into(),
+        from: from.map_or(Field::Absent, Into::into),
+    }
+}
+
+fn reference(network: Option<&NetworkName>) -> Field<String> {
+    network.map_or(Field::Absent, |it| it.as_str().into())
+}
+
+fn texts(values: &[impl ToString]) -> Vec<Located<String>> {
+    values.iter().map(|it| it.to_string().into()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Id;
+
+    use super::*;
+    use crate::ObjectName;
+
+    /// Tasks with these numbers on a network.
+    fn part(tasks: impl Iterator<Item = u16>) -> NodePart {
+        let endpoint = |number: u16| {
+            let [high, low] = number.to_be_bytes();
+            PartEndpoint {
+                name: format!("web-{number}"),
+                task: Id::new(number.into()),
+                namespace: format!("n1-{number}"),
+                network: "app".parse().ok(),
+                addresses: vec![[10, 0, 1 + high, low].into()],
+                ingress: Vec::new(),
+                aliases: Vec::new(),
+            }
+        };
+        let network = PartNetwork {
+            name: "app".parse().unwrap(),
+            vni: 4097.try_into().ok(),
+            subnets: vec!["10.0.0.0/16".parse().unwrap()],
+            internal: false,
+            mtu: None,
+        };
+        NodePart {
+            networks: vec![network],
+            endpoints: tasks.map(endpoint).collect(),
+            ..NodePart::default()
+        }
+    }
+
+    fn assign(before: &OwnRecords, part: &NodePart, block: &str) -> (OwnRecords, Vec<Refusal>) {
+        let place = Place {
+            node: "n1".parse().unwrap(),
+            address: [192, 0, 2, 1].into(),
+        };
+        before
+            .assigned(part, &[block.parse().unwrap()], &place)
+            .unwrap()
+    }
+
+    #[test]
+    fn an_endpoint_without_an_address_fails_alone_and_names_its_task() {
+        let mut part = part(1..=3);
+        part.endpoints[1].addresses.clear();
+        let (own, refusals) = assign(&OwnRecords::default(), &part, "172.30.1.0/24");
+        assert_eq!(
+            Vec::from_iter(own.endpoints().map(|it| it.name)),
+            ["web-1", "web-3"]
+        );
+        let tasks = refusals
+            .iter()
+            .flat_map(|it| part.dependents(&ObjectName::of_record(&it.key)));
+        assert_eq!(Vec::from_iter(tasks), [Id::new(2)]);
+    }
+
+    #[test]
+    fn new_tasks_take_no_gateway_address_from_a_running_one() {
+        let (before, _) = assign(&OwnRecords::default(), &part(100..=200), "172.30.1.0/24");
+        for (tasks, block) in [(200, "172.30.1.0/24"), (1021, "172.30.0.0/22")] {
+            let (after, _) = assign(&before, &part(1..=tasks), block);
+            assert_eq!(after.file.endpoints[99..200], before.file.endpoints);
+            assert_eq!(after.alone().unwrap().tasks.len(), usize::from(tasks));
+        }
+    }
+}
