@@ -26,7 +26,7 @@ use super::{Effort, cpu, fabric, managers, progress};
 use crate::labs;
 
 const NAME: &str = "cluster-scale";
-/// Hosts of simulated nodes, and nodes on each: a node runs 253 tasks at most.
+/// Hosts of simulated nodes, and nodes on each.
 const HOSTS: u8 = 5;
 const NODES: usize = 20;
 /// Published by the one service whose task is real.

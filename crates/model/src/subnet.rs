@@ -6,6 +6,24 @@ use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
 
 use crate::{Family, NetworkName};
 
+/// Prefix lengths of a node's IPv4 gateway block. A narrow block is the node's alone, as all releases demand.
+pub const NARROW_GATEWAY_PREFIX: u8 = 24;
+/// A wide one may overlap the blocks of other nodes, since gateway addresses never leave their node. So a node can widen
+/// its block around the addresses that its tasks have.
+pub const WIDE_GATEWAY_PREFIX: u8 = 22;
+
+/// The number of tasks that an IPv4 gateway block has addresses for.
+#[must_use]
+pub const fn gateway_capacity(prefix: u8) -> usize {
+    (1 << (32 - prefix)) - 3
+}
+
+/// See [`WIDE_GATEWAY_PREFIX`].
+#[must_use]
+pub fn is_wide_gateway(block: IpNetwork) -> bool {
+    block.is_ipv4() && block.prefix() == WIDE_GATEWAY_PREFIX
+}
+
 /// A value that no network can have.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NetworkError {

@@ -1,11 +1,15 @@
 //! The blocks of addresses by which this node's tasks leave it, where managers assign all other addresses.
 //!
 //! They follow from the last octet of the node's address, as where files say what nodes have. Where addresses of two
-//! nodes end alike, or the host uses the block, the node takes another one.
+//! nodes end alike, or the host uses the block, the node takes another one. It takes a wide block when it has more
+//! tasks than a narrow one holds, or when all narrow ones are taken.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::IpNetwork;
+use model::subnet::{
+    NARROW_GATEWAY_PREFIX, WIDE_GATEWAY_PREFIX, gateway_capacity, is_wide_gateway, overlap,
+};
 use model::{Family, HostNetworks, NodeName};
 use swim::Snapshot;
 use topology::record::{NODE, node_addresses};
@@ -24,29 +28,61 @@ pub fn taken(node: &NodeName, snapshot: &Snapshot) -> Vec<IpNetwork> {
     others
         .filter_map(|(_, table)| node_addresses(table.get(NODE)?))
         .flat_map(|(_, blocks)| blocks)
+        .filter(|it| !is_wide_gateway(*it))
         .collect()
 }
 
-/// A block of each family: the present one unless it is taken, else the first that is free.
+/// A block of each family for so many tasks: the present one unless it is taken, else the first that is free. `taken` has
+/// the blocks and the addresses of other nodes.
 pub fn choose(
     present: &[IpNetwork],
+    tasks: usize,
     address: IpAddr,
     taken: &[IpNetwork],
     host: &HostNetworks,
 ) -> Vec<IpNetwork> {
-    let overlaps = |a: IpNetwork, b: IpNetwork| a.contains(b.network()) || b.contains(a.network());
-    let is_taken = |block: IpNetwork| taken.iter().any(|it| overlaps(*it, block));
+    let is_taken = |block| {
+        let may_share =
+            |it: &IpNetwork| is_wide_gateway(block) && it.prefix() == NARROW_GATEWAY_PREFIX;
+        taken.iter().any(|it| overlap(*it, block) && !may_share(it))
+    };
+    let fitted = |block| {
+        if tasks > gateway_capacity(NARROW_GATEWAY_PREFIX) {
+            widened(block)
+        } else {
+            block
+        }
+    };
     let blocks = Family::ALL.into_iter().filter_map(|family| {
-        let mut present = present.iter().copied();
-        let present = present.find(|it| Family::of_subnet(*it) == family);
+        let present = present
+            .iter()
+            .copied()
+            .find(|it| Family::of_subnet(*it) == family);
         let stays = |it: &IpNetwork| !is_taken(*it) && host.conflicting(*it).is_none();
         let is_free = |it: &IpNetwork| !is_taken(*it) && host.overlapping(*it).is_none();
-        present.filter(stays).or_else(|| {
-            let all = candidates(family, last_octet(address));
-            all.iter().copied().find(is_free).or(all.first().copied())
+        present.map(fitted).filter(stays).or_else(|| {
+            let mut all = candidates(family, last_octet(address))
+                .into_iter()
+                .map(fitted);
+            all.clone()
+                .chain(all.clone().map(widened))
+                .find(is_free)
+                .or(all.next())
         })
     });
     blocks.collect()
+}
+
+/// The wide block around one of IPv4. That of IPv6 has room for any number of tasks.
+fn widened(block: IpNetwork) -> IpNetwork {
+    let around = |address| {
+        IpNetwork::new(address, WIDE_GATEWAY_PREFIX)
+            .ok()
+            .filter(IpNetwork::is_ipv4)
+    };
+    around(block.ip())
+        .and_then(|it| around(it.network()))
+        .unwrap_or(block)
 }
 
 /// All blocks of a family, the one that follows from a node's address first, then those that no node has for its own.
@@ -57,7 +93,9 @@ fn candidates(family: Family, octet: u8) -> Vec<IpNetwork> {
         Family::V4 => {
             let [first, second] = POOLS.map(|pool| {
                 let [a, b, ..] = pool.octets();
-                let blocks = numbers.clone().map(move |it| ([a, b, it, 0].into(), 24));
+                let blocks = numbers
+                    .clone()
+                    .map(move |it| ([a, b, it, 0].into(), NARROW_GATEWAY_PREFIX));
                 blocks.filter_map(block).collect::<Vec<_>>()
             });
             let (own, others) = first.split_at(1);
@@ -87,9 +125,42 @@ mod tests {
     fn chosen(present: &[&str], taken: &[&str], host: &str) -> String {
         let read = |all: &[&str]| all.iter().map(|it| it.parse().unwrap()).collect::<Vec<_>>();
         let host = HostNetworks::new(host.split_whitespace().map(|it| it.parse().unwrap()));
-        let blocks = choose(&read(present), [192, 0, 2, 7].into(), &read(taken), &host);
+        let blocks = choose(
+            &read(present),
+            0,
+            [192, 0, 2, 7].into(),
+            &read(taken),
+            &host,
+        );
         let blocks: Vec<_> = blocks.iter().map(ToString::to_string).collect();
         blocks.join(" ")
+    }
+
+    #[test]
+    fn a_block_widens_over_those_of_other_nodes_but_not_over_their_addresses() {
+        let block = |present: &str, tasks, taken: &str| {
+            choose(
+                &[present.parse().unwrap()],
+                tasks,
+                [192, 0, 2, 7].into(),
+                &[taken.parse().unwrap()],
+                &HostNetworks::default(),
+            )[0]
+            .to_string()
+        };
+        assert_eq!(
+            block("172.30.7.0/24", 253, "172.30.6.0/24"),
+            "172.30.7.0/24"
+        );
+        assert_eq!(
+            block("172.30.7.0/24", 254, "172.30.6.0/24"),
+            "172.30.4.0/22"
+        );
+        assert_eq!(block("172.30.4.0/22", 1, "172.30.6.0/24"), "172.30.4.0/22");
+        assert_eq!(
+            block("172.30.7.0/24", 254, "172.30.6.1/32"),
+            "198.19.4.0/22"
+        );
     }
 
     #[test]

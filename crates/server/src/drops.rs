@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use api::{Denial, DropCount, DropSample};
 use dataplane::Identity;
+use model::NodeName;
 
 use super::names::{Names, protocol};
 use super::refusal::Refusal;
@@ -14,8 +15,12 @@ use node::agent;
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<DropCount>, Refusal> {
     let drops = agent.live.drops().await?;
     let topology = agent.state.borrow().topology.clone();
+    let node = agent.state.borrow().node.clone();
     let names = Names::new(topology.as_deref());
-    Ok(drops.iter().map(|drop| count(&names, drop)).collect())
+    Ok(drops
+        .iter()
+        .map(|drop| count(&names, &node, drop))
+        .collect())
 }
 
 pub(crate) async fn denials(agent: &Handle) -> Result<Vec<Denial>, Refusal> {
@@ -46,20 +51,23 @@ pub(crate) fn unnamed(Identity([high, low]): Identity) -> String {
     format!("#{high:08x}{low:08x}")
 }
 
-fn count(names: &Names<'_>, drop: &agent::Drop) -> DropCount {
+fn count(names: &Names<'_>, node: &NodeName, drop: &agent::Drop) -> DropCount {
     DropCount {
         id: drop.number.to_string(),
         name: drop.reason.to_owned(),
         reason: drop.reason.to_owned(),
         count: drop.count,
         description: drop.description.to_owned(),
-        last_sample: drop.last.as_ref().map(|last| sample(names, last)),
+        last_sample: drop.last.as_ref().map(|last| sample(names, node, last)),
     }
 }
 
-fn sample(names: &Names<'_>, sample: &agent::Sample) -> DropSample {
-    let name =
-        |place: Option<SocketAddr>| place.map(|it| names.identity(it.ip())).unwrap_or_default();
+fn sample(names: &Names<'_>, node: &NodeName, sample: &agent::Sample) -> DropSample {
+    let name = |place: Option<SocketAddr>| {
+        place
+            .map(|it| names.identity(it.ip(), node))
+            .unwrap_or_default()
+    };
     DropSample {
         source_name: name(sample.source),
         destination_name: name(sample.destination),

@@ -82,13 +82,14 @@ impl<'a> Names<'a> {
         name.map_or_else(|| address.to_string(), ToString::to_string)
     }
 
-    /// The identity of the service or container that has an address; empty if there is none.
-    pub(super) fn identity(&self, address: IpAddr) -> String {
+    /// The identity of the service or container that has an address on a node; empty if there is none.
+    pub(super) fn identity(&self, address: IpAddr, node: &NodeName) -> String {
         let has = |addresses: &PerFamily<IpAddr>| addresses.iter().any(|it| *it == address);
         let found = self.topology.and_then(|topology| {
             let mut endpoints = topology.endpoints.iter();
-            let endpoint =
-                endpoints.find(|(_, it)| has(&it.addresses) || has(&topology.task_of(it).gateway));
+            let endpoint = endpoints.find(|(_, it)| {
+                has(&it.addresses) || it.task.node == *node && has(&topology.task_of(it).gateway)
+            });
             let service = || topology.services.iter().find(|(_, it)| has(&it.vips));
             let of_endpoint = endpoint.map(|(_, it)| it.identity.to_string());
             of_endpoint.or_else(|| Some(topology::service_identity(service()?.0)))

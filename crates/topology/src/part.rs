@@ -102,6 +102,16 @@ impl NodePart {
             .collect()
     }
 
+    /// The namespaces of the tasks that need a gateway address: all but those on internal networks only.
+    #[must_use]
+    pub fn outbound(&self) -> BTreeSet<&str> {
+        let open = self.endpoints.iter().filter(|it| {
+            self.network(it.network.as_ref())
+                .is_none_or(|it| !it.internal)
+        });
+        open.map(|it| it.namespace.as_str()).collect()
+    }
+
     pub(crate) fn network(&self, name: Option<&NetworkName>) -> Option<&PartNetwork> {
         self.networks.iter().find(|it| Some(&it.name) == name)
     }

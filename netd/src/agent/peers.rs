@@ -172,6 +172,7 @@ impl Peers {
     fn gateway(&self) -> Vec<IpNetwork> {
         gateway::choose(
             &self.own.records.gateway(),
+            self.assigned().map_or(0, |it| it.outbound().len()),
             self.place.address,
             &self.taken,
             &self.host,

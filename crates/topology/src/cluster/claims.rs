@@ -27,7 +27,7 @@ pub(super) enum Claim<'a> {
     Task(&'a NodeName, &'a Path),
     Address(&'a str, IpAddr),
     Ingress(IpAddr),
-    Gateway(IpAddr),
+    Gateway(&'a NodeName, IpAddr),
     Port(i64),
     /// The users of a network or a node depend on it, but not on each other.
     UsesNetwork(&'a str),
@@ -79,7 +79,7 @@ impl Relations {
                 let namespace = text(&endpoint.namespace).map(|it| Path::new(NAMESPACES).join(it));
                 self.extend(namespace.as_deref().map(|it| Claim::Task(owner, it)));
                 self.extend(addresses(&endpoint.ingress).map(Claim::Ingress));
-                self.extend(addresses(&endpoint.gateway).map(Claim::Gateway));
+                self.extend(addresses(&endpoint.gateway).map(|it| Claim::Gateway(owner, it)));
                 self.attach(&endpoint.network, &endpoint.addresses);
             }
             Record::Service(Located { value: service, .. }) => {

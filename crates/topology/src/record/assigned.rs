@@ -1,9 +1,10 @@
 //! Encodes an assignment in the form that records have had since the first release: that of a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ipnetwork::IpNetwork;
 use model::spec::PublishSpec;
+use model::subnet::{NARROW_GATEWAY_PREFIX, gateway_capacity};
 use model::{EndpointMode, NetworkName, Port};
 
 use super::own::{OwnRecords, text};
@@ -39,7 +40,9 @@ impl OwnRecords {
         // There is no pool for all nodes: it could contain the address of one.
         file.gateway = Some(raw::Gateway::default().into());
         self.keep_gateway_addresses(&mut file, blocks);
+        let spared = spare_gateway_addresses(&mut file, part, place);
         let mut file = complete(file, place)?;
+        file.endpoints.extend(spared);
         // Only now, since managers assign its addresses: they need no defaults.
         file.ingress = part.ingress.as_ref().map(network).map(|it| {
             raw::Ingress {
@@ -88,6 +91,32 @@ impl OwnRecords {
             );
         }
     }
+}
+
+/// Takes out the endpoints that are to get no gateway address. Every task gets one until they may run short.
+fn spare_gateway_addresses(
+    file: &mut raw::Topology,
+    part: &NodePart,
+    place: &Place,
+) -> Vec<Located<raw::Endpoint>> {
+    let tasks = BTreeSet::from_iter(part.endpoints.iter().map(|it| it.task));
+    if tasks.len() <= gateway_capacity(NARROW_GATEWAY_PREFIX) {
+        return Vec::new();
+    }
+    let outbound = part.outbound();
+    let internal = file
+        .endpoints
+        .extract_if(.., |it| !outbound.contains(text(&it.value.namespace)));
+    internal
+        .map(|it| {
+            raw::Endpoint {
+                node: place.node.as_str().into(),
+                gateway: Vec::new(),
+                ..it.value
+            }
+            .into()
+        })
+        .collect()
 }
 
 fn objects(part: &NodePart, place: &Place) -> (raw::Topology, Vec<Refusal>) {
@@ -254,6 +283,24 @@ mod tests {
             .iter()
             .flat_map(|it| part.dependents(&ObjectName::of_record(&it.key)));
         assert_eq!(Vec::from_iter(tasks), [Id::new(2)]);
+    }
+
+    #[test]
+    fn tasks_on_internal_networks_leave_the_gateway_addresses_to_others() {
+        let mut part = part(1..=400);
+        part.networks[0].internal = true;
+        for endpoint in &mut part.endpoints[147..] {
+            (endpoint.network, endpoint.addresses) = (None, Vec::new());
+        }
+        let (own, _) = assign(&OwnRecords::default(), &part, "172.30.1.0/24");
+        let tasks = own.alone().unwrap().tasks;
+        assert_eq!(
+            (
+                tasks.len(),
+                tasks.values().filter(|it| it.gateway.v4.is_some()).count()
+            ),
+            (400, 253)
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
-use model::subnet::{NetworkError, default_pools, overlap};
+use model::subnet::{NARROW_GATEWAY_PREFIX, NetworkError, default_pools, is_wide_gateway, overlap};
 use model::{Carrier, Family, NodeName, PerFamily};
 
 use super::endpoints;
@@ -217,7 +217,7 @@ fn underlay_address(text: &Located<String>, report: &mut Report) -> Option<Locat
 /// Prefix length of the block of one node.
 const fn block_prefix(family: Family) -> u8 {
     match family {
-        Family::V4 => 24,
+        Family::V4 => NARROW_GATEWAY_PREFIX,
         Family::V6 => 64,
     }
 }
@@ -290,6 +290,8 @@ fn check_addresses(nodes: &Nodes, report: &mut Report) {
 /// Blocks of different nodes have to be apart. Those that follow from the file's order are.
 fn check_blocks(nodes: &Nodes, report: &mut Report) {
     let mut blocks: Vec<Range> = nodes.blocks().collect();
+    // Clusters with managers have no pools.
+    blocks.retain(|it| !(nodes.pools.is_empty() && is_wide_gateway(it.subnet)));
     blocks.sort_by_key(|block| block.line);
     let given = blocks.partition_point(|block| block.line.is_none());
     for index in given..blocks.len() {

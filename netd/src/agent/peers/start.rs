@@ -64,7 +64,13 @@ impl Peers {
         if !saved.is_empty()
             && let Some((part, host)) = assigned
         {
-            let blocks = gateway::choose(&own.records.gateway(), address, &[], host);
+            let blocks = gateway::choose(
+                &own.records.gateway(),
+                part.outbound().len(),
+                address,
+                &[],
+                host,
+            );
             if let Ok(assigned) = own.assigned(part, &blocks, &place) {
                 own = assigned;
                 (saved, _) = own.present(|_, endpoint| drains.names().contains(endpoint));

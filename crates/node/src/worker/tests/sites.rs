@@ -143,7 +143,7 @@ impl Sites {
                 others.flat_map(|(_, it)| it.gateway.iter().copied().chain([it.address.into()]));
             let used: Vec<_> = used.collect();
             let site = self.nodes.get_mut(&id).unwrap();
-            site.gateway = gateway::choose(&site.gateway, site.address, &used, &site.host);
+            site.gateway = gateway::choose(&site.gateway, 0, site.address, &used, &site.host);
         }
     }
 
