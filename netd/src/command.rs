@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use dataplane::EncryptedDevice;
+use model::Failure;
 use tokio::runtime::{Builder, Runtime};
 use topology::Place;
 
 use crate::config::{Check, Command, Config, Given, command_line};
-use crate::topology_file::{self, LoadError, Own};
+use crate::topology_file::{self, FileLine, Own};
 use crate::{agent, logging, shutdown, sockets};
 use dns::server::holder;
 
@@ -143,7 +144,7 @@ fn encrypt(instance: &str) -> Result<()> {
     tunnel::serve(open, listener, &place).context("encrypt packets")
 }
 
-fn listed(errors: Vec<LoadError>) -> anyhow::Error {
+fn listed(errors: Vec<Failure<FileLine>>) -> anyhow::Error {
     let lines: Vec<_> = errors.iter().map(ToString::to_string).collect();
     anyhow::Error::msg(lines.join("\n"))
 }

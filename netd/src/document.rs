@@ -2,25 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use model::{Failure, Line};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 use topology::raw::{Field, Located};
-
-/// One mistake in the shape of the document.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Mistake {
-    /// Line, from 1.
-    pub(crate) line: usize,
-    /// Description of the problem.
-    pub(crate) message: String,
-}
 
 /// Turns offsets into lines, and collects mistakes.
 #[derive(Debug)]
 pub(crate) struct Reader {
     /// Offset of the first byte of every line but the first.
     line_starts: Vec<usize>,
-    mistakes: Vec<Mistake>,
+    mistakes: Vec<Failure<Line>>,
 }
 
 /// A table that is being read; the keys that have been asked for are the ones that it may have.
@@ -39,7 +31,7 @@ pub(crate) struct Table<'a> {
 pub(crate) fn read<T: Default>(
     text: &str,
     read: impl FnOnce(&mut Reader, &mut Table<'_>) -> T,
-) -> (T, Vec<Mistake>) {
+) -> (T, Vec<Failure<Line>>) {
     let mut reader = Reader::new(text);
     let (document, errors) = DeTable::parse_recoverable(text);
     for error in &errors {
@@ -76,7 +68,10 @@ impl Reader {
     }
 
     fn mistake(&mut self, line: usize, message: String) {
-        self.mistakes.push(Mistake { line, message });
+        self.mistakes.push(Failure {
+            object: line,
+            cause: message,
+        });
     }
 
     /// Ends a table: whatever has not been asked for does not belong there.

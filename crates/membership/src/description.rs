@@ -8,15 +8,15 @@ use std::time::{Duration, SystemTime};
 
 use control::Description;
 use ipnetwork::IpNetwork;
-use model::HostNetworks;
 use model::spec::Platform;
+use model::{Failure, HostNetworks};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 use super::NodeContext;
 use super::encryption::tunnel_end;
-use node::agent::{Rejection, State};
+use node::agent::{AssignedObject, State};
 
 const BILLION: u64 = 1_000_000_000;
 /// Minimum time between two observations of the host's addresses and routes.
@@ -193,10 +193,10 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
 }
 
 /// The first rejections, and the number of the others: a description has a limited size.
-fn summary(rejections: &[Rejection]) -> String {
+fn summary(rejections: &[Failure<AssignedObject>]) -> String {
     const SHOWN: usize = 3;
     const MAX_TEXT: usize = 512;
-    let text = |rejection: &Rejection| {
+    let text = |rejection: &Failure<AssignedObject>| {
         let mut text = rejection.to_string();
         text.truncate(text.floor_char_boundary(MAX_TEXT));
         text
@@ -235,10 +235,12 @@ mod tests {
 
     #[test]
     fn any_number_of_rejections_fits_into_a_description() {
-        let rejection = Rejection {
-            object: "service web".to_owned(),
-            tasks: Vec::new(),
-            reason: "no room ".repeat(1000),
+        let rejection = Failure {
+            object: AssignedObject {
+                tasks: Vec::new(),
+                name: topology::ObjectName::Service("web".to_owned()),
+            },
+            cause: "no room ".repeat(1000),
         };
         let text = summary(&vec![rejection; 2000]);
         assert!(text.starts_with("service web: no room") && text.contains("and 1997 more"));

@@ -8,6 +8,7 @@ mod carrier;
 mod chain;
 pub mod edge;
 mod exposure;
+mod failure;
 mod family;
 mod host;
 mod id;
@@ -29,6 +30,7 @@ pub use balancing::{
 pub use carrier::{Carrier, UnknownCarrier};
 pub use chain::chain;
 pub use exposure::{EndpointMode, PortMapping, PublishMode, Returns, UnknownEndpointMode};
+pub use failure::{Failure, Line};
 pub use family::{Family, PerFamily};
 pub use host::{HostNetworks, is_private_range};
 pub use id::{BadId, Id};

@@ -16,7 +16,7 @@ pub use live::{
     Answer, Attached, Direction, DrainError, DrainRequest, Drop, Flow, FlowState, Interface, Live,
     Load as BackendLoad, Question, Sample, TraceOrigin, TrafficSums, Transfer, Unanswered,
 };
-pub use state::{Applied, Audit, Load, LoadError, Obstacle, Rejection, Repair, State};
+pub use state::{Applied, AssignedObject, Audit, FileLine, Load, Repair, State};
 
 /// Desired state of this node, set by the managers.
 #[derive(Clone, Debug, Default)]

@@ -208,9 +208,12 @@ impl Worker {
         let rejections = agent
             .map(|it| it.borrow().rejections.clone())
             .unwrap_or_default();
-        let tasks = rejections
-            .iter()
-            .flat_map(|it| it.tasks.iter().map(move |task| (*task, it.to_string())));
+        let tasks = rejections.iter().flat_map(|it| {
+            it.object
+                .tasks
+                .iter()
+                .map(move |task| (*task, it.to_string()))
+        });
         tasks.collect()
     }
 

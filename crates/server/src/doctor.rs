@@ -154,7 +154,7 @@ fn own(state: &agent::State) -> Vec<Finding> {
                 "" => "see netd's log".to_owned(),
                 needed => needed.to_owned(),
             };
-            failed(&it.code, "", it.message.clone(), advice)
+            failed(it.code.as_str(), "", it.message.clone(), advice)
         })
         .collect();
     findings

@@ -20,8 +20,8 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Member>, Refusal> {
         let of = state
             .refusals
             .iter()
-            .filter(|refusal| refusal.owner == *name);
-        of.map(|refusal| format!("{}: {}", refusal.key, refusal.why))
+            .filter(|refusal| refusal.object.owner == *name);
+        of.map(|refusal| format!("{}: {}", refusal.object.key, refusal.cause))
             .collect()
     };
     let encryption = encryption::encryption(agent).unwrap_or_default();

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 
 use dataplane::{Encryption, NetId};
-use model::{BackendId, PerFamily};
+use model::{BackendId, NodeName, PerFamily};
 use topology::{Backend, Topology};
 
 use super::snapshot::INGRESS;

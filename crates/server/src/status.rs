@@ -99,9 +99,11 @@ fn programs(attached: &Attached) -> Vec<Program> {
 
 fn topology(load: &agent::Load) -> Topology {
     let errors = load.errors.iter().map(|error| TopologyError {
-        file: error.file.display().to_string(),
-        line: u32::try_from(error.line).ok().filter(|line| *line > 0),
-        message: error.message.clone(),
+        file: error.object.file.display().to_string(),
+        line: u32::try_from(error.object.line)
+            .ok()
+            .filter(|line| *line > 0),
+        message: error.cause.clone(),
     });
     Topology {
         file: load.file.display().to_string(),
@@ -132,10 +134,10 @@ fn problems(state: &agent::State, silence: Option<Unanswered>) -> Vec<Problem> {
     let mut problems: Vec<_> = state
         .problems
         .iter()
-        .map(|obstacle| Problem {
-            code: obstacle.code.clone(),
-            message: obstacle.message.clone(),
-            needed: obstacle.needed.clone(),
+        .map(|problem| Problem {
+            code: problem.code.as_str().to_owned(),
+            message: problem.message.clone(),
+            needed: problem.needed.clone(),
         })
         .collect();
     if let (Some(silence), true) = (silence, problems.is_empty()) {

@@ -23,7 +23,7 @@ async fn status_tells_what_runs_and_what_is_wrong() {
         ("n1", "static")
     );
     assert_eq!(status.state, NodeState::Degraded);
-    assert_eq!(status.problems[0].code, "forward-policy");
+    assert_eq!(status.problems[0].code, "refused");
     assert_eq!(status.underlay.unwrap().interface, "eth0");
     assert_eq!(status.overlay_mtu, Some(1450));
     assert_eq!(status.programs[0].attached, ["eth0"]);
@@ -405,7 +405,7 @@ async fn doctor_tells_what_netd_knows_and_what_it_finds() {
     let known = &findings[0];
     assert_eq!(
         (known.id.as_str(), known.name.as_str(), known.verdict),
-        ("1", "forward-policy", api::Verdict::Fail)
+        ("1", "refused", api::Verdict::Fail)
     );
     let missing = findings.iter().find(|it| it.name == "bpf-file-system");
     assert_eq!(missing.unwrap().verdict, api::Verdict::Fail);

@@ -23,13 +23,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use model::{NodeName, Port};
+use model::{Failure, NodeName, Port};
 use numbers::NumberIndex;
 pub use owners::{OwnerState, Owners, RecordMap};
 use sources::Sources;
 pub use store::Store;
 
-pub use crate::object::Refusal;
+pub use crate::object::RecordName;
 use crate::validate::validate_noting_allocation;
 use crate::{ProblemKind, Topology};
 
@@ -53,7 +53,7 @@ pub struct Owner<'a> {
 pub struct Cluster {
     pub topology: Topology,
     /// Refused records, in the order of the nodes' names.
-    pub refusals: Vec<Refusal>,
+    pub refusals: Vec<Failure<RecordName>>,
     /// New objects that were refused and must not be published: see [`crate::record::object`].
     pub untold: BTreeSet<String>,
 }
@@ -91,8 +91,8 @@ fn resolve(owners: &[Owner<'_>], data_path_port: Port) -> Resolution {
                     )
                 };
                 // A problem without a line costs the last record, whichever that is.
-                is_entangled |= problems.iter().all(|it| it.line == 0)
-                    || problems.iter().any(|it| is_shortage(&it.kind));
+                is_entangled |= problems.iter().all(|it| it.object == 0)
+                    || problems.iter().any(|it| is_shortage(&it.cause));
                 refusals.extend(sources.refuse(&problems));
             }
         }

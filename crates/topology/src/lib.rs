@@ -21,7 +21,7 @@ pub use local::{
 };
 pub use object::ObjectName;
 pub use part::{NodePart, NodeSteering, PartEndpoint, PartNetwork, PartService};
-pub use problem::{OtherRange, Position, Problem, ProblemKind};
+pub use problem::{OtherRange, Position, ProblemKind};
 pub use topology::{
     Backend, BackendKind, Changes, Endpoint, Frontend, FrontendKind, HOSTNAME_LENGTH, Ingress,
     LocalBlocks, LocalInterface, LocalInterfaces, Network, Node, Published, Scope, Service, Slot,

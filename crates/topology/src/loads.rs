@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use crate::cluster::{Owner, Refusal};
+use crate::cluster::{Owner, RecordName};
 use crate::{Service, Topology};
 use counts::{Counts, decode, encode, is_fresh, of};
 use gossip::{Body, limits};
-use model::ServiceName;
 use model::persistent::{OrdMap, Persistent as _, changes};
+use model::{Failure, ServiceName};
 use model::{NodeName, PublishMode};
 
 /// Prefix of the records' keys, followed by the service's name.
@@ -52,7 +52,7 @@ pub struct Round {
     /// Flows of other nodes by the backend's number; 0 for missing ones.
     pub others: BTreeMap<u32, Others>,
     /// Ignored records of others.
-    pub refusals: Vec<Refusal>,
+    pub refusals: Vec<Failure<RecordName>>,
 }
 
 /// Estimated flows of other nodes to a backend: `flows`, and for each of `alike` as many as this node has at the
@@ -147,7 +147,11 @@ impl Loads {
         self.all.clone_from(&topology.services);
     }
 
-    fn listen<'a>(&self, owners: &'a [Owner<'_>], refusals: &mut Vec<Refusal>) -> Known<'a> {
+    fn listen<'a>(
+        &self,
+        owners: &'a [Owner<'_>],
+        refusals: &mut Vec<Failure<RecordName>>,
+    ) -> Known<'a> {
         let mut known = Known::default();
         for owner in owners.iter().filter(|it| it.dead_since.is_none()) {
             let records = owner.records.iter();
@@ -158,10 +162,12 @@ impl Loads {
                 } else if let Some(counts) = counts {
                     known.others.entry(key).or_default().push(counts);
                 } else {
-                    refusals.push(Refusal {
-                        owner: owner.name.clone(),
-                        key: (*key).to_owned(),
-                        why: "invalid record of backend loads".to_owned(),
+                    refusals.push(Failure {
+                        object: RecordName {
+                            owner: owner.name.clone(),
+                            key: (*key).to_owned(),
+                        },
+                        cause: "invalid record of backend loads".to_owned(),
                     });
                 }
             }

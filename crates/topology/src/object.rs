@@ -38,13 +38,10 @@ impl fmt::Display for ObjectName {
     }
 }
 
-/// A record that was left out, completely or in part.
+/// A record in gossip.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Refusal {
-    /// The node that owns it.
+pub struct RecordName {
     pub owner: NodeName,
     /// Its key: `service/web`.
     pub key: String,
-    /// The reason, one sentence without full stop.
-    pub why: String,
 }

@@ -1,6 +1,5 @@
 //! What can be wrong with a topology.
 
-use std::cmp::Ordering;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -11,30 +10,6 @@ use model::{
     Port, Protocol, ServiceName, UnknownAlgorithm, UnknownCarrier, UnknownEndpointMode,
     UnknownProtocol, UnknownState, Vni,
 };
-
-/// One thing that is wrong, and where.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// Line in the file, from 1.
-    pub line: usize,
-    /// What is wrong.
-    pub kind: ProblemKind,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.kind.fmt(f)
-    }
-}
-
-impl Problem {
-    /// The order in which problems are told: by line, and by text on the same line.
-    #[must_use]
-    pub fn order(&self, other: &Self) -> Ordering {
-        let text = || self.kind.to_string().cmp(&other.kind.to_string());
-        self.line.cmp(&other.line).then_with(text)
-    }
-}
 
 /// What is wrong. `noun` is what the table describes: `node`, `network`, `endpoint`, `service` …
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -22,8 +22,8 @@ mod tests;
 
 use std::net::IpAddr;
 
-use model::Port;
 use model::subnet::{NetworkError, reserved};
+use model::{Failure, Line, Port};
 
 pub use endpoints::NAMESPACES;
 pub use local::{Place, complete};
@@ -32,7 +32,7 @@ pub(crate) use numbers::Numbers;
 use report::Report;
 
 use crate::raw::Field;
-use crate::{Problem, Topology, raw};
+use crate::{ProblemKind, Topology, raw};
 
 /// What `--data-path-port` is in Docker and here unless said otherwise.
 const DEFAULT_DATA_PATH_PORT: i64 = 4789;
@@ -49,14 +49,14 @@ const DEFAULT_DATA_PATH_PORT: i64 = 4789;
 ///
 /// Everything that is wrong, by line. The list is empty if the only fault is a field that is
 /// [`Field::Malformed`], which has been reported by whoever made it.
-pub fn validate(raw: &raw::Topology) -> Result<Topology, Vec<Problem>> {
+pub fn validate(raw: &raw::Topology) -> Result<Topology, Vec<Failure<Line, ProblemKind>>> {
     validate_noting_allocation(raw).map(|(topology, _)| topology)
 }
 
 /// As [`validate`]; also returns whether an address was allocated that the input does not state.
 pub(crate) fn validate_noting_allocation(
     raw: &raw::Topology,
-) -> Result<(Topology, bool), Vec<Problem>> {
+) -> Result<(Topology, bool), Vec<Failure<Line, ProblemKind>>> {
     let mut report = Report::default();
     let data_path_port = data_path_port(&raw.data_path_port, &mut report);
     let mut nodes = nodes::read(raw, &mut report);

@@ -15,11 +15,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dataplane::{ApplyError, Dataplane, Problem};
-use model::{EndpointName, NodeName};
+use model::{EndpointName, Failure, NodeName};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use topology::cluster::Refusal;
+use topology::cluster::RecordName;
 use topology::{LocalConflict, LocalPart, Topology};
 use tracing::warn;
 
@@ -94,7 +94,7 @@ pub(super) struct NodeAgent {
     /// Result of the last attempt to apply a topology to the kernel.
     reached: Result<(), ApplyError>,
     problems: Vec<Problem>,
-    refusals: Vec<Refusal>,
+    refusals: Vec<Failure<RecordName>>,
     /// Objects that the data plane has left out.
     unapplied: BTreeMap<dataplane::Object, Problem>,
     rejections: rejections::Rejections,
@@ -350,11 +350,15 @@ impl NodeAgent {
     /// apply.
     fn hear(&mut self, merged: MergeOutcome) -> bool {
         if let Some((loaded, refusals)) = merged.cluster {
-            for Refusal { owner, key, why } in &refusals {
+            for Failure {
+                object: RecordName { owner, key },
+                cause: why,
+            } in &refusals
+            {
                 if !self
                     .refusals
                     .iter()
-                    .any(|it| it.owner == *owner && it.key == *key)
+                    .any(|it| it.object.owner == *owner && it.object.key == *key)
                 {
                     warn!(%owner, record = key, "record refused: {why}");
                 }

@@ -16,12 +16,12 @@ use std::time::Duration;
 
 use gossip::{Body, Mark, limits};
 use ipnetwork::IpNetwork;
-use model::{BackendState, HostNetworks, NodeName};
+use model::{BackendState, Failure, HostNetworks, NodeName};
 use swim::{Acknowledgement, Change, Cluster, Ended, Snapshot, WriteError};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
-use topology::cluster::{self, Owners, Refusal, Store};
+use topology::cluster::{self, Owners, RecordName, Store};
 use topology::loads::{Loads, Others};
 use topology::record::{self, OwnRecords};
 use topology::{NodePart, Place, Topology};
@@ -32,7 +32,7 @@ use self::memory::Memory;
 use self::pending_drain::PendingDrain;
 use self::start::GossipThread;
 use super::drains::Drains;
-use crate::topology_file::{LoadError, Loaded, Own};
+use crate::topology_file::{FileLine, Loaded, Own};
 use node::agent::DrainError;
 use node::gateway;
 
@@ -52,7 +52,7 @@ pub(super) struct Peers {
     /// The last valid file; until there is one, the records that this node published before the
     /// restart.
     own: Own,
-    mistakes: Vec<LoadError>,
+    mistakes: Vec<Failure<FileLine>>,
     /// The managers' latest assignment, if any, and the other addresses that the host uses.
     assigned: Option<Arc<NodePart>>,
     host: Arc<HostNetworks>,
@@ -82,7 +82,7 @@ struct Joined {
     cluster: cluster::Cluster,
     records: Records,
     /// Objects of this node that have no record.
-    refusals: Vec<Refusal>,
+    refusals: Vec<Failure<RecordName>>,
     /// The records that do not conflict with those of other nodes.
     publishable: Records,
     mark: Mark,
@@ -103,9 +103,9 @@ type Records = BTreeMap<String, Body>;
 #[derive(Debug)]
 pub(super) struct MergeOutcome {
     /// The cluster; `None` when nothing has changed.
-    pub(super) cluster: Option<(Loaded, Vec<Refusal>)>,
+    pub(super) cluster: Option<(Loaded, Vec<Failure<RecordName>>)>,
     /// Errors in this node's own file.
-    pub(super) errors: Vec<LoadError>,
+    pub(super) errors: Vec<Failure<FileLine>>,
 }
 
 impl Peers {
@@ -140,7 +140,7 @@ impl Peers {
     }
 
     /// The error that keeps this node's own part from being applied.
-    pub(super) fn mistake(&self) -> Option<&LoadError> {
+    pub(super) fn mistake(&self) -> Option<&Failure<FileLine>> {
         self.mistakes.first()
     }
 
@@ -357,7 +357,7 @@ impl Peers {
     }
 
     /// Returns this node's records and the errors in its file.
-    fn records(&self) -> (Records, Vec<LoadError>) {
+    fn records(&self) -> (Records, Vec<Failure<FileLine>>) {
         let leaves = |service: &str, endpoint: &str| {
             let pair = (service.to_owned(), endpoint.to_owned());
             let pending_drain = self.pending_drain.as_ref();
@@ -431,7 +431,7 @@ impl Peers {
         };
         let round = self.loads.round(topology, &owners, carried);
         for refusal in &round.refusals {
-            debug!(owner = %refusal.owner, record = refusal.key, "record refused: {}", refusal.why);
+            debug!(owner = %refusal.object.owner, record = refusal.object.key, "record refused: {}", refusal.cause);
         }
         if !round.changes.is_empty()
             && let Err(error) = self.cluster.write(round.changes).await
@@ -471,12 +471,14 @@ fn publishable(records: &Records, cluster: &cluster::Cluster) -> Records {
 }
 
 /// Removes the objects that exceed a limit of gossip: one write with them would publish nothing.
-fn take_oversized(records: &mut Records, node: &NodeName) -> Vec<Refusal> {
+fn take_oversized(records: &mut Records, node: &NodeName) -> Vec<Failure<RecordName>> {
     let oversized = records.extract_if(.., |_, body| body.len() > limits::BODY);
-    let refusal = |(key, body): (String, Body)| Refusal {
-        owner: node.clone(),
-        key: record::object(&key).into_owned(),
-        why: format!(
+    let refusal = |(key, body): (String, Body)| Failure {
+        object: RecordName {
+            owner: node.clone(),
+            key: record::object(&key).into_owned(),
+        },
+        cause: format!(
             "its record has {} bytes: the limit of gossip is {}",
             body.len(),
             limits::BODY

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::node::NodeAgent;
 use super::run;
 use crate::config::{Command, Config, command_line};
-use node::agent::{Obstacle, State};
+use node::agent::State;
 
 const CLUSTER: &str = include_str!("../topology_file/tests/cluster.toml");
 
@@ -57,7 +57,7 @@ fn messages(state: &State) -> Vec<String> {
         .load
         .errors
         .iter()
-        .map(|it| format!("{}: {}", it.line, it.message))
+        .map(|it| format!("{}: {}", it.object.line, it.cause))
         .collect()
 }
 
@@ -144,7 +144,7 @@ async fn a_task_whose_names_cannot_be_served_is_told() {
     );
     agent.reload().await;
     let state = agent.states().borrow().clone();
-    let told = |it: &Obstacle| {
+    let told = |it: &dataplane::Problem| {
         it.message
             .contains("names are not served in /proc/self/ns/uts")
     };

@@ -46,7 +46,7 @@ pub(super) fn parse(file: &Path, text: &str) -> Given {
     });
     given.errors = mistakes
         .iter()
-        .map(|it| format!("{}: {}", by(it.line), it.message))
+        .map(|it| format!("{}: {}", by(it.object), it.cause))
         .collect();
     given
 }

@@ -5,14 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use model::{EndpointName, NodeName};
-use node::agent::LoadError;
+use model::{EndpointName, Failure, Line, NodeName};
+use node::agent::FileLine;
 use rustix::fs::statfs;
 use rustix::io::Errno;
 use topology::{NAMESPACES, Topology, raw};
 
 use super::parse::parse;
-use crate::document::Mistake;
 
 /// The file system of namespaces, as `statfs` calls it (`NSFS_MAGIC`, linux/magic.h).
 const NSFS: i64 = 0x6e73_6673;
@@ -44,25 +43,33 @@ impl Loaded {
 ///
 /// Everything that is wrong with it, by line; with a node, also the namespaces that it should have
 /// and has not.
-pub(crate) fn load(file: &Path, node: Option<&NodeName>) -> Result<Loaded, Vec<LoadError>> {
-    let whole = |message: String| LoadError {
-        file: file.to_owned(),
-        line: 0,
-        message,
+pub(crate) fn load(file: &Path, node: Option<&NodeName>) -> Result<Loaded, Vec<Failure<FileLine>>> {
+    let whole = |message: String| Failure {
+        object: FileLine {
+            file: file.to_owned(),
+            line: 0,
+        },
+        cause: message,
     };
     let text = fs::read(file).map_err(|error| vec![whole(error.to_string())])?;
     let text = String::from_utf8(text).map_err(|error| vec![whole(error.to_string())])?;
     check(file, &text, node)
 }
 
-fn check(file: &Path, text: &str, node: Option<&NodeName>) -> Result<Loaded, Vec<LoadError>> {
+fn check(
+    file: &Path,
+    text: &str,
+    node: Option<&NodeName>,
+) -> Result<Loaded, Vec<Failure<FileLine>>> {
     let (raw, mistakes) = parse(text);
-    let error = |line, message| LoadError {
-        file: file.to_owned(),
-        line,
-        message,
+    let error = |line, message| Failure {
+        object: FileLine {
+            file: file.to_owned(),
+            line,
+        },
+        cause: message,
     };
-    let told = |mistake: Mistake| error(mistake.line, mistake.message);
+    let told = |mistake: Failure<Line>| error(mistake.object, mistake.cause);
     let mut errors: Vec<_> = mistakes.into_iter().map(told).collect();
     match topology::validate(&raw) {
         Ok(topology) if errors.is_empty() => {
@@ -78,7 +85,11 @@ fn check(file: &Path, text: &str, node: Option<&NodeName>) -> Result<Loaded, Vec
         }
         Ok(_) => {}
         Err(problems) => {
-            errors.extend(problems.iter().map(|it| error(it.line, it.to_string())));
+            errors.extend(
+                problems
+                    .iter()
+                    .map(|it| error(it.object, it.cause.to_string())),
+            );
         }
     }
     if let Some(node) = node {
@@ -88,7 +99,7 @@ fn check(file: &Path, text: &str, node: Option<&NodeName>) -> Result<Loaded, Vec
             .filter_map(|it| missing_namespace(&it.value, node));
         errors.extend(missing.map(|(line, message)| error(line, message)));
     }
-    errors.sort_by_key(|error| error.line);
+    errors.sort_by_key(|error| error.object.line);
     Err(errors)
 }
 
@@ -116,11 +127,13 @@ fn namespace_line(endpoint: &raw::Endpoint) -> Option<(EndpointName, usize)> {
 }
 
 /// Returns the conflicts between the topology and this host: a different node name, a missing namespace.
-pub(crate) fn unfit(loaded: &Loaded, node: &NodeName) -> Vec<LoadError> {
-    let error = |line, message| LoadError {
-        file: loaded.file.clone(),
-        line,
-        message,
+pub(crate) fn unfit(loaded: &Loaded, node: &NodeName) -> Vec<Failure<FileLine>> {
+    let error = |line, message| Failure {
+        object: FileLine {
+            file: loaded.file.clone(),
+            line,
+        },
+        cause: message,
     };
     if !loaded.topology.nodes.contains_key(node) {
         return vec![error(
@@ -141,7 +154,7 @@ pub(crate) fn unfit(loaded: &Loaded, node: &NodeName) -> Vec<LoadError> {
             Some(error(line, fault_message(path, &fault)))
         })
         .collect();
-    errors.sort_by_key(|error| error.line);
+    errors.sort_by_key(|error| error.object.line);
     errors
 }
 
@@ -170,7 +183,8 @@ mod tests {
     const CLUSTER: &str = include_str!("tests/cluster.toml");
 
     fn loaded(text: &str) -> Result<Loaded, Vec<String>> {
-        let told = |errors: Vec<LoadError>| errors.iter().map(ToString::to_string).collect();
+        let told =
+            |errors: Vec<Failure<FileLine>>| errors.iter().map(ToString::to_string).collect();
         check(Path::new("t.toml"), text, None).map_err(told)
     }
 

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use gossip::Body;
 use ipnetwork::IpNetwork;
-use topology::cluster::Refusal;
+use model::{Failure, Line};
+use topology::cluster::RecordName;
 use topology::record::OwnRecords;
-use topology::{NodePart, Place, Problem, Topology};
+use topology::{NodePart, Place, ProblemKind, Topology};
 
-use super::LoadError;
+use super::FileLine;
 use super::load::{Loaded, fault_message, namespace_fault};
 use super::parse::parse;
-use crate::document::Mistake;
 
 /// Stands for a file where there is none.
 const ASSIGNMENT: &str = "the node's assignment";
@@ -26,7 +26,7 @@ pub(crate) struct Own {
     file: PathBuf,
     pub(crate) records: OwnRecords,
     /// Objects of an assignment that are not in `records`.
-    pub(crate) refusals: Vec<Refusal>,
+    pub(crate) refusals: Vec<Failure<RecordName>>,
 }
 
 impl Own {
@@ -35,11 +35,13 @@ impl Own {
     /// # Errors
     ///
     /// Everything that is wrong with it, by line.
-    pub(crate) fn read(file: &Path, place: &Place) -> Result<Self, Vec<LoadError>> {
-        let error = |line, message| LoadError {
-            file: file.to_owned(),
-            line,
-            message,
+    pub(crate) fn read(file: &Path, place: &Place) -> Result<Self, Vec<Failure<FileLine>>> {
+        let error = |line, message| Failure {
+            object: FileLine {
+                file: file.to_owned(),
+                line,
+            },
+            cause: message,
         };
         let text = match fs::read_to_string(file) {
             Ok(text) => text,
@@ -47,9 +49,9 @@ impl Own {
             Err(cause) => return Err(vec![error(0, cause.to_string())]),
         };
         let (written, mistakes) = parse(&text);
-        let mistake = |it: Mistake| error(it.line, it.message);
+        let mistake = |it: Failure<Line>| error(it.object, it.cause);
         let mut errors: Vec<_> = mistakes.into_iter().map(mistake).collect();
-        let problem = |it: &Problem| error(it.line, it.to_string());
+        let problem = |it: &Failure<Line, ProblemKind>| error(it.object, it.cause.to_string());
         match OwnRecords::of_file(written, place) {
             Ok(records) if errors.is_empty() => {
                 return Ok(Self {
@@ -61,7 +63,7 @@ impl Own {
             Ok(_) => {}
             Err(problems) => errors.extend(problems.iter().map(problem)),
         }
-        errors.sort_by_key(|error| error.line);
+        errors.sort_by_key(|error| error.object.line);
         Err(errors)
     }
 
@@ -75,7 +77,7 @@ impl Own {
         part: &NodePart,
         blocks: &[IpNetwork],
         place: &Place,
-    ) -> Result<Self, Vec<LoadError>> {
+    ) -> Result<Self, Vec<Failure<FileLine>>> {
         let file = PathBuf::from(ASSIGNMENT);
         match self.records.assigned(part, blocks, place) {
             Ok((records, refusals)) => Ok(Self {
@@ -84,10 +86,12 @@ impl Own {
                 refusals,
             }),
             Err(problems) => {
-                let error = |it: &Problem| LoadError {
-                    file: file.clone(),
-                    line: it.line,
-                    message: it.to_string(),
+                let error = |it: &Failure<Line, ProblemKind>| Failure {
+                    object: FileLine {
+                        file: file.clone(),
+                        line: it.object,
+                    },
+                    cause: it.cause.to_string(),
                 };
                 Err(problems.iter().map(error).collect())
             }
@@ -108,17 +112,19 @@ impl Own {
     pub(crate) fn present(
         &self,
         drains: impl Fn(&str, &str) -> bool,
-    ) -> (BTreeMap<String, Body>, Vec<LoadError>) {
+    ) -> (BTreeMap<String, Body>, Vec<Failure<FileLine>>) {
         let (mut present, mut missing) = (BTreeSet::new(), Vec::new());
         for endpoint in self.records.endpoints() {
             match namespace_fault(&endpoint.namespace) {
                 None => drop(present.insert(endpoint.name)),
                 // Its task has just ended, and is about to leave the assignment.
                 Some(_) if self.file == Path::new(ASSIGNMENT) => {}
-                Some(fault) => missing.push(LoadError {
-                    file: self.file.clone(),
-                    line: endpoint.line,
-                    message: fault_message(&endpoint.namespace, &fault),
+                Some(fault) => missing.push(Failure {
+                    object: FileLine {
+                        file: self.file.clone(),
+                        line: endpoint.line,
+                    },
+                    cause: fault_message(&endpoint.namespace, &fault),
                 }),
             }
         }

@@ -1,5 +1,6 @@
 //! The topology file's keys.
 
+use model::{Failure, Line};
 use toml::Spanned;
 use toml::de::DeValue;
 use topology::raw::{
@@ -7,11 +8,11 @@ use topology::raw::{
     Topology,
 };
 
-use crate::document::{self, Mistake, Reader, Table};
+use crate::document::{self, Reader, Table};
 
 /// Reads the text of a topology file. What comes back beside mistakes is what could be understood
 /// all the same; after mistakes in the syntax that is nothing.
-pub(super) fn parse(text: &str) -> (Topology, Vec<Mistake>) {
+pub(super) fn parse(text: &str) -> (Topology, Vec<Failure<Line>>) {
     document::read(text, Reader::topology)
 }
 
@@ -196,7 +197,7 @@ mod tests {
         let (_, mistakes) = parse(text);
         let told: Vec<_> = mistakes
             .iter()
-            .map(|it| format!("{}: {}", it.line, it.message))
+            .map(|it| format!("{}: {}", it.object, it.cause))
             .collect();
         assert_eq!(told, expected);
     }
@@ -279,7 +280,7 @@ mod tests {
     #[test]
     fn all_mistakes_of_syntax_are_told() {
         let (_, mistakes) = parse("a = \n[[node]\nname = \"n1\nb = 1\nb = 2\n");
-        let lines: Vec<_> = mistakes.iter().map(|it| it.line).collect();
+        let lines: Vec<_> = mistakes.iter().map(|it| it.object).collect();
         assert!(lines.contains(&1) && lines.contains(&2), "{mistakes:?}");
     }
 }

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use dataplane::{NodeRoute, ProblemCode};
-use model::{EndpointName, Id, NodeName};
-use topology::{LocalConflict, Topology};
+use dataplane::{NodeRoute, Problem, ProblemCode};
+use model::{EndpointName, Failure, Id, NodeName};
+use topology::{LocalConflict, ObjectName, Topology};
 
 /// The agent as of its last pass. Published through a `tokio::sync::watch`, never changed in place.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ pub struct State {
     /// The topology file, and what became of its last reading.
     pub load: Load,
     /// Rejected records; empty where one file describes all nodes.
-    pub refusals: Vec<topology::cluster::Refusal>,
+    pub refusals: Vec<Failure<topology::cluster::RecordName>>,
     /// Whether the node waits for a cluster: there is nothing to be in place.
     pub is_idle: bool,
     /// Why the node has not the networks that managers want it to have; empty if it has.
@@ -34,9 +34,9 @@ pub struct State {
     /// The data plane's report from its last apply; `None` until one succeeded.
     pub applied: Option<Applied>,
     /// Problems on this host.
-    pub problems: Vec<Obstacle>,
+    pub problems: Vec<Problem>,
     /// Objects that this node has left out. All others are in place.
-    pub rejections: Arc<Vec<Rejection>>,
+    pub rejections: Arc<Vec<Failure<AssignedObject>>>,
     /// How often the kernel was found to be other than it was left.
     pub audit: Audit,
 }
@@ -46,25 +46,21 @@ impl State {
     pub fn is_ready(&self) -> bool {
         let is_in_place = self.applied.is_some() || self.is_idle;
         // A map that is filling up is a warning.
-        let is_warning = |it: &Obstacle| it.code == ProblemCode::Capacity.as_str();
+        let is_warning = |it: &Problem| it.code == ProblemCode::Capacity;
         is_in_place && self.problems.iter().all(is_warning) && self.load.errors.is_empty()
     }
 }
 
-/// An object that this node cannot apply or publish. It fails alone.
+/// An object of the assignment, with the tasks of this node that depend on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rejection {
-    /// Its kind and name: `service web`.
-    pub object: String,
-    /// The tasks of this node that depend on it.
+pub struct AssignedObject {
+    pub name: ObjectName,
     pub tasks: Vec<Id>,
-    /// The cause, with the limit if there is one.
-    pub reason: String,
 }
 
-impl fmt::Display for Rejection {
+impl fmt::Display for AssignedObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.object, self.reason)
+        self.name.fmt(f)
     }
 }
 
@@ -115,39 +111,24 @@ pub struct Load {
     /// How many topologies have been taken, this one included.
     pub generation: u64,
     /// Errors of the last load; empty if it was accepted.
-    pub errors: Vec<LoadError>,
+    pub errors: Vec<Failure<FileLine>>,
 }
 
-/// One thing that is wrong with the topology file.
+/// A place in the topology file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LoadError {
-    /// The file.
+pub struct FileLine {
     pub file: PathBuf,
-    /// The line, from 1; 0 when the file as a whole is meant.
-    pub line: usize,
-    /// Description of the problem.
-    pub message: String,
+    pub line: model::Line,
 }
 
-impl fmt::Display for LoadError {
+impl fmt::Display for FileLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let file = self.file.display();
         match self.line {
-            0 => write!(f, "{file}: {}", self.message),
-            line => write!(f, "{file}:{line}: {}", self.message),
+            0 => write!(f, "{file}"),
+            line => write!(f, "{file}:{line}"),
         }
     }
-}
-
-/// Something about this host that keeps netd from its work, or parts of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
-    /// A short name that never changes, for scripts: `forward-policy`.
-    pub code: String,
-    /// Description of the problem.
-    pub message: String,
-    /// The unmet requirement.
-    pub needed: String,
 }
 
 /// Host resources that the data plane uses.

@@ -18,7 +18,7 @@ use crate::Server;
 use dns::server::Names;
 use node::agent::{
     self, Applied, Attached, Audit, BackendLoad, Direction, DrainError, DrainRequest, Drop,
-    Interface, Live, Load, Obstacle, Question, Sample, State, Transfer, Unanswered,
+    Interface, Live, Load, Question, Sample, State, Transfer, Unanswered,
 };
 use node::containers::Containers;
 use node::images::Images;
@@ -232,8 +232,8 @@ fn state(dir: &Path) -> State {
         }),
         rejections: Arc::default(),
         audit: Audit::default(),
-        problems: vec![Obstacle {
-            code: "forward-policy".to_owned(),
+        problems: vec![dataplane::Problem {
+            code: dataplane::ProblemCode::Refused,
             message: "the policy of FORWARD is drop".to_owned(),
             needed: "accept".to_owned(),
         }],

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use ::node::agent::Rejection;
+use ::node::agent::AssignedObject;
 use api::{NodeApi as _, Verdict};
+use model::Failure;
 
 use super::node::{Kernel, Node};
 
@@ -29,10 +30,12 @@ async fn reads_do_not_wait_for_a_reconciliation() {
 #[tokio::test]
 async fn status_and_doctor_give_the_reason_of_a_rejection() {
     let node = Node::start(Kernel::Answers);
-    let rejection = Rejection {
-        object: "service web".to_owned(),
-        tasks: Vec::new(),
-        reason: "too many ports".to_owned(),
+    let rejection = Failure {
+        object: AssignedObject {
+            tasks: Vec::new(),
+            name: topology::ObjectName::Service("web".to_owned()),
+        },
+        cause: "too many ports".to_owned(),
     };
     node.change(|state| {
         state.problems.clear();

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{NodeName, Port};
+use model::{Failure, NodeName, Port};
 
-use super::Refusal;
+use super::RecordName;
 use super::sources::Source;
 use crate::raw::{Backend, Field, Located, Service, Topology};
 use crate::record::Record;
@@ -17,7 +17,7 @@ pub(super) struct Joined<'a> {
     services: BTreeMap<&'a str, Claims<'a>>,
     /// Descriptions that several nodes publish of one thing: the ingress network, the gateway pools, a network.
     shared: BTreeMap<&'a str, Vec<&'a Source>>,
-    doubts: Vec<Refusal>,
+    doubts: Vec<Failure<RecordName>>,
 }
 
 impl<'a> Joined<'a> {
@@ -39,7 +39,7 @@ impl<'a> Joined<'a> {
     }
 
     /// The file, with the conflicts that were resolved against a node.
-    pub(super) fn finish(mut self, data_path_port: Port) -> (Topology, Vec<Refusal>) {
+    pub(super) fn finish(mut self, data_path_port: Port) -> (Topology, Vec<Failure<RecordName>>) {
         self.file.data_path_port = i64::from(data_path_port.get()).into();
         for sources in std::mem::take(&mut self.shared).into_values() {
             self.share(&sources);
@@ -106,7 +106,7 @@ struct Claims<'a> {
 impl Claims<'_> {
     /// Adopts the highest generation, and the first of equal ones. A node with another description of the same
     /// generation gets a refusal.
-    fn settle(self, doubts: &mut Vec<Refusal>) -> Option<Located<Service>> {
+    fn settle(self, doubts: &mut Vec<Failure<RecordName>>) -> Option<Located<Service>> {
         let generation =
             |it: &Located<Service>| it.value.generation.given().map_or(0, |it| it.value);
         let believed = self.all.iter().min_by_key(|it| Reverse(generation(it.1)));

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{NodeName, Port};
+use model::{Failure, Line, NodeName, Port};
 
 use super::joined::Joined;
-use super::{Owner, Refusal};
+use super::{Owner, RecordName};
 use crate::raw::{Relocate, Topology};
 use crate::record::{self, BadRecord, Record};
-use crate::{Position, Problem};
+use crate::{Position, ProblemKind};
 
 /// All readable records. Each has two lines of the joined file, so that every problem refers to a record: one for its
 /// content, one for the backends of a service on the owner's node.
@@ -34,7 +34,7 @@ pub(super) struct Source {
 
 impl Sources {
     /// Parses the owners' records, ordered by the owners' names, and for each owner as in its file.
-    pub(super) fn read(owners: &[Owner<'_>]) -> (Self, Vec<Refusal>) {
+    pub(super) fn read(owners: &[Owner<'_>]) -> (Self, Vec<Failure<RecordName>>) {
         let (mut all, mut refusals) = (Vec::new(), Vec::new());
         for owner in owners {
             let told = owner.told.map(|told| {
@@ -54,10 +54,12 @@ impl Sources {
                         record,
                         line: 0,
                     }),
-                    Err(why) => refusals.push(Refusal {
-                        owner: owner.name.clone(),
-                        key,
-                        why,
+                    Err(why) => refusals.push(Failure {
+                        object: RecordName {
+                            owner: owner.name.clone(),
+                            key,
+                        },
+                        cause: why,
                     }),
                 }
             }
@@ -77,7 +79,7 @@ impl Sources {
     }
 
     /// The joined file without refused records, with the conflicts that were resolved against a node.
-    pub(super) fn file(&self, data_path_port: Port) -> (Topology, Vec<Refusal>) {
+    pub(super) fn file(&self, data_path_port: Port) -> (Topology, Vec<Failure<RecordName>>) {
         let mut joined = Joined::default();
         for source in &self.all {
             let is_taken = |line| !self.refused.contains(&line);
@@ -89,7 +91,10 @@ impl Sources {
     }
 
     /// Leaves out a record for each problem. Every round removes at least one, so this ends.
-    pub(super) fn refuse(&mut self, problems: &[Problem]) -> Vec<Refusal> {
+    pub(super) fn refuse(
+        &mut self,
+        problems: &[Failure<Line, ProblemKind>],
+    ) -> Vec<Failure<RecordName>> {
         let (mut refusals, mut refused) = (Vec::new(), BTreeSet::new());
         for problem in problems {
             let Some((line, source, why)) = self.judge(problem) else {
@@ -126,9 +131,9 @@ impl Sources {
 
     /// The line to leave out for a problem, with its owner and the reason: the line with the problem, unless the
     /// conflict is with one of a lost node, or with a new one.
-    fn judge(&self, problem: &Problem) -> Option<(usize, &Source, String)> {
-        let source = self.at(problem.line)?;
-        let (mut parties, mut kind) = (vec![(problem.line, source)], problem.kind.clone());
+    fn judge(&self, problem: &Failure<Line, ProblemKind>) -> Option<(usize, &Source, String)> {
+        let source = self.at(problem.object)?;
+        let (mut parties, mut kind) = (vec![(problem.object, source)], problem.cause.clone());
         if let Some(position) = kind.other_party()
             && let Position::Line(line) = *position
             && let Some(other) = self.at(line)
@@ -142,14 +147,14 @@ impl Sources {
         let fresh = parties.iter().find(|(_, it)| self.is_fresh(it));
         Some(match (lost, fresh) {
             (Some(&(line, lost)), _) => (line, lost, kind.to_string()),
-            (None, Some(&(line, fresh))) if line != problem.line => {
+            (None, Some(&(line, fresh))) if line != problem.object => {
                 let why = format!(
                     "{} of {} was there before: {kind}",
                     source.key, source.owner
                 );
                 (line, fresh, why)
             }
-            (None, _) => (problem.line, source, kind.to_string()),
+            (None, _) => (problem.object, source, kind.to_string()),
         })
     }
 
@@ -200,11 +205,13 @@ fn owned(mut record: Record, owner: &NodeName, key: &str) -> Result<Record, Stri
 }
 
 impl Source {
-    pub(super) fn refusal(&self, why: String) -> Refusal {
-        Refusal {
-            owner: self.owner.clone(),
-            key: self.key.clone(),
-            why,
+    pub(super) fn refusal(&self, why: String) -> Failure<RecordName> {
+        Failure {
+            object: RecordName {
+                owner: self.owner.clone(),
+                key: self.key.clone(),
+            },
+            cause: why,
         }
     }
 

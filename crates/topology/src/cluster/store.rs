@@ -14,12 +14,12 @@ use std::sync::Arc;
 
 use gossip::Body;
 use model::persistent::{Persistent as _, changed_keys, changes};
-use model::{EndpointName, NodeName, Port, ServiceName};
+use model::{EndpointName, Failure, NodeName, Port, ServiceName};
 
 use super::claims::{Claim, ClaimIndex, ObjectId, Relations};
 use super::numbers::NumberIndex;
 use super::owners::{OwnerState, Owners, Selection, join_all, join_selected};
-use super::{Cluster, Refusal, Resolution};
+use super::{Cluster, RecordName, Resolution};
 use crate::Topology;
 use crate::record::{self, ENDPOINT, SERVICE};
 
@@ -36,7 +36,7 @@ pub struct Store {
     /// The records of the base, by key and owner.
     base: BTreeMap<Arc<str>, BTreeMap<NodeName, Body>>,
     /// The refusals in a join of the base alone.
-    base_refusals: Vec<Refusal>,
+    base_refusals: Vec<Failure<RecordName>>,
     /// Whether the last result is not the sum of independent parts.
     is_entangled: bool,
     objects_joined: u64,
@@ -308,7 +308,7 @@ impl Store {
             .cluster
             .refusals
             .iter()
-            .filter(|it| is_base(&record::object(&it.key)));
+            .filter(|it| is_base(&record::object(&it.object.key)));
         !result.is_entangled && of_base.eq(&self.base_refusals)
     }
 }
@@ -337,7 +337,7 @@ impl Cluster {
         // A slice has an endpoint or a service from all of its owners.
         let keys = BTreeSet::from_iter(slice.keys().map(|id| &*id.1).filter(|it| !is_base(it)));
         self.refusals
-            .retain(|it| !keys.contains(&*record::object(&it.key)));
+            .retain(|it| !keys.contains(&*record::object(&it.object.key)));
         self.refusals.extend(new.refusals);
         self.refusals.sort();
         self.refusals.dedup();

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use model::BackendState;
+use model::{BackendState, Failure};
 
 use super::*;
 use crate::Place;
@@ -111,7 +111,8 @@ fn endpoints(cluster: &Cluster) -> Vec<(String, BackendState, u16)> {
 }
 
 fn refusals(cluster: &Cluster) -> Vec<String> {
-    let told = |it: &Refusal| format!("{} {}: {}", it.owner, it.key, it.why);
+    let told =
+        |it: &Failure<RecordName>| format!("{} {}: {}", it.object.owner, it.object.key, it.cause);
     cluster.refusals.iter().map(told).collect()
 }
 

@@ -172,7 +172,11 @@ fn those_who_live_and_can_be_read_are_added_up() {
         (two, Others { flows: 2, alike }),
     ];
     assert_eq!(round.others, BTreeMap::from(others));
-    let refused: Vec<_> = round.refusals.iter().map(|it| it.owner.as_str()).collect();
+    let refused: Vec<_> = round
+        .refusals
+        .iter()
+        .map(|it| it.object.owner.as_str())
+        .collect();
     assert_eq!(refused, ["n5"]);
 }
 

@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipnetwork::IpNetwork;
 use model::spec::PublishSpec;
 use model::subnet::{NARROW_GATEWAY_PREFIX, gateway_capacity};
-use model::{EndpointMode, NetworkName, Port};
+use model::{EndpointMode, Failure, Line, NetworkName, Port};
 
 use super::own::{OwnRecords, text};
 use super::{ENDPOINT, SERVICE};
-use crate::object::Refusal;
+use crate::object::RecordName;
 use crate::raw::{self, Field, Located};
 use crate::{
-    NodePart, PartEndpoint, PartNetwork, PartService, Place, Problem, ProblemKind, complete,
-    validate,
+    NodePart, PartEndpoint, PartNetwork, PartService, Place, ProblemKind, complete, validate,
 };
+
+type Checked<T> = Result<T, Vec<Failure<Line, ProblemKind>>>;
 
 impl OwnRecords {
     /// The records that follow these for an assignment, and the objects that have none since they lack an address. Other
@@ -27,7 +28,7 @@ impl OwnRecords {
         part: &NodePart,
         blocks: &[IpNetwork],
         place: &Place,
-    ) -> Result<(Self, Vec<Refusal>), Vec<Problem>> {
+    ) -> Checked<(Self, Vec<Failure<RecordName>>)> {
         let (mut file, refusals) = objects(part, place);
         file.nodes.push(
             raw::Node {
@@ -119,14 +120,16 @@ fn spare_gateway_addresses(
         .collect()
 }
 
-fn objects(part: &NodePart, place: &Place) -> (raw::Topology, Vec<Refusal>) {
+fn objects(part: &NodePart, place: &Place) -> (raw::Topology, Vec<Failure<RecordName>>) {
     let (mut file, mut refusals) = (raw::Topology::default(), Vec::new());
     let needed = |name| part.network(name).map_or(0, |it| it.subnets.len());
     let mut refuse = |record, noun, key| {
-        refusals.push(Refusal {
-            owner: place.node.clone(),
-            key: record,
-            why: ProblemKind::AddressNeeded { noun, key }.to_string(),
+        refusals.push(Failure {
+            object: RecordName {
+                owner: place.node.clone(),
+                key: record,
+            },
+            cause: ProblemKind::AddressNeeded { noun, key }.to_string(),
         })
     };
     file.networks
@@ -260,7 +263,11 @@ mod tests {
         }
     }
 
-    fn assign(before: &OwnRecords, part: &NodePart, block: &str) -> (OwnRecords, Vec<Refusal>) {
+    fn assign(
+        before: &OwnRecords,
+        part: &NodePart,
+        block: &str,
+    ) -> (OwnRecords, Vec<Failure<RecordName>>) {
         let place = Place {
             node: "n1".parse().unwrap(),
             address: [192, 0, 2, 1].into(),
@@ -281,7 +288,7 @@ mod tests {
         );
         let tasks = refusals
             .iter()
-            .flat_map(|it| part.dependents(&ObjectName::of_record(&it.key)));
+            .flat_map(|it| part.dependents(&ObjectName::of_record(&it.object.key)));
         assert_eq!(Vec::from_iter(tasks), [Id::new(2)]);
     }
 

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use gossip::Body;
 use ipnetwork::IpNetwork;
-use model::BackendState;
+use model::{BackendState, Failure, Line};
 
 use crate::raw::{self, Field};
-use crate::{NAMESPACES, NodeSteering, Place, Problem, Topology, complete, validate};
+use crate::{NAMESPACES, NodeSteering, Place, ProblemKind, Topology, complete, validate};
 
 /// A node's records, in a form that can still leave out endpoints and drain backends.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +42,10 @@ impl OwnRecords {
     ///
     /// # Errors
     /// Everything that is wrong with it.
-    pub fn of_file(written: raw::Topology, place: &Place) -> Result<Self, Vec<Problem>> {
+    pub fn of_file(
+        written: raw::Topology,
+        place: &Place,
+    ) -> Result<Self, Vec<Failure<Line, ProblemKind>>> {
         let own = Self {
             file: complete(written, place)?,
             ..Self::default()
@@ -64,7 +67,7 @@ impl OwnRecords {
     ///
     /// # Errors
     /// When the records contradict each other.
-    pub fn alone(&self) -> Result<Topology, Vec<Problem>> {
+    pub fn alone(&self) -> Result<Topology, Vec<Failure<Line, ProblemKind>>> {
         validate(&self.file)
     }
 

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
-use model::{EndpointMode, Family, NodeName};
+use model::{EndpointMode, Failure, Family, Line, NodeName};
 
 use super::endpoints::NAMESPACES;
 use super::report::Report;
 use super::{nodes, space};
+use crate::ProblemKind;
 use crate::problem::Position;
 use crate::raw::{self, Field, Located};
-use crate::{Problem, ProblemKind};
 
 /// The node whose file it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,10 @@ const FIRST: u128 = 2;
 /// # Errors
 ///
 /// What a file of one node cannot say, or has to say and does not, by line.
-pub fn complete(mut file: raw::Topology, place: &Place) -> Result<raw::Topology, Vec<Problem>> {
+pub fn complete(
+    mut file: raw::Topology,
+    place: &Place,
+) -> Result<raw::Topology, Vec<Failure<Line, ProblemKind>>> {
     let mut report = Report::default();
     if let Field::Given(port) = &file.data_path_port {
         let (key, flag) = ("data_path_port", "--data-path-port");
@@ -334,9 +337,12 @@ mod tests {
         file
     }
 
-    fn messages(outcome: Result<raw::Topology, Vec<Problem>>) -> Vec<String> {
-        let told = |it: &Problem| format!("{}: {it}", it.line);
-        outcome.unwrap_err().iter().map(told).collect()
+    fn messages(outcome: Result<raw::Topology, Vec<Failure<Line, ProblemKind>>>) -> Vec<String> {
+        outcome
+            .unwrap_err()
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     #[test]

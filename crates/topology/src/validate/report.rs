@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use model::{Algorithm, Alias, BadName, Protocol};
+use model::{Algorithm, Alias, BadName, Failure, Line, Protocol};
 
 use super::lookup::Lookup;
+use crate::ProblemKind;
 use crate::problem::Position;
 use crate::raw::{Field, Located};
-use crate::{Problem, ProblemKind};
 
 /// What has been found so far.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    problems: Vec<Problem>,
+    problems: Vec<Failure<Line, ProblemKind>>,
     incomplete: bool,
     /// Whether an address that is in use was not stated, and so depends on all others.
     pub(super) has_allocated: bool,
@@ -36,7 +36,10 @@ pub(super) struct Names(Lookup<String, usize>);
 impl Report {
     pub(super) fn add(&mut self, line: usize, kind: impl Into<ProblemKind>) {
         let kind = kind.into();
-        self.problems.push(Problem { line, kind });
+        self.problems.push(Failure {
+            object: line,
+            cause: kind,
+        });
     }
 
     /// Remembers that something malformed was left out.
@@ -45,11 +48,12 @@ impl Report {
     }
 
     /// Ends the reading.
-    pub(super) fn finish(mut self) -> Result<(), Vec<Problem>> {
+    pub(super) fn finish(mut self) -> Result<(), Vec<Failure<Line, ProblemKind>>> {
         if self.problems.is_empty() && !self.incomplete {
             return Ok(());
         }
-        self.problems.sort_by(Problem::order);
+        self.problems
+            .sort_by_cached_key(|it| (it.object, it.cause.to_string()));
         self.problems.dedup();
         Err(self.problems)
     }

@@ -57,9 +57,7 @@ impl NodeAgent {
             Source::Managers(managed) => managed.address.is_some(),
             Source::File => false,
         };
-        let about_address = |it: &&mut Problem| {
-            it.code == ProblemCode::Underlay && it.message.contains("has the node's address")
-        };
+        let about_address = |it: &&mut Problem| it.code == ProblemCode::Underlay;
         for problem in problems
             .iter_mut()
             .filter(about_address)

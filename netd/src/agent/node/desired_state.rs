@@ -13,8 +13,8 @@ use tracing::info;
 
 use super::NodeAgent;
 use crate::agent::peers::Peers;
-use crate::topology_file::LoadError;
-use model::chain;
+use crate::topology_file::FileLine;
+use model::{Failure, chain};
 use node::agent::DesiredState;
 
 /// How long a node waits for its assignment before it falls back to the records it published before
@@ -107,10 +107,12 @@ impl NodeAgent {
                     }
                     Err(error) => {
                         let message = format!("cannot start gossip: {}", chain(&*error));
-                        return self.refuse(vec![LoadError {
-                            file: self.config.topology.clone(),
-                            line: 0,
-                            message,
+                        return self.refuse(vec![Failure {
+                            object: FileLine {
+                                file: self.config.topology.clone(),
+                                line: 0,
+                            },
+                            cause: message,
                         }]);
                     }
                 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dataplane::{ApplyError, Dataplane, Problem, ProblemCode, Settings};
-use model::NodeName;
+use model::{Failure, NodeName};
 use tokio::time::Instant;
 use topology::Topology;
-use topology::cluster::Refusal;
+use topology::cluster::RecordName;
 use tracing::{debug, info, warn};
 
 use super::{Cause, NodeAgent, RETRY};
@@ -243,10 +243,12 @@ fn forget_others(dataplane: &mut Dataplane) {
 }
 
 /// Why there is nothing that the node could have.
-fn absence(node: &NodeName, refusals: &[Refusal]) -> Problem {
-    let is_own = |refusal: &&Refusal| refusal.owner == *node && refusal.key == "node";
+fn absence(node: &NodeName, refusals: &[Failure<RecordName>]) -> Problem {
+    let is_own = |refusal: &&Failure<RecordName>| {
+        refusal.object.owner == *node && refusal.object.key == "node"
+    };
     let why = refusals.iter().find(is_own);
-    let why = why.map_or(String::new(), |refusal| format!(": {}", refusal.why));
+    let why = why.map_or(String::new(), |refusal| format!(": {}", refusal.cause));
     Problem {
         code: ProblemCode::Desired,
         message: format!("the topology has no node {node}{why}"),
@@ -260,10 +262,12 @@ mod tests {
 
     #[test]
     fn a_node_that_the_others_do_not_believe_is_told_why() {
-        let refusal = |owner: &str, why: &str| Refusal {
-            owner: owner.parse().unwrap(),
-            key: "node".to_owned(),
-            why: why.to_owned(),
+        let refusal = |owner: &str, why: &str| Failure {
+            object: RecordName {
+                owner: owner.parse().unwrap(),
+                key: "node".to_owned(),
+            },
+            cause: why.to_owned(),
         };
         let refusals = [refusal("n1", "odd"), refusal("n2", "its gateway is n1's")];
         let told = |node: &str| absence(&node.parse().unwrap(), &refusals).message;

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use dataplane::{Dataplane, Problem, Report};
+use model::Failure;
 use topology::ObjectName;
 use tracing::{debug, error, info, warn};
 
 use super::{NodeAgent, rejections};
 use crate::agent::answer::DataplaneView;
 use crate::agent::peers::Peers;
-use crate::topology_file::LoadError;
-use node::agent::{Obstacle, Rejection, State};
+use crate::topology_file::FileLine;
+use node::agent::{AssignedObject, State};
 
 impl NodeAgent {
     /// Logs the changes, and records the audit.
@@ -33,7 +34,7 @@ impl NodeAgent {
     }
 
     /// Records the file's errors, and logs them once.
-    pub(super) fn refuse(&mut self, errors: Vec<LoadError>) {
+    pub(super) fn refuse(&mut self, errors: Vec<Failure<FileLine>>) {
         if errors == self.load.errors {
             return;
         }
@@ -93,29 +94,31 @@ impl NodeAgent {
         };
         let refused = self.reached.as_ref().err().filter(|it| !it.maps_current);
         let refused = refused.and_then(|it| it.problems.first());
-        let failure = mistake.map(|it| it.message.clone());
+        let failure = mistake.map(|it| it.cause.clone());
         failure.or(refused.map(message)).unwrap_or_default()
     }
 
     /// Objects of the managers' assignment that are not in force.
-    pub(super) fn rejected(&self) -> Vec<Rejection> {
+    pub(super) fn rejected(&self) -> Vec<Failure<AssignedObject>> {
         let Some(part) = self.peers.as_ref().and_then(Peers::assigned) else {
             return Vec::new();
         };
         let own = self
             .refusals
             .iter()
-            .filter(|it| it.owner == self.config.node);
-        let own = own.map(|it| (ObjectName::of_record(&it.key), it.why.clone()));
+            .filter(|it| it.object.owner == self.config.node);
+        let own = own.map(|it| (ObjectName::of_record(&it.object.key), it.cause.clone()));
         let kernel = self
             .current
             .iter()
             .flat_map(|it| rejections::of_kernel(&self.unapplied, it));
         let all = own.chain(kernel).take(rejections::MAX);
-        all.map(|(name, reason)| Rejection {
-            tasks: part.dependents(&name),
-            object: name.to_string(),
-            reason,
+        all.map(|(name, reason)| Failure {
+            object: AssignedObject {
+                tasks: part.dependents(&name),
+                name,
+            },
+            cause: reason,
         })
         .collect()
     }
@@ -131,11 +134,6 @@ impl NodeAgent {
                 traffic: view.traffic.clone(),
             })
         });
-        let obstacle = |problem: &Problem| Obstacle {
-            code: problem.code.as_str().to_owned(),
-            message: problem.message.clone(),
-            needed: problem.needed.clone(),
-        };
         let coming = self
             .pending
             .as_ref()
@@ -153,7 +151,7 @@ impl NodeAgent {
                 .or_else(|| coming.map(|it| Arc::clone(&it.topology))),
             conflicts: self.conflicts.clone(),
             applied: self.applied.clone(),
-            problems: self.problems.iter().map(obstacle).collect(),
+            problems: self.problems.clone(),
             rejections: self.rejections.lasting(),
             audit: self.audit.clone(),
         }));

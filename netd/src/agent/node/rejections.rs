@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dataplane::{Object, Problem};
-use node::agent::Rejection;
+use model::Failure;
+use node::agent::AssignedObject;
 use tokio::time::Instant;
 use topology::{ObjectName, TaskId, Topology};
 use tracing::warn;
@@ -54,30 +55,31 @@ pub(super) fn of_kernel<'a>(
 /// Rejections with the time since when they last.
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
-    since: BTreeMap<String, Instant>,
-    lasting: Arc<Vec<Rejection>>,
+    since: BTreeMap<ObjectName, Instant>,
+    lasting: Arc<Vec<Failure<AssignedObject>>>,
 }
 
 impl Rejections {
     /// Takes the rejections of a pass, and logs those that have just outlasted [`GRACE`].
-    pub(super) fn update(&mut self, mut all: Vec<Rejection>, now: Instant) {
+    pub(super) fn update(&mut self, mut all: Vec<Failure<AssignedObject>>, now: Instant) {
         all.dedup_by(|a, b| a.object == b.object);
-        let since = |it: &Rejection| self.since.get(&it.object).copied().unwrap_or(now);
+        let since =
+            |it: &Failure<AssignedObject>| self.since.get(&it.object.name).copied().unwrap_or(now);
         self.since = all
             .iter()
-            .map(|it| (it.object.clone(), since(it)))
+            .map(|it| (it.object.name.clone(), since(it)))
             .collect();
-        all.retain(|it| self.since[&it.object] + GRACE <= now);
+        all.retain(|it| self.since[&it.object.name] + GRACE <= now);
         if all != *self.lasting {
             for new in all.iter().filter(|it| !self.lasting.contains(it)) {
-                warn!(object = new.object, "rejected on this node: {}", new.reason);
+                warn!(object = %new.object, "rejected on this node: {}", new.cause);
             }
             self.lasting = Arc::new(all);
         }
     }
 
     /// Those that have outlasted [`GRACE`].
-    pub(super) fn lasting(&self) -> Arc<Vec<Rejection>> {
+    pub(super) fn lasting(&self) -> Arc<Vec<Failure<AssignedObject>>> {
         self.lasting.clone()
     }
 
@@ -94,10 +96,12 @@ mod tests {
 
     #[test]
     fn only_a_rejection_that_lasts_is_reported() {
-        let [web, db] = ["service web", "service db"].map(|object| Rejection {
-            object: object.to_owned(),
-            tasks: Vec::new(),
-            reason: "the port is taken".to_owned(),
+        let [web, db] = ["service web", "service db"].map(|object| Failure {
+            object: AssignedObject {
+                tasks: Vec::new(),
+                name: ObjectName::Service(object.to_owned()),
+            },
+            cause: "the port is taken".to_owned(),
         });
         let (mut rejections, start) = (Rejections::default(), Instant::now());
         rejections.update(vec![web.clone(), db.clone()], start);

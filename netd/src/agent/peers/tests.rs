@@ -99,7 +99,7 @@ async fn a_service_that_is_too_large_for_gossip_fails_alone() {
     let directory = TempDir::new().unwrap();
     let mut peers = start(&directory, "1", &file(3000)).await;
     let refusals = &peers.joined.as_ref().unwrap().refusals;
-    assert_eq!(refusals[0].key, "service/web", "{refusals:?}");
+    assert_eq!(refusals[0].object.key, "service/web", "{refusals:?}");
     let (told, known) = oneshot::channel();
     assert_eq!(peers.depart(told), 1, "behind two services");
     assert!(pass(&mut peers, &[]).await);

@@ -6,10 +6,7 @@ use super::*;
 #[track_caller]
 fn refused(topology: &raw::Topology, expected: &[&str]) {
     let problems = validate(topology).expect_err("this is wrong");
-    let told: Vec<_> = problems
-        .iter()
-        .map(|it| format!("{}: {it}", it.line))
-        .collect();
+    let told: Vec<_> = problems.iter().map(ToString::to_string).collect();
     assert_eq!(told, expected);
 }
 
