@@ -157,7 +157,12 @@ impl Applied {
             .into_iter()
             .flat_map(direct_return::nodes);
         if has_hooks(&old) != has_hooks(&self.desired)
-            || direct.any(|it| self.facts.direct.get(&it) != Some(&DirectReturn::Works))
+            || direct.any(|it| {
+                self.facts
+                    .direct
+                    .get(&it)
+                    .is_none_or(|it| *it == DirectReturn::NoAnswer)
+            })
         {
             return None;
         }

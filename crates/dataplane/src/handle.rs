@@ -147,6 +147,10 @@ pub struct Dataplane {
     startup_finished: bool,
     /// Whether a growth of the maps has begun and not ended.
     is_growing: bool,
+    /// The earliest time of the next growth.
+    growth_due: Instant,
+    /// Whether there has been a change since [`Self::maintain`].
+    is_edited: bool,
     _locks: [Lock; 2],
     previous: PreviousTables,
     pub(crate) drift: LoadDrift,
@@ -252,8 +256,10 @@ impl Dataplane {
         };
         self.status.update(desired, &facts, &self.maps);
         if outcome.problems.is_empty() && truncated.is_empty() {
-            self.watched
-                .send_replace(Some(Arc::new(Expected::of(&wanted))));
+            self.watched.send_replace(Some(Arc::new(Expected::of(
+                &wanted,
+                self.status.full_passes,
+            ))));
             let applied = self
                 .applied
                 .insert(Applied::new(admitted, facts, &wanted, observed, index));
@@ -318,6 +324,7 @@ impl Dataplane {
         changes: &[Change],
         index: BTreeMap<LinkName, u32>,
     ) -> (Outcome, BTreeMap<LinkName, u32>) {
+        self.is_edited = true;
         let mut executor = Executor {
             netlink: &self.netlink,
             programs: &self.programs,

@@ -115,6 +115,10 @@ pub(crate) fn slices(states: [&Desired; 2], references: &References, edit: &Edit
     selection.add_endpoints_of_backends();
     selection.add_endpoints_of_interfaces();
     selection.add_backends_at_endpoints();
+    // A network has entries among those of its endpoints.
+    let keys = &mut selection.keys;
+    keys.networks
+        .extend(keys.endpoints.iter().map(|(net, _)| *net));
     states.map(|it| selection.cut(it))
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
-use abi::{EndpointKey, SocketTranslation, backend_state};
+use abi::{EndpointKey, NetId, SocketTranslation, backend_state};
 
 use crate::apply::Outcome;
 use crate::handle::Dataplane;
@@ -34,6 +35,19 @@ impl Dataplane {
         };
         if let Err(error) = self.close_sockets_in(&gone, namespaces) {
             tracing::warn!(%error, "cannot list sockets of removed backends");
+        }
+    }
+
+    /// Closes the TCP sockets that VIPs and published ports have connected to these addresses.
+    pub fn reset_sockets(&self, backends: impl Iterator<Item = (NetId, IpAddr)>) {
+        let gone = BTreeSet::from_iter(backends.map(|(net, it)| EndpointKey {
+            net,
+            address: it.into(),
+        }));
+        if let Some(applied) = self.applied.as_ref().filter(|_| !gone.is_empty())
+            && let Err(error) = self.close_sockets_in(&gone, &applied.facts.cookies)
+        {
+            tracing::warn!(%error, "cannot list sockets of lost backends");
         }
     }
 

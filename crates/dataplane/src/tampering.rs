@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use ipnetwork::IpNetwork;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::kernel::bpf::Pins;
 use crate::kernel::netlink::{Link, LinkAddress, Netlink, NetlinkError};
 use crate::kernel::notifications::Notifications;
 use crate::kernel::{iptables, nft, sysctl};
 use crate::kernel_state::{Firewall, Hook, KernelState, Program, SocketHook};
-use crate::names::{LinkName, Names};
+use crate::names::{LinkName, LinkRole, Names};
 use crate::tables::LinkRef;
 use crate::watch::{link_index, link_name};
 
@@ -34,6 +34,8 @@ pub(crate) type Watched = watch::Sender<Option<Arc<Expected>>>;
 /// Objects that only netd modifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Expected {
+    /// The number of the last full pass. Edits repair nothing.
+    pass: u64,
     sysctls: BTreeMap<String, String>,
     firewall: Option<Firewall>,
     /// Programs on interfaces, from the desired state: also detects programs that are detached
@@ -42,8 +44,9 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    pub(crate) fn of(kernel_state: &KernelState) -> Self {
+    pub(crate) fn of(kernel_state: &KernelState, pass: u64) -> Self {
         Self {
+            pass,
             sysctls: kernel_state.sysctls.clone(),
             firewall: kernel_state.firewall.clone(),
             programs: kernel_state.hooks.iter().filter_map(on_link).collect(),
@@ -52,7 +55,7 @@ impl Expected {
 
     /// Takes the change of a slice, which has all sysctls and the firewall.
     pub(crate) fn splice(&mut self, old: &KernelState, new: &KernelState) {
-        let (old, new) = (Self::of(old), Self::of(new));
+        let (old, new) = (Self::of(old, self.pass), Self::of(new, self.pass));
         crate::slice::splice(&mut self.programs, &old.programs, &new.programs);
         (self.sysctls, self.firewall) = (new.sysctls, new.firewall);
     }
@@ -85,6 +88,9 @@ pub struct Tampering {
     filter: Notifications,
     watched: watch::Receiver<Option<Arc<Expected>>>,
     baseline: Option<Arc<Baseline>>,
+    /// The comparison that a pass has interrupted.
+    unfinished: Option<Cause>,
+    poll_due: Instant,
     backoff: Backoff,
 }
 
@@ -107,6 +113,7 @@ struct Network {
 }
 
 /// The trigger of a comparison.
+#[derive(Clone, Copy, Debug)]
 enum Cause {
     Time,
     Table,
@@ -125,6 +132,8 @@ impl Tampering {
             netlink: Netlink::open()?,
             watched: watched.subscribe(),
             baseline: None,
+            unfinished: None,
+            poll_due: Instant::now() + INTERVAL,
             names,
             pins,
             backoff: Backoff::default(),
@@ -146,22 +155,43 @@ impl Tampering {
 
     /// The kernel state as first read after the last pass.
     async fn baseline(&mut self, expected: Arc<Expected>) -> Arc<Baseline> {
-        let last = self.baseline.take();
-        let baseline = match last.filter(|last| Arc::ptr_eq(&last.expected, &expected)) {
-            Some(last) => last,
-            None => Arc::new(Baseline {
-                sockets: self.sockets(),
-                network: self.read_network().await.unwrap_or_default(),
-                expected,
-            }),
-        };
+        let last = self.baseline.clone();
+        if let Some(last) = last
+            .clone()
+            .filter(|it| Arc::ptr_eq(&it.expected, &expected))
+        {
+            return last;
+        }
+        let (mut sockets, mut network) = (
+            self.sockets(),
+            self.read_network().await.unwrap_or_default(),
+        );
+        if let Some(last) = last.filter(|it| it.expected.pass == expected.pass) {
+            // Edits change only the interfaces of tasks: other losses in the meantime still count.
+            sockets.clone_from(&last.sockets);
+            let is_of_task = |it: &Link| {
+                matches!(
+                    self.names.role(&it.name),
+                    Some(LinkRole::Attachment | LinkRole::Gateway)
+                )
+            };
+            last.network
+                .links
+                .values()
+                .filter(|it| !is_of_task(it))
+                .for_each(|it| network.keep(it, &last.network));
+        }
+        let baseline = Arc::new(Baseline {
+            expected,
+            sockets,
+            network,
+        });
         self.baseline = Some(Arc::clone(&baseline));
         baseline
     }
 
     /// Waits for a deviation; `false` if another pass has run meanwhile.
     async fn differs(&mut self, baseline: &Baseline) -> Option<bool> {
-        let mut interval = INTERVAL;
         loop {
             let cause = tokio::select! {
                 biased;
@@ -169,17 +199,20 @@ impl Tampering {
                     passed.ok()?;
                     return Some(false);
                 }
+                Some(cause) = std::future::ready(self.unfinished) => cause,
+                () = sleep_until(self.poll_due) => Cause::Time,
                 report = self.table.changed() => report.map(|()| Cause::Table)?,
                 report = self.filter.changed() => report.map(|()| Cause::Filter)?,
                 report = self.network.changed() => report.map(|()| Cause::Network)?,
-                () = sleep(interval) => Cause::Time,
             };
+            // The other comparisons come again: by time, and with the events of the edit.
+            self.unfinished = Some(cause).filter(|it| matches!(it, Cause::Table | Cause::Filter));
             let differs = match cause {
                 Cause::Time => {
                     let start = Instant::now();
                     let differs =
                         baseline.expected.has_other_settings() || self.lacks_programs(baseline);
-                    interval = INTERVAL.max(start.elapsed() * SHARE);
+                    self.poll_due = start + INTERVAL.max(start.elapsed() * SHARE);
                     differs
                 }
                 Cause::Table => {
@@ -203,6 +236,7 @@ impl Tampering {
             if self.watched.has_changed().ok()? {
                 return Some(false);
             }
+            self.unfinished = None;
             if differs {
                 return Some(true);
             }
@@ -253,6 +287,15 @@ impl Tampering {
 }
 
 impl Network {
+    /// Adds an interface as it was `before`.
+    fn keep(&mut self, link: &Link, before: &Self) {
+        self.links.insert(link.index, link.clone());
+        self.addresses
+            .extend(before.addresses.iter().filter(|it| it.index == link.index));
+        self.routes
+            .extend(before.routes.iter().filter(|it| it.0 == link.index));
+    }
+
     /// Whether an existing interface has changed or lost an address or route.
     fn has_lost(&self, now: &Self) -> bool {
         let is_there = |index: &u32| now.links.contains_key(index);

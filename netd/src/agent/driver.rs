@@ -309,7 +309,7 @@ async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), swim::E
             () = audit_trigger.notified() => agent.audit().await,
             Ok(()) = audit_reports.changed() => agent.finish_audit().await,
             () = time::sleep_until(next) => agent.pass().await,
-            _ = garbage.tick() => agent.collect_garbage(),
+            _ = garbage.tick() => agent.collect_garbage().await,
             _ = loads.tick() => agent.share_loads().await,
             request = inputs.drains.recv() => match request {
                 Some(request) => agent.drain(request),

@@ -386,7 +386,7 @@ impl NodeAgent {
     }
 
     /// Removes expired flows and resolved addresses, and reads the traffic map.
-    pub(super) fn collect_garbage(&mut self) {
+    pub(super) async fn collect_garbage(&mut self) {
         self.read_traffic();
         if self.policies.expire() {
             (self.apply_due, self.next) = (Some(Instant::now()), Instant::now());
@@ -397,6 +397,12 @@ impl NodeAgent {
         if let Err(error) = dataplane.collect_garbage() {
             warn!(error = model::chain(&error), "flows are not cleaned up");
         }
+        match dataplane.maintain().await {
+            Some(report) if report.repaired.is_empty() => return,
+            Some(report) => self.note(report),
+            None => self.request_full_pass(Cause::Retry),
+        }
+        self.next = Instant::now();
     }
 
     /// Publishes this node's backend loads, and writes those of other nodes to the kernel.

@@ -7,7 +7,7 @@ use std::error::Error;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use super::{Dataplane, Report, guard};
+use super::{Dataplane, guard};
 use crate::backend_table;
 use crate::desired::Desired;
 use crate::kernel::bpf::{Maps, Pins};
@@ -46,7 +46,6 @@ pub struct Audit {
 /// The result of an [`Audit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditOutcome {
-    /// Call [`Dataplane::finish_audit`].
     Equal,
     /// The kernel or the host has changed: call [`Dataplane::audit`].
     Different,
@@ -73,20 +72,6 @@ impl Dataplane {
             warnings: self.warnings.clone(),
             kernel_sockets: self.kernel_sockets.clone(),
             edits,
-        })
-    }
-
-    /// Does the part of a full pass that needs no comparison. After `None`, call [`Self::audit`], which reports the error.
-    pub async fn finish_audit(&mut self) -> Option<Report> {
-        let desired = &self.applied.as_ref()?.desired;
-        if self.keep_from_leaving_unencrypted(desired).await.encryption != desired.encryption {
-            return None;
-        }
-        self.expire_tables().ok()?;
-        Some(Report {
-            changes: 0,
-            audited: true,
-            repaired: self.programs.restore_pins().ok()?,
         })
     }
 }
@@ -162,9 +147,19 @@ impl Audit {
             && tunnel.is_none_or(|it| node.end(it).lost_routes.is_empty())
             && requirements::warnings(&names.gateway_prefix()) == self.warnings.firewalls
             && port_warnings(desired, &facts, &mut self.kernel_sockets) == self.warnings.ports;
-        let (true, Ok(wanted)) = (is_same_host, lower::lower(desired, &facts)) else {
+        let (true, Ok(mut wanted)) = (is_same_host, lower::lower(desired, &facts)) else {
             return Ok(None);
         };
+        if facts.forwarded_v6.is_none() {
+            // A kernel without IPv6 lacks these settings, and a pass skips them.
+            for end in wanted
+                .pairs
+                .values_mut()
+                .flat_map(|it| [&mut it.node, &mut it.task])
+            {
+                end.sysctls.retain(|key, _| !key.starts_with("ipv6/"));
+            }
+        }
         let sources = Sources {
             names,
             node: &node,

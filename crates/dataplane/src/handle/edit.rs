@@ -11,6 +11,7 @@ use crate::apply::Outcome;
 use crate::desired::Desired;
 use crate::edit::Edit;
 use crate::kernel::{cookie, iptables, sysctl};
+use crate::lower::direct_return::DirectReturn;
 use crate::lower::settings::RESERVED_PORTS;
 use crate::plan::{Change, plan, truncated};
 use crate::reader::locked;
@@ -37,10 +38,14 @@ impl Dataplane {
             .quarantine
             .extend(self.quarantined(Instant::now()));
         let outcome = self.execute_edit(&mut applied, &staged).await?;
-        let unjudged = self.end_forbidden(&applied.desired).err();
-        self.warnings
-            .degraded
-            .extend(unjudged.filter(|it| !self.warnings.degraded.contains(it)));
+        self.identities.clone_from(&applied.desired.identities);
+        // After an error, full passes try again.
+        if self.policy != applied.desired.policy
+            && let Err(problem) = self.end_forbidden(&applied.desired)
+            && !self.warnings.degraded.contains(&problem)
+        {
+            self.warnings.degraded.push(problem);
+        }
         self.count_usage(&applied, &staged);
         self.refresh_status(&applied, &edit);
         self.applied = Some(applied);
@@ -136,7 +141,10 @@ impl Dataplane {
     }
 
     fn refresh_status(&mut self, Applied { desired, facts, .. }: &Applied, edit: &Edit) {
-        if edit.has_other_ports {
+        let is_indirect = |it: &DirectReturn| *it != DirectReturn::Works;
+        if edit.has_other_ports
+            || !edit.published.is_empty() && facts.direct.values().any(is_indirect)
+        {
             self.warnings.ports = port_warnings(desired, facts, &mut self.kernel_sockets);
         }
         if !edit.tasks.is_empty() {

@@ -1,6 +1,7 @@
 //! Gives the maps room for a desired state, while traffic goes on.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::{Dataplane, problem};
 use crate::desired::Desired;
@@ -8,9 +9,15 @@ use crate::kernel::bpf::{self, Census, LoadOptions};
 use crate::problem::Problem;
 use crate::reader::locked;
 
+/// Time until a growth that has failed is tried again.
+const RETRY: Duration = Duration::from_secs(60);
+
 impl Dataplane {
     /// The maps that have to grow, with their new capacities.
     pub(super) fn outgrown(&self, desired: &Desired) -> Vec<(&'static str, u32)> {
+        if Instant::now() < self.growth_due {
+            return Vec::new();
+        }
         let gateways = 2 * (desired.networks.len() + desired.gateways.len());
         self.maps.outgrown(Census {
             addresses: desired.endpoints.len()
@@ -30,15 +37,29 @@ impl Dataplane {
         if capacities.is_empty() && !self.is_growing {
             return Ok(());
         }
-        self.is_growing = true;
+        let is_half_done = std::mem::replace(&mut self.is_growing, true);
         let pins = self.programs.pins().clone();
-        self.maps.pin_copies(&pins, &capacities).map_err(problem)?;
+
         let options = LoadOptions {
             flow_capacity: None,
             replace_layout: false,
             attach: Some(self.programs.attach_method()),
         };
-        let (programs, maps, samples) = bpf::load(pins, options).map_err(problem)?;
+        let (programs, maps, samples) = match self
+            .maps
+            .pin_copies(&pins, &capacities)
+            .and_then(|()| bpf::load(pins, options))
+        {
+            Ok(loaded) => loaded,
+            Err(error) if is_half_done => return Err(problem(error)),
+            // No program has seen the copies, and the present maps are only half full.
+            Err(error) => {
+                tracing::warn!(error = model::chain(&error), "cannot grow the eBPF maps");
+                self.programs.discard_copies().map_err(problem)?;
+                (self.is_growing, self.growth_due) = (false, Instant::now() + RETRY);
+                return Ok(());
+            }
+        };
         let copied = maps.loads().map_err(problem)?;
         programs.adopt().map_err(problem)?;
         if maps.loads.capacity() != self.maps.loads.capacity() {

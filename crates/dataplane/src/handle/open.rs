@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::sync::watch;
 
@@ -79,6 +80,8 @@ impl Dataplane {
             direct: BTreeMap::new(),
             startup_finished: false,
             is_growing: false,
+            growth_due: Instant::now(),
+            is_edited: false,
             _locks: locks,
             previous: PreviousTables::default(),
             drift: LoadDrift::default(),

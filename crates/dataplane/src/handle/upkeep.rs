@@ -1,14 +1,41 @@
-//! Periodic work on the maps that the programs write.
+//! Periodic work that needs no comparison of states.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use abi::{Load, RemoteLoad};
 
-use super::Dataplane;
+use super::{Dataplane, Report};
 use crate::kernel::bpf::now_ns;
+use crate::lower::direct_return;
 use crate::read::{ReadError, failure};
 
 impl Dataplane {
+    /// Does the part of a full pass that cannot wait for the next audit. To be called every [`crate::GARBAGE_INTERVAL`].
+    /// After `None`, call [`Self::audit`], which reports the error.
+    pub async fn maintain(&mut self) -> Option<Report> {
+        let Some(applied) = &mut self.applied else {
+            return Some(Report::default());
+        };
+        let is_edited = std::mem::take(&mut self.is_edited);
+        if is_edited && !self.direct.is_empty() {
+            // A node that gets such a backend again is tested again.
+            let nodes = direct_return::nodes(&applied.desired);
+            self.direct.retain(|it, _| nodes.contains(it));
+            applied.facts.direct.clone_from(&self.direct);
+        }
+        let desired = &self.applied.as_ref()?.desired;
+        if self.keep_from_leaving_unencrypted(desired).await.encryption != desired.encryption {
+            return None;
+        }
+        if is_edited || !self.previous.is_empty() {
+            self.expire_tables().ok()?;
+        }
+        Some(Report {
+            repaired: self.programs.restore_pins().ok()?,
+            ..Report::default()
+        })
+    }
+
     /// As [`crate::Reader::loads`], for these backends only.
     ///
     /// # Errors

@@ -19,6 +19,10 @@ pub(crate) struct PreviousTables {
 }
 
 impl PreviousTables {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.since.is_empty()
+    }
+
     /// The frontends whose previous table has expired by `now`. The retention of a new one starts
     /// now.
     pub(crate) fn expired_tables(

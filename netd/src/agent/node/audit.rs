@@ -97,14 +97,11 @@ impl NodeAgent {
     /// Takes the result of the periodic audit, then makes a pass.
     pub(in crate::agent) async fn finish_audit(&mut self) {
         let report = *self.audit_reports.borrow();
-        let (Some(report), Some(dataplane)) = (report, &mut self.dataplane) else {
+        let Some(report) = report else {
             return;
         };
         match report.kernel {
-            AuditOutcome::Equal => match dataplane.finish_audit().await {
-                Some(finished) => self.note(finished),
-                None => self.request_full_pass(Cause::Audit),
-            },
+            AuditOutcome::Equal => self.audit.note(SystemTime::now(), Vec::new()),
             AuditOutcome::Different => self.request_full_pass(Cause::Audit),
             AuditOutcome::Inconclusive => {}
         }

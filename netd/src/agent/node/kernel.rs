@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use dataplane::{ApplyError, Dataplane, Problem, ProblemCode, Settings};
-use model::{Failure, NodeName};
+use dataplane::{ApplyError, Dataplane, NetId, Problem, ProblemCode, Settings};
+use model::persistent::changes;
+use model::{BackendState, Failure, NodeName};
 use tokio::time::Instant;
-use topology::Topology;
 use topology::cluster::RecordName;
+use topology::{BackendKind, Topology};
 use tracing::{debug, info, warn};
 
 use super::{Cause, NodeAgent, RETRY};
@@ -47,7 +48,6 @@ impl NodeAgent {
             Ok(()) => self.hold().await,
             Err(problems) => Err(ApplyError::unchanged(problems)),
         };
-        self.full_pass = None;
     }
 
     /// Records the problems of the last attempt, and plans the next.
@@ -125,6 +125,10 @@ impl NodeAgent {
         };
         let mut events = dataplane.events().map_err(|error| error.problems)?;
         let mut tampering = dataplane.tampering().map_err(|error| error.problems)?;
+        if self.listener.is_some() {
+            // Events may have been lost.
+            self.full_pass = Some(Cause::Host);
+        }
         let audit_trigger = self.audit_trigger();
         self.listener = Some(tokio::spawn(async move {
             let followed = async {
@@ -163,6 +167,7 @@ impl NodeAgent {
                 Err(error)
             }
             outcome => {
+                self.reset_lost(&pending.topology);
                 self.current = Some(pending.topology);
                 self.load.generation += 1;
                 self.load.loaded_at = Some(SystemTime::now());
@@ -176,6 +181,27 @@ impl NodeAgent {
                 outcome
             }
         }
+    }
+
+    /// Resets the sockets of lost tasks that are no backends any more, but keep their addresses.
+    fn reset_lost(&self, next: &Topology) {
+        let (Some(last), Some(dataplane)) = (&self.current, &self.dataplane) else {
+            return;
+        };
+        let removed = changes(&last.backends, &next.backends)
+            .filter_map(|(_, old, new)| old.filter(|_| new.is_none()));
+        let lost = removed
+            .filter(|it| it.state == BackendState::Unreachable)
+            .filter_map(|it| {
+                let network = next.endpoints.get(&it.endpoint)?.network.as_ref();
+                let vni = if it.kind == BackendKind::Published {
+                    next.ingress.as_ref()?.vni
+                } else {
+                    next.network_of(network)?.vni
+                };
+                Some((NetId(vni.get()), it.address))
+            });
+        dataplane.reset_sockets(lost);
     }
 
     /// Keeps the topology that is in force in force.

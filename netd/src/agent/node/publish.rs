@@ -27,7 +27,7 @@ impl NodeAgent {
                 "another program has changed what netd had set up: repaired"
             );
         }
-        if report.audited {
+        if report.audited || !report.repaired.is_empty() {
             self.audit.note(SystemTime::now(), report.repaired);
             self.defer_audit();
         }

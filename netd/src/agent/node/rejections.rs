@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn only_a_rejection_that_lasts_is_reported() {
-        let [web, db] = ["service web", "service db"].map(|object| Failure {
+        let [web, db] = ["web", "db"].map(|object| Failure {
             object: AssignedObject {
                 tasks: Vec::new(),
                 name: ObjectName::Service(object.to_owned()),

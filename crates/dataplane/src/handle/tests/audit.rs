@@ -276,3 +276,39 @@ fn a_rejected_task_costs_no_full_pass() {
         assert_eq!(dataplane.audit(&desired(&[&one])).await.unwrap().changes, 0);
     });
 }
+
+#[test]
+fn an_edit_hides_no_change_by_another_program() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let (one, two) = (Namespace::new(), Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        for damage in ["nft flush ruleset", "ip route del 10.255.0.0/16"] {
+            dataplane.audit(&desired(&[&one])).await.unwrap();
+            let mut tampering = dataplane.tampering().unwrap();
+            assert!(
+                timeout(Duration::from_millis(500), tampering.changed())
+                    .await
+                    .is_err()
+            );
+            run(damage);
+            // It takes the notification, and waits for more.
+            if timeout(Duration::from_millis(10), tampering.changed())
+                .await
+                .is_err()
+            {
+                assert!(
+                    !dataplane
+                        .apply(&desired(&[&one, &two]))
+                        .await
+                        .unwrap()
+                        .audited
+                );
+                assert_eq!(
+                    timeout(Duration::from_secs(10), tampering.changed()).await,
+                    Ok(Some(())),
+                    "{damage}"
+                );
+            }
+        }
+    });
+}

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::object::{LoadError, Maps, OBJECT, PINNED};
+use super::object::{LoadError, Maps, OBJECT, PINNED, Programs};
 use super::pins::{self, PinError, Pins};
 use super::sys;
 use super::table::{Plain, Table};
@@ -98,6 +98,17 @@ impl Maps {
         fill(pins, &self.cursors)?;
         fill(pins, &self.backends)?;
         fill(pins, &self.loads)
+    }
+}
+
+impl Programs {
+    /// Pins the maps of these programs again, after [`Maps::pin_copies`].
+    pub(crate) fn discard_copies(&self) -> Result<(), PinError> {
+        for (name, _) in GROWING {
+            pins::remove(&staged(self.pins(), name))?;
+            pins::remove(&self.pins().maps().join(name))?;
+        }
+        self.restore_pins().map(drop)
     }
 }
 
