@@ -8,7 +8,7 @@ use model::persistent::Persistent as _;
 use model::{BackendState, EndpointName, NodeName};
 
 use super::Owner;
-use crate::Topology;
+use crate::{Slot, Topology};
 
 /// Nodes that die within this time count as one failure: of a switch, or of this node itself.
 const ONE_LOSS: Duration = Duration::from_secs(10);
@@ -57,7 +57,8 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
 }
 
 /// Removes the tasks of lost nodes in whose slot a ready task runs: only managers start one there. Others stay, since
-/// their node may only be cut off from gossip. A global service gets no new task, so any ready one replaces the lost one.
+/// their node may only be cut off from gossip. The task of a global service gets no successor: it stops being a backend
+/// when another is ready, and keeps its addresses, since it may still run.
 pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
     let lost = owners.iter().filter(|it| it.is_lost);
     let lost: BTreeSet<&NodeName> = lost.map(|it| it.name).collect();
@@ -83,9 +84,16 @@ pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
             }
         }
     }
-    let tasks = replaced.iter().filter_map(|id| topology.tasks.remove(id));
-    let gone: BTreeSet<EndpointName> = tasks.flat_map(|it| it.endpoints).collect();
-    topology.endpoints.retain(|name, _| !gone.contains(name));
+    let gone = BTreeSet::from_iter(
+        replaced
+            .iter()
+            .flat_map(|id| topology.tasks[id].endpoints.clone()),
+    );
+    replaced.retain(|id| topology.tasks[id].slot != Some(Slot::Global));
+    topology.tasks.retain(|id, _| !replaced.contains(id));
+    topology
+        .endpoints
+        .retain(|_, it| !replaced.contains(&it.task));
     topology
         .backends
         .retain(|_, it| !gone.contains(&it.endpoint));

@@ -198,12 +198,13 @@ fn the_task_of_a_lost_node_is_left_out_once_its_slot_has_another() {
     without.endpoints.clear();
     without.services[0].value.backends.clear();
     let global = [1, 2].map(|it| task(it, &model::Id::new(it.into()).to_string()));
+    let global = joined_without_first(tables(global.into())).topology;
     assert_eq!(
-        joined_without_first(tables(global.into()))
-            .topology
-            .endpoints
-            .len(),
-        1
+        (
+            global.endpoints.len(),
+            global.services.values().map(|it| it.endpoints.len()).sum()
+        ),
+        (2, 1)
     );
     assert_eq!(replaced, joined(&tables(vec![without, task(2, "1")])));
 }
