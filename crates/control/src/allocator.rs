@@ -97,6 +97,9 @@ impl Allocator {
             }
         }
         self.retry_waiting(draft);
+        for id in draft.changed(Kind::Service) {
+            self.attach_earlier_tasks(draft, id);
+        }
     }
 
     /// Updates the ledger from changed objects.

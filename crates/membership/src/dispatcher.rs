@@ -75,8 +75,8 @@ pub(super) async fn attend(
             return Ok(());
         }
         // Reports that were not committed end with their term: a node repeats them in its next session.
-        let term = leadership.borrow().clone();
-        while manager.leads() && *leadership.borrow() == term && session.is_member() {
+        leadership.mark_unchanged();
+        while manager.leads() && session.is_member() {
             session.send_gossip(dir).await?;
             tokio::select! {
                 message = receiver.next() => session.handle(message?).await?,
@@ -93,7 +93,7 @@ pub(super) async fn attend(
                 Some(request) = tunnels.recv() => {
                     session.sender.send(&FromManager::OpenTunnel(request)).await?;
                 }
-                _ = leadership.changed() => {}
+                _ = leadership.changed() => break,
             }
         }
         session.send_managers().await

@@ -2,7 +2,7 @@
 //!
 //! They follow from the last octet of the node's address, as where files say what nodes have. Where addresses of two
 //! nodes end alike, or the host uses the block, the node takes another one. It takes a wide block when it has more
-//! tasks than a narrow one holds, or when all narrow ones are taken.
+//! tasks than a narrow one holds.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -18,6 +18,16 @@ use topology::record::{NODE, node_addresses};
 const POOLS: [Ipv4Addr; 2] = [Ipv4Addr::new(172, 30, 0, 0), Ipv4Addr::new(198, 19, 0, 0)];
 const POOL_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x6e65, 0x7464, 0, 0, 0, 0, 0);
 
+/// The addresses that the rest of the cluster uses.
+#[derive(Debug, Default)]
+pub struct Taken {
+    /// See [`taken`].
+    pub blocks: Vec<IpNetwork>,
+    pub nodes: Vec<IpAddr>,
+    /// Those of networks, which a block must not widen into.
+    pub subnets: Vec<IpNetwork>,
+}
+
 /// Blocks that belong to other nodes. If two nodes published the same block concurrently, the one
 /// whose name sorts first wins.
 pub fn taken(node: &NodeName, snapshot: &Snapshot) -> Vec<IpNetwork> {
@@ -32,19 +42,22 @@ pub fn taken(node: &NodeName, snapshot: &Snapshot) -> Vec<IpNetwork> {
         .collect()
 }
 
-/// A block of each family for so many tasks: the present one unless it is taken, else the first that is free. `taken` has
-/// the blocks and the addresses of other nodes.
+/// A block of each family for so many tasks: the present one unless it is taken, else the first that is free.
 pub fn choose(
     present: &[IpNetwork],
     tasks: usize,
     address: IpAddr,
-    taken: &[IpNetwork],
+    taken: &Taken,
     host: &HostNetworks,
 ) -> Vec<IpNetwork> {
     let is_taken = |block| {
-        let may_share =
-            |it: &IpNetwork| is_wide_gateway(block) && it.prefix() == NARROW_GATEWAY_PREFIX;
-        taken.iter().any(|it| overlap(*it, block) && !may_share(it))
+        let ranges = if is_wide_gateway(block) {
+            &taken.subnets
+        } else {
+            &taken.blocks
+        };
+        ranges.iter().any(|it| overlap(*it, block))
+            || taken.nodes.iter().any(|it| block.contains(*it))
     };
     let fitted = |block| {
         if tasks > gateway_capacity(NARROW_GATEWAY_PREFIX) {
@@ -64,10 +77,7 @@ pub fn choose(
             let mut all = candidates(family, last_octet(address))
                 .into_iter()
                 .map(fitted);
-            all.clone()
-                .chain(all.clone().map(widened))
-                .find(is_free)
-                .or(all.next())
+            all.clone().find(is_free).or(all.next())
         })
     });
     blocks.collect()
@@ -129,7 +139,10 @@ mod tests {
             &read(present),
             0,
             [192, 0, 2, 7].into(),
-            &read(taken),
+            &Taken {
+                blocks: read(taken),
+                ..Taken::default()
+            },
             &host,
         );
         let blocks: Vec<_> = blocks.iter().map(ToString::to_string).collect();
@@ -143,7 +156,11 @@ mod tests {
                 &[present.parse().unwrap()],
                 tasks,
                 [192, 0, 2, 7].into(),
-                &[taken.parse().unwrap()],
+                &Taken {
+                    blocks: vec![taken.parse().unwrap()],
+                    nodes: taken.parse().into_iter().collect(),
+                    subnets: vec!["198.19.5.0/24".parse().unwrap()],
+                },
                 &HostNetworks::default(),
             )[0]
             .to_string()
@@ -157,10 +174,7 @@ mod tests {
             "172.30.4.0/22"
         );
         assert_eq!(block("172.30.4.0/22", 1, "172.30.6.0/24"), "172.30.4.0/22");
-        assert_eq!(
-            block("172.30.7.0/24", 254, "172.30.6.1/32"),
-            "198.19.4.0/22"
-        );
+        assert_eq!(block("172.30.7.0/24", 254, "172.30.6.1"), "198.19.8.0/22");
     }
 
     #[test]

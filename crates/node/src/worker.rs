@@ -166,7 +166,14 @@ impl Worker {
                 Some(()) = passed => self.update_requests(),
                 Some(()) = is_due => self.end_delays(),
                 Ok(()) = shutdown.changed() => self.shut_down().await,
-                Some((task, status)) = heard.recv() => self.note(task, status).await,
+                Some((task, status)) = heard.recv() => {
+                    self.note(task, status).await;
+                    // The part costs as much as the node has tasks.
+                    while let Ok((task, status)) = heard.try_recv() {
+                        self.note(task, status).await;
+                    }
+                    self.publish();
+                }
                 Some(Err(error)) = self.lives.join_next() => {
                     error!(%error, "the life cycle of a task has failed");
                 }
@@ -225,6 +232,7 @@ impl Worker {
         for task in self.tasks.keys().copied().collect::<Vec<_>>() {
             self.note(task, steps::stopping()).await;
         }
+        self.publish();
         self.update_requests();
     }
 
@@ -358,7 +366,6 @@ impl Worker {
         if has_ended && self.assignment.get::<Task>(task).is_none() {
             self.tasks.remove(&task);
         }
-        self.publish();
         self.say(task, status).await;
     }
 

@@ -47,8 +47,7 @@ pub(super) struct Peers {
     place: Place,
     feed: Feed,
     pub(super) store: Store,
-    /// The gateway blocks and the addresses of other nodes.
-    taken: Vec<IpNetwork>,
+    taken: gateway::Taken,
     /// The last valid file; until there is one, the records that this node published before the
     /// restart.
     own: Own,
@@ -161,9 +160,8 @@ impl Peers {
             .fade(feed::has_company(&snapshot, &self.place.node), now);
         self.feed.update(&snapshot, &self.memory, now);
         if std::mem::take(&mut self.feed.has_other_nodes) {
-            self.taken = gateway::taken(&self.place.node, &snapshot);
-            self.taken
-                .extend(self.cluster.addresses().into_iter().map(IpNetwork::from));
+            self.taken.blocks = gateway::taken(&self.place.node, &snapshot);
+            self.taken.nodes = Vec::from_iter(self.cluster.addresses());
         }
         snapshot
     }
@@ -331,6 +329,17 @@ impl Peers {
         }
         self.memory.keep(&snapshot, &self.feed.owners, false);
         let cluster = self.store.update(&self.feed.owners).clone();
+        let networks = &cluster.topology.networks;
+        if self
+            .joined
+            .as_ref()
+            .is_none_or(|it| it.cluster.topology.networks != *networks)
+        {
+            self.taken.subnets = networks
+                .values()
+                .flat_map(|it| it.subnets.iter().copied())
+                .collect();
+        }
         let is_new = self
             .joined
             .as_ref()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{Id, PublishMode};
 
 use super::ledger::{Holder, Space};
-use super::{Allocator, Shortage};
+use super::{Allocator, Shortage, claims};
 use crate::{Attachment, Draft, Kind, Network, Node, Service, State, Task, TaskState, TaskStatus};
 
 impl Allocator {
@@ -57,6 +57,33 @@ impl Allocator {
             }
         });
         Ok(())
+    }
+
+    /// Gives ingress addresses to the tasks that a service had before its first port. Each node would derive some, from the
+    /// records of the whole cluster. New tasks go first, and a shortage holds up nothing.
+    pub(super) fn attach_earlier_tasks(&mut self, draft: &mut Draft, service: Id) {
+        if draft
+            .get::<Service>(service)
+            .is_none_or(|it| it.endpoint.ports.is_empty())
+        {
+            return;
+        }
+        let lacks = |task: &&Arc<Task>| {
+            task.status.state > TaskState::New
+                && !task.status.state.has_ended()
+                && task
+                    .attachments
+                    .iter()
+                    .all(|it| Some(it.network) != self.ingress)
+        };
+        for id in Vec::from_iter(draft.tasks_of(service).filter(lacks).map(|it| it.id)) {
+            let holder = (Kind::Task, id);
+            let Ok(attachment) = self.attach_ingress(draft, holder) else {
+                self.ledger.trim(holder, &claims::of(draft, holder));
+                return;
+            };
+            draft.change(id, |task: &mut Task| task.attachments.push(attachment));
+        }
     }
 
     fn attach(

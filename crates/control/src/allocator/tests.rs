@@ -438,3 +438,24 @@ fn an_automatic_port_yields_to_one_that_its_service_states() {
     let ports = service.endpoint.ports.iter().map(|it| it.port.get());
     assert_eq!(ports.collect::<Vec<_>>(), [30_002, 30_000, 30_001]);
 }
+
+#[test]
+fn running_tasks_get_an_ingress_address_with_the_first_port() {
+    let mut world = World::new();
+    world.decide(|draft| draft.put(service(50, &[APP])));
+    world.task(60, 50);
+    world.end(60, TaskState::Running);
+    let before = world.task_addresses(60);
+    world.decide(|draft| {
+        draft.change(Id::new(50), |it: &mut Service| {
+            it.spec.endpoint.ports = vec![testing::port(8080)]
+        })
+    });
+    world.task(61, 50);
+    let (earlier, later) = (world.task_addresses(60), world.task_addresses(61));
+    assert!(
+        earlier.starts_with(&before) && earlier.len() == later.len(),
+        "{earlier:?}"
+    );
+    assert!(earlier.iter().all(|it| !later.contains(it)));
+}

@@ -68,7 +68,7 @@ impl Peers {
                 &own.records.gateway(),
                 part.outbound().len(),
                 address,
-                &[],
+                &gateway::Taken::default(),
                 host,
             );
             if let Ok(assigned) = own.assigned(part, &blocks, &place) {
@@ -107,7 +107,7 @@ impl Peers {
             place,
             feed: Feed::new(config.node.clone()),
             store: Store::new(gossip.data_path_port),
-            taken: Vec::new(),
+            taken: gateway::Taken::default(),
             mistakes: Vec::new(),
             assigned: None,
             host: Arc::default(),

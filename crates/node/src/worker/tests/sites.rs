@@ -139,9 +139,14 @@ impl Sites {
         self.decide();
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             let others = self.nodes.iter().filter(|(it, _)| **it != id);
-            let used =
-                others.flat_map(|(_, it)| it.gateway.iter().copied().chain([it.address.into()]));
-            let used: Vec<_> = used.collect();
+            let used = gateway::Taken {
+                blocks: others
+                    .clone()
+                    .flat_map(|(_, it)| it.gateway.clone())
+                    .collect(),
+                nodes: others.map(|(_, it)| it.address).collect(),
+                subnets: Vec::new(),
+            };
             let site = self.nodes.get_mut(&id).unwrap();
             site.gateway = gateway::choose(&site.gateway, 0, site.address, &used, &site.host);
         }
