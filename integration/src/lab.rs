@@ -221,9 +221,14 @@ impl Lab {
     /// # Errors
     /// When something cannot be removed, or netd has left objects behind.
     pub fn down(mut self) -> Result<()> {
+        let repairs = self.unexpected_repairs();
         let janitor = self.janitor.take();
         let result = down(self.name());
         drop(janitor);
+        anyhow::ensure!(
+            repairs.is_empty(),
+            "an audit has found differences: {repairs:#?}"
+        );
         result
     }
 }

@@ -68,3 +68,31 @@ fn connections_to_a_lost_task_are_reset_once_it_is_replaced() -> Result<()> {
     all_answer(&lab)?;
     lab.down()
 }
+
+#[test]
+fn a_rolling_update_needs_no_full_pass() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = two("edits", &[])?;
+    all_answer(&lab)?;
+    let passes = |node| anyhow::Ok(lab.ask(node, "status")?["Audit"]["FullPasses"].clone());
+    let before = [passes("n1")?, passes("n2")?];
+    assert!(before[1]["change"].is_u64(), "{before:?}");
+    lab.netctl(
+        "n1",
+        &[
+            "service",
+            "update",
+            "--force",
+            "--replicas=3",
+            "--publish-add=9000:8080",
+            "--constraint-rm=node.hostname==n2",
+            "web",
+        ],
+    )?;
+    all_answer(&lab)?;
+    assert_eq!([passes("n1")?, passes("n2")?], before);
+    lab.down()
+}
