@@ -16,6 +16,7 @@ fn removed_objects_are_restored_within_seconds() -> Result<()> {
     let seldom = vec!["--audit-interval=3600".to_owned()];
     spec.node_args.insert("n1".to_owned(), seldom);
     let lab = demo::up(spec)?;
+    lab.expect_repairs();
     let namespace = lab.namespace("n1");
     let pins = format!("/sys/fs/bpf/netd-{namespace}");
     for (damage, reported) in [
@@ -77,6 +78,7 @@ fn changed_objects_are_repaired_and_reported() -> Result<()> {
     let often = vec!["--audit-interval=1".to_owned()];
     spec.node_args.insert("n1".to_owned(), often);
     let lab = demo::up(spec)?;
+    lab.expect_repairs();
     let patient = Duration::from_secs(20);
     // n1 audits every second; n2 only on request, unless it has detected the change itself.
     for (node, signal) in [("n1", false), ("n2", true)] {

@@ -1,8 +1,8 @@
-//! Detects within about two seconds that another program has changed netd's objects on the node.
+//! Detects within seconds that another program has changed netd's objects on the node.
 //!
 //! The kernel reports changes of nftables, interfaces, addresses, routes and tc filters. It does
 //! not report programs detached from a tcx link or the cgroup, nor changed sysctls: those are
-//! polled once a second. Tasks' namespaces and map contents are only checked by audits.
+//! polled. Tasks' namespaces and map contents are only checked by audits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use crate::names::{LinkName, LinkRole, Names};
 use crate::tables::LinkRef;
 use crate::watch::{link_index, link_name};
 
-/// Polling interval for programs and sysctls; extended so that polling takes at most 1 % of the
-/// time.
+/// Polling interval for sysctls, and the shortest for programs.
 const INTERVAL: Duration = Duration::from_secs(1);
-const SHARE: u32 = 100;
+/// Programs that are polled in each interval, on average: a task has three, and each takes several system calls.
+const PROGRAMS_PER_INTERVAL: usize = 32;
 /// Debounce time: a table is removed chain by chain.
 const SETTLE: Duration = Duration::from_millis(50);
 
@@ -91,6 +91,7 @@ pub struct Tampering {
     /// The comparison that a pass has interrupted.
     unfinished: Option<Cause>,
     poll_due: Instant,
+    polls: usize,
     backoff: Backoff,
 }
 
@@ -133,6 +134,7 @@ impl Tampering {
             watched: watched.subscribe(),
             baseline: None,
             unfinished: None,
+            polls: 0,
             poll_due: Instant::now() + INTERVAL,
             names,
             pins,
@@ -209,11 +211,15 @@ impl Tampering {
             self.unfinished = Some(cause).filter(|it| matches!(it, Cause::Table | Cause::Filter));
             let differs = match cause {
                 Cause::Time => {
-                    let start = Instant::now();
-                    let differs =
-                        baseline.expected.has_other_settings() || self.lacks_programs(baseline);
-                    self.poll_due = start + INTERVAL.max(start.elapsed() * SHARE);
-                    differs
+                    (self.poll_due, self.polls) = (Instant::now() + INTERVAL, self.polls + 1);
+                    let rounds = baseline
+                        .expected
+                        .programs
+                        .len()
+                        .div_ceil(PROGRAMS_PER_INTERVAL)
+                        .max(1);
+                    baseline.expected.has_other_settings()
+                        || self.polls.is_multiple_of(rounds) && self.lacks_programs(baseline)
                 }
                 Cause::Table => {
                     sleep(SETTLE).await;
@@ -257,7 +263,12 @@ impl Tampering {
     fn lacks_programs(&self, baseline: &Baseline) -> bool {
         let links = self.pins.pinned_links().unwrap_or_default().into_iter();
         let links = links.filter(|link| link.alive).filter_map(|link| {
-            let name = LinkName::new(&link_name(link.ifindex)?)?;
+            let known = baseline
+                .network
+                .links
+                .get(&link.ifindex)
+                .map(|it| it.name.clone());
+            let name = LinkName::new(&known.or_else(|| link_name(link.ifindex))?)?;
             Some((link.program, name))
         });
         let links: BTreeSet<(Program, LinkName)> = links.collect();

@@ -18,7 +18,7 @@ use crate::desired::Translator;
 const SHORTEST_PAUSE: Duration = Duration::from_secs(30);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1800);
 /// Within those limits, audits take one part in so many of a CPU.
-const SHARE: u32 = 500;
+const SHARE: u32 = 1000;
 
 /// The reason for a full pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
