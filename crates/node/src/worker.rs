@@ -26,7 +26,7 @@ use control::{Assignment, Difference, Object, Service, Slot, Task, TaskState, Ta
 use dataplane::Namespace;
 use model::{EndpointMode, Id};
 use runtime::{Executor, Volumes};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
 use topology::{NAMESPACES, NodePart};
@@ -49,6 +49,8 @@ pub use unnamed::holds_data;
 
 /// Statuses that may wait for the worker.
 const BACKLOG: usize = 64;
+/// Most tasks that wait for their addresses at a time. Hundreds would starve the agent with their polls, and time out.
+const ATTACHING: usize = 32;
 /// Interval at which all statuses are resent. A new leader gets them at once, so this only bounds the harm of a lost one.
 pub const REPEAT: Duration = Duration::from_secs(60);
 
@@ -88,6 +90,7 @@ pub struct Worker {
     /// Tasks that are to stop, and serve until this time so that readers of the catalog can drop them first.
     delayed: BTreeMap<Id, Instant>,
     lives: JoinSet<()>,
+    attaching: Arc<Semaphore>,
     /// Cloned for each task's life cycle.
     statuses: mpsc::Sender<(Id, TaskStatus)>,
     said: mpsc::Sender<(Id, TaskStatus)>,
@@ -124,6 +127,7 @@ impl Worker {
             tasks: BTreeMap::new(),
             delayed: BTreeMap::new(),
             lives: JoinSet::new(),
+            attaching: Arc::new(Semaphore::new(ATTACHING)),
             statuses,
             said,
             part,
@@ -343,6 +347,8 @@ impl Worker {
             last_check: Mutex::default(),
             unnamed_volumes: Mutex::default(),
             had_volumes: false.into(),
+            attaching: self.attaching.clone(),
+            permit: Mutex::default(),
             statuses: self.statuses.clone(),
         }
     }

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use control::{Service, Slot, Task, TaskState, TaskStatus};
 use model::{BackendState, Id, spec};
 use runtime::{Condition, Executor, Exit, MountedVolume, Root, Running, TaskFiles};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -55,6 +55,9 @@ pub(super) struct TaskSteps {
     pub(super) unnamed_volumes: Mutex<Vec<String>>,
     /// Whether it has had any volume, from before the clean-up.
     pub(super) had_volumes: AtomicBool,
+    /// Limits the tasks that wait for their addresses. It holds a permit until it has them.
+    pub(super) attaching: Arc<Semaphore>,
+    pub(super) permit: Mutex<Option<OwnedSemaphorePermit>>,
     pub(super) statuses: mpsc::Sender<(Id, TaskStatus)>,
 }
 
@@ -74,6 +77,8 @@ impl Steps for TaskSteps {
 
     async fn admit(&self) -> Result<()> {
         lock(&self.files).take_if(|it| it.is_err()).transpose()?;
+        let permit = self.attaching.clone().acquire_owned().await?;
+        *lock(&self.permit) = Some(permit);
         Ok(())
     }
 
@@ -89,6 +94,7 @@ impl Steps for TaskSteps {
     }
 
     async fn await_addresses(&self) -> Result<()> {
+        let _permit = lock(&self.permit).take();
         let namespace = self.host.namespace(self.id);
         let addresses = || self.addresses.borrow().clone();
         let is_connected = || {
