@@ -91,7 +91,7 @@ pub struct Ingress {
 /// Where tasks' gateway addresses come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gateway {
-    /// The pools, at most one of each family. Without any, no task has a way out.
+    /// The pools, at most one of each family. Without any, no task has outbound access.
     pub pools: Vec<Located<String>>,
 }
 
