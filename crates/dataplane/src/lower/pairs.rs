@@ -202,6 +202,8 @@ fn static_sysctls() -> BTreeMap<&'static str, String> {
 
 pub(super) fn task_sysctls(addresses: &BTreeSet<IpNetwork>) -> BTreeMap<&'static str, String> {
     let mut sysctls = static_sysctls();
+    // A new address in the same subnet is a secondary one, which the kernel would delete with the old one.
+    sysctls.insert("ipv4/promote_secondaries", "1".to_owned());
     if addresses.iter().any(IpNetwork::is_ipv6) {
         sysctls.insert("ipv6/disable_ipv6", "0".to_owned());
     }

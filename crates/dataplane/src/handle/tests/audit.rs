@@ -109,6 +109,20 @@ fn deleted_map_entries_are_restored() {
 }
 
 #[test]
+fn a_new_address_in_the_same_subnet_outlives_the_old_one() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let mut wanted = desired(&[]);
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.apply(&wanted).await.unwrap();
+        let [old, new] = [1, 4].map(|host| std::net::IpAddr::from([10, 255, 128, host]));
+        wanted.node_addresses.remove(&old);
+        wanted.node_addresses.insert(new, wanted.address);
+        dataplane.apply(&wanted).await.unwrap();
+        assert_eq!(dataplane.audit(&wanted).await.unwrap().repaired, [""; 0]);
+    });
+}
+
+#[test]
 fn requested_changes_are_no_repairs() {
     in_recycled_node("192.0.2.1/24", |directory| async move {
         let (one, two) = (Namespace::new(), Namespace::new());
