@@ -79,7 +79,7 @@ pub struct CheckInput {
 type Check = fn(&CheckInput) -> Vec<Finding>;
 
 /// The checks, in the order of their output.
-const CHECKS: [Check; 14] = [
+const CHECKS: [Check; 15] = [
     host::kernel,
     host::mounts,
     host::jit,
@@ -87,6 +87,7 @@ const CHECKS: [Check; 14] = [
     host::rp_filter,
     host::reserved_ports,
     host::conntrack,
+    host::neighbours,
     network::mtu,
     network::offloads,
     network::reach,

@@ -212,3 +212,52 @@ pub(super) fn conntrack(input: &CheckInput) -> Vec<Finding> {
         Finding::ok("conntrack", "", message)
     }]
 }
+
+/// The neighbour tables, which all namespaces share. Only the first namespace can read them.
+pub(super) fn neighbours(_: &CheckInput) -> Vec<Finding> {
+    let check = |(family, table)| {
+        let limit = sysctl::read(&format!("net/{family}/neigh/default/gc_thresh3")).ok()??;
+        let statistics = fs::read_to_string(format!("/proc/net/stat/{table}")).ok()?;
+        neighbour_usage(family, &statistics, limit.parse().ok()?)
+    };
+    [("ipv4", "arp_cache"), ("ipv6", "ndisc_cache")]
+        .into_iter()
+        .filter_map(check)
+        .collect()
+}
+
+fn neighbour_usage(family: &str, statistics: &str, limit: u64) -> Option<Finding> {
+    // The line of each CPU starts with the total.
+    let count = statistics.lines().nth(1)?.split(' ').next()?;
+    let count = u64::from_str_radix(count, 16).ok()?;
+    let message = format!("{count} of {limit} entries");
+    Some(if count * 100 >= limit * NEARLY_FULL {
+        Finding::warn(
+            "neighbours",
+            family,
+            format!("{message}: when the table is full, tasks reach no further addresses"),
+            format!(
+                "sysctl net.{family}.neigh.default.gc_thresh3={}",
+                (4 * count).next_power_of_two()
+            ),
+        )
+    } else {
+        Finding::ok("neighbours", family, message)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_nearly_full_neighbour_table_gets_advice() {
+        let statistics = "entries  allocs\n00000384 00000001\n00000384 00000002\n";
+        let advice = |limit| neighbour_usage("ipv4", statistics, limit).unwrap().advice;
+        assert_eq!(
+            advice(1024),
+            "sysctl net.ipv4.neigh.default.gc_thresh3=4096"
+        );
+        assert_eq!(advice(4096), "");
+    }
+}
