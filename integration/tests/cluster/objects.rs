@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use integration::lab::{Family, Lab, Mode, Spec};
-use integration::{can_make_labs, netns, wait};
+use integration::{binaries, can_make_labs, netns, wait};
 
 use super::{REPLACED, all_answer, alone, target};
 
@@ -40,15 +40,30 @@ fn a_port_range_beyond_one_record_answers_on_other_nodes() -> Result<()> {
 }
 
 #[test]
-fn connections_to_a_lost_task_are_reset_once_it_is_replaced() -> Result<()> {
+fn connections_to_a_lost_task_are_reset_once_another_runs() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
     let _alone = alone();
     let mut lab = two("reset", &[])?;
     all_answer(&lab)?;
-    let mut stream = connect(&lab, target(&lab, "n1", Family::V4)?)?;
-    stream.set_read_timeout(Some(Duration::from_millis(200)))?;
+    lab.netctl("n1", &["node", "update", "--label-add=agent=yes", "n2"])?;
+    let server = binaries::find("netd-lab")?.display().to_string();
+    let create = "service create --name=agent --mode=global --constraint=node.labels.agent==yes --publish=8081:8080";
+    lab.netctl(
+        "n1",
+        &Vec::from_iter(create.split(' ').chain([&server, "serve"])),
+    )?;
+    let replicated = target(&lab, "n1", Family::V4)?;
+    let global = SocketAddr::new(replicated.ip(), 8081);
+    let streams = [
+        connect(&lab, replicated)?,
+        wait::some(REPLACED, "the global task answers", || {
+            connect(&lab, global).ok()
+        })?,
+        // Translated at connect(2), and so without a flow.
+        netns::inside(&lab.namespace("n1"), || TcpStream::connect(global))??,
+    ];
     lab.kill("n2")?;
     lab.unplug("n2")?;
     let moved = [
@@ -59,12 +74,25 @@ fn connections_to_a_lost_task_are_reset_once_it_is_replaced() -> Result<()> {
         "web",
     ];
     lab.netctl("n1", &moved)?;
+    lab.netctl("n1", &["node", "update", "--label-add=agent=yes", "n1"])?;
     // Retransmissions back off: the one after the node counts as lost may come much later.
-    stream.write_all(b"GET / HTTP/1.1\r\n")?;
-    wait::until(Duration::from_secs(40), "the connection is reset", || {
-        let read = stream.read(&mut [0]);
-        read.is_err_and(|error| error.kind() == ErrorKind::ConnectionReset)
-    })?;
+    for mut stream in &streams {
+        stream.set_read_timeout(Some(Duration::from_millis(200)))?;
+        stream.write_all(b"GET / HTTP/1.1\r\n")?;
+    }
+    for mut stream in &streams {
+        wait::until(
+            Duration::from_secs(40),
+            &format!("{stream:?} is reset"),
+            || {
+                let read = stream.read(&mut [0]).map_err(|error| error.kind());
+                matches!(
+                    read,
+                    Err(ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted)
+                )
+            },
+        )?;
+    }
     all_answer(&lab)?;
     lab.down()
 }
