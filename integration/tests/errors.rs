@@ -232,6 +232,7 @@ fn mss_is_clamped_to_the_tunnel_mtu() -> Result<()> {
         return Ok(());
     }
     let bench = TestLab::of(lab(&Spec::unique_name("clamp"))?);
+    bench.lab.expect_repairs();
     // The task assumes an MTU of 1,500 bytes, for sending and receiving.
     let inside = bench.lab.namespace("far");
     for line in command::run_inside(&inside, "ip", &["-o", "link"])?.lines() {

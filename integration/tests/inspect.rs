@@ -169,6 +169,7 @@ fn drops_are_listed_with_reason_and_sample() -> Result<()> {
         return Ok(());
     }
     let lab = demo::up(Spec::new(&Spec::unique_name("drop"), 1))?;
+    lab.expect_repairs();
     let topology = demo::topology(&lab);
     let source = topology.addresses(demo::NETWORK, 99)[0];
     let target = SocketAddr::new(topology.addresses(demo::NETWORK, 11)[0], 8080);

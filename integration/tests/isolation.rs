@@ -131,6 +131,7 @@ fn packets_with_spoofed_sources_are_dropped() -> Result<()> {
         return Ok(());
     }
     let lab = lab(&Spec::unique_name("spoof"))?;
+    lab.expect_repairs();
     // An unused address, and that of another task.
     for (family, number) in [Family::V4, Family::V6]
         .into_iter()
