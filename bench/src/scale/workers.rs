@@ -3,7 +3,6 @@
 //! Each joins by a token and has a session of its own with the manager, on which it reports as a real worker does.
 
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use anyhow::Result;
 use control::{Assignment, Description, TaskState};
@@ -18,8 +17,6 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::interval;
 
 use crate::progress;
-
-const HEARTBEAT: Duration = Duration::from_millis(500);
 
 /// The workers in one namespace. They end with this value.
 pub(super) struct Workers {
@@ -126,7 +123,7 @@ async fn work(
     received: &watch::Sender<Received>,
 ) -> Result<()> {
     let mut agent = Agent::default();
-    let (mut heartbeat, mut repeat) = (interval(HEARTBEAT), interval(node::worker::REPEAT));
+    let (mut heartbeat, mut repeat) = (rpc::heartbeats(), interval(node::worker::REPEAT));
     loop {
         let statuses = tokio::select! {
             _ = heartbeat.tick() => {

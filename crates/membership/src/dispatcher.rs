@@ -19,7 +19,8 @@ use model::Id;
 use model::spec::Role;
 use raft::{Manager, Member, NodeReport, NotDone};
 use rpc::{
-    BlobRequest, Error, FromManager, FromNode, GossipKeys, LogRequest, MessageSender, Session,
+    BlobRequest, Error, FromManager, FromNode, GossipKeys, HEARTBEAT, LogRequest, MessageSender,
+    Session,
 };
 use swim::KeyRing;
 use tokio::sync::mpsc;
@@ -56,6 +57,7 @@ pub(super) async fn attend(
         node,
         origin,
         sender,
+        answered: Instant::now(),
         member: None,
         managers: None,
         ca: None,
@@ -76,10 +78,19 @@ pub(super) async fn attend(
         }
         // Reports that were not committed end with their term: a node repeats them in its next session.
         leadership.mark_unchanged();
-        while manager.leads() && session.is_member() {
-            session.send_gossip(dir).await?;
+        let mut has_new_state = true;
+        while manager.leads() {
+            if std::mem::replace(&mut has_new_state, true) {
+                if !session.is_member() {
+                    break;
+                }
+                session.send_gossip(dir).await?;
+            }
             tokio::select! {
-                message = receiver.next() => session.handle(message?).await?,
+                message = receiver.next() => {
+                    session.handle(message?).await?;
+                    has_new_state = false;
+                }
                 Ok(()) = changes.cluster.changed() => session.send_all().await?,
                 Ok(()) = changes.assignment.changed() => session.send_own().await?,
                 () = sleep_until(session.keys_due.unwrap_or_else(Instant::now)),
@@ -110,6 +121,8 @@ struct NodeSession<'a> {
     node: Id,
     origin: Origin,
     sender: MessageSender<FromManager>,
+    /// Time of the last answer to a heartbeat.
+    answered: Instant,
     /// The manager on the node, as the node has reported it.
     member: Option<Member>,
     managers: Option<FromManager>,
@@ -138,9 +151,7 @@ impl NodeSession<'_> {
                 self.manager.report(report).await;
             }
             FromNode::Heartbeat => {
-                let report = NodeReport::Heartbeat(self.node);
-                self.manager.report(report).await;
-                self.sender.send(&FromManager::Heartbeat).await?;
+                self.answer_heartbeat().await?;
                 self.register_manager().await;
                 self.store_containers().await;
                 self.store_volumes().await;
@@ -156,6 +167,10 @@ impl NodeSession<'_> {
             FromNode::Status(task, status) => {
                 let report = NodeReport::Status(self.node, task, status);
                 self.manager.report(report).await;
+                // The next heartbeat may wait behind thousands of statuses. A node without an answer would send them all again.
+                if self.answered.elapsed() > HEARTBEAT {
+                    self.answer_heartbeat().await?;
+                }
             }
             FromNode::RotateKeys => {
                 if let Err(error) = self.manager.command(rotate_keys).await {
@@ -192,6 +207,13 @@ impl NodeSession<'_> {
                 self.register_manager().await;
             }
         }
+        Ok(())
+    }
+
+    async fn answer_heartbeat(&mut self) -> Result<(), Error> {
+        self.answered = Instant::now();
+        self.sender.send(&FromManager::Heartbeat).await?;
+        self.manager.report(NodeReport::Heartbeat(self.node)).await;
         Ok(())
     }
 
@@ -253,9 +275,10 @@ impl NodeSession<'_> {
     /// Registers the node's manager whenever the node has that role and no manager: a node that was a worker for a
     /// moment may not have noticed it, and does not report its manager again.
     async fn register_manager(&self) {
-        let state = self.manager.state();
-        let node = state.get::<Node>(self.node);
-        let Some((Member { id, address }, node)) = self.member.as_ref().zip(node) else {
+        let Some(Member { id, address }) = &self.member else {
+            return;
+        };
+        let Some(node) = self.manager.state().get::<Node>(self.node).cloned() else {
             return;
         };
         let known = node.manager.as_ref().map(|it| it.raft);

@@ -15,7 +15,7 @@ use rpc::{ATTACH_SINCE, Denied, Error, FromManager, FromNode, Session, Tls};
 use runtime::Executor;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
 use super::NodeContext;
@@ -24,8 +24,6 @@ use super::standalone::ContainerReports;
 use super::state_dir::GossipSettings;
 use super::{blobs, task_logs, tunnels};
 
-/// Interval that managers expect.
-const HEARTBEAT: Duration = Duration::from_millis(500);
 /// How long managers must deny that they know this node before its tasks end: one manager may have been behind.
 const REMOVED: Duration = Duration::from_secs(10);
 /// Timeout for telling the leader that this node leaves.
@@ -239,8 +237,7 @@ impl LeaderSession {
             mut receiver,
         } = session;
         let mut leaving = self.leaving.clone();
-        let mut heartbeat = interval(HEARTBEAT);
-        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut heartbeat = rpc::heartbeats();
         let mut observed = self.context.observed.subscribe();
         observed.borrow_and_update();
         let description = FromNode::Description(self.context.describe());

@@ -56,8 +56,8 @@ pub use message::Message;
 pub use root_ca::{BadRequest, BadRootCa, RootCa};
 pub use server::{Services, serve};
 pub use session::{
-    ATTACH_SINCE, FromManager, FromNode, GossipKeys, MessageReceiver, MessageSender, Session,
-    session,
+    ATTACH_SINCE, FromManager, FromNode, GossipKeys, HEARTBEAT, MessageReceiver, MessageSender,
+    Session, heartbeats, session,
 };
 pub use task_logs::{
     LOGS_SINCE, LogEvent, LogLine, LogQuery, LogRequest, LogSource, deliver_logs, query_logs,

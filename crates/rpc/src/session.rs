@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 use std::net::IpAddr;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use control::ca::KeyId;
 use control::command::ContainerAttachment;
@@ -12,7 +12,7 @@ use control::{Assignment, Description, Difference, Encryption, TaskStatus, Volum
 use formats::Format;
 use model::Id;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout_at};
 
 use crate::blobs::BlobRequest;
 use crate::connection::open;
@@ -23,6 +23,8 @@ use crate::service::Service;
 use crate::task_logs::LogRequest;
 use crate::tls::Tls;
 
+/// Time between two heartbeats of a node.
+pub const HEARTBEAT: Duration = Duration::from_millis(500);
 /// Timeout for a node's heartbeat.
 pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for a manager's answer to a heartbeat: after that another manager may be the leader.
@@ -143,6 +145,21 @@ pub struct MessageReceiver<T> {
     heard: Instant,
     timeout: Duration,
     what: PhantomData<fn() -> T>,
+}
+
+/// The times of a node's heartbeats; the first is now.
+///
+/// They fall on tenths of a second of the wall clock, so that the leader wakes once for many nodes: waking costs it more
+/// than the message. Clocks that differ only lose this saving.
+#[must_use]
+pub fn heartbeats() -> Interval {
+    let past = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros() % 100_000;
+    let mut ticks = interval_at(
+        Instant::now() - Duration::from_micros(past.into()),
+        HEARTBEAT,
+    );
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticks
 }
 
 /// Opens a session with a manager.

@@ -205,3 +205,18 @@ async fn a_removed_node_loses_its_session_and_gets_no_other() {
     let refusal = leader.session().await.unwrap_err();
     assert!(matches!(refusal, Error::Denied(Denied::Removed)));
 }
+
+#[tokio::test]
+async fn statuses_are_answered_in_place_of_a_heartbeat_behind_them() {
+    let leader = Leader::start().await;
+    let mut session = leader.session().await.unwrap();
+    while !matches!(
+        session.receiver.next().await.unwrap(),
+        FromManager::KeepLogs(_)
+    ) {}
+    tokio::time::sleep(HEARTBEAT).await;
+    let status = FromNode::Status(Id::new(9), TaskStatus::default());
+    session.sender.send(&status).await.unwrap();
+    // Without an answer the session times out.
+    while session.receiver.next().await.unwrap() != FromManager::Heartbeat {}
+}
