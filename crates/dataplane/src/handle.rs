@@ -151,6 +151,8 @@ pub struct Dataplane {
     growth_due: Instant,
     /// Whether there has been a change since [`Self::maintain`].
     is_edited: bool,
+    /// Number of changes since the heap was trimmed.
+    untrimmed: usize,
     _locks: [Lock; 2],
     previous: PreviousTables,
     pub(crate) drift: LoadDrift,
@@ -325,6 +327,7 @@ impl Dataplane {
         index: BTreeMap<LinkName, u32>,
     ) -> (Outcome, BTreeMap<LinkName, u32>) {
         self.is_edited = true;
+        self.untrimmed += changes.len();
         let mut executor = Executor {
             netlink: &self.netlink,
             programs: &self.programs,

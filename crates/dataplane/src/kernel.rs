@@ -8,6 +8,7 @@ pub(crate) mod cookie;
 pub(crate) mod dial;
 pub(crate) mod direct_return;
 pub(crate) mod ethtool;
+pub(crate) mod heap;
 pub(crate) mod iptables;
 pub(crate) mod neighbours;
 pub(crate) mod netlink;

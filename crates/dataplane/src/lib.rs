@@ -60,6 +60,7 @@ pub use host_routes::host_prefixes;
 pub use kernel::bpf::AttachMethod;
 #[cfg(any(test, feature = "recycling"))]
 pub use kernel::bpf::recycling;
+pub use kernel::heap::trim_heap;
 pub use lower::Underlay;
 pub use lower::resolv_conf::RESOLVER_ADDRESS;
 pub use names::{mac_of, mac_text};

@@ -63,6 +63,8 @@ impl Dataplane {
         let adopted = programs.adopt().map_err(refused)?;
         let attach = programs.attach_method().as_str();
         tracing::debug!(links = adopted.len(), attach, "kernel programs loaded");
+        // The loader has parsed all types of the kernel.
+        crate::kernel::heap::trim_heap();
         let record = Record::open(&settings.state_dir)
             .map_err(|error| Problem::from_error(ProblemCode::Record, &error))
             .map_err(|problem| OpenError {
@@ -82,6 +84,7 @@ impl Dataplane {
             is_growing: false,
             growth_due: Instant::now(),
             is_edited: false,
+            untrimmed: 0,
             _locks: locks,
             previous: PreviousTables::default(),
             drift: LoadDrift::default(),

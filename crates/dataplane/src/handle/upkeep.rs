@@ -6,13 +6,21 @@ use abi::{Load, RemoteLoad};
 
 use super::{Dataplane, Report};
 use crate::kernel::bpf::now_ns;
+use crate::kernel::heap::trim_heap;
 use crate::lower::direct_return;
 use crate::read::{ReadError, failure};
+
+/// Number of changes after which enough memory has been freed to return it.
+const TRIM_AFTER: usize = 1000;
 
 impl Dataplane {
     /// Does the part of a full pass that cannot wait for the next audit. To be called every [`crate::GARBAGE_INTERVAL`].
     /// After `None`, call [`Self::audit`], which reports the error.
     pub async fn maintain(&mut self) -> Option<Report> {
+        if self.untrimmed >= TRIM_AFTER {
+            self.untrimmed = 0;
+            trim_heap();
+        }
         let Some(applied) = &mut self.applied else {
             return Some(Report::default());
         };

@@ -85,6 +85,7 @@ impl NodeAgent {
                 kernel,
                 took: start.elapsed(),
             }));
+            dataplane::trim_heap();
         };
         let started = std::thread::Builder::new()
             .name("audit".to_owned())
