@@ -4,6 +4,7 @@ mod notifier;
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::pin::pin;
 use std::time::Duration;
 
 use control::command::{
@@ -24,12 +25,14 @@ use rpc::{
 };
 use swim::KeyRing;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, warn};
 
 use super::state_dir::StateDir;
 pub(super) use notifier::Notifier;
 
+/// Most heartbeats, 10 s, that a session sends while one report waits.
+const BUSY_HEARTBEATS: usize = 20;
 /// Maximum number of gossip seeds for a node.
 const SEEDS: usize = 5;
 /// Time per node after which all hear of new keys: when all have new ones, each would get as many lists as there are nodes.
@@ -165,9 +168,9 @@ impl NodeSession<'_> {
                 self.store_containers().await;
             }
             FromNode::Status(task, status) => {
-                let report = NodeReport::Status(self.node, task, status);
-                self.manager.report(report).await;
-                // The next heartbeat may wait behind thousands of statuses. A node without an answer would send them all again.
+                self.report(NodeReport::Status(self.node, task, status))
+                    .await?;
+                // The next heartbeat may wait behind thousands of statuses.
                 if self.answered.elapsed() > HEARTBEAT {
                     self.answer_heartbeat().await?;
                 }
@@ -213,7 +216,20 @@ impl NodeSession<'_> {
     async fn answer_heartbeat(&mut self) -> Result<(), Error> {
         self.answered = Instant::now();
         self.sender.send(&FromManager::Heartbeat).await?;
-        self.manager.report(NodeReport::Heartbeat(self.node)).await;
+        self.report(NodeReport::Heartbeat(self.node)).await
+    }
+
+    /// Keeps the session open while a long decision leaves the leader's queue full: in a new one the node would send all its
+    /// statuses again. A leader that hangs loses its nodes after [`BUSY_HEARTBEATS`].
+    async fn report(&mut self, report: NodeReport) -> Result<(), Error> {
+        let mut queued = pin!(self.manager.report(report));
+        for _ in 0..BUSY_HEARTBEATS {
+            if timeout(HEARTBEAT, &mut queued).await.is_ok() {
+                return Ok(());
+            }
+            self.sender.send(&FromManager::Heartbeat).await?;
+        }
+        queued.await;
         Ok(())
     }
 
