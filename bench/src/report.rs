@@ -107,8 +107,11 @@ pub(crate) fn table(rows: &[Row]) -> String {
 
 fn cells(row: &Row) -> [String; 9] {
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "–".to_owned());
-    // Seconds are few, everything else is many.
-    let fine = if row.unit == "s" { 6 } else { 0 };
+    let fine = match row.unit {
+        "s" => 6,
+        "%" | "times" => 2,
+        _ => 0,
+    };
     let digits = if row.ratio.is_some() { 2 } else { fine };
     [
         row.name.to_owned(),

@@ -35,7 +35,7 @@ const PORT: u16 = 8080;
 const NETWORKS: u16 = 100;
 /// Clients that create services at the same time.
 const CLIENTS: usize = 8;
-const TIMEOUT: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     progress("cluster-scale: ten published services of ten replicas");
@@ -44,12 +44,7 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     let mut small = Cluster::with_local_tasks("small")?;
     small.program(on_networks(10_000..10_010))?;
     let (_, small_cost) = small.changes(4 * effort.rounds)?;
-    let mut rows = vec![Row::absolute(
-        NAME,
-        "memory-small",
-        small.memory("n2")?,
-        "MB",
-    )];
+
     progress("cluster-scale: 2,000 of them");
     let mut large = Cluster::with_local_tasks("large")?;
     let programmed = large.program(on_networks(10_000..12_000))?;
@@ -59,7 +54,7 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
         cost * 1e3,
         small_cost * 1e3
     ));
-    rows.extend([
+    let mut rows = Vec::from([
         Row::absolute(NAME, "programmed", programmed, "s"),
         change,
         large.local_changes(effort.rounds)?,
@@ -71,6 +66,7 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
             "%",
         ),
         Row::absolute(NAME, "memory", large.memory("n2")?, "MB"),
+        Row::absolute(NAME, "memory-small", small.memory("n2")?, "MB"),
         Row::absolute(NAME, "memory-manager", large.memory("n1")?, "MB"),
     ]);
     progress("cluster-scale: connections, against ten services");

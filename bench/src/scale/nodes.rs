@@ -16,7 +16,9 @@ const NAME: &str = "nodes";
 const TASKS_PER_NODE: usize = 50;
 const REPLICAS: usize = 100;
 /// A manager that needs longer for a stage does not keep up.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Time for the last statuses, and for the leader to record that these nodes do not gossip.
+const SETTLE: Duration = Duration::from_secs(15);
 
 pub(crate) fn run(effort: &Effort) -> Result<Vec<Row>> {
     let mut files = getrlimit(Resource::Nofile);
@@ -33,7 +35,7 @@ pub(crate) fn run(effort: &Effort) -> Result<Vec<Row>> {
         services: 0,
     };
     let (mut rows, mut reached) = (Vec::new(), 0);
-    for count in [250, 1000, 2000] {
+    for count in [250, 2000, 4000, 8000] {
         progress(&format!("nodes: {count}"));
         let joined = cluster.workers.grow(count, &manager, &token);
         match joined.and_then(|()| cluster.stage(count, count - reached, effort)) {
@@ -66,8 +68,7 @@ impl Cluster {
         })?;
         let filled = self.start(new * TASKS_PER_NODE / REPLICAS, REPLICAS)?;
         let pid = self.lab.daemon("n1")?.pid;
-        // The last statuses are still being committed.
-        std::thread::sleep(effort.window);
+        std::thread::sleep(SETTLE);
         let idle = cpu::share(pid, effort.window * u32::try_from(effort.rounds)?)?;
         let starts = (0..4 * effort.rounds).map(|_| self.start(1, 1));
         let (start, _) = median(&starts.collect::<Result<Vec<_>>>()?).context("no task")?;

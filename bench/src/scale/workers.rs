@@ -14,7 +14,7 @@ use rpc::{FromManager, FromNode, GossipKeys, Tls};
 use simulation::Agent;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
-use tokio::time::interval;
+use tokio::time::{interval, sleep};
 
 use crate::progress;
 
@@ -91,27 +91,39 @@ async fn join(
 ) -> Result<()> {
     let credentials = rpc::join(&manager, &token.parse()?, Availability::Active).await?;
     let tls = Tls::new(&credentials)?;
-    let mut session = rpc::session(&manager, &tls).await?;
+
     let description = Description {
         hostname,
         ..Description::default()
     };
     let description = description.reporting(&HostNetworks::default(), "");
-    session
-        .sender
-        .send(&FromNode::Description(description))
-        .await?;
+
     let index = received.borrow().assignments.len();
     received.send_modify(|it| {
         it.cluster = tls.identity().cluster.to_string();
         it.assignments.push(Assignment::default());
     });
     tokio::spawn(async move {
-        let ended = work(session, index, &received).await;
-        if received.borrow().failures == 0 {
-            progress(&format!("a simulated node has failed: {ended:?}"));
+        let mut agent = Agent::default();
+        loop {
+            let ended = async {
+                let mut session = rpc::session(&manager, &tls).await?;
+                session
+                    .sender
+                    .send(&FromNode::Description(description.clone()))
+                    .await?;
+                work(session, &mut agent, index, &received).await
+            };
+            if let Err(error) = ended.await
+                && received.borrow().failures == 0
+            {
+                progress(&format!(
+                    "  a simulated node has lost its session: {error:#}"
+                ));
+            }
+            received.send_modify(|it| it.failures += 1);
+            sleep(rpc::HEARTBEAT).await;
         }
-        received.send_modify(|it| it.failures += 1);
     });
     Ok(())
 }
@@ -119,10 +131,10 @@ async fn join(
 /// The session of one worker.
 async fn work(
     mut session: rpc::Session<FromNode, FromManager>,
+    agent: &mut Agent,
     index: usize,
     received: &watch::Sender<Received>,
 ) -> Result<()> {
-    let mut agent = Agent::default();
     let (mut heartbeat, mut repeat) = (rpc::heartbeats(), interval(node::worker::REPEAT));
     loop {
         let statuses = tokio::select! {
