@@ -122,7 +122,7 @@ impl Maps {
             Seen(flow.seen).is_expired(key.protocol, flow.last_ns, over)
         };
         let entries: BTreeMap<FlowKey, Flow> = self.flows.entries()?.into_iter().collect();
-        let backends = self.backends(entries.values().map(|flow| flow.backend))?;
+        let backends = self.backends(entries.iter())?;
         let mut gone = Vec::new();
         for (key, flow) in &entries {
             if owns_state(key, flow) && backends.is_stale(key, flow, now) {
@@ -159,7 +159,7 @@ impl Maps {
             owns_state(key, flow) && Seen(flow.seen).is_expired(key.protocol, flow.last_ns, over)
         };
         let entries = flow_entries(&self.embryos)?;
-        let backends = self.backends(entries.iter().map(|(_, flow)| flow.backend))?;
+        let backends = self.backends(entries.iter().map(|(key, flow)| (key, flow)))?;
         let has_left = |(key, flow): &(FlowKey, Flow)| {
             owns_state(key, flow) && backends.is_stale(key, flow, now)
         };

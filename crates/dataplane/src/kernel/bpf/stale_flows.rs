@@ -20,7 +20,7 @@ const ANSWER_TIMEOUT_NS: u64 = 5_000_000_000;
 #[derive(Debug)]
 pub(super) struct Backends {
     known: BTreeMap<u32, Backend>,
-    /// Draining backends that no frontend selects any more.
+    /// Draining backends with other flows than TCP that no frontend selects any more.
     retired: BTreeSet<u32>,
 }
 
@@ -39,17 +39,23 @@ impl Backends {
 }
 
 impl Maps {
-    /// Reads the backends with these numbers.
-    pub(super) fn backends(
+    /// Reads the backends of these flows.
+    pub(super) fn backends<'a>(
         &self,
-        numbers: impl Iterator<Item = u32>,
+        flows: impl Iterator<Item = (&'a FlowKey, &'a Flow)> + Clone,
     ) -> Result<Backends, TableError> {
         let mut known = BTreeMap::new();
-        for id in numbers.collect::<BTreeSet<_>>() {
+        for id in BTreeSet::from_iter(flows.clone().map(|(_, flow)| flow.backend)) {
             known.extend(self.backends.get(&id)?.map(|backend| (id, backend)));
         }
-        let drains = |(_, backend): &(&u32, &Backend)| backend.state == backend_state::DRAINING;
-        let mut retired: BTreeSet<u32> = known.iter().filter(drains).map(|(id, _)| *id).collect();
+        // TCP flows never move, and so are no reason to read all frontends.
+        let movable = flows.filter(|(key, _)| key.protocol != protocol::TCP);
+        let drains = |id: &u32| {
+            known
+                .get(id)
+                .is_some_and(|it| it.state == backend_state::DRAINING)
+        };
+        let mut retired = BTreeSet::from_iter(movable.map(|(_, flow)| flow.backend).filter(drains));
         if !retired.is_empty() {
             let (frontends, _) = self.frontends()?;
             let mut seen = HashSet::new();
@@ -101,7 +107,7 @@ impl Maps {
         let mut swept = 0;
         for table in [&self.flows, &self.embryos] {
             let entries = flow_entries(table)?;
-            let backends = self.backends(entries.iter().map(|(_, flow)| flow.backend))?;
+            let backends = self.backends(entries.iter().map(|(key, flow)| (key, flow)))?;
             let leads_nowhere = |(key, flow): &(FlowKey, Flow)| {
                 if backends.is_stale(key, flow, now) {
                     return true;
