@@ -228,10 +228,15 @@ impl View<'_> {
 
     fn service(self, service: &Service, tasks: &[&Task], home: Home<'_>) -> Option<PartService> {
         let id = home.network.map(|it| it.id);
-        let vips = service.endpoint.vips.iter();
+        let endpoint = &service.spec.endpoint;
+        // After a change of the mode, the leader releases VIPs in a later transaction.
+        let vips = service
+            .endpoint
+            .vips
+            .iter()
+            .filter(|_| endpoint.mode != EndpointMode::RoundRobin);
         let vips = vips.filter(|vip| Some(vip.network) == id);
         let vips: Vec<_> = vips.map(|it| it.address).collect();
-        let endpoint = &service.spec.endpoint;
         let ports = service.endpoint.ports.iter();
         let ports = ports.filter(|_| home.is_first && self.ingress.is_some());
         let published: Vec<_> = ports.map(|it| (it.port, it.spec.clone())).collect();

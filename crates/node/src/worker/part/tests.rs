@@ -112,6 +112,19 @@ fn an_assignment_is_a_part_of_a_topology_with_the_addresses_that_managers_gave()
 }
 
 #[test]
+fn a_service_that_has_just_become_dnsrr_has_no_vip() {
+    let mut world = world();
+    world.change(|draft| {
+        draft.change(service().id, |it: &mut Service| {
+            it.spec.endpoint.mode = EndpointMode::RoundRobin
+        });
+    });
+    let topology = topology(&world, TaskState::Running);
+    let service = &topology.services[&"web".parse::<model::ServiceName>().unwrap()];
+    assert_eq!(service.vips.v4, None);
+}
+
+#[test]
 fn a_task_goes_by_its_host_name() {
     let mut world = world();
     world.change(|draft| {
