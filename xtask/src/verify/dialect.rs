@@ -22,7 +22,7 @@ const HABITS: &[Habit] = &[
     },
     Habit {
         phrases: &["/// What", "/// Who", "//! What", "//! Who"],
-        limit: 364,
+        limit: 363,
         advice: "start with a noun or a verb",
     },
     Habit {

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -33,11 +32,20 @@ const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
 /// File contents after [`record::VERSION`].
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Contents {
+struct Contents<R = BTreeMap<String, Vec<u8>>> {
     /// The start of the host in which it was written.
     boot: String,
     /// The records of each node, with the version up to which they were complete.
-    tables: BTreeMap<String, (u64, BTreeMap<String, Vec<u8>>)>,
+    tables: BTreeMap<String, (u64, R)>,
+}
+
+/// A record's body, written in one piece. It reads as a `Vec<u8>`, and a list of pairs as a map.
+struct Bytes<'a>(&'a [u8]);
+
+impl Serialize for Bytes<'_> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
 }
 
 /// Times of death by node. They follow the [`Contents`], where releases before 0.10.0 neither write nor read them.
@@ -206,7 +214,7 @@ impl Memory {
                 self.deaths(snapshot),
             );
             let report = |error: io::Error| warn!(%error, "cannot save the records of other nodes");
-            let save = move || write(&file, &tables, unheard, &deaths).unwrap_or_else(report);
+            let save = move || write(&file, &tables, &unheard, &deaths).unwrap_or_else(report);
             self.writer = thread::Builder::new()
                 .name("peers".to_owned())
                 .spawn(save)
@@ -237,21 +245,23 @@ impl Memory {
 fn write(
     file: &Path,
     tables: &gossip::Tables,
-    unheard: BTreeMap<NodeName, (u64, Records)>,
+    unheard: &BTreeMap<NodeName, (u64, Records)>,
     deaths: &Deaths,
 ) -> io::Result<()> {
-    let table = |(name, table): (&NodeName, &Arc<gossip::Table>)| {
+    let heard = tables.iter().map(|(name, table)| {
         let records = table.entries().filter(|(key, ..)| Record::has_key(key));
-        let records = records.map(|(key, body, _)| (key.to_owned(), body.to_vec()));
-        (name.to_string(), (table.version(), records.collect()))
-    };
-    let unheard = unheard.into_iter().map(|(name, (version, records))| {
-        let records = records.into_iter().map(|(key, body)| (key, body.to_vec()));
-        (name.to_string(), (version, records.collect()))
+        let records = records.map(|(key, body, _)| (key, Bytes(body)));
+        (name.to_string(), (table.version(), Vec::from_iter(records)))
+    });
+    let unheard = unheard.iter().map(|(name, (version, records))| {
+        let records = records
+            .iter()
+            .map(|(key, body)| (key.as_str(), Bytes(body)));
+        (name.to_string(), (*version, records.collect()))
     });
     let contents = Contents {
         boot: boot(),
-        tables: tables.iter().map(table).chain(unheard).collect(),
+        tables: heard.chain(unheard).collect(),
     };
     if let Some(directory) = file.parent() {
         fs::create_dir_all(directory)?;
