@@ -36,10 +36,12 @@ const NETWORKS: u16 = 100;
 /// Clients that create services at the same time.
 const CLIENTS: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// Time for the last statuses, and for the leader to record that simulated nodes do not gossip.
+const SETTLE: Duration = Duration::from_secs(15);
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     progress("cluster-scale: ten published services of ten replicas");
-    // Two audits by default.
+
     let idle = 6 * effort.window * u32::try_from(effort.rounds)?;
     let mut small = Cluster::with_local_tasks("small")?;
     small.program(on_networks(10_000..10_010))?;
@@ -59,12 +61,7 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
         change,
         large.local_changes(effort.rounds)?,
         Row::absolute(NAME, "change-flat", cost / small_cost, "times"),
-        Row::absolute(
-            NAME,
-            "idle",
-            cpu::share(large.lab.daemon("n2")?.pid, idle)?,
-            "%",
-        ),
+        Row::absolute(NAME, "idle", large.idle("n2", idle)?, "%"),
         Row::absolute(NAME, "memory", large.memory("n2")?, "MB"),
         Row::absolute(NAME, "memory-small", small.memory("n2")?, "MB"),
         Row::absolute(NAME, "memory-manager", large.memory("n1")?, "MB"),
@@ -87,7 +84,7 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     let mut medium = Cluster::start("medium")?;
     medium.add_networks()?;
     medium.program(on_networks(10_000..10_500))?;
-    let share = cpu::share(medium.lab.daemon("n1")?.pid, idle)?;
+    let share = medium.idle("n1", idle)?;
     rows.push(Row::absolute(NAME, "idle-manager", share, "%"));
     medium.retire();
     Ok(rows)
@@ -322,6 +319,12 @@ impl Cluster {
             })
         })??;
         Ok(target)
+    }
+
+    /// Per cent of a CPU that a netd uses without changes.
+    fn idle(&self, node: &str, window: Duration) -> Result<f64> {
+        std::thread::sleep(SETTLE);
+        cpu::share(self.lab.daemon(node)?.pid, window)
     }
 
     /// Resident memory of a netd and the memory of its eBPF maps, in MB.

@@ -8,7 +8,7 @@ use integration::wait;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use super::workers::Workers;
-use super::{create_all, init, ready_nodes, service};
+use super::{SETTLE, create_all, init, ready_nodes, service};
 use crate::report::{Row, median};
 use crate::{Effort, cpu, labs, managers, progress};
 
@@ -17,8 +17,6 @@ const TASKS_PER_NODE: usize = 50;
 const REPLICAS: usize = 100;
 /// A manager that needs longer for a stage does not keep up.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Time for the last statuses, and for the leader to record that these nodes do not gossip.
-const SETTLE: Duration = Duration::from_secs(15);
 
 pub(crate) fn run(effort: &Effort) -> Result<Vec<Row>> {
     let mut files = getrlimit(Resource::Nofile);
