@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use control::{Leader, Node, NodeState, State, Time};
 use model::Id;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
+use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
@@ -85,7 +87,7 @@ async fn lead(
             warn!(?time, "the leader has stalled");
             leader.handle_stall(time);
         }
-        let decision = leader.decide(&present, now, log.host.random());
+        let decision = compute(|| leader.decide(&present, now, log.host.random()));
         drop(present);
         if let Some(transaction) = decision {
             match log.propose(transaction).await {
@@ -110,6 +112,16 @@ async fn lead(
             () = sleep(due.unwrap_or(TICK).clamp(Duration::from_millis(1), TICK)) => {}
             _ = leadership.changed() => {}
         }
+    }
+}
+
+/// Hands this thread's other tasks to another one meanwhile. A decision about 50,000 tasks takes a second, and a session
+/// that waited behind it would time out. Simulations have one thread only.
+fn compute<T>(work: impl FnOnce() -> T) -> T {
+    if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+        block_in_place(work)
+    } else {
+        work()
     }
 }
 
