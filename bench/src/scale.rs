@@ -38,11 +38,12 @@ const CLIENTS: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Time for the last statuses, and for the leader to record that simulated nodes do not gossip.
 const SETTLE: Duration = Duration::from_secs(15);
+/// Long enough for one collection of flows.
+const IDLE_ROUND: Duration = Duration::from_secs(10);
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     progress("cluster-scale: ten published services of ten replicas");
 
-    let idle = 6 * effort.window * u32::try_from(effort.rounds)?;
     let mut small = Cluster::with_local_tasks("small")?;
     small.program(on_networks(10_000..10_010))?;
     let (_, small_cost) = small.changes(4 * effort.rounds)?;
@@ -61,7 +62,7 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
         change,
         large.local_changes(effort.rounds)?,
         Row::absolute(NAME, "change-flat", cost / small_cost, "times"),
-        Row::absolute(NAME, "idle", large.idle("n2", idle)?, "%"),
+        Row::absolute(NAME, "idle", large.idle("n2", effort.rounds)?, "%"),
         Row::absolute(NAME, "memory", large.memory("n2")?, "MB"),
         Row::absolute(NAME, "memory-small", small.memory("n2")?, "MB"),
         Row::absolute(NAME, "memory-manager", large.memory("n1")?, "MB"),
@@ -84,7 +85,7 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     let mut medium = Cluster::start("medium")?;
     medium.add_networks()?;
     medium.program(on_networks(10_000..10_500))?;
-    let share = medium.idle("n1", idle)?;
+    let share = medium.idle("n1", effort.rounds)?;
     rows.push(Row::absolute(NAME, "idle-manager", share, "%"));
     medium.retire();
     Ok(rows)
@@ -321,10 +322,14 @@ impl Cluster {
         Ok(target)
     }
 
-    /// Per cent of a CPU that a netd uses without changes.
-    fn idle(&self, node: &str, window: Duration) -> Result<f64> {
+    /// Per cent of a CPU that a netd uses without changes. The median leaves out an audit, which has a budget of its own.
+    fn idle(&self, node: &str, rounds: usize) -> Result<f64> {
         std::thread::sleep(SETTLE);
-        cpu::share(self.lab.daemon(node)?.pid, window)
+        let pid = self.lab.daemon(node)?.pid;
+        let shares = (0..rounds).map(|_| cpu::share(pid, IDLE_ROUND));
+        Ok(median(&shares.collect::<Result<Vec<_>>>()?)
+            .context("no round")?
+            .0)
     }
 
     /// Resident memory of a netd and the memory of its eBPF maps, in MB.
