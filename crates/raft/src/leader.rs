@@ -6,13 +6,13 @@ use control::{Leader, Node, NodeState, State, Time};
 use model::Id;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
-use tokio::task::block_in_place;
+use tokio::task::{block_in_place, yield_now};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
 use crate::events::StateEvent;
 use crate::leadership::Leadership;
-use crate::log::{Log, ProposeError};
+use crate::log::{Log, ProposeError, Unavailable};
 use crate::manager::NodeReport;
 
 /// Longest sleep of the loop.
@@ -87,12 +87,14 @@ async fn lead(
             warn!(?time, "the leader has stalled");
             leader.handle_stall(time);
         }
-        let decision = compute(|| leader.decide(&present, now, log.host.random()));
+        let decision = compute(|| leader.decide(&present, now, log.host.random())).await;
         drop(present);
         if let Some(transaction) = decision {
             match log.propose(transaction).await {
                 Ok(events) => leader.handle_events(&events),
                 Err(ProposeError::Refused(_)) => leader.handle_refusal(&state()),
+                // Another decision about the whole state would delay the exit.
+                Err(ProposeError::Unavailable(Unavailable::Closed)) => return,
                 Err(ProposeError::Unavailable(error)) => {
                     warn!(%error, "a decision of the leader may be lost");
                     leader.handle_refusal(&state());
@@ -117,9 +119,12 @@ async fn lead(
 
 /// Hands this thread's other tasks to another one meanwhile. A decision about 50,000 tasks takes a second, and a session
 /// that waited behind it would time out. Simulations have one thread only.
-fn compute<T>(work: impl FnOnce() -> T) -> T {
+async fn compute<T>(work: impl FnOnce() -> T) -> T {
     if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
-        block_in_place(work)
+        let result = block_in_place(work);
+        // The runtime may have shut down meanwhile: its timers would panic, while this ends the task.
+        yield_now().await;
+        result
     } else {
         work()
     }
