@@ -49,7 +49,8 @@ fn connections_to_a_lost_task_are_reset_once_another_runs() -> Result<()> {
     all_answer(&lab)?;
     lab.netctl("n1", &["node", "update", "--label-add=agent=yes", "n2"])?;
     let server = binaries::find("netd-lab")?.display().to_string();
-    let create = "service create --name=agent --mode=global --constraint=node.labels.agent==yes --publish=8081:8080";
+    let create = "service create --name=agent --mode=global --constraint=node.labels.agent==yes --publish=8081:8080 \
+                  --env=TASK=agent --env=NODE=any";
     lab.netctl(
         "n1",
         &Vec::from_iter(create.split(' ').chain([&server, "serve"])),

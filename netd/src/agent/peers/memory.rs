@@ -302,7 +302,7 @@ mod tests {
     use super::*;
 
     fn written(directory: &Path, boot: String, version: u16) -> Memory {
-        let records = BTreeMap::from([("node".to_owned(), vec![1])]);
+        let records = BTreeMap::from([("node".to_owned(), vec![1_u8])]);
         let table = |name: &str| (name.to_owned(), (7, records.clone()));
         let contents = Contents {
             boot,
