@@ -264,8 +264,16 @@ impl Release {
             ("n1", &None),
             ("n5", &None),
         ];
+        let mut rolled_back = BTreeSet::new();
         for (node, netd) in steps {
-            replace(lab, node, netd).with_context(|| format!("start {node} as {netd:?}"))?;
+            // Earlier releases do not exit while they replace the tunnel process, which can take 10 s.
+            if rolled_back.remove(node) {
+                lab.kill(node)?;
+            } else {
+                lab.stop(node)?;
+            }
+            rolled_back.extend(netd.as_ref().map(|_| node));
+            start(lab, node, netd).with_context(|| format!("start {node} as {netd:?}"))?;
             let format = format(lab, "n2")?;
             ensure!(format.is_none_or(|it| it == self.format), "raised early");
         }
@@ -281,7 +289,8 @@ impl Release {
                 refused(lab, line, "without its files at /db")?;
             }
         }
-        replace(lab, "n3", &None)?;
+        lab.stop("n3")?;
+        start(lab, "n3", &None)?;
         wait::until(Duration::from_secs(20), "the format is raised", || {
             let is_raised = |node: &&str| format(lab, node).is_ok_and(|it| it == Some(newest));
             MANAGERS.iter().all(is_raised)
@@ -317,9 +326,8 @@ fn stop(clients: Vec<Running>) -> Result<()> {
     Ok(())
 }
 
-fn replace(lab: &mut Lab, node: &str, netd: &Option<PathBuf>) -> Result<()> {
+fn start(lab: &mut Lab, node: &str, netd: &Option<PathBuf>) -> Result<()> {
     lab.use_netd(netd.clone());
-    lab.stop(node)?;
     lab.start(node)?;
     lab.wait_managers(3)
 }

@@ -84,26 +84,29 @@ impl TunnelProcess {
     /// The new process takes the place of the former one as soon as it has its sessions, also if netd ends meanwhile.
     async fn replace(&mut self, settings: Settings) -> io::Result<Status> {
         let (client, successor) = (self.client.clone(), self.client.successor());
-        let is_under_way = successor.is_running();
-        if !is_under_way {
+        if !successor.is_running() {
             self.spawn(successor.listen()?)?;
+            let successor = successor.clone();
+            blocking(move || {
+                wait(&successor, START, |_| true).and_then(|_| successor.configure(settings))
+            })
+            .await?;
         }
-        blocking(move || {
-            if !is_under_way {
-                wait(&successor, START, |_| true)?;
-                successor.configure(settings)?;
-            }
+        let outcome = move || {
             wait(&client, REPLACED, |it| {
                 it.program == program() || !successor.is_running()
             })?;
-            let status = client.status()?;
-            if status.program == program() {
-                Ok(status)
-            } else {
-                Err(io::Error::other("the new one reaches too few nodes"))
-            }
-        })
-        .await
+            client.status()
+        };
+        // netd waits for the runtime's threads at its exit, and a restart of this length would cost the node its tasks.
+        let (sender, status) = oneshot::channel();
+        Builder::new().spawn(move || drop(sender.send(outcome())))?;
+        let status = status.await.map_err(io::Error::other)??;
+        if status.program == program() {
+            Ok(status)
+        } else {
+            Err(io::Error::other("the new one reaches too few nodes"))
+        }
     }
 
     fn spawn(&mut self, listener: OwnedFd) -> io::Result<()> {
