@@ -70,8 +70,15 @@ fn forwarding_rules_stay_while_iptables_drops_by_default() -> Result<()> {
             rules().is_ok_and(|count| count == 2)
         })?;
     }
-    let status = lab.netctl("n1", &["status"])?;
-    ensure!(!status.contains("FORWARD"), "{status}");
+    // The flush may have hit the first pass, whose status stands until the second has ended.
+    wait::until(
+        Duration::from_secs(10),
+        "no firewall is in the status",
+        || {
+            lab.netctl("n1", &["status"])
+                .is_ok_and(|it| !it.contains("FORWARD"))
+        },
+    )?;
     lab.stop("n1")?;
     lab.clean("n1")?;
     ensure!(rules()? == 0, "rules are left");
