@@ -27,7 +27,7 @@ use crate::lower::{self, Facts};
 use crate::names::{LinkName, Names};
 use crate::next_hops::NextHopCache;
 use crate::observe::{self, Node, Nodes, Sources};
-use crate::plan::{Change, Observed, plan, truncated};
+use crate::plan::{Change, Observed};
 use crate::policy::{Identities, Policy};
 use crate::ports::KernelSockets;
 use crate::problem::{Problem, ProblemCode};
@@ -147,6 +147,8 @@ pub struct Dataplane {
     startup_finished: bool,
     /// Whether a growth of the maps has begun and not ended.
     is_growing: bool,
+    /// Whether a backend table has ever found no room. Only the planner knows: that depends on the gaps in the array.
+    lacks_picks: bool,
     /// The earliest time of the next growth.
     growth_due: Instant,
     /// Whether there has been a change since [`Self::maintain`].
@@ -215,9 +217,10 @@ impl Dataplane {
         self.status.full_passes += 1;
         self.watched.send_replace(None);
         let mut repaired = self.programs.restore_pins().map_err(ApplyError::refused)?;
-        self.grow(whole)
-            .map_err(|it| ApplyError::unchanged(vec![it]))?;
-        let prepared = self.prepare(whole, applied.as_ref()).await;
+        let (prepared, changes, truncated) = self
+            .plan_with_room(whole, applied.as_ref())
+            .await
+            .map_err(ApplyError::unchanged)?;
         let Prepared {
             admitted,
             mut rejected,
@@ -225,10 +228,9 @@ impl Dataplane {
             facts,
             mut observed,
             index,
-        } = prepared.map_err(ApplyError::unchanged)?;
+        } = prepared;
         let desired = &admitted;
-        let changes = plan(&wanted, &observed);
-        let truncated = truncated(&wanted.tables, &changes, observed.table_capacity);
+
         rejected.extend(truncated.clone());
         self.pairs
             .send_replace(wanted.pairs.keys().cloned().collect());

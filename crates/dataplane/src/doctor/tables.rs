@@ -90,7 +90,8 @@ impl MapUsage {
             Self::new("services", services, maps.services.capacity()),
             Self::new("published", published, maps.published.capacity()),
             Self::new("backends", tables.backends.len(), maps.backends.capacity()),
-            Self::new("picks", picks, maps.backend_tables.capacity()),
+            // It grows only when it is full.
+            Self::new("picks", picks, crate::kernel::bpf::MOST_PICKS),
             Self::new("interfaces", tables.ifaces.len(), maps.ifaces.capacity()),
             Self::new("networks", tables.networks.len(), maps.networks.capacity()),
             Self::new("nodes", tables.vteps.len(), maps.vteps.capacity()),

@@ -3,16 +3,41 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{Dataplane, problem};
+use super::{Dataplane, Prepared, problem};
+use crate::applied::Applied;
 use crate::desired::Desired;
 use crate::kernel::bpf::{self, Census, LoadOptions};
+use crate::plan::{Change, plan, truncated};
 use crate::problem::Problem;
 use crate::reader::locked;
+use crate::rejection::Rejections;
 
 /// Time until a growth that has failed is tried again.
 const RETRY: Duration = Duration::from_secs(60);
 
 impl Dataplane {
+    /// Plans a full pass, with maps as large as it needs. Also returns the services whose tables still find no room.
+    pub(super) async fn plan_with_room(
+        &mut self,
+        desired: &Desired,
+        applied: Option<&Applied>,
+    ) -> Result<(Prepared, Vec<Change>, Rejections), Vec<Problem>> {
+        loop {
+            self.grow(desired).map_err(|it| vec![it])?;
+            let prepared = self.prepare(desired, applied).await?;
+            let changes = plan(&prepared.wanted, &prepared.observed);
+            let truncated = truncated(
+                &prepared.wanted.tables,
+                &changes,
+                prepared.observed.table_capacity,
+            );
+            if truncated.is_empty() || self.lacks_picks {
+                return Ok((prepared, changes, truncated));
+            }
+            self.lacks_picks = true;
+        }
+    }
+
     /// The maps that have to grow, with their new capacities.
     pub(super) fn outgrown(&self, desired: &Desired) -> Vec<(&'static str, u32)> {
         if Instant::now() < self.growth_due {
@@ -28,11 +53,16 @@ impl Dataplane {
             ports: desired.published.len(),
             identities: desired.identities.len(),
             backends: desired.backends.len(),
+            picks: if self.lacks_picks {
+                bpf::MOST_PICKS as usize
+            } else {
+                0
+            },
         })
     }
 
     /// After an error no map may be written until a call has succeeded: programs may be reading either copy.
-    pub(super) fn grow(&mut self, desired: &Desired) -> Result<(), Problem> {
+    fn grow(&mut self, desired: &Desired) -> Result<(), Problem> {
         let capacities = self.outgrown(desired);
         if capacities.is_empty() && !self.is_growing {
             return Ok(());
@@ -52,7 +82,7 @@ impl Dataplane {
         {
             Ok(loaded) => loaded,
             Err(error) if is_half_done => return Err(problem(error)),
-            // No program has seen the copies, and the present maps are only half full.
+            // No program has seen the copies, so the present maps go on.
             Err(error) => {
                 tracing::warn!(error = model::chain(&error), "cannot grow the eBPF maps");
                 self.programs.discard_copies().map_err(problem)?;

@@ -82,6 +82,7 @@ impl Dataplane {
             direct: BTreeMap::new(),
             startup_finished: false,
             is_growing: false,
+            lacks_picks: false,
             growth_due: Instant::now(),
             is_edited: false,
             untrimmed: 0,

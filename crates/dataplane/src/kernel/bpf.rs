@@ -24,7 +24,7 @@ pub(crate) use cgroup::{CgroupError, top as cgroup_top};
 pub(crate) use contents::{ContentsError, LinkNames};
 pub(crate) use filesystem::{is_mounted, is_spare, mount_bpffs, unmount_bpffs};
 pub(crate) use flows::{clock_ns, clocks, now_ns, source_node};
-pub(crate) use growth::Census;
+pub(crate) use growth::{Census, MOST_PICKS};
 pub(crate) use layout::others as other_layouts;
 pub(crate) use loads::LoadDrift;
 pub(crate) use object::{LoadError, LoadOptions, Maps, Programs, Samples, load};

@@ -191,3 +191,53 @@ fn connections_and_their_counts_outlive_the_growth_of_the_maps() {
         );
     });
 }
+
+#[test]
+fn backend_tables_grow_when_they_are_full_also_after_a_failed_and_an_interrupted_growth() {
+    crate::kernel::testing::in_node("192.0.2.1/24", |directory| async move {
+        let (server, client) = (Namespace::new(), Namespace::new());
+        let mut wanted = desired(&[&server, &client]);
+        wanted.backends.retain(|id, it| {
+            it.weight = (id % 100 == 1).into();
+            true
+        });
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.apply(&wanted).await.unwrap();
+        let (listener, pins) = (listen(&server), dataplane.programs.pins().clone());
+
+        // netd ends when the copy has its pin, and no program yet.
+        dataplane
+            .maps
+            .pin_copies(&pins, &[("SERVICES", 1 << 16)])
+            .unwrap();
+        dataplane.close();
+        connect(&client, "10.0.1.100:80", &listener);
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let service = wanted.services[&super::vip(82)].clone();
+        wanted.services.insert(super::vip(83), service);
+        dataplane.apply(&wanted).await.unwrap();
+        connect(&client, "10.0.1.100:83", &listener);
+
+        let small = dataplane.maps.backend_tables.capacity();
+        let much_later = Instant::now() + Duration::from_secs(3600);
+        dataplane.quarantine.push((much_later, 0..small));
+        let backend = wanted.backends[&1].clone();
+        wanted.backends.insert(3, backend);
+        wanted
+            .services
+            .get_mut(&super::vip(83))
+            .unwrap()
+            .backends
+            .push(3);
+        let obstacle = pins.maps().join("PICKS_LARGER");
+        std::fs::create_dir(&obstacle).unwrap();
+        dataplane.apply(&wanted).await.unwrap_err();
+        connect(&client, "10.0.1.100:83", &listener);
+
+        std::fs::remove_dir(&obstacle).unwrap();
+        dataplane.apply(&wanted).await.unwrap();
+        assert!(dataplane.maps.backend_tables.capacity() > small);
+        assert_eq!(dataplane.audit(&wanted).await.unwrap().changes, 0);
+        connect(&client, "10.0.1.100:83", &listener);
+    });
+}

@@ -1,6 +1,6 @@
-//! Hash maps that grow with the cluster.
+//! Maps that grow with the cluster.
 //!
-//! The kernel allocates a bucket for each possible entry at once: 56 MB for these maps at their limits. It cannot resize a
+//! The kernel allocates a bucket or a slot for each possible entry at once: 73 MB for these maps at their limits. It cannot resize a
 //! map, so one grows by a larger copy, for which the programs are loaded again. Flows are in other maps, and stay.
 
 use std::fs;
@@ -11,18 +11,20 @@ use super::pins::{self, PinError, Pins};
 use super::sys;
 use super::table::{Plain, Table};
 
-/// The maps, with their largest capacities.
-pub(super) const GROWING: [(&str, u32); 7] = [
-    ("ENDPOINTS", 1 << 18),
-    ("SERVICES", 1 << 18),
-    ("PUBLISHED", 1 << 18),
-    ("IDENTITIES", 1 << 18),
-    ("CURSORS", 1 << 19),
-    ("BACKENDS", 1 << 20),
-    ("LOADS", 1 << 20),
+/// The maps, with their first and their largest capacities.
+pub(super) const GROWING: [(&str, u32, u32); 8] = [
+    ("ENDPOINTS", 1 << 15, 1 << 18),
+    ("SERVICES", 1 << 15, 1 << 18),
+    ("PUBLISHED", 1 << 15, 1 << 18),
+    ("IDENTITIES", 1 << 15, 1 << 18),
+    ("CURSORS", 1 << 15, 1 << 19),
+    ("BACKENDS", 1 << 15, 1 << 20),
+    ("LOADS", 1 << 15, 1 << 20),
+    ("PICKS", MOST_PICKS / 2, MOST_PICKS),
 ];
-/// The capacity of a new one.
-pub(super) const FIRST_CAPACITY: u32 = 1 << 15;
+/// Largest array of backend tables: four times the budget of the hashing algorithms, for present, previous, new and
+/// quarantined tables.
+pub(crate) const MOST_PICKS: u32 = 1 << 21;
 
 /// Upper bounds of the objects in a desired state.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +34,7 @@ pub(crate) struct Census {
     pub(crate) ports: usize,
     pub(crate) identities: usize,
     pub(crate) backends: usize,
+    pub(crate) picks: usize,
 }
 
 impl Maps {
@@ -44,6 +47,7 @@ impl Maps {
             ports,
             identities,
             backends,
+            picks,
         } = census;
         let usage = [
             (addresses, self.endpoints.capacity()),
@@ -53,10 +57,11 @@ impl Maps {
             (2 * (vips + ports), self.cursors.capacity()),
             (backends, self.backends.capacity()),
             (backends, self.loads.capacity()),
+            (picks, self.backend_tables.capacity()),
         ];
         let short_of = |factor: usize| {
             GROWING.into_iter().zip(usage).filter_map(
-                move |((name, limit), (entries, capacity))| {
+                move |((name, _, limit), (entries, capacity))| {
                     let wanted = u32::try_from((factor * entries).next_power_of_two())
                         .map_or(limit, |it| it.min(limit));
                     (wanted > capacity).then_some((name, wanted))
@@ -66,8 +71,8 @@ impl Maps {
         if short_of(2).next().is_none() {
             return Vec::new();
         }
-        // Each growth takes the verifier about a second, so it reaches far.
-        short_of(8).collect()
+        // Each growth takes the verifier about a second, so it includes the maps that would be next.
+        short_of(4).collect()
     }
 
     /// Pins larger copies in the places of maps. The attached programs go on with the old ones, and so does this value.
@@ -80,7 +85,7 @@ impl Maps {
         for name in PINNED {
             loader.map_pin_path(name, pins.maps().join(name));
         }
-        for (name, _) in GROWING {
+        for (name, ..) in GROWING {
             pins::remove(&staged(pins, name))?;
         }
         for &(name, capacity) in capacities {
@@ -97,6 +102,7 @@ impl Maps {
         fill(pins, &self.identities)?;
         fill(pins, &self.cursors)?;
         fill(pins, &self.backends)?;
+        fill(pins, &self.backend_tables)?;
         fill(pins, &self.loads)
     }
 }
@@ -104,7 +110,7 @@ impl Maps {
 impl Programs {
     /// Pins the maps of these programs again, after [`Maps::pin_copies`].
     pub(crate) fn discard_copies(&self) -> Result<(), PinError> {
-        for (name, _) in GROWING {
+        for (name, ..) in GROWING {
             pins::remove(&staged(self.pins(), name))?;
             pins::remove(&self.pins().maps().join(name))?;
         }

@@ -13,7 +13,7 @@ use aya::{Ebpf, EbpfError, EbpfLoader, Pod};
 use super::attach::{AttachError, AttachMethod, PinnedLink};
 use super::cgroup::{self, CgroupError};
 use super::encapsulation;
-use super::growth::{FIRST_CAPACITY, GROWING};
+use super::growth::GROWING;
 use super::pins::{self, PinError, Pins};
 use super::program_cache::ProgramCache;
 use super::sys;
@@ -81,10 +81,6 @@ const LRU_MAPS: [(&str, u32); 7] = [
 /// (`LOCAL_FREE_TARGET` of kernel/bpf/bpf_lru_list.c), and evicts its own new entries if others
 /// have reserved all: hence twice as many.
 const ENTRIES_PER_CPU: u32 = 2 * 128;
-
-/// Capacity of a new array of backend tables: four times the budget of the hashing algorithms, for
-/// present, previous, new and quarantined tables. An existing array keeps its size.
-const BACKEND_TABLE_ENTRIES: u32 = 1 << 21;
 
 /// The program that updates `LOADS`; see [`Maps::correct`].
 const CORRECT: &str = "correct";
@@ -285,10 +281,10 @@ fn load_object(pins: &Pins, flow_capacity: Option<u32>) -> Result<(Ebpf, Program
     for name in PINNED {
         loader.map_pin_path(name, pins.maps().join(name));
     }
-    for (name, _) in GROWING {
-        loader.map_max_entries(name, FIRST_CAPACITY);
+    for (name, first, _) in GROWING {
+        loader.map_max_entries(name, first);
     }
-    loader.map_max_entries("PICKS", BACKEND_TABLE_ENTRIES);
+
     if let Some(capacity) = flow_capacity {
         loader.map_max_entries("FLOWS", capacity);
     }

@@ -47,7 +47,7 @@ impl Pins {
         &self.root
     }
 
-    pub(super) fn maps(&self) -> PathBuf {
+    pub(crate) fn maps(&self) -> PathBuf {
         self.root.join("maps")
     }
 
