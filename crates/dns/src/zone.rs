@@ -286,7 +286,7 @@ fn offers(ports: Vec<Dialled>, targets: Vec<(String, u16)>) -> Vec<Arc<Offer>> {
     vec![Arc::new(Offer { ports, targets })]
 }
 
-fn names<'a>(own: &'a str, aliases: &'a BTreeSet<Alias>) -> BTreeSet<&'a str> {
+fn names<'a>(own: &'a str, aliases: &'a [Alias]) -> BTreeSet<&'a str> {
     aliases.iter().map(Alias::as_str).chain([own]).collect()
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
 use model::persistent::OrdMap;
@@ -281,7 +282,7 @@ impl Topology {
                 network: Some(place.network.clone()),
                 addresses: place.addresses,
                 interface: format!("eth{}", taken + number),
-                aliases: place.aliases.clone(),
+                aliases: place.aliases.iter().cloned().collect(),
             };
             self.endpoints.insert(name.clone(), endpoint);
             let settings = place.interface.clone();
@@ -295,7 +296,7 @@ impl Topology {
                 network: None,
                 addresses: PerFamily::default(),
                 interface: String::new(),
-                aliases: BTreeSet::new(),
+                aliases: Arc::default(),
             };
             self.endpoints.insert(container.name.clone(), endpoint);
             names.push(container.name.clone());
@@ -387,7 +388,7 @@ impl Topology {
         let service = Service {
             id,
             network: None,
-            aliases: BTreeSet::new(),
+            aliases: Arc::default(),
             endpoint_mode: EndpointMode::RoundRobin,
             vips: PerFamily::default(),
             balancing,

@@ -145,7 +145,7 @@ pub struct Endpoint {
     /// Name of the interface in the task's namespace; empty without a network.
     pub interface: String,
     /// More names that it goes by in its network.
-    pub aliases: BTreeSet<Alias>,
+    pub aliases: Arc<[Alias]>,
 }
 
 /// A service: what backends do together.
@@ -156,7 +156,7 @@ pub struct Service {
     /// The network of its VIPs and backends; `None` for one that only publishes ports.
     pub network: Option<NetworkName>,
     /// More names that it goes by in its network.
-    pub aliases: BTreeSet<Alias>,
+    pub aliases: Arc<[Alias]>,
     /// What its name stands for.
     pub endpoint_mode: EndpointMode,
     /// Its VIPs: one for each subnet of the network, none when its name stands for its tasks.

@@ -126,7 +126,7 @@ fn a_container_of_the_cluster_keeps_its_networks_and_gets_ports() {
         network: Some("net".parse().unwrap()),
         addresses: gateway,
         interface: "eth0".to_owned(),
-        aliases: BTreeSet::new(),
+        aliases: [].into(),
     };
     topology.endpoints.insert(container.name.clone(), endpoint);
     let known = Task {

@@ -56,7 +56,7 @@ impl Parts {
             let service = Service {
                 id: ServiceId(number),
                 network: draft.network.clone(),
-                aliases: draft.aliases.clone(),
+                aliases: draft.aliases.iter().cloned().collect(),
                 endpoint_mode: draft.endpoint_mode,
                 vips: *vips,
                 balancing: draft.balancing,
@@ -178,7 +178,7 @@ impl Parts {
                 network: draft.network.clone(),
                 addresses: *addresses,
                 interface: draft.interface.clone(),
-                aliases: draft.aliases.clone(),
+                aliases: draft.aliases.iter().cloned().collect(),
             };
             (draft.name.clone(), endpoint)
         };
