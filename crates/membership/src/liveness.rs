@@ -35,7 +35,7 @@ struct Observations {
 }
 
 /// Runs until it is dropped.
-pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<swim::Cluster>>) {
+pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<swim::Cluster>>) {
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut observed: BTreeMap<Id, Observations> = BTreeMap::new();
@@ -51,11 +51,12 @@ pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<swim::C
             observed.clear();
             checked = None;
         }
-        let cluster = gossip.borrow().clone();
+        let cluster = gossip.borrow_and_update().clone();
         let Some(cluster) = cluster.filter(|_| term.is_leader()) else {
             continue;
         };
-        let snapshot = cluster.snapshots().borrow().clone();
+        let mut snapshots = cluster.snapshots();
+        let snapshot = snapshots.borrow_and_update().clone();
         let presence = |node: &Node| {
             let name = node.description.hostname.parse().ok()?;
             Some(snapshot.liveness.get(&name)?.presence)
@@ -95,6 +96,14 @@ pub(super) async fn run(manager: Manager, gossip: watch::Receiver<Option<swim::C
             }
             if member.is_some() || (1..LASTING).contains(&known.without_gossip) {
                 unsettled.push(node.clone());
+            }
+        }
+        if unsettled.is_empty() {
+            tokio::select! {
+                _ = manager.changed(index) => {}
+                _ = snapshots.changed() => {}
+                _ = gossip.changed() => {}
+                _ = leadership.changed() => {}
             }
         }
     }

@@ -179,13 +179,14 @@ impl Keeper {
         let mut repeat = interval(REPEAT);
         repeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            let is_idle = self.found.1 == 0 && self.known.as_ref().is_some_and(Vec::is_empty);
             let accepted = async { self.listener.as_ref()?.accept().await.ok() };
             let is_due = tokio::select! {
                 changed = assignments.changed() => match changed {
                     Ok(()) => false,
                     Err(_) => return,
                 },
-                _ = repeat.tick() => true,
+                _ = repeat.tick(), if !is_idle => true,
                 Some((tcp, _)) = accepted => {
                     self.transfers.spawn(source::serve(self.context.clone(), tcp));
                     continue;

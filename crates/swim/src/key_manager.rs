@@ -96,7 +96,13 @@ impl KeyManager {
     pub(crate) async fn run(mut self) {
         let mut look = Instant::now() + LOOK_BEHIND;
         loop {
-            match timeout_at(look, self.key_requests.recv()).await {
+            // Managers bring their nodes' keys up to date.
+            let request = if self.ring.is_managed {
+                Ok(self.key_requests.recv().await)
+            } else {
+                timeout_at(look, self.key_requests.recv()).await
+            };
+            match request {
                 Ok(None) => return,
                 Ok(Some(KeyRequest::Control(control))) => self.handle(control).await,
                 Ok(Some(KeyRequest::Reload)) => self.reload().await,

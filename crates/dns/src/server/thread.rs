@@ -7,13 +7,13 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use dataplane::ResolverSockets;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::task::{self, AbortHandle, LocalSet};
-use tokio::time::sleep;
+use tokio::time::{MissedTickBehavior, interval};
 use topology::TaskId;
 use tracing::warn;
 
@@ -24,6 +24,8 @@ use super::streams;
 /// How often one looks whether a namespace still is where it was. Its sockets keep it alive, and with it
 /// interfaces that are no longer needed.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
+/// Namespaces in each look. Those of tasks that netd ends itself need none.
+const PER_LOOK: usize = 8;
 
 /// A command for the server thread.
 #[derive(Debug)]
@@ -58,17 +60,28 @@ struct ServedTasks {
     views: Views,
     context: Rc<ServerContext>,
     batch: Rc<RefCell<Batch>>,
-    served: BTreeMap<PathBuf, AbortHandle>,
+    /// With the [`identity`] of each namespace.
+    served: BTreeMap<PathBuf, (AbortHandle, Option<(u64, u64)>)>,
 }
 
 impl ServedTasks {
     async fn follow(mut self, mut commands: mpsc::UnboundedReceiver<ServerCommand>) {
-        while let Some(command) = commands.recv().await {
+        let (mut looks, mut unseen) = (interval(LOOK), Vec::new());
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let command = tokio::select! {
+                command = commands.recv() => command,
+                _ = looks.tick(), if !self.served.is_empty() => {
+                    self.leave_gone(&mut unseen);
+                    continue;
+                }
+            };
+            let Some(command) = command else { return };
             match command {
                 ServerCommand::Serve(task, sockets) => {
                     self.leave(&task.namespace);
                     let namespace = task.namespace.clone();
-                    let serving = self.serve(task, sockets);
+                    let serving = (self.serve(task, sockets), identity(&namespace));
                     self.served.insert(namespace, serving);
                 }
                 ServerCommand::Leave(namespace) => self.leave(&namespace),
@@ -78,7 +91,23 @@ impl ServedTasks {
 
     fn leave(&mut self, namespace: &Path) {
         let before = self.served.remove(namespace);
-        before.inspect(AbortHandle::abort);
+        before.inspect(|(serving, _)| serving.abort());
+    }
+
+    /// Looks at the next namespaces of a round, and leaves those that are gone or replaced.
+    fn leave_gone(&mut self, unseen: &mut Vec<PathBuf>) {
+        if unseen.is_empty() {
+            unseen.extend(self.served.keys().cloned());
+        }
+        for namespace in unseen.split_off(unseen.len().saturating_sub(PER_LOOK)) {
+            if self
+                .served
+                .get(&namespace)
+                .is_some_and(|(_, known)| *known != identity(&namespace))
+            {
+                self.leave(&namespace);
+            }
+        }
     }
 
     fn serve(&self, task: TaskId, sockets: ResolverSockets) -> AbortHandle {
@@ -90,7 +119,7 @@ impl ServedTasks {
         let serving = async move {
             let namespace = task.namespace.clone();
             let client = Rc::new(Client::new(task, views, context).await);
-            if let Err(error) = serve(&namespace, sockets, &client, &batch).await {
+            if let Err(error) = serve(sockets, &client, &batch).await {
                 let namespace = namespace.display();
                 warn!(%namespace, %error, "a task's names are not served");
             }
@@ -99,9 +128,7 @@ impl ServedTasks {
     }
 }
 
-/// Serves a task as long as its namespace is there.
 async fn serve(
-    namespace: &Path,
     sockets: ResolverSockets,
     client: &Rc<Client>,
     batch: &RefCell<Batch>,
@@ -111,19 +138,8 @@ async fn serve(
     tokio::select! {
         () = datagrams::serve(udp, client, batch) => {}
         () = streams::serve(tcp, client) => {}
-        () = gone(namespace) => {}
     }
     Ok(())
-}
-
-/// Waits until another namespace, or none, is at this place.
-async fn gone(namespace: &Path) {
-    let there = identity(namespace);
-    while identity(namespace) == there {
-        // At whole seconds, so that the thread wakes once for all tasks.
-        let past = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_nanos();
-        sleep(LOOK.saturating_sub(Duration::from_nanos(past.into()))).await;
-    }
 }
 
 /// Distinguishes a namespace from earlier ones at the same path.

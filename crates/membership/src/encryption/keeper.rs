@@ -89,6 +89,7 @@ pub(crate) async fn keep(context: Arc<NodeContext>) {
         let key = keeper.key.borrow_and_update().clone();
         let wanted = keeper.wanted.borrow_and_update().clone();
         let mut pause = LOOK;
+        let is_unused = wanted.as_ref().is_none_or(|it| it.nodes.is_empty());
         match wanted {
             Some(wanted) if wanted.nodes.is_empty() => {
                 let status = keeper.take_down().await;
@@ -111,7 +112,7 @@ pub(crate) async fn keep(context: Arc<NodeContext>) {
             keeper.watch = keeper.process.watch();
         }
         tokio::select! {
-            () = sleep(pause) => {}
+            () = sleep(pause), if !(is_unused && keeper.is_removed) => {}
             _ = &mut keeper.watch, if !keeper.watch.is_terminated() => {}
             Ok(()) = keeper.wanted.changed() => {}
             Ok(()) = keeper.key.changed() => {}
