@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 use topology::Place;
-use topology::record;
+use topology::record::OwnRecords;
 
 use super::workers::{Received, Workers};
 use super::{NODES, TIMEOUT, progress};
@@ -133,7 +133,7 @@ async fn acknowledge(cluster: Cluster) -> Result<()> {
 
 /// Publishes the tasks of all nodes of a host, as one node with all their assignments would.
 async fn publish(member: Member, mut received: watch::Receiver<Received>) -> Result<()> {
-    let mut published = BTreeMap::new();
+    let (mut published, mut own) = (BTreeMap::new(), OwnRecords::default());
     loop {
         sleep(PAUSE).await;
         received.changed().await?;
@@ -141,7 +141,8 @@ async fn publish(member: Member, mut received: watch::Receiver<Received>) -> Res
             received.borrow_and_update().assignments.clone(),
             member.place.clone(),
         );
-        let records = spawn_blocking(move || records(&all, &place)).await??;
+        let records;
+        (own, records) = spawn_blocking(move || encode(&own, &all, &place)).await??;
         let is_new = |(key, body): &(&String, &Arc<[u8]>)| published.get(*key) != Some(*body);
         let new = records.iter().filter(is_new);
         let new = new.map(|(key, body)| (key.clone(), Some(body.clone())));
@@ -152,7 +153,14 @@ async fn publish(member: Member, mut received: watch::Receiver<Received>) -> Res
     }
 }
 
-fn records(assignments: &[Assignment], place: &Place) -> Result<BTreeMap<String, Arc<[u8]>>> {
+type Records = BTreeMap<String, Arc<[u8]>>;
+
+/// Tasks keep the gateway addresses that they have in the `last` records.
+fn encode(
+    last: &OwnRecords,
+    assignments: &[Assignment],
+    place: &Place,
+) -> Result<(OwnRecords, Records)> {
     let mut all = Assignment::default();
     for difference in assignments
         .iter()
@@ -166,7 +174,8 @@ fn records(assignments: &[Assignment], place: &Place) -> Result<BTreeMap<String,
         anyhow::bail!("the underlay is not IPv4");
     };
     let block = format!("100.{}.0.0/16", 64 + address.octets()[3] % 64);
-    let completed = record::OwnRecords::default().assigned(&part, &[block.parse()?], place);
+    let completed = last.assigned(&part, &[block.parse()?], place);
     let (own, _) = completed.map_err(|problems| anyhow::anyhow!("{problems:?}"))?;
-    Ok(own.encode(&own.endpoints().map(|it| it.name).collect(), |_, _| false))
+    let records = own.encode(&own.endpoints().map(|it| it.name).collect(), |_, _| false);
+    Ok((own, records))
 }
