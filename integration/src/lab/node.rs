@@ -319,20 +319,19 @@ impl Lab {
     }
 
     fn note(&mut self, node: &str, process: Option<Process>) -> Result<()> {
-        let pid = process.as_ref().map(|process| process.pid);
-        if let Some(entry) = self
-            .record
-            .document
-            .nodes
-            .iter_mut()
-            .find(|each| each.name == node)
-        {
-            entry.pid = pid;
-        }
+        // Another `netd-lab` may be starting another node.
+        let directory = fs::File::open(self.file("."))?;
+        directory.lock()?;
+        let saved = super::record::Record::load(self.name())?;
+        self.record.daemons = saved.daemons;
+
         match process {
             Some(process) => self.record.daemons.insert(node.to_owned(), process),
             None => self.record.daemons.remove(node),
         };
+        for entry in &mut self.record.document.nodes {
+            entry.pid = self.record.daemons.get(&entry.name).map(|it| it.pid);
+        }
         self.record.save()
     }
 }
