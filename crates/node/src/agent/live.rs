@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use dataplane::probe::{ProbeFilter, TraceEvent};
 pub use dataplane::trace::TraceOrigin;
@@ -185,6 +185,21 @@ impl Live {
         Ok(Ok(known.await.map_err(|_| unapplied())?))
     }
 
+    /// Drains an endpoint, and asks again until `limit`. Returns the live nodes that have not confirmed it; none if the
+    /// endpoint is gone, or no node can be notified.
+    pub(crate) async fn drain_within(&self, endpoint: &str, limit: Duration) -> Vec<NodeName> {
+        let begin = Instant::now();
+        while let Ok(Ok(known)) = self
+            .drain(endpoint.to_owned(), BackendState::Draining)
+            .await
+        {
+            if known.missing.is_empty() || begin.elapsed() >= limit {
+                return known.missing;
+            }
+        }
+        Vec::new()
+    }
+
     /// Has all endpoints of this node drain for good, and waits until all nodes have applied it. Returns how
     /// many they are, too.
     pub async fn depart(&self) -> Result<Result<(usize, Acknowledgement), DrainError>, Unanswered> {
@@ -348,4 +363,34 @@ pub struct Interface {
     pub host: String,
     /// Ethernet address of the task's end, as `02:00:00:00:00:01`.
     pub mac: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_drain_asks_a_busy_node_again_until_its_limit() {
+        for (limit, missing, requests) in [(Duration::MAX, 0, 3), (Duration::ZERO, 1, 1)] {
+            let ((questions, _), (drains, mut received)) = (mpsc::channel(1), mpsc::channel(1));
+            let agent = tokio::spawn(async move {
+                let mut count = 0;
+                while let Some(DrainRequest::Endpoint(_, _, known, taken)) = received.recv().await {
+                    count += 1;
+                    taken.send(Ok(Ok(()))).unwrap();
+                    let missing = Vec::from_iter((count < 3).then(|| "n2".parse().unwrap()));
+                    known
+                        .send(Acknowledgement {
+                            members: 1,
+                            missing,
+                            after: Duration::ZERO,
+                        })
+                        .unwrap();
+                }
+                count
+            });
+            let left = Live { questions, drains }.drain_within("web", limit).await;
+            assert_eq!((left.len(), agent.await.unwrap()), (missing, requests));
+        }
+    }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use control::{Service, Slot, Task, TaskState, TaskStatus};
-use model::{BackendState, Id, spec};
+use model::{Id, spec};
 use runtime::{Condition, Executor, Exit, MountedVolume, Root, Running, TaskFiles};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
@@ -29,6 +29,8 @@ const POLL: Duration = Duration::from_millis(200);
 const ROUND_TRIPS: u32 = 4;
 /// Longest time for that.
 const MAX_REST: Duration = Duration::from_millis(500);
+/// How long a drain waits for live nodes, which may be busy with a large change.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The error of a task that has exceeded its memory limit.
 const OUT_OF_MEMORY: &str = "task: out of memory";
@@ -176,11 +178,11 @@ impl Steps for TaskSteps {
         };
         let begin = Instant::now();
         for endpoint in &self.endpoints {
-            // After an error the endpoint is gone, or the other nodes cannot be notified.
-            if let Ok(Ok(known)) = live.drain(endpoint.clone(), BackendState::Draining).await
-                && !known.missing.is_empty()
-            {
-                let missing: Vec<_> = known.missing.iter().map(ToString::to_string).collect();
+            let missing = live
+                .drain_within(endpoint, DRAIN_TIMEOUT.saturating_sub(begin.elapsed()))
+                .await;
+            if !missing.is_empty() {
+                let missing: Vec<_> = missing.iter().map(ToString::to_string).collect();
                 let missing = missing.join(", ");
                 warn!(endpoint, missing, "some nodes may still pick it");
             }
