@@ -206,6 +206,7 @@ const fn container(error: &ContainerError) -> StatusCode {
         | ContainerError::Stuck(_)
         | ContainerError::NotRunning(_)
         | ContainerError::Shared(_)
+        | ContainerError::RenameShared
         | ContainerError::Frozen(_)
         | ContainerError::Paused(..) => StatusCode::CONFLICT,
         ContainerError::Connected(..) | ContainerError::NotConnected(..) => StatusCode::FORBIDDEN,

@@ -38,6 +38,10 @@ const CONTAINERS: &str = r#"
 
     docker swarm init >/dev/null; docker network create -d overlay --attachable --subnet 172.27.1.0/24 wide >/dev/null
     on 'hostname -i | cut -d . -f 1-3' --network wide
+
+    docker network connect app db; docker rename box case; inside db 'get case; get box.app' | xargs
+    docker run -d --name far --network wide web:1 >/dev/null; docker rename far near 2>&1 | grep -o 'stop it'
+    docker stop -t 0 far >/dev/null; docker rename far near; docker start near
 "#;
 
 #[test]
@@ -49,7 +53,7 @@ fn containers_have_neighbours_names_and_a_gateway() -> Result<()> {
     let output = run(&lab, &format!("{PRELUDE}{CONTAINERS}"))?;
     let expected = "1\n02:00:00:00:00:07\n02:00:00:00:00:07\nyes yes yes yes yes 1 1\n\
         172.27.0.6 map[router:172.27.0.1]\n172.27.0.2\nno\nyes yes\nyes\nyes\nno\n0\n\
-        8080/tcp -> 127.0.0.1:8090\nno\n172.27.1\n";
+        8080/tcp -> 127.0.0.1:8090\nno\n172.27.1\nyes no\nstop it\nnear\n";
     ensure!(output == expected, "{output}");
     lab.down()
 }

@@ -13,12 +13,18 @@ use super::{Container, ContainerError, Containers, StartError, lock};
 use crate::lifecycle::Stop;
 
 impl Containers {
-    /// Gives a container another name. Networks know it by the old one until it is started again.
+    /// Gives a container another name. On a network of the cluster its name decides its interfaces and its
+    /// identity in policies, so it has to be stopped.
     pub async fn rename(
         &self,
         container: &Arc<Container>,
         name: &str,
     ) -> Result<(), ContainerError> {
+        let _turn = container.turn.lock().await;
+        let is_running = container.phase.borrow().state.is_active();
+        if is_running && container.record().identity(container.id).task.is_some() {
+            return Err(ContainerError::RenameShared);
+        }
         let before = {
             // No other container gets the name meanwhile.
             let all = lock(&self.0.all);
@@ -31,6 +37,9 @@ impl Containers {
             return Err(ContainerError::Write(error));
         }
         self.emit("rename", container);
+        if is_running {
+            self.move_running(container).await?;
+        }
         Ok(())
     }
 

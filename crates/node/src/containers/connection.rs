@@ -182,6 +182,43 @@ pub(super) async fn attached(
     Err(StartError::Unattached(problem.clone()))
 }
 
+/// Waits until the networks of the node have a container's present name.
+pub(super) async fn named(
+    containers: &Containers,
+    container: &Container,
+    record: &Record,
+) -> Result<(), StartError> {
+    let agent = containers.0.agent.get().ok_or(StartError::Stopped)?;
+    let namespace = containers
+        .0
+        .network
+        .namespace(record.identity(container.id));
+    let part = containers.0.network.part().borrow().clone();
+    let own = part
+        .containers
+        .iter()
+        .filter(|it| it.namespace == namespace.path());
+    let places = Vec::from_iter(own.flat_map(|it| &it.places));
+    let is_named = || {
+        let topology = agent.borrow().topology.clone();
+        Ok::<_, StartError>(places.iter().all(|place| {
+            topology
+                .iter()
+                .flat_map(|it| it.endpoints.values())
+                .any(|it| {
+                    it.network.as_ref() == Some(&place.network)
+                        && it.aliases.iter().eq(&place.aliases)
+                })
+        }))
+    };
+    if await_network(Some(agent.clone()), POLL, is_named).await? {
+        return Ok(());
+    }
+    Err(StartError::Unattached(
+        "DNS does not have its name".to_owned(),
+    ))
+}
+
 /// Waits until a container no longer has those of its former addresses that it is to lose.
 pub(super) async fn detached(
     containers: &Containers,

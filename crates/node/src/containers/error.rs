@@ -82,6 +82,11 @@ pub enum ContainerError {
         "network {0} is the cluster's: stop the container, connect or disconnect it, and start it again"
     )]
     Shared(String),
+    /// Its name on a network of the cluster is fixed while it runs.
+    #[error(
+        "the container runs on a network of the cluster, where DNS and policies would keep its old name: stop it, rename it, and start it again"
+    )]
+    RenameShared,
     /// It can run nothing further while it is paused.
     #[error("Container {0} is paused, unpause the container before exec")]
     Frozen(String),

@@ -104,7 +104,11 @@ impl Containers {
         Ok(())
     }
 
-    async fn move_running(&self, container: &Arc<Container>) -> Result<(), ContainerError> {
+    /// Gives a running container the networks and names of its record.
+    pub(in crate::containers) async fn move_running(
+        &self,
+        container: &Arc<Container>,
+    ) -> Result<(), ContainerError> {
         let record = container.record();
         let who = record.identity(container.id);
         if let Some(place) = &record.place {
@@ -117,6 +121,7 @@ impl Containers {
             container.change(|record| record.place = Some(place));
             let moved = async {
                 connection::attached(self, container, &record).await?;
+                connection::named(self, container, &record).await?;
                 connection::detached(self, container, former).await
             };
             tokio::select! {
