@@ -188,13 +188,16 @@ impl Live {
     /// Drains an endpoint, and asks again until `limit`. Returns the live nodes that have not confirmed it; none if the
     /// endpoint is gone, or no node can be notified.
     pub(crate) async fn drain_within(&self, endpoint: &str, limit: Duration) -> Vec<NodeName> {
-        let begin = Instant::now();
+        let (begin, mut missing) = (Instant::now(), None::<Vec<_>>);
         while let Ok(Ok(known)) = self
             .drain(endpoint.to_owned(), BackendState::Draining)
             .await
         {
-            if known.missing.is_empty() || begin.elapsed() >= limit {
-                return known.missing;
+            // A confirmation in any round is enough.
+            let missing = missing.get_or_insert_with(|| known.missing.clone());
+            missing.retain(|it| known.missing.contains(it));
+            if missing.is_empty() || begin.elapsed() >= limit {
+                return missing.clone();
             }
         }
         Vec::new()
@@ -378,7 +381,7 @@ mod tests {
                 while let Some(DrainRequest::Endpoint(_, _, known, taken)) = received.recv().await {
                     count += 1;
                     taken.send(Ok(Ok(()))).unwrap();
-                    let missing = Vec::from_iter((count < 3).then(|| "n2".parse().unwrap()));
+                    let missing = vec![if count < 3 { "n2" } else { "n3" }.parse().unwrap()];
                     known
                         .send(Acknowledgement {
                             members: 1,
