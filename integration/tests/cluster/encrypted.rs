@@ -114,8 +114,14 @@ fn encrypted_network_is_unreadable_and_switched_without_loss() -> Result<()> {
     let frames = capture.stop()?;
     ensure!(frames.all > 200 && frames.marked == 0, "{frames:?}");
 
-    let state = lab.netctl("n1", &["network", "inspect", "app"])?;
-    ensure!(state.matches("keys from").count() == 2, "{state}");
+    // The status of the tunnel is read once a second.
+    let mut state = String::new();
+    wait::until(SWITCHED, "both peers have keys", || {
+        state = lab
+            .netctl("n1", &["network", "inspect", "app"])
+            .unwrap_or_default();
+        state.matches("keys from").count() == 2
+    })?;
     ensure!(lab.ask("n1", "networks/app")?["Mtu"] == 1370, "{state}");
     lab.netctl("n1", &["network", "update", "app", "--encrypted=false"])?;
     wait::until(SWITCHED, "answers are readable", || is_readable(&lab))?;
