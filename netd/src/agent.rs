@@ -2,7 +2,7 @@
 //!
 //! The file is edited, a signal comes, an interface of the node changes, time passes: each leads to
 //! one pass of [`node::NodeAgent`], which ends by publishing a new [`State`]. Questions about
-//! flows, drops and loads are answered between passes, since one task owns the data plane.
+//! flows, drops and loads are answered from the maps, without waiting for a pass.
 
 mod answer;
 mod discovery;

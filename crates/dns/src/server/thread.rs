@@ -24,7 +24,7 @@ use super::streams;
 /// How often one looks whether a namespace still is where it was. Its sockets keep it alive, and with it
 /// interfaces that are no longer needed.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
-/// Namespaces in each look. Those of tasks that netd ends itself need none.
+/// Namespaces in each look. Only one that another program deletes has to wait for its turn.
 const PER_LOOK: usize = 8;
 
 /// A command for the server thread.
