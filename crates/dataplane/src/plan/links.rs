@@ -268,6 +268,14 @@ fn remove_obsolete(wanted: &End, present: &End) -> Vec<EndChange> {
     changes.extend(neighbours.map(|address| EndChange::RemoveNeighbour(*address)));
     let addresses = present.addresses.difference(&wanted.addresses);
     changes.extend(addresses.map(|address| EndChange::RemoveAddress(*address)));
+    let has_ipv4 = |end: &End| end.addresses.iter().any(|it| it.is_ipv4());
+    if has_ipv4(present) && !has_ipv4(wanted) {
+        // With its last IPv4 address an interface loses the routes and neighbours of that family (`fib_disable_ip`).
+        let mut left = wanted.clone();
+        left.routes.retain(|it| it.destination.is_ipv6());
+        left.neighbours.retain(|it, _| it.is_ipv6());
+        changes.extend(connect_end(wanted, &left));
+    }
     changes
 }
 

@@ -530,7 +530,13 @@ fn configure(end: &mut End, change: &EndChange) {
         }
         EndChange::Sysctl(key, value) => drop(end.sysctls.insert(key, value.clone())),
         EndChange::AddAddress(address) => assert!(end.addresses.insert(*address)),
-        EndChange::RemoveAddress(address) => assert!(end.addresses.remove(address)),
+        EndChange::RemoveAddress(address) => {
+            assert!(end.addresses.remove(address));
+            if address.is_ipv4() && end.addresses.iter().all(|it| it.is_ipv6()) {
+                end.routes.retain(|it| it.destination.is_ipv6());
+                end.neighbours.retain(|it, _| it.is_ipv6());
+            }
+        }
         EndChange::AddRoute(route) => {
             assert!(end.up, "the network is down");
             let same = |old: &&crate::kernel_state::Route| {
