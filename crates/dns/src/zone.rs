@@ -102,8 +102,9 @@ impl Zone {
         name: &ServiceName,
         service: &Service,
     ) {
-        let picked: Vec<&ServiceEndpoint> = picked(service).collect();
         let endpoint = |backend: &&ServiceEndpoint| &topology.endpoints[&backend.endpoint];
+        let picked =
+            Vec::from_iter(picked(service).filter(|it| endpoint(it).network == service.network));
         let addresses = picked.iter().map(endpoint).map(|it| it.addresses);
         let targets = picked
             .iter()

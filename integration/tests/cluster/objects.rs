@@ -99,6 +99,25 @@ fn connections_to_a_lost_task_are_reset_once_another_runs() -> Result<()> {
 }
 
 #[test]
+fn old_tasks_back_the_published_port_while_an_update_changes_the_networks() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = two("rehome", &[])?;
+    lab.netctl("n1", &["network", "create", "next"])?;
+    // The new task never becomes healthy.
+    let update = "service update --detach --network-add=next --update-order=start-first --health-cmd=true --health-interval=1h web";
+    lab.netctl("n1", &Vec::from_iter(update.split(' ')))?;
+    wait::until(REPLACED, "the service is on its new network", || {
+        lab.netctl("n1", &["vip", "ls"])
+            .is_ok_and(|it| it.contains("next"))
+    })?;
+    all_answer(&lab)?;
+    lab.down()
+}
+
+#[test]
 fn a_rolling_update_needs_no_full_pass() -> Result<()> {
     if !can_make_labs() {
         return Ok(());

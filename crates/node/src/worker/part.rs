@@ -247,11 +247,10 @@ impl View<'_> {
         if !is_reached {
             return None;
         }
-        // Those that are on other networks are about to be replaced.
-        let is_here = |task: &&&Task| match id {
-            Some(id) => attachment(task, id).is_some(),
-            None => task.spec.networks.is_empty(),
-        };
+        // Those that are on other networks back the published ports until they are replaced.
+        let has_ports = !published.is_empty();
+        let is_here =
+            |task: &&&Task| has_ports || id.is_some_and(|id| attachment(task, id).is_some());
         let (name, aliases) = home.call(service.spec.name.as_str());
         let backends = tasks.iter().filter(is_here);
         Some(PartService {

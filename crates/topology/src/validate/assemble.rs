@@ -255,6 +255,7 @@ impl Numbering<'_> {
                 continue;
             };
             let addresses = match kind {
+                BackendKind::Vip if endpoint.network != draft.network => continue,
                 BackendKind::Vip => &endpoint.addresses,
                 BackendKind::Published => &task.ingress,
             };

@@ -14,6 +14,7 @@ use super::nodes::Nodes;
 use super::report::{Key, Names, Report};
 use crate::problem::Position;
 use crate::raw::{self, Field, Located};
+use crate::topology::naming;
 use crate::{ProblemKind, Published, Scope};
 
 mod published;
@@ -280,7 +281,10 @@ impl Reader<'_> {
         let (Some(ours), Some(draft)) = (ours, self.context.endpoints.get(endpoint)) else {
             return;
         };
-        if draft.network.as_ref() != Some(ours) {
+        // While an update changes a service's networks, its old tasks still back its published ports.
+        let is_managed =
+            || naming::slot(endpoint, &self.context.endpoints.tasks[draft.task].id).is_some();
+        if draft.network.as_ref() != Some(ours) && !is_managed() {
             let (endpoint, service_network) = (endpoint.clone(), ours.clone());
             let kind = match draft.network.clone() {
                 Some(network) => ProblemKind::ForeignBackend {

@@ -125,6 +125,26 @@ fn a_service_that_has_just_become_dnsrr_has_no_vip() {
 }
 
 #[test]
+fn tasks_on_a_former_network_back_the_published_port_and_no_vip() {
+    let (mut world, next) = (world(), Id::new(42));
+    world.change(|draft| {
+        draft.put(net(next, "next", "10.0.2.0/24"));
+        draft.change(service().id, |web: &mut Service| {
+            web.spec.task.networks[0].network = next;
+            web.endpoint.vips = vec![Vip {
+                network: next,
+                address: [10, 0, 2, 2].into(),
+            }];
+        });
+    });
+    let backends = topology(&world, TaskState::Running).backends;
+    assert_eq!(
+        Vec::from_iter(backends.values().map(|it| it.kind)),
+        [topology::BackendKind::Published; 2]
+    );
+}
+
+#[test]
 fn a_task_goes_by_its_host_name() {
     let mut world = world();
     world.change(|draft| {
