@@ -40,6 +40,9 @@ const CONTAINERS: &str = r#"
     on 'hostname -i | cut -d . -f 1-3' --network wide
 
     docker network connect app db; docker rename box case; inside db 'get case; get box.app' | xargs
+    docker rename db base; inside case 'get sql'; docker network disconnect bridge case
+    docker network disconnect app base; docker network connect bridge base; on "get $gateway 8000"
+    docker network disconnect bridge base; on "get $gateway 8000"
     docker run -d --name far --network wide web:1 >/dev/null; docker rename far near 2>&1 | grep -o 'stop it'
     docker stop -t 0 far >/dev/null; docker rename far near; docker start near
 "#;
@@ -53,7 +56,7 @@ fn containers_have_neighbours_names_and_a_gateway() -> Result<()> {
     let output = run(&lab, &format!("{PRELUDE}{CONTAINERS}"))?;
     let expected = "1\n02:00:00:00:00:07\n02:00:00:00:00:07\nyes yes yes yes yes 1 1\n\
         172.27.0.6 map[router:172.27.0.1]\n172.27.0.2\nno\nyes yes\nyes\nyes\nno\n0\n\
-        8080/tcp -> 127.0.0.1:8090\nno\n172.27.1\nyes no\nstop it\nnear\n";
+        8080/tcp -> 127.0.0.1:8090\nno\n172.27.1\nyes no\nyes\nyes\nno\nstop it\nnear\n";
     ensure!(output == expected, "{output}");
     lab.down()
 }

@@ -20,7 +20,7 @@ impl Containers {
         container: &Arc<Container>,
         name: &str,
     ) -> Result<(), ContainerError> {
-        let _turn = container.turn.lock().await;
+        let (turn, name) = (container.turn.lock().await, name.trim_start_matches('/'));
         let is_running = container.phase.borrow().state.is_active();
         if is_running && container.record().identity(container.id).task.is_some() {
             return Err(ContainerError::RenameShared);
@@ -28,19 +28,32 @@ impl Containers {
         let before = {
             // No other container gets the name meanwhile.
             let all = lock(&self.0.all);
-            let name = name.trim_start_matches('/');
             check_name(&all, name)?;
             std::mem::replace(&mut lock(&container.record).name, name.to_owned())
         };
-        if let Err(error) = container.save().await {
-            lock(&container.record).name = before;
-            return Err(ContainerError::Write(error));
-        }
+        self.apply_or_undo(container, self.is_connected(container), |it| {
+            it.name.clone_from(&before)
+        })
+        .await?;
         self.emit("rename", container);
-        if is_running {
-            self.move_running(container).await?;
+        drop(turn);
+        let all = Vec::from_iter(lock(&self.0.all).values().cloned());
+        for other in all
+            .iter()
+            .filter(|it| follow_rename(&mut it.record().spec, &before, name))
+        {
+            let _turn = other.turn.lock().await;
+            let spec = other.record().spec;
+            follow_rename(&mut lock(&other.record).spec, &before, name);
+            self.apply_or_undo(other, self.is_connected(other), |it| it.spec = spec)
+                .await?;
         }
         Ok(())
+    }
+
+    /// Between two runs a container has no addresses, and its next start reads its record.
+    fn is_connected(&self, container: &Container) -> bool {
+        !self.addresses(container).is_empty()
     }
 
     /// Ends a container and starts it again, also one that is removed at its end.
@@ -120,6 +133,30 @@ impl Containers {
         self.emit("update", container);
         Ok(warnings)
     }
+}
+
+/// Renames another container in links and shared namespaces; returns whether there are any.
+fn follow_rename(spec: &mut ContainerSpec, old: &str, new: &str) -> bool {
+    let links = spec
+        .interfaces
+        .values_mut()
+        .flat_map(|it| it.links.values_mut());
+    let names = links
+        .chain(&mut spec.pid_container)
+        .chain(&mut spec.ipc_container)
+        .map(|it| ("", it));
+    let networks = spec
+        .task
+        .networks
+        .iter_mut()
+        .map(|it| ("container:", &mut it.network));
+    let mut is_changed = false;
+    for (prefix, reference) in names.chain(networks) {
+        if reference.strip_prefix(prefix) == Some(old) {
+            (*reference, is_changed) = (format!("{prefix}{new}"), true);
+        }
+    }
+    is_changed
 }
 
 fn apply(update: &ContainerUpdate, spec: &mut ContainerSpec) {

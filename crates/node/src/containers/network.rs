@@ -398,7 +398,14 @@ impl Network {
             containers: places
                 .containers
                 .values()
-                .map(|(_, it)| it.clone())
+                .map(|(_, it)| {
+                    let mut container = it.clone();
+                    // Its ports stay reserved for its next network.
+                    if !it.is_task && it.bridge.is_none() && it.places.is_empty() {
+                        container.published.clear();
+                    }
+                    container
+                })
                 .collect(),
         }));
     }

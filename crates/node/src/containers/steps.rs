@@ -137,6 +137,8 @@ impl Steps for ContainerSteps {
             let agent = shared.agent.get().ok_or(StartError::Stopped)?;
             let topology = agent.borrow().topology.clone();
             shared.network.prepare(topology.as_deref()).await;
+            // It may have been renamed meanwhile.
+            let record = self.container.record();
             let (place, ports) = shared
                 .network
                 .place(record.identity(self.id()), &record.spec)?;

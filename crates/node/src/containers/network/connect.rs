@@ -87,6 +87,17 @@ impl Containers {
         is_running: bool,
     ) -> Result<(), ContainerError> {
         lock(&container.record).spec = spec;
+        self.apply_or_undo(container, is_running, |it| it.spec = before.spec)
+            .await
+    }
+
+    /// Brings a changed record to the networks and the disk, or takes the change back.
+    pub(in crate::containers) async fn apply_or_undo(
+        &self,
+        container: &Arc<Container>,
+        is_running: bool,
+        undo: impl FnOnce(&mut Record),
+    ) -> Result<(), ContainerError> {
         let replaced = async {
             if is_running {
                 self.move_running(container).await?;
@@ -94,7 +105,7 @@ impl Containers {
             container.save().await.map_err(ContainerError::Write)
         };
         if let Err(error) = replaced.await {
-            lock(&container.record).spec = before.spec;
+            undo(&mut lock(&container.record));
             if is_running {
                 // The first error is more informative.
                 let _ = self.move_running(container).await;
@@ -105,10 +116,7 @@ impl Containers {
     }
 
     /// Gives a running container the networks and names of its record.
-    pub(in crate::containers) async fn move_running(
-        &self,
-        container: &Arc<Container>,
-    ) -> Result<(), ContainerError> {
+    async fn move_running(&self, container: &Arc<Container>) -> Result<(), ContainerError> {
         let record = container.record();
         let who = record.identity(container.id);
         if let Some(place) = &record.place {
