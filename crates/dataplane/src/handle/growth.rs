@@ -52,7 +52,8 @@ impl Dataplane {
             vips: desired.services.len(),
             ports: desired.published.len(),
             identities: desired.identities.len(),
-            backends: desired.backends.len(),
+            // Ports come before their backends, which would take a second growth.
+            backends: desired.backends.len().max(desired.published.len()),
             picks: if self.lacks_picks {
                 bpf::MOST_PICKS as usize
             } else {
