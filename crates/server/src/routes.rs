@@ -24,6 +24,9 @@ use serde::{Deserialize, Serialize};
 use crate::refusal::Refusal;
 use crate::relay::relay;
 
+/// Enough for a service with the most ports.
+const MAX_BODY: usize = 16 << 20;
+
 /// A request that has found its route.
 struct Asked {
     /// `{name}` of the route.
@@ -89,8 +92,8 @@ impl Routes {
 /// Takes an argument from its place.
 macro_rules! take {
     ($asked:ident, path $key:ident: $type:ty) => { &$asked.name };
-    ($asked:ident, json $key:ident: $type:ty) => { &read(&receive(Request::new($asked.body)).await?)? };
-    ($asked:ident, json_or_none $key:ident: $type:ty) => { &read_or_default(&receive(Request::new($asked.body)).await?)? };
+    ($asked:ident, json $key:ident: $type:ty) => { &read(&receive(limited($asked.body)).await?)? };
+    ($asked:ident, json_or_none $key:ident: $type:ty) => { &read_or_default(&receive(limited($asked.body)).await?)? };
     ($asked:ident, large_json $key:ident: $type:ty) => { &read(&receive(unlimited($asked.body)).await?)? };
     ($asked:ident, upload $key:ident: $type:ty) => { api::archive($asked.body) };
     ($asked:ident, header $key:ident: $type:ty) => { &read($asked.head.headers.get(path::ARGUMENT).map_or(&b"{}"[..], HeaderValue::as_bytes))? };
@@ -127,7 +130,21 @@ macro_rules! adapters {
 api::operations!(adapters);
 
 async fn receive(request: Request) -> Result<Bytes, Failure> {
-    Bytes::from_request(request, &()).await.map_err(rejected)
+    Bytes::from_request(request, &())
+        .await
+        .map_err(|rejection| match rejection.status() {
+            status @ StatusCode::PAYLOAD_TOO_LARGE => {
+                let message = format!("a request can have at most {} MiB", MAX_BODY >> 20);
+                rejected((status, Json(ErrorBody { message })))
+            }
+            _ => rejected(rejection),
+        })
+}
+
+fn limited(body: Body) -> Request {
+    let mut request = Request::new(body);
+    DefaultBodyLimit::max(MAX_BODY).apply(&mut request);
+    request
 }
 
 fn unlimited(body: Body) -> Request {
