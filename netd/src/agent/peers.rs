@@ -156,8 +156,11 @@ impl Peers {
     /// Takes the latest snapshot of gossip.
     fn receive(&mut self) -> Arc<Snapshot> {
         let (snapshot, now) = (self.snapshots.borrow().clone(), Instant::now().into_std());
-        self.memory
-            .fade(feed::has_company(&snapshot, &self.place.node), now);
+        self.memory.fade(
+            &snapshot,
+            feed::has_company(&snapshot, &self.place.node),
+            now,
+        );
         self.feed.update(&snapshot, &self.memory, now);
         if std::mem::take(&mut self.feed.has_other_nodes) {
             self.taken.blocks = gateway::taken(&self.place.node, &snapshot);

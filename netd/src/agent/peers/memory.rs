@@ -24,6 +24,8 @@ const REDISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time from the first contact until saved nodes that have not appeared count as dead. The contact brings all live
 /// members; this is what the failure detector would give the others.
 const APPEARANCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the records of a dead node count, as in gossip.
+const REMEMBER_DEAD: Duration = Duration::from_secs(24 * 3600);
 /// Minimum interval between writes: a crash loses the records received within it.
 const REST: Duration = Duration::from_secs(1);
 
@@ -166,7 +168,7 @@ impl Memory {
 
     /// Stops expecting the nodes that have not appeared in time. Expires unconfirmed records once the timeout has passed
     /// and a peer could have confirmed them.
-    pub(super) fn fade(&mut self, has_company: bool, now: Instant) {
+    pub(super) fn fade(&mut self, snapshot: &Snapshot, has_company: bool, now: Instant) {
         if has_company && let Some(deadline) = &mut self.expected_until {
             *deadline = (*deadline).min(now + APPEARANCE_TIMEOUT);
         }
@@ -178,10 +180,13 @@ impl Memory {
         if now < self.until {
             return;
         }
+        self.until = now + REDISCOVERY_TIMEOUT;
         if has_company {
-            self.before.clear();
-        } else {
-            self.until = now + REDISCOVERY_TIMEOUT;
+            // No peer has the records of a dead node if all have restarted, while its tasks may still run.
+            let was_dead = |died: &Instant| *died < self.started && now < *died + REMEMBER_DEAD;
+            self.before.retain(|name, _| {
+                !snapshot.tables.contains_key(name) && self.dead.get(name).is_some_and(was_dead)
+            });
         }
     }
 
@@ -334,15 +339,15 @@ mod tests {
         assert_eq!(nodes(&memory), ["n1", "n2"]);
         let body: gossip::Body = Arc::from([1]);
         assert_eq!(memory.records(&"n1".parse().unwrap())["node"], body);
-        memory.fade(true, memory.started);
+        memory.fade(&nothing_heard(), true, memory.started);
         assert_eq!(nodes(&memory).len(), 2, "too early");
-        memory.fade(false, memory.until);
+        memory.fade(&nothing_heard(), false, memory.until);
         assert_eq!(
             nodes(&memory).len(),
             2,
             "nobody is there who could have said it"
         );
-        memory.fade(true, memory.until);
+        memory.fade(&nothing_heard(), true, memory.until);
         assert_eq!((nodes(&memory).len(), memory.due()), (0, None));
     }
 
@@ -352,11 +357,11 @@ mod tests {
             let directory = tempfile::tempdir().unwrap();
             let mut memory = written(directory.path(), boot(), record::VERSION);
             let (n2, snapshot) = ("n2".parse().unwrap(), nothing_heard());
-            memory.fade(has_company, memory.started);
+            memory.fade(&nothing_heard(), has_company, memory.started);
             assert_eq!(memory.dead_since(&n2, &snapshot), None);
             let deadline = memory.started + timeout;
             assert_eq!(memory.due(), Some(deadline));
-            memory.fade(false, deadline);
+            memory.fade(&nothing_heard(), false, deadline);
             assert_eq!(memory.dead_since(&n2, &snapshot), Some(deadline));
 
             memory.keep(&snapshot, &Owners::new(), true);
@@ -378,6 +383,18 @@ mod tests {
             let (_, earlier): (u16, Contents) = postcard::from_bytes(&bytes).unwrap();
             assert!(earlier.tables.contains_key("n2"), "as 0.9.0 reads it");
         }
+    }
+
+    #[test]
+    fn a_node_that_was_dead_before_is_kept_for_a_day_if_no_peer_knows_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut memory = written(directory.path(), boot(), record::VERSION);
+        memory.dead.insert("n2".parse().unwrap(), memory.started);
+        memory.started += REST;
+        memory.fade(&nothing_heard(), true, memory.until);
+        assert_eq!(nodes(&memory), ["n2"]);
+        memory.fade(&nothing_heard(), true, memory.started + REMEMBER_DEAD);
+        assert_eq!(nodes(&memory), [""; 0]);
     }
 
     #[test]
