@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use integration::lab::{Family, Lab, Mode, Spec};
-use integration::{binaries, can_make_labs, netns, wait};
+use integration::{binaries, can_make_labs, command, netns, wait};
 
 use super::{REPLACED, all_answer, alone, target};
 
@@ -114,6 +114,30 @@ fn old_tasks_back_the_published_port_while_an_update_changes_the_networks() -> R
             .is_ok_and(|it| it.contains("next"))
     })?;
     all_answer(&lab)?;
+    lab.down()
+}
+
+#[test]
+fn a_node_that_gossips_without_a_session_yields_the_port_of_a_removed_service() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = two("cutoff", &[])?;
+    let rules = "add table inet cut; add chain inet cut out { type filter hook output priority 0; }; \
+                 add rule inet cut out tcp dport 2377 drop";
+    command::run_inside(&lab.namespace("n2"), "nft", &[rules])?;
+    lab.netctl("n1", &["service", "rm", "web"])?;
+    let create = "service create --detach --name=next --constraint=node.hostname==n1 --publish=8080:8080 sleep 600";
+    lab.netctl("n1", &Vec::from_iter(create.split(' ')))?;
+    wait::until(
+        Duration::from_secs(40),
+        "the new service has the port",
+        || {
+            lab.netctl("n1", &["port", "ls"])
+                .is_ok_and(|it| it.contains("next") && !it.contains("web"))
+        },
+    )?;
     lab.down()
 }
 

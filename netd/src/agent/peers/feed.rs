@@ -10,7 +10,7 @@ use model::persistent::{Persistent as _, changes};
 use swim::{Liveness, Presence, Snapshot};
 use topology::cluster::{Owner, OwnerState, Owners, RecordMap};
 use topology::loads;
-use topology::record::Record;
+use topology::record::{LOST, Record};
 
 use super::Records;
 use super::memory::Memory;
@@ -72,6 +72,7 @@ impl Feed {
             has_other_members |= old.and(new).is_none();
             let (old, new) = (old.unwrap_or(&empty), new.unwrap_or(&empty));
             let saved = memory.of(name, snapshot).filter(|_| *name != self.node);
+            has_other_members |= old.with_prefix(LOST).ne(new.with_prefix(LOST));
             for key in new.changed_since(old).filter(|it| Record::has_key(it)) {
                 self.has_other_nodes |= &**key == "node";
                 let owner = self.owners.entry(name.clone()).or_default();
@@ -114,6 +115,13 @@ impl Feed {
 
     fn update_liveness(&mut self, snapshot: &Snapshot, memory: &Memory, now: Instant) {
         (self.liveness, self.next_loss) = (snapshot.liveness.clone(), None);
+        // A dead leader cannot withdraw its records.
+        let live = snapshot
+            .tables
+            .iter()
+            .filter(|(name, _)| **name == self.node || memory.dead_since(name, snapshot).is_none());
+        let lost = live.flat_map(|(_, it)| it.with_prefix(LOST));
+        let lost = BTreeSet::from_iter(lost.filter_map(|(key, _)| key.strip_prefix(LOST)));
         self.owners.retain(|name, owner| {
             if *name == self.node {
                 return true;
@@ -124,7 +132,7 @@ impl Feed {
                 .dead_since
                 .filter(|_| memory.has_managers)
                 .map(|it| it + LOST_AFTER);
-            owner.is_lost = loss.is_some_and(|it| it <= now);
+            owner.is_lost = loss.is_some_and(|it| it <= now) || lost.contains(name.as_str());
             self.next_loss = self
                 .next_loss
                 .into_iter()
