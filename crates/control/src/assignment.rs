@@ -51,6 +51,11 @@ impl Assignment {
             all.0
                 .extend(state.object(kind, id).map(|it| ((kind, id), it)));
         }
+        // All nodes describe a service alike, also those whose tasks are still on its former networks.
+        let uses = all.all::<Service>().flat_map(|it| &it.spec.task.networks);
+        for id in BTreeSet::from_iter(uses.map(|it| it.network)) {
+            state.get::<Network>(id).inspect(|it| all.add(it));
+        }
         all
     }
 

@@ -245,7 +245,13 @@ impl View<'_> {
             None => !published.is_empty(),
         };
         if !is_reached {
-            return None;
+            // Its ports stay open until it has a VIP on a new network.
+            let apart = Home {
+                network: None,
+                aliases: &[],
+                ..home
+            };
+            return id.and_then(|_| self.service(service, tasks, apart));
         }
         // Those that are on other networks back the published ports until they are replaced.
         let has_ports = !published.is_empty();

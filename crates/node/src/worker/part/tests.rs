@@ -142,6 +142,12 @@ fn tasks_on_a_former_network_back_the_published_port_and_no_vip() {
         Vec::from_iter(backends.values().map(|it| it.kind)),
         [topology::BackendKind::Published; 2]
     );
+    world.change(|draft| draft.change(service().id, |web: &mut Service| web.endpoint.vips.clear()));
+    assert_eq!(
+        topology(&world, TaskState::Running).backends.len(),
+        2,
+        "before it has a VIP"
+    );
 }
 
 #[test]
