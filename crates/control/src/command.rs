@@ -63,13 +63,15 @@ use crate::draft::Draft;
 use crate::object::{Node, Stored};
 use crate::state::{Refusal, State};
 
-/// Warnings for the labels of a service that have no effect yet. The services that are `coming` count as present.
+/// Warnings for the labels of a service that have no effect yet, and for the ports that it takes from containers.
+/// The services that are `coming` count as present.
 #[must_use]
 pub fn label_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
     [
         policy::warnings(state, spec, coming),
         steering::warnings(state, spec),
         labels::warnings(spec),
+        standalone::warnings(state, spec),
     ]
     .concat()
 }

@@ -1,9 +1,13 @@
 //! Reports of nodes about their standalone containers.
 
+use std::collections::BTreeSet;
+
 use model::Id;
+use model::spec::ServiceSpec;
 
 use crate::draft::Draft;
 use crate::object::{Node, NodeContainers, StandaloneContainer};
+use crate::state::State;
 
 /// Replaces the containers of a node, as far as they fit.
 pub fn report_containers(draft: &mut Draft, node: Id, mut containers: Vec<StandaloneContainer>) {
@@ -20,11 +24,33 @@ pub fn report_containers(draft: &mut Draft, node: Id, mut containers: Vec<Standa
     });
 }
 
+/// A warning for each container that would lose a published port to a service.
+pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
+    let containers = state
+        .all::<NodeContainers>()
+        .flat_map(|node| node.containers.iter().map(|it| (node.id, it)));
+    let ports = spec.endpoint.ports.iter();
+    let ports =
+        BTreeSet::from_iter(ports.filter_map(|it| Some((it.published?.get(), it.protocol))));
+    let warnings = containers.filter_map(|(node, container)| {
+        let taken = container
+            .ports
+            .iter()
+            .find(|it| ports.contains(&(it.port, it.protocol)))?;
+        let node = &state.get::<Node>(node)?.description.hostname;
+        Some(format!(
+            "container {} on {node} publishes port {}, and loses it while {} has it there",
+            container.name, taken.port, spec.name
+        ))
+    });
+    warnings.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::reaper::Reaper;
-    use crate::testing::World;
+    use crate::testing::{World, port, service};
 
     const NODE: Id = Id::new(1);
 
@@ -45,6 +71,23 @@ mod tests {
             Reaper::default().decide(draft);
         });
         assert_eq!(world.state.get::<NodeContainers>(NODE), None);
+    }
+
+    #[test]
+    fn a_service_that_takes_the_port_of_a_container_gets_a_warning() {
+        let (mut world, mut container) = (World::with_nodes(1), container(1));
+        container.ports.push(crate::StandalonePort {
+            address: None,
+            port: 80,
+            target: 80,
+            protocol: model::Protocol::Tcp,
+        });
+        world.decide(|draft| report_containers(draft, NODE, vec![container]));
+        let mut spec = service(1, "web", 1).spec;
+        for (number, count) in [(81, 0), (80, 1)] {
+            spec.endpoint.ports = vec![port(number)];
+            assert_eq!(warnings(&world.state, &spec).len(), count);
+        }
     }
 
     fn container(label_bytes: usize) -> StandaloneContainer {
