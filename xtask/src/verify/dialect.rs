@@ -17,7 +17,7 @@ struct Habit {
 const HABITS: &[Habit] = &[
     Habit {
         phrases: &["whoever", "somebody", "nobody"],
-        limit: 109,
+        limit: 108,
         advice: "name the actor",
     },
     Habit {

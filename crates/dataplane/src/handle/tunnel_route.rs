@@ -19,6 +19,8 @@ impl Dataplane {
             for route in node.end(link).lost_routes {
                 match self.netlink.restore_route(link.index, &route).await {
                     Ok(()) => tracing::warn!(%name, "route into the tunnel restored"),
+                    // The device is being removed.
+                    Err(error) if error.is_missing() => {}
                     Err(error) => {
                         tracing::warn!(%error, "packets of encrypted networks are dropped")
                     }
