@@ -61,7 +61,12 @@ impl Workers {
     pub(super) fn grow(&self, count: usize, manager: &str, token: &str) -> Result<()> {
         let present = self.received.borrow().assignments.len();
         for index in present..count {
-            let name = format!("{}-{index}", self.node);
+            // Managers take a member of gossip without a node for a removed one.
+            let name = if index == 0 {
+                self.node.clone()
+            } else {
+                format!("{}-{index}", self.node)
+            };
             let joining = join(
                 name,
                 manager.to_owned(),

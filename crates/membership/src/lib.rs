@@ -38,6 +38,7 @@ mod settings;
 mod standalone;
 mod state_dir;
 mod task_logs;
+mod tombstones;
 mod tunnels;
 mod volume_names;
 mod volumes;

@@ -1,7 +1,5 @@
 //! Reports to the leader which nodes gossip considers dead, and which have lasting faults.
 
-mod lost;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +30,6 @@ struct Observations {
     /// Numbers of failed checks in a row.
     without_gossip: u32,
     without_log: u32,
-    without_session: u32,
     /// Log index that its manager has to store next. A manager with a full disk answers, and stores nothing.
     awaited: u64,
 }
@@ -43,7 +40,6 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<swi
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut observed: BTreeMap<Id, Observations> = BTreeMap::new();
     let mut leadership = manager.leadership();
-    let mut lost = lost::LostNodes::new(gossip.clone());
     let mut term = leadership.borrow().clone();
     // The input of the last check, and the nodes for which the same input may give another result.
     let (mut checked, mut unsettled) = (None::<(State, Arc<_>)>, Vec::new());
@@ -57,7 +53,6 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<swi
         }
         let cluster = gossip.borrow_and_update().clone();
         let Some(cluster) = cluster.filter(|_| term.is_leader()) else {
-            lost.publish([]).await;
             continue;
         };
         let mut snapshots = cluster.snapshots();
@@ -74,7 +69,6 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<swi
         }) {
             unsettled = state.all::<Node>().cloned().collect();
         }
-        let mut cut_off = Vec::new();
         for node in &std::mem::take(&mut unsettled) {
             let member = node.manager.as_ref().map(|it| it.raft);
             if member.is_some() && member == leader {
@@ -100,21 +94,10 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<swi
             if let Some(faults) = known.check(gossips, stored, index) {
                 manager.report(NodeReport::Faults(node.id, faults)).await;
             }
-            let is_cut_off = presence(node) == Some(Presence::Alive)
-                && lost::is_down(node, state.all::<Node>().map(AsRef::as_ref));
-            known.without_session = if is_cut_off {
-                known.without_session.saturating_add(1)
-            } else {
-                0
-            };
-            if known.without_session >= LASTING {
-                cut_off.push(node.description.hostname.clone());
-            }
-            if member.is_some() || is_cut_off || (1..LASTING).contains(&known.without_gossip) {
+            if member.is_some() || (1..LASTING).contains(&known.without_gossip) {
                 unsettled.push(node.clone());
             }
         }
-        lost.publish(cut_off).await;
         if unsettled.is_empty() {
             tokio::select! {
                 _ = manager.changed(index) => {}

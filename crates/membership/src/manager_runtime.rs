@@ -72,6 +72,10 @@ impl ManagerRuntime {
         tasks.spawn(roles::run(log.clone(), manager.clone()));
         tasks.spawn(keys::run(manager.clone(), dir.clone()));
         tasks.spawn(liveness::run(manager.clone(), context.gossip.clone()));
+        tasks.spawn(super::tombstones::run(
+            manager.clone(),
+            context.gossip.clone(),
+        ));
         let (lock, locks) = watch::channel(node.lock.clone());
         tasks.spawn(watch_lock(manager.clone(), lock));
         info!(listen = %record.listen, "this node is a manager");

@@ -39,7 +39,7 @@ pub struct Owner<'a> {
     pub name: &'a NodeName,
     /// Time of its death; `None` while it is alive.
     pub dead_since: Option<Instant>,
-    /// Whether managers have long been unable to reach it, dead or not. Its records then yield in conflicts,
+    /// Whether it has been dead for long, in a cluster with managers. Its records then yield in conflicts,
     /// and its tasks are left out once they are replaced, which resets the connections to them.
     pub is_lost: bool,
     /// Records by key; unknown keys are ignored.

@@ -10,6 +10,7 @@ mod assigned;
 mod own;
 mod spans;
 mod steering;
+pub mod tombstones;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -28,10 +29,6 @@ use crate::raw::{
 
 pub use gossip::RECORD_VERSION as VERSION;
 pub use own::{OwnEndpoint, OwnRecords};
-
-/// Key prefix of the leader's records about nodes that gossip, but have long had no session. Such a node hears of no
-/// change, and is [lost](crate::cluster::Owner::is_lost). The node's name follows; the body is empty.
-pub const LOST: &str = "lost/";
 
 /// A part of a node's file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

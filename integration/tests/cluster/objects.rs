@@ -123,19 +123,39 @@ fn a_node_that_gossips_without_a_session_yields_the_port_of_a_removed_service() 
         return Ok(());
     }
     let _alone = alone();
-    let lab = two("cutoff", &[])?;
+    let mut lab = two("cutoff", &[])?;
+    let create = |options: &str| {
+        lab.netctl(
+            "n1",
+            &Vec::from_iter(format!("service create {options} sleep 600").split(' ')),
+        )
+    };
+    create("--name=pinned --constraint=node.hostname==n2 --publish=8081:8080")?;
     let rules = "add table inet cut; add chain inet cut out { type filter hook output priority 0; }; \
                  add rule inet cut out tcp dport 2377 drop";
     command::run_inside(&lab.namespace("n2"), "nft", &[rules])?;
     lab.netctl("n1", &["service", "rm", "web"])?;
-    let create = "service create --detach --name=next --constraint=node.hostname==n1 --publish=8080:8080 sleep 600";
-    lab.netctl("n1", &Vec::from_iter(create.split(' ')))?;
+    create("--detach --name=next --constraint=node.hostname==n1 --publish=8080:8080")?;
     wait::until(
         Duration::from_secs(40),
         "the new service has the port",
         || {
             lab.netctl("n1", &["port", "ls"])
                 .is_ok_and(|it| it.contains("next") && !it.contains("web"))
+        },
+    )?;
+    assert!(
+        lab.netctl("n1", &["port", "ls"])?.contains("pinned"),
+        "it has no successor"
+    );
+    lab.kill("n2")?;
+    lab.netctl("n1", &["node", "rm", "--force", "n2"])?;
+    wait::until(
+        REPLACED,
+        "the tasks of the removed node are forgotten",
+        || {
+            lab.netctl("n1", &["port", "ls"])
+                .is_ok_and(|it| !it.contains("pinned"))
         },
     )?;
     lab.down()

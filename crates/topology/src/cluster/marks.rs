@@ -57,11 +57,11 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
 }
 
 /// Removes the tasks of lost nodes in whose slot a ready task runs: only managers start one there. Others stay, since
-/// their node may only be cut off from gossip. The task of a global service gets no successor: on a dead node it stops
-/// being a backend when another is ready, and keeps its addresses, since it may still run.
+/// their node may only be cut off from gossip. The task of a global service gets no successor: it stops being a backend
+/// when another is ready, and keeps its addresses, since it may still run.
 pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
     let lost = owners.iter().filter(|it| it.is_lost);
-    let lost = BTreeMap::from_iter(lost.map(|it| (it.name, it)));
+    let lost: BTreeSet<&NodeName> = lost.map(|it| it.name).collect();
     if lost.is_empty() {
         return;
     }
@@ -71,14 +71,13 @@ pub(super) fn remove_replaced(topology: &mut Topology, owners: &[Owner<'_>]) {
         let backends = backends.map(|it| (it, &topology.endpoints[&it.endpoint].task));
         let ready = backends
             .clone()
-            .filter(|(it, task)| it.state == BackendState::Ready && !lost.contains_key(&task.node));
+            .filter(|(it, _)| it.state == BackendState::Ready);
         let slots: BTreeSet<_> = ready
             .filter_map(|(_, task)| topology.tasks[task].slot)
             .collect();
-        for (_, task) in backends.filter(|(_, task)| lost.contains_key(&task.node)) {
+        for (_, task) in backends.filter(|(_, task)| lost.contains(&task.node)) {
             if topology.tasks[task]
                 .slot
-                .filter(|it| *it != Slot::Global || lost[&task.node].dead_since.is_some())
                 .is_some_and(|it| slots.contains(&it))
             {
                 replaced.insert(task.clone());

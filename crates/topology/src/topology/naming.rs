@@ -75,12 +75,13 @@ pub fn service_identity(name: &ServiceName) -> String {
 }
 
 fn id(task: &TaskId) -> &str {
-    task.namespace
-        .to_str()
-        .and_then(|it| it.rsplit('-').next())
-        .unwrap_or_default()
+    task_id(task.namespace.to_str().unwrap_or_default())
 }
 
-fn first_label(name: &str) -> &str {
+pub(crate) fn task_id(namespace: &str) -> &str {
+    namespace.rsplit('-').next().unwrap_or_default()
+}
+
+pub(crate) fn first_label(name: &str) -> &str {
     name.split('.').next().unwrap_or_default()
 }

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use gossip::{Body, Table, Tables};
 use model::NodeName;
-use model::persistent::{Persistent as _, changes};
+use model::persistent::{Persistent as _, changed_keys, changes};
 use swim::{Liveness, Presence, Snapshot};
 use topology::cluster::{Owner, OwnerState, Owners, RecordMap};
 use topology::loads;
-use topology::record::{LOST, Record};
+use topology::record::Record;
+use topology::record::tombstones::{self, Tombstones};
 
 use super::Records;
 use super::memory::Memory;
@@ -27,6 +28,8 @@ pub(super) struct Feed {
     liveness: Arc<BTreeMap<NodeName, Liveness>>,
     /// The nodes whose saved records stand in for those that gossip has not brought yet.
     restored: BTreeSet<NodeName>,
+    /// The other nodes about which there are tombstones. Their records are read whole at each of their changes.
+    with_tombstones: BTreeSet<NodeName>,
     /// Whether nodes from before the restart were known at the last update: their liveness changes by time.
     had_memory: bool,
     /// The time at which the next dead node is lost.
@@ -47,6 +50,7 @@ impl Feed {
             tables: Tables::new(),
             liveness: Arc::default(),
             restored: BTreeSet::new(),
+            with_tombstones: BTreeSet::new(),
             had_memory: false,
             next_loss: None,
             has_other_nodes: true,
@@ -68,11 +72,14 @@ impl Feed {
             Arc::<Table>::default(),
         );
         let mut has_other_members = !Arc::ptr_eq(&self.liveness, &snapshot.liveness);
+        let mut has_other_tombstones = false;
         for (name, old, new) in changes(&old, &snapshot.tables) {
             has_other_members |= old.and(new).is_none();
             let (old, new) = (old.unwrap_or(&empty), new.unwrap_or(&empty));
             let saved = memory.of(name, snapshot).filter(|_| *name != self.node);
-            has_other_members |= old.with_prefix(LOST).ne(new.with_prefix(LOST));
+            has_other_tombstones |= old
+                .with_prefix(tombstones::PREFIX)
+                .ne(new.with_prefix(tombstones::PREFIX));
             for key in new.changed_since(old).filter(|it| Record::has_key(it)) {
                 self.has_other_nodes |= &**key == "node";
                 let owner = self.owners.entry(name.clone()).or_default();
@@ -88,6 +95,25 @@ impl Feed {
             }
         }
         self.has_other_nodes |= has_other_members;
+        let mut outdated = BTreeSet::from_iter(
+            changed_keys(&old, &snapshot.tables).filter(|it| self.with_tombstones.contains(it)),
+        );
+        if has_other_tombstones {
+            let keys = snapshot
+                .tables
+                .values()
+                .flat_map(|it| it.with_prefix(tombstones::PREFIX));
+            let names =
+                keys.filter_map(|(key, _)| key.strip_prefix(tombstones::PREFIX)?.parse().ok());
+            let with_tombstones = names.filter(|it| *it != self.node).collect();
+            outdated = &self.with_tombstones | &with_tombstones;
+            self.with_tombstones = with_tombstones;
+        }
+        for name in outdated {
+            if let Some(owner) = self.owners.get_mut(&name) {
+                owner.records = records(&name, snapshot, memory);
+            }
+        }
         let had_memory = std::mem::replace(&mut self.had_memory, memory.nodes().next().is_some());
         if has_other_members
             || had_memory
@@ -106,22 +132,13 @@ impl Feed {
             .filter(|it| **it != self.node && memory.of(it, snapshot).is_some());
         let restored = BTreeSet::from_iter(others.cloned());
         for name in restored.symmetric_difference(&self.restored) {
-            let mut records = memory.of(name, snapshot).cloned().unwrap_or_default();
-            records.extend(published(snapshot, name));
-            self.owners.entry(name.clone()).or_default().records = records.into_iter().collect();
+            self.owners.entry(name.clone()).or_default().records = records(name, snapshot, memory);
         }
         self.restored = restored;
     }
 
     fn update_liveness(&mut self, snapshot: &Snapshot, memory: &Memory, now: Instant) {
         (self.liveness, self.next_loss) = (snapshot.liveness.clone(), None);
-        // A dead leader cannot withdraw its records.
-        let live = snapshot
-            .tables
-            .iter()
-            .filter(|(name, _)| **name == self.node || memory.dead_since(name, snapshot).is_none());
-        let lost = live.flat_map(|(_, it)| it.with_prefix(LOST));
-        let lost = BTreeSet::from_iter(lost.filter_map(|(key, _)| key.strip_prefix(LOST)));
         self.owners.retain(|name, owner| {
             if *name == self.node {
                 return true;
@@ -132,7 +149,7 @@ impl Feed {
                 .dead_since
                 .filter(|_| memory.has_managers)
                 .map(|it| it + LOST_AFTER);
-            owner.is_lost = loss.is_some_and(|it| it <= now) || lost.contains(name.as_str());
+            owner.is_lost = loss.is_some_and(|it| it <= now);
             self.next_loss = self
                 .next_loss
                 .into_iter()
@@ -141,6 +158,13 @@ impl Feed {
             snapshot.tables.contains_key(name) || self.restored.contains(name)
         });
     }
+}
+
+/// All records of another node that count.
+fn records(name: &NodeName, snapshot: &Snapshot, memory: &Memory) -> RecordMap {
+    let mut records = memory.of(name, snapshot).cloned().unwrap_or_default();
+    records.extend(published(snapshot, name));
+    Tombstones::published(name, &snapshot.tables).filter(&records.into_iter().collect())
 }
 
 /// The loads that some nodes have published.

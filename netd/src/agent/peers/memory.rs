@@ -14,7 +14,7 @@ use model::NodeName;
 use serde::{Deserialize, Serialize};
 use swim::{Presence, Snapshot};
 use topology::cluster::Owners;
-use topology::record::{self, Record};
+use topology::record;
 use tracing::warn;
 
 use super::Records;
@@ -218,8 +218,10 @@ impl Memory {
                 snapshot.tables.clone(),
                 self.deaths(snapshot),
             );
+            let owners = owners.clone();
             let report = |error: io::Error| warn!(%error, "cannot save the records of other nodes");
-            let save = move || write(&file, &tables, &unheard, &deaths).unwrap_or_else(report);
+            let save =
+                move || write(&file, &tables, &owners, &unheard, &deaths).unwrap_or_else(report);
             self.writer = thread::Builder::new()
                 .name("peers".to_owned())
                 .spawn(save)
@@ -250,11 +252,18 @@ impl Memory {
 fn write(
     file: &Path,
     tables: &gossip::Tables,
+    owners: &Owners,
     unheard: &BTreeMap<NodeName, (u64, Records)>,
     deaths: &Deaths,
 ) -> io::Result<()> {
     let heard = tables.iter().map(|(name, table)| {
-        let records = table.entries().filter(|(key, ..)| Record::has_key(key));
+        // Tombstones are not saved, so neither are the records that they hide.
+        let counted = owners
+            .get(name)
+            .map(|it| it.published.as_ref().unwrap_or(&it.records));
+        let records = table
+            .entries()
+            .filter(|(key, ..)| counted.is_some_and(|it| it.contains_key(*key)));
         let records = records.map(|(key, body, _)| (key, Bytes(body)));
         (name.to_string(), (table.version(), Vec::from_iter(records)))
     });

@@ -140,8 +140,7 @@ impl History {
             1 if node > 1 => {
                 owner.dead_since = Some(self.start + Duration::from_secs(self.below(30) as u64))
             }
-            2 => owner.is_lost = owner.dead_since.is_some(),
-            3 => owner.is_lost = node > 1,
+            2 | 3 => owner.is_lost = owner.dead_since.is_some(),
             4 => (owner.dead_since, owner.is_lost) = (None, false),
             5 => self.change_base(&mut part),
             6..=9 if !part.services.is_empty() => self.change_service(&mut part),

@@ -1,0 +1,119 @@
+//! Publishes [`Tombstones`] for the ended tasks of nodes that are down or removed.
+//!
+//! Only the leader adds any. The other managers repeat them, so that they outlive its restart.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use control::{FindError, Node, NodeState, Service, Slot, State, Task, TaskState, Time};
+use model::{Id, NodeName};
+use raft::Manager;
+use swim::{Cluster, Snapshot};
+use tokio::sync::watch;
+use tokio::time::sleep;
+use topology::record::tombstones::{PREFIX, Tombstones};
+use tracing::debug;
+
+/// A node that returns within this time drains its tasks itself, which resets no connection.
+const GRACE: Duration = Duration::from_secs(10);
+/// Minimum time between two rounds.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Runs until it is dropped.
+pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Cluster>>) {
+    let mut leadership = manager.leadership();
+    loop {
+        sleep(PAUSE).await;
+        leadership.mark_unchanged();
+        let Some(cluster) = gossip.borrow_and_update().clone() else {
+            continue;
+        };
+        let (mut snapshots, index, now) = (cluster.snapshots(), manager.index(), manager.now());
+        let snapshot = snapshots.borrow_and_update().clone();
+        if let Err(error) = publish(&manager, &cluster, &snapshot).await {
+            debug!(%error, "tombstones are not published yet");
+            continue;
+        }
+        let is_pending = manager
+            .state()
+            .all::<Node>()
+            .any(|it| it.status.state == NodeState::Down && !is_lost(it, now));
+        if !is_pending {
+            tokio::select! {
+                _ = manager.changed(index) => {}
+                _ = snapshots.changed() => {}
+                _ = gossip.changed() => {}
+                _ = leadership.changed() => {}
+            }
+        }
+    }
+}
+
+async fn publish(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> anyhow::Result<()> {
+    let (state, now, tables) = (manager.state(), manager.now(), &snapshot.tables);
+    let reached = state.all::<Node>().filter(|it| !is_lost(it, now));
+    let reached = BTreeSet::from_iter(reached.map(|it| it.description.hostname.as_str()));
+    let keys = tables.values().flat_map(|it| it.with_prefix(PREFIX));
+    let mut names: BTreeSet<NodeName> = keys
+        .filter_map(|(key, _)| key.strip_prefix(PREFIX)?.parse().ok())
+        .collect();
+    names.extend(
+        tables
+            .keys()
+            .filter(|it| !reached.contains(it.as_str()))
+            .cloned(),
+    );
+    if names.is_empty() {
+        return Ok(());
+    }
+    // By a quorum, and after the snapshot: a deposed leader would take new tasks for removed ones.
+    let state = if manager.leads() {
+        Some(manager.latest().await?)
+    } else {
+        None
+    };
+    let state = state.as_ref();
+    let changes = names.iter().map(|name| {
+        let records = tables.get(name).into_iter().flat_map(|it| it.entries());
+        let records = records.map(|(key, body, _)| (key, body.clone())).collect();
+        let mut tombstones = Tombstones::published(name, tables);
+        tombstones.update(
+            &records,
+            |task| state.is_some_and(|it| has_ended(it, task, now)),
+            |service| {
+                state.is_some_and(|it| {
+                    matches!(it.find::<Service>(service), Err(FindError::NotFound { .. }))
+                })
+            },
+        );
+        ([PREFIX, name.as_str()].concat(), tombstones.encode())
+    });
+    Ok(cluster.write(changes.collect()).await?)
+}
+
+fn is_lost(node: &Node, now: Time) -> bool {
+    node.status.state == NodeState::Down && now.since(node.status.since) >= GRACE
+}
+
+/// A task that only waits for its successor has not: it may be the last one that serves.
+fn has_ended(state: &State, task: Id, now: Time) -> bool {
+    let task = state.get::<Task>(task);
+    let Some((task, node)) = task.and_then(|it| Some((it, state.get::<Node>(it.node?)?))) else {
+        return true;
+    };
+    let is_replaced = || {
+        let mut others = state
+            .tasks_of(task.service)
+            .filter(|it| it.slot == task.slot);
+        !task.is_wanted()
+            && others.any(|it| {
+                it.is_wanted() && it.status.state == TaskState::Running && !state.is_stranded(it)
+            })
+    };
+    is_lost(node, now)
+        && match task.slot {
+            Slot::Number(_) => task.desired == TaskState::Remove || is_replaced(),
+            Slot::Node(_) => state.get::<Service>(task.service).is_none(),
+            Slot::Attachment | Slot::Container => false,
+        }
+}

@@ -1,0 +1,105 @@
+//! The leader's word that records of another node are void: managers have ended their tasks, and the node cannot hear that.
+//!
+//! Only its owner can remove a record, so all nodes leave these out of their join. A task never starts again, so a
+//! tombstone holds whatever becomes of its writer. It is a hash of one version of a record, and hides no later one.
+
+use std::collections::BTreeSet;
+
+use gossip::{Body, Tables, limits};
+use model::{Id, NodeName};
+use xxhash_rust::xxh64::xxh64;
+
+use super::own::text;
+use super::{Record, object, read};
+use crate::cluster::RecordMap;
+use crate::topology::naming;
+
+/// Key prefix, before the name of the node whose records are meant. The body is their hashes, little-endian.
+pub const PREFIX: &str = "tombstones/";
+
+/// The void records of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tombstones(BTreeSet<u64>);
+
+impl Tombstones {
+    /// Those that any manager has published.
+    #[must_use]
+    pub fn published(node: &NodeName, tables: &Tables) -> Self {
+        let key = [PREFIX, node.as_str()].concat();
+        let hashes = tables
+            .values()
+            .filter_map(|it| it.get(&key))
+            .flat_map(|it| it.as_chunks().0);
+        Self(hashes.copied().map(u64::from_le_bytes).collect())
+    }
+
+    /// Drops those whose records are gone. Adds the endpoints of ended tasks, and the services that have no other
+    /// backends or are removed.
+    pub fn update(
+        &mut self,
+        records: &RecordMap,
+        has_ended: impl Fn(Id) -> bool,
+        is_removed: impl Fn(&str) -> bool,
+    ) {
+        let earlier = std::mem::take(&mut self.0);
+        let decoded = read(records.iter().map(|(key, body)| (&**key, body)));
+        let decoded = decoded
+            .iter()
+            .filter_map(|(key, it)| Some((hash(records.get(*key)?), it.as_ref().ok()?)));
+        let mut ended = BTreeSet::new();
+        for (hash, record) in decoded.clone() {
+            let Record::Endpoint(it) = record else {
+                continue;
+            };
+            let task = naming::task_id(text(&it.value.namespace));
+            if earlier.contains(&hash) || task.parse().is_ok_and(&has_ended) {
+                self.0.insert(hash);
+                ended.insert(text(&it.value.name));
+            }
+        }
+        for (hash, record) in decoded {
+            let Record::Service(it) = record else {
+                continue;
+            };
+            let backends = &it.value.backends;
+            // The same record without backends could come again.
+            let has_no_other = !backends.is_empty()
+                && backends
+                    .iter()
+                    .all(|it| ended.contains(text(&it.value.endpoint)));
+            if has_no_other
+                || earlier.contains(&hash)
+                || is_removed(naming::first_label(text(&it.value.name)))
+            {
+                self.0.insert(hash);
+            }
+        }
+    }
+
+    /// `None` if there are none. A body holds 8,192.
+    #[must_use]
+    pub fn encode(&self) -> Option<Body> {
+        let bytes = self.0.iter().flat_map(|it| it.to_le_bytes());
+        (!self.0.is_empty()).then(|| bytes.take(limits::BODY).collect())
+    }
+
+    /// The records of the objects that are not void.
+    #[must_use]
+    pub fn filter(&self, records: &RecordMap) -> RecordMap {
+        let is_void = |key: &str| {
+            records
+                .get(&*object(key))
+                .is_some_and(|it| self.0.contains(&hash(it)))
+        };
+        records
+            .clone()
+            .into_iter()
+            .filter(|(key, _)| !is_void(key))
+            .collect()
+    }
+}
+
+/// A body has its object's name.
+fn hash(body: &Body) -> u64 {
+    xxh64(body, 0)
+}
