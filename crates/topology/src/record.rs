@@ -30,6 +30,9 @@ use crate::raw::{
 pub use gossip::RECORD_VERSION as VERSION;
 pub use own::{OwnEndpoint, OwnRecords};
 
+/// The records of one node by key.
+pub type RecordMap = OrdMap<Arc<str>, gossip::Body>;
+
 /// A part of a node's file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {

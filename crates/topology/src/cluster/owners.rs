@@ -4,17 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use gossip::Body;
 use model::persistent::{OrdMap, changed_keys};
 use model::{NodeName, Port};
 
 use super::{Owner, Resolution, resolve};
 use crate::record;
+pub use crate::record::RecordMap;
 
 /// All nodes by name.
 pub type Owners = OrdMap<NodeName, OwnerState>;
-/// The records of one node by key.
-pub type RecordMap = OrdMap<Arc<str>, Body>;
 /// The keys of objects by their owner: see [`record::object`].
 pub(super) type Selection = BTreeMap<NodeName, BTreeSet<Arc<str>>>;
 

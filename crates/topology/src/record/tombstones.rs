@@ -10,8 +10,7 @@ use model::{Id, NodeName};
 use xxhash_rust::xxh64::xxh64;
 
 use super::own::text;
-use super::{Record, object, read};
-use crate::cluster::RecordMap;
+use super::{Record, RecordMap, object, read};
 use crate::topology::naming;
 
 /// Key prefix, before the name of the node whose records are meant. The body is their hashes, little-endian.
