@@ -65,22 +65,20 @@ async fn lead(
     if let Some((node, time)) = former.and_then(|it| last_heartbeat(log, &state(), it)) {
         leader.handle_heartbeat(node, time);
     }
-    let (mut round, mut is_quiet) = (Instant::now(), false);
+    let mut round = Instant::now();
     while *leadership.borrow_and_update() == *term {
         if clock.follow(&*log.host) {
             warn!("the clock of this host has jumped");
             leader.handle_refusal(&state());
             leader.handle_stall(Duration::MAX);
-            is_quiet = false;
         }
         // One decision for all changes since the last one.
         while let Some(event) = events.try_next() {
             handle_event(&mut leader, event, state);
-            is_quiet = false;
         }
         // Before the decision, so that no node is declared down that has just sent a heartbeat.
         while let Ok(report) = reports.try_recv() {
-            is_quiet &= !handle(&mut leader, report, clock.now());
+            handle(&mut leader, report, clock.now());
         }
         // The time is read first: a stall after the check must not count.
         let (present, now) = (state(), clock.now());
@@ -89,14 +87,7 @@ async fn lead(
             warn!(?time, "the leader has stalled");
             leader.handle_stall(time);
         }
-        is_quiet &= leader.poll_timeout().is_none_or(|due| due > now);
-        let mut decide = || leader.decide(&present, now, log.host.random());
-        // A tick without news takes less time than a change of threads.
-        let decision = if std::mem::take(&mut is_quiet) {
-            decide()
-        } else {
-            compute(decide).await
-        };
+        let decision = compute(|| leader.decide(&present, now, log.host.random())).await;
         drop(present);
         if let Some(transaction) = decision {
             match log.propose(transaction).await {
@@ -120,7 +111,7 @@ async fn lead(
             has_report = await_report(&mut leader, reports, log) => if !has_report {
                 return;
             },
-            () = sleep(due.unwrap_or(TICK).clamp(Duration::from_millis(1), TICK)) => is_quiet = true,
+            () = sleep(due.unwrap_or(TICK).clamp(Duration::from_millis(1), TICK)) => {}
             _ = leadership.changed() => {}
         }
     }
