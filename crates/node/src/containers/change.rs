@@ -38,6 +38,7 @@ impl Containers {
         self.emit("rename", container);
         drop(turn);
         let all = Vec::from_iter(lock(&self.0.all).values().cloned());
+        let mut result = Ok(());
         for other in all
             .iter()
             .filter(|it| follow_rename(&mut it.record().spec, &before, name))
@@ -45,10 +46,10 @@ impl Containers {
             let _turn = other.turn.lock().await;
             let spec = other.record().spec;
             follow_rename(&mut lock(&other.record).spec, &before, name);
-            self.apply_or_undo(other, self.is_connected(other), |it| it.spec = spec)
-                .await?;
+            let applied = self.apply_or_undo(other, self.is_connected(other), |it| it.spec = spec);
+            result = result.and(applied.await);
         }
-        Ok(())
+        result
     }
 
     /// Between two runs a container has no addresses, and its next start reads its record.
