@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use control::{FindError, Node, NodeState, Service, Slot, State, Task, TaskState, Time};
-use model::{Id, NodeName};
+use model::Id;
 use raft::Manager;
 use swim::{Cluster, Snapshot};
 use tokio::sync::watch;
 use tokio::time::sleep;
-use topology::record::tombstones::{PREFIX, Tombstones};
+use topology::record::tombstones::{PREFIX, Tombstones, owners};
 use tracing::debug;
 
 /// A node that returns within this time drains its tasks itself, which resets no connection.
@@ -53,10 +53,7 @@ async fn publish(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> a
     let (state, now, tables) = (manager.state(), manager.now(), &snapshot.tables);
     let reached = state.all::<Node>().filter(|it| !is_lost(it, now));
     let reached = BTreeSet::from_iter(reached.map(|it| it.description.hostname.as_str()));
-    let keys = tables.values().flat_map(|it| it.with_prefix(PREFIX));
-    let mut names: BTreeSet<NodeName> = keys
-        .filter_map(|(key, _)| key.strip_prefix(PREFIX)?.parse().ok())
-        .collect();
+    let mut names = BTreeSet::from_iter(owners(tables));
     names.extend(
         tables
             .keys()
@@ -95,7 +92,7 @@ fn is_lost(node: &Node, now: Time) -> bool {
     node.status.state == NodeState::Down && now.since(node.status.since) >= GRACE
 }
 
-/// A task that only waits for its successor has not: it may be the last one that serves.
+/// Whether a task gets a tombstone. One that waits for its successor does not: it may be the last backend.
 fn has_ended(state: &State, task: Id, now: Time) -> bool {
     let task = state.get::<Task>(task);
     let Some((task, node)) = task.and_then(|it| Some((it, state.get::<Node>(it.node?)?))) else {

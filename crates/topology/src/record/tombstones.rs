@@ -1,4 +1,4 @@
-//! The leader's word that records of another node are void: managers have ended their tasks, and the node cannot hear that.
+//! Tombstones mark the records of tasks that managers have ended on a node that they cannot reach.
 //!
 //! Only its owner can remove a record, so all nodes leave these out of their join. A task never starts again, so a
 //! tombstone holds whatever becomes of its writer. It is a hash of one version of a record, and hides no later one.
@@ -16,12 +16,18 @@ use crate::topology::naming;
 /// Key prefix, before the name of the node whose records are meant. The body is their hashes, little-endian.
 pub const PREFIX: &str = "tombstones/";
 
+/// The nodes whose records have tombstones.
+pub fn owners(tables: &Tables) -> impl Iterator<Item = NodeName> {
+    let keys = tables.values().flat_map(|it| it.with_prefix(PREFIX));
+    keys.filter_map(|(key, _)| key.strip_prefix(PREFIX)?.parse().ok())
+}
+
 /// The void records of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tombstones(BTreeSet<u64>);
 
 impl Tombstones {
-    /// Those that any manager has published.
+    /// The tombstones for a node's records in all tables. The writer's role is not checked.
     #[must_use]
     pub fn published(node: &NodeName, tables: &Tables) -> Self {
         let key = [PREFIX, node.as_str()].concat();

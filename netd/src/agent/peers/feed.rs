@@ -99,12 +99,7 @@ impl Feed {
             changed_keys(&old, &snapshot.tables).filter(|it| self.with_tombstones.contains(it)),
         );
         if has_other_tombstones {
-            let keys = snapshot
-                .tables
-                .values()
-                .flat_map(|it| it.with_prefix(tombstones::PREFIX));
-            let names =
-                keys.filter_map(|(key, _)| key.strip_prefix(tombstones::PREFIX)?.parse().ok());
+            let names = tombstones::owners(&snapshot.tables);
             let with_tombstones = names.filter(|it| *it != self.node).collect();
             outdated = &self.with_tombstones | &with_tombstones;
             self.with_tombstones = with_tombstones;
