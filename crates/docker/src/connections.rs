@@ -1,7 +1,7 @@
 //! HTTP connections of clients, from accept to shutdown.
 
 use std::convert::Infallible;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use axum::http::Request;
@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{self, AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::{Service, ServiceExt as _};
@@ -23,6 +24,9 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 const GRACE: Duration = Duration::from_secs(2);
 /// Time for the bodies of their answers. Streams such as events never end, and a node whose restart is slow counts as down.
 const BODY_GRACE: Duration = Duration::from_millis(200);
+
+/// Time for a client that is still sending to read its answer.
+const LINGER: Duration = Duration::from_secs(5);
 
 /// Answers clients until `shutdown` is ready. Idle and slow ones are disconnected.
 pub async fn serve<S>(listener: impl Listener, routes: S, shutdown: impl Future<Output = ()>)
@@ -65,16 +69,24 @@ pub async fn serve_each<L: Listener, S>(
                 Ok::<_, Infallible>(panics::catch(uri, answer).await)
             }
         });
-        let connection = http.serve_connection(TokioIo::new(stream), service);
+        let mut connection = http
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades();
         let mut stopped = stop.subscribe();
         tokio::spawn(async move {
-            let mut connection = pin!(connection.with_upgrades());
             // An error of a connection concerns its client only.
-            tokio::select! {
-                _ = &mut connection => return,
-                _ = stopped.changed() => connection.as_mut().graceful_shutdown(),
+            let is_stopped = tokio::select! {
+                _ = &mut connection => false,
+                _ = stopped.changed() => true,
+            };
+            if is_stopped {
+                Pin::new(&mut connection).graceful_shutdown();
+                return drop(connection.await);
             }
-            let _ = connection.await;
+            drop(stopped);
+            if let Some(stream) = connection.into_parts().map(|it| it.io.into_inner()) {
+                let _ = timeout(LINGER, linger(stream)).await;
+            }
         });
     }
     drop(listener);
@@ -83,9 +95,16 @@ pub async fn serve_each<L: Listener, S>(
     let _ = timeout(BODY_GRACE, stop.closed()).await;
 }
 
+/// Closes in stages (RFC 9112, 9.6). Otherwise a client whose upload is refused early gets a broken pipe instead of the
+/// reason.
+async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<u64> {
+    stream.shutdown().await?;
+    io::copy(&mut stream, &mut io::sink()).await
+}
+
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+    use tokio::io::{AsyncReadExt as _, DuplexStream};
     use tokio::net::{UnixListener, UnixStream};
     use tokio::time::{Instant, sleep, sleep_until};
 
@@ -93,7 +112,7 @@ mod tests {
 
     /// How long the shutdown takes during a request whose answer starts after `delay` and never ends.
     async fn shutdown_time(path: &str, delay: Duration) -> Duration {
-        let (mut client, server) = tokio::io::duplex(1 << 10);
+        let (mut client, server) = io::duplex(1 << 10);
         let request = format!("POST {path} HTTP/1.1\r\n\r\n");
         client.write_all(request.as_bytes()).await.unwrap();
         let routes = axum::Router::new().fallback(async move || {
@@ -136,6 +155,27 @@ mod tests {
         );
         assert_eq!(shutdown_time("/", seconds(60)).await, GRACE + BODY_GRACE);
         assert_eq!(shutdown_time("/web/wait", seconds(60)).await, BODY_GRACE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_upload_gets_its_answer() {
+        let (mut client, server) = io::duplex(1 << 10);
+        tokio::spawn(serve(
+            Once(Some(server)),
+            axum::Router::new(),
+            std::future::pending(),
+        ));
+        client
+            .write_all(b"POST / HTTP/1.1\r\nContent-Length: 99999\r\n\r\n")
+            .await
+            .unwrap();
+        sleep(LINGER / 2).await;
+        client.write_all(&[0; 9999]).await.unwrap();
+        let mut answer = String::new();
+        client.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with("HTTP/1.1 404"), "{answer}");
+        sleep(LINGER).await;
+        client.write_all(&[0]).await.unwrap_err();
     }
 
     #[tokio::test(start_paused = true)]
