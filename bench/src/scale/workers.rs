@@ -161,9 +161,7 @@ async fn work(
                 steps
             }
         };
-        for (task, status) in statuses {
-            session.sender.send(&FromNode::Status(task, status)).await?;
-        }
+        session.sender.send_statuses(statuses).await?;
     }
 }
 

@@ -267,9 +267,9 @@ impl LeaderSession {
                     .await?;
             }
             sent = manager;
-            while let Some((task, status)) = progress.unsent.pop_first() {
-                sender.send(&FromNode::Status(task, status)).await?;
-            }
+            sender
+                .send_statuses(std::mem::take(&mut progress.unsent))
+                .await?;
             tokio::select! {
                 message = receiver.next() => match message {
                     Err(Error::Closed) => return Ok(()),

@@ -122,10 +122,18 @@ impl FrameWriter {
 
     /// Sends a message. After the future was dropped the connection is unusable.
     pub(crate) async fn bytes(&mut self, message: Vec<u8>) -> Result<(), Error> {
+        let frame = self.frame(message)?;
+        self.write(&frame).await
+    }
+
+    fn frame(&self, message: Vec<u8>) -> Result<Vec<u8>, Error> {
         let message = formats::pack(self.format, message);
         let length = u32::try_from(message.len()).map_err(|_| Error::Malformed)?;
-        let frame = [&length.to_le_bytes()[..], &message].concat();
-        self.to.write_all(&frame).await?;
+        Ok([&length.to_le_bytes()[..], &message].concat())
+    }
+
+    async fn write(&mut self, frames: &[u8]) -> Result<(), Error> {
+        self.to.write_all(frames).await?;
         Ok(self.to.flush().await?)
     }
 
@@ -133,6 +141,19 @@ impl FrameWriter {
     pub(crate) async fn send<T: Message>(&mut self, message: &T) -> Result<(), Error> {
         let message = message.encode(self.format, Unknown::Drop);
         self.bytes(message.map_err(|_| Error::Version)?).await
+    }
+
+    /// Sends messages in one write.
+    pub(crate) async fn send_all<T: Message>(
+        &mut self,
+        messages: impl Iterator<Item = T>,
+    ) -> Result<(), Error> {
+        let mut frames = Vec::new();
+        for message in messages {
+            let message = message.encode(self.format, Unknown::Drop);
+            frames.extend(self.frame(message.map_err(|_| Error::Version)?)?);
+        }
+        self.write(&frames).await
     }
 
     /// Closes the sending side.

@@ -217,6 +217,22 @@ impl<T: Message> MessageSender<T> {
     }
 }
 
+impl MessageSender<FromNode> {
+    /// Sends statuses of tasks in one write: a packet costs both sides more than a status.
+    ///
+    /// # Errors
+    /// When the connection is closed.
+    pub async fn send_statuses(
+        &mut self,
+        statuses: impl IntoIterator<Item = (Id, TaskStatus)>,
+    ) -> Result<(), Error> {
+        let messages = statuses
+            .into_iter()
+            .map(|(task, status)| FromNode::Status(task, status));
+        self.writer.send_all(messages).await
+    }
+}
+
 impl<T: Message> MessageReceiver<T> {
     /// Receives the next message. Dropping the future loses no data.
     ///
