@@ -54,11 +54,8 @@ impl Dataplane {
             identities: desired.identities.len(),
             // Ports come before their backends, which would take a second growth.
             backends: desired.backends.len().max(desired.published.len()),
-            picks: if self.lacks_picks {
-                bpf::MOST_PICKS as usize
-            } else {
-                0
-            },
+            // A quarter starts no growth, but takes part in that of another map.
+            picks: bpf::MOST_PICKS as usize / if self.lacks_picks { 1 } else { 4 },
         })
     }
 
