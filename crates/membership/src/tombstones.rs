@@ -12,6 +12,7 @@ use swim::{Cluster, Snapshot};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use topology::record::tombstones::{PREFIX, Tombstones, owners};
+use topology::record::unheard::{self, ANSWER, QUESTION, Remaining};
 use tracing::debug;
 
 /// A node that returns within this time drains its tasks itself, which resets no connection.
@@ -30,7 +31,8 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Clu
         };
         let (mut snapshots, index, now) = (cluster.snapshots(), manager.index(), manager.now());
         let snapshot = snapshots.borrow_and_update().clone();
-        if let Err(error) = publish(&manager, &cluster, &snapshot).await {
+        let published = publish(&manager, &cluster, &snapshot).await;
+        if let Err(error) = published.and(answer(&manager, &cluster, &snapshot).await) {
             debug!(%error, "tombstones are not published yet");
             continue;
         }
@@ -86,6 +88,47 @@ async fn publish(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> a
         ([PREFIX, name.as_str()].concat(), tombstones.encode())
     });
     Ok(cluster.write(changes.collect()).await?)
+}
+
+/// Answers the questions about [`unheard`] nodes while this manager leads.
+async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> anyhow::Result<()> {
+    let asked = snapshot
+        .tables
+        .values()
+        .flat_map(|it| unheard::names(it, QUESTION));
+    let asked = BTreeSet::from_iter(
+        asked.filter(|it| manager.leads() && !snapshot.tables.contains_key(it)),
+    );
+    let state = if asked.is_empty() {
+        manager.state()
+    } else {
+        manager.latest().await?
+    };
+    let answers = asked.into_iter().filter_map(|name| {
+        let nodes = state
+            .all::<Node>()
+            .filter(|it| it.description.hostname == name.as_str());
+        let tasks = nodes
+            .flat_map(|it| state.tasks_on(it.id))
+            .filter(|it| it.status.state <= TaskState::Running)
+            .map(|it| it.id);
+        let body = Remaining(
+            tasks
+                .filter(|it| !has_ended(&state, *it, manager.now()))
+                .collect(),
+        )
+        .encode()?;
+        Some((name, body))
+    });
+    let changes = unheard::changes(
+        snapshot.tables.get(cluster.node()).map(|it| &**it),
+        ANSWER,
+        answers,
+    );
+    if !changes.is_empty() {
+        cluster.write(changes).await?;
+    }
+    Ok(())
 }
 
 fn is_lost(node: &Node, now: Time) -> bool {

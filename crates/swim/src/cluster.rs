@@ -87,6 +87,12 @@ impl Cluster {
         Ok(Self(Arc::new(handle)))
     }
 
+    /// This node's name.
+    #[must_use]
+    pub fn node(&self) -> &NodeName {
+        &self.0.node
+    }
+
     /// The present snapshot and its changes. The channel closes with the membership.
     #[must_use]
     pub fn snapshots(&self) -> watch::Receiver<Arc<Snapshot>> {

@@ -11,6 +11,7 @@ mod own;
 mod spans;
 mod steering;
 pub mod tombstones;
+pub mod unheard;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

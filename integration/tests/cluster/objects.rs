@@ -188,3 +188,41 @@ fn a_rolling_update_needs_no_full_pass() -> Result<()> {
     assert_eq!([passes("n1")?, passes("n2")?], before);
     lab.down()
 }
+
+#[test]
+fn tasks_of_a_node_that_misses_the_restart_of_all_serve_until_they_are_removed() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("unheard"), 3)
+    })?;
+    lab.serve_web(1, &["--constraint=node.hostname==n2"])?;
+    let create =
+        "service create --name=old --constraint=node.hostname==n2 --publish=8081:8080 sleep 600";
+    lab.netctl("n1", &Vec::from_iter(create.split(' ')))?;
+    // Nodes save the records of others once a second.
+    std::thread::sleep(Duration::from_secs(3));
+    for node in ["n3", "n1", "n2"] {
+        lab.kill(node)?;
+    }
+    lab.start("n1")?;
+    lab.start("n3")?;
+    let lacks = |name: &str| {
+        lab.netctl("n3", &["port", "ls"])
+            .is_ok_and(|it| !it.contains(name))
+    };
+    lab.wait_managers(1)?;
+    assert!(!lacks("old"));
+    lab.netctl("n1", &["service", "rm", "old"])?;
+    wait::until(
+        Duration::from_secs(60),
+        "the removed service is forgotten",
+        || lacks("old"),
+    )?;
+    connect(&lab, target(&lab, "n3", Family::V4)?)?;
+    lab.netctl("n1", &["node", "rm", "--force", "n2"])?;
+    wait::until(REPLACED, "the removed node is forgotten", || lacks("web"))?;
+    lab.down()
+}

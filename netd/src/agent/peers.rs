@@ -399,7 +399,8 @@ impl Peers {
             // Records received meanwhile may conflict with the new local ones.
             joined.publishable = publishable(&joined.records, self.store.update(&self.feed.owners));
         }
-        let changes = changes(&known, &joined.publishable);
+        let mut changes = changes(&known, &joined.publishable);
+        changes.extend(self.memory.questions(&snapshot));
         self.joined = Some(joined);
         let asking = std::mem::take(&mut self.asking);
         if !asking.is_empty() {

@@ -26,8 +26,8 @@ pub(super) struct Feed {
     pub(super) owners: Owners,
     tables: Tables,
     liveness: Arc<BTreeMap<NodeName, Liveness>>,
-    /// The nodes whose saved records stand in for those that gossip has not brought yet.
-    restored: BTreeSet<NodeName>,
+    /// The nodes whose saved records stand in for those that gossip has not brought yet, with their number.
+    restored: BTreeMap<NodeName, usize>,
     /// The other nodes about which there are tombstones. Their records are read whole at each of their changes.
     with_tombstones: BTreeSet<NodeName>,
     /// Whether nodes from before the restart were known at the last update: their liveness changes by time.
@@ -49,7 +49,7 @@ impl Feed {
             node,
             tables: Tables::new(),
             liveness: Arc::default(),
-            restored: BTreeSet::new(),
+            restored: BTreeMap::new(),
             with_tombstones: BTreeSet::new(),
             had_memory: false,
             next_loss: None,
@@ -122,11 +122,12 @@ impl Feed {
 
     /// Adds the saved records of nodes, and takes them away once they no longer count.
     fn restore(&mut self, snapshot: &Snapshot, memory: &Memory) {
-        let others = memory
-            .nodes()
-            .filter(|it| **it != self.node && memory.of(it, snapshot).is_some());
-        let restored = BTreeSet::from_iter(others.cloned());
-        for name in restored.symmetric_difference(&self.restored) {
+        let others = memory.nodes().filter(|it| **it != self.node);
+        let restored = BTreeMap::from_iter(
+            others.filter_map(|it| Some((it.clone(), memory.of(it, snapshot)?.len()))),
+        );
+        let names = restored.keys().chain(self.restored.keys());
+        for name in names.filter(|it| restored.get(*it) != self.restored.get(*it)) {
             self.owners.entry(name.clone()).or_default().records = records(name, snapshot, memory);
         }
         self.restored = restored;
@@ -150,7 +151,7 @@ impl Feed {
                 .into_iter()
                 .chain(loss.filter(|it| *it > now))
                 .min();
-            snapshot.tables.contains_key(name) || self.restored.contains(name)
+            snapshot.tables.contains_key(name) || self.restored.contains_key(name)
         });
     }
 }

@@ -10,11 +10,13 @@ use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
+use gossip::Body;
 use model::NodeName;
 use serde::{Deserialize, Serialize};
-use swim::{Presence, Snapshot};
+use swim::{Change, Presence, Snapshot};
 use topology::cluster::Owners;
 use topology::record;
+use topology::record::unheard::{self, Remaining};
 use tracing::warn;
 
 use super::Records;
@@ -181,13 +183,57 @@ impl Memory {
             return;
         }
         self.until = now + REDISCOVERY_TIMEOUT;
+        // No peer has the records of a dead node if all have restarted, while its tasks may still run. Without managers
+        // nothing would tell that from a node that has left during this one's absence.
+        let may_run = |died: &Instant| {
+            (self.has_managers || *died < self.started) && now < *died + REMEMBER_DEAD
+        };
         if has_company {
-            // No peer has the records of a dead node if all have restarted, while its tasks may still run.
-            let was_dead = |died: &Instant| *died < self.started && now < *died + REMEMBER_DEAD;
             self.before.retain(|name, _| {
-                !snapshot.tables.contains_key(name) && self.dead.get(name).is_some_and(was_dead)
+                !snapshot.tables.contains_key(name) && self.dead.get(name).is_some_and(may_run)
             });
         }
+        if self.has_managers {
+            if has_company {
+                self.until = now + APPEARANCE_TIMEOUT;
+            }
+            self.remove_ended_tasks(snapshot);
+        }
+    }
+
+    /// Applies the leader's answers. A dead member's may be older than the saved records.
+    fn remove_ended_tasks(&mut self, snapshot: &Snapshot) {
+        let is_alive = |name: &NodeName| {
+            *name == self.node
+                || snapshot
+                    .liveness
+                    .get(name)
+                    .is_some_and(|it| it.presence == Presence::Alive)
+        };
+        self.before.retain(|name, (_, records)| {
+            let mut tables = snapshot
+                .tables
+                .iter()
+                .filter(|(writer, _)| is_alive(writer));
+            if let Some(remaining) = tables.find_map(|(_, it)| Remaining::published(name, it)) {
+                let kept = remaining.filter(&records.clone().into_iter().collect());
+                records.retain(|key, _| kept.contains_key(key.as_str()));
+            }
+            !records.is_empty()
+        });
+    }
+
+    /// The changes of this node's questions about [`unheard`] nodes.
+    pub(super) fn questions(&self, snapshot: &Snapshot) -> Vec<Change> {
+        let names = self.nodes().filter(|it| {
+            self.has_managers && self.dead.contains_key(*it) && !snapshot.tables.contains_key(*it)
+        });
+        let own = snapshot.tables.get(&self.node).map(|it| &**it);
+        unheard::changes(
+            own,
+            unheard::QUESTION,
+            names.map(|it| (it.clone(), Body::default())),
+        )
     }
 
     /// Saves the received records if `owners` have changed; rate-limited and in the background unless `is_last`.
@@ -346,7 +392,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let mut memory = written(directory.path(), boot(), record::VERSION);
         assert_eq!(nodes(&memory), ["n1", "n2"]);
-        let body: gossip::Body = Arc::from([1]);
+        let body: Body = Arc::from([1]);
         assert_eq!(memory.records(&"n1".parse().unwrap())["node"], body);
         memory.fade(&nothing_heard(), true, memory.started);
         assert_eq!(nodes(&memory).len(), 2, "too early");
