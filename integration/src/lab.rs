@@ -20,8 +20,11 @@ mod record;
 mod spec;
 mod task;
 pub mod topology;
+mod uplink;
 mod volumes;
 mod wire;
+
+pub use uplink::Uplink;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::lab::demo::{self, HTTP_PORT, PROBE};
-use integration::lab::{Family, Lab, Spec};
+use integration::lab::{Family, Lab, Spec, Uplink};
 use integration::load::{self, Mode, Plan, Running};
 use integration::{can_make_labs, command, netns, probe, wait};
 use serde_json::Value;
@@ -138,6 +138,61 @@ fn native_packets_bypass_the_vxlan_device() -> Result<()> {
         lab.down()?;
     }
     Ok(())
+}
+
+#[test]
+fn stacked_uplink_bridge() -> Result<()> {
+    is_native_on(Uplink::Bridge, Family::V4)
+}
+
+#[test]
+fn stacked_uplink_vlan() -> Result<()> {
+    is_native_on(Uplink::Vlan, Family::V6)
+}
+
+#[test]
+fn stacked_uplink_active_backup_bond() -> Result<()> {
+    is_native_on(Uplink::ActiveBackup, Family::V4)
+}
+
+#[test]
+fn stacked_uplink_lacp_bond() -> Result<()> {
+    is_native_on(Uplink::Lacp, Family::V4)
+}
+
+/// Bonds lose their first cable on the way.
+fn is_native_on(uplink: Uplink, vtep: Family) -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = demo::prepare(Spec {
+        vtep,
+        ..Spec::new(&Spec::unique_name("stacked"), 3)
+    })?;
+    match lab.stack_uplink("n1", uplink) {
+        Err(error) if format!("{error:#}").contains("Unknown device type") => {
+            integration::report_skip("needs bonds and VLANs: `cargo xtask test --vm uplinks`");
+            return lab.down();
+        }
+        stacked => stacked?,
+    }
+    lab.start_all()?;
+    until_way(&lab, "n1", "Carrier", "native")?;
+    transfer(&lab)?;
+    let target = far(&lab, vtep)?;
+    let mut open = netns::inside(&lab.namespace(PROBE), || {
+        probe::PersistentConnection::connect(target)
+    })??;
+    if matches!(uplink, Uplink::ActiveBackup | Uplink::Lacp) {
+        ip(&lab, "wire", "link set n1 down")?;
+    }
+    open.ask()?;
+    // Before Linux 6.3 the device receives the other family.
+    let (received, _) = by_device(&lab, "n1")?;
+    netns::inside(&lab.namespace(PROBE), || probe::download(target, TRANSFER))??;
+    assert_eq!(by_device(&lab, "n1")?, (received, 0));
+    transfer(&lab)?;
+    lab.down()
 }
 
 /// The hosts' firewalls do not accept the tunnel port. Large replies of published ports use the

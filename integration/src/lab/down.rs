@@ -112,7 +112,7 @@ impl Lab {
         )?;
         let links: Vec<serde_json::Value> = serde_json::from_str(&text).context("read links")?;
         let names = links.iter().filter_map(|link| link["ifname"].as_str());
-        let ours = |name: &&str| !matches!(*name, "lo" | "eth0");
+        let ours = |name: &&str| !matches!(*name, "lo" | "eth0" | "cable0" | "cable1");
         Ok(names.filter(ours).map(ToOwned::to_owned).collect())
     }
 }

@@ -92,6 +92,10 @@ pub(super) fn build(spec: &Spec, record: &mut Record) -> Result<()> {
     }
     // Last, for the reason given at `cable`.
     command::ip_batch(Some(&spec.namespace(WIRE)), "link set br0 up\n")?;
+    wait_up(&namespaces)
+}
+
+pub(super) fn wait_up(namespaces: &[String]) -> Result<()> {
     wait::until(LIMIT, "the wire comes up", || {
         namespaces
             .iter()
@@ -109,7 +113,8 @@ fn is_up(namespace: &str) -> Result<bool> {
     let links: Vec<serde_json::Value> = serde_json::from_str(&text).context("read links")?;
     let works = |link: &serde_json::Value| {
         let port = &link["linkinfo"]["info_slave_data"]["state"];
-        let works = link["operstate"] == "UP" && (port.is_null() || port == "forwarding");
+        let works = link["operstate"] == "UP"
+            && (link["linkinfo"]["info_slave_kind"] != "bridge" || port == "forwarding");
         // The switch works as soon as its ports do, but reports it later.
         works || link["ifname"] == "lo" || link["ifname"] == "br0"
     };
@@ -157,7 +162,12 @@ fn cable(spec: &Spec, member: &str, (index, mtu): (usize, u32)) -> String {
 }
 
 /// Configures a member's addresses and default gateways.
-fn connect(spec: &Spec, member: &str, own: &[IpNetwork], gateways: &[IpAddr]) -> Result<()> {
+pub(super) fn connect(
+    spec: &Spec,
+    member: &str,
+    own: &[IpNetwork],
+    gateways: &[IpAddr],
+) -> Result<()> {
     set(&spec.namespace(member), &[NO_WAIT])?;
     let mut batch = String::new();
     for network in own {
@@ -178,7 +188,7 @@ fn address(device: &str, network: &IpNetwork) -> String {
     format!("addr add {network} dev {device}{nodad}")
 }
 
-fn on_underlay(addresses: [IpAddr; 2]) -> Vec<IpNetwork> {
+pub(super) fn on_underlay(addresses: [IpAddr; 2]) -> Vec<IpNetwork> {
     let prefix = |address: &IpAddr| if address.is_ipv4() { 24 } else { 64 };
     let networks = addresses
         .iter()

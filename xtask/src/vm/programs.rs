@@ -64,6 +64,8 @@ const PROGRAMS: &[Program] = &[
             "reachability_from_native_to_device_with_direct_return",
         ],
     ),
+    // This kernel has bonds and VLANs.
+    ("uplinks", INTEGRATION, NODES, &["stacked_uplink"]),
     // Programs on this kernel decapsulate only packets of the underlay's family.
     ("offloads", INTEGRATION, NODES, &["offloads_work_natively"]),
     // Without the variants for classic tc, which is used here anyway.

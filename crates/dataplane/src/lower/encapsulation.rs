@@ -28,9 +28,9 @@ pub(crate) struct NextHop {
 /// Link-layer type of an interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Medium {
-    /// A physical or virtual Ethernet device, or a veth.
+    /// A physical or virtual Ethernet device, a veth, a bond, a VLAN or a bridge.
     Ethernet,
-    /// Ethernet on top of other devices: a VLAN, a bond, a bridge.
+    /// Other Ethernet devices in software: macvlan, tap, tunnels.
     Layered,
     /// IP packets without a link-layer header: most tunnels.
     RawIp,

@@ -45,9 +45,9 @@ pub(crate) enum Port {
 pub(crate) enum Kind {
     Loopback,
     Veth,
-    /// A physical or virtual Ethernet device.
+    /// A physical or virtual Ethernet device, a bond, a VLAN or a bridge.
     Ethernet,
-    /// Ethernet on top of other devices.
+    /// Other Ethernet devices in software: macvlan, tap, tunnels.
     Layered,
     /// IP packets without a link-layer header: most tunnels.
     RawIp,
@@ -269,11 +269,12 @@ fn read_info(link: &mut Link, infos: &[LinkInfo]) {
     for info in infos {
         #[expect(
             clippy::wildcard_enum_match_arm,
-            reason = "dozens of kinds, three of use"
+            reason = "dozens of kinds, a few of use"
         )]
         match info {
             LinkInfo::PortKind(InfoPortKind::Vrf) => link.port = Port::Vrf,
             LinkInfo::Kind(InfoKind::Veth) => link.kind = Kind::Veth,
+            LinkInfo::Kind(InfoKind::Bond | InfoKind::Vlan | InfoKind::Bridge) => {}
             LinkInfo::Kind(_) if link.kind == Kind::Ethernet => link.kind = Kind::Layered,
             // VXLAN-GPE devices carry bare IP packets.
             LinkInfo::Data(InfoData::Vxlan(settings)) if link.kind != Kind::RawIp => {
