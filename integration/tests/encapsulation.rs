@@ -196,7 +196,7 @@ fn is_native_on(uplink: Uplink, vtep: Family) -> Result<()> {
 }
 
 /// The hosts' firewalls do not accept the tunnel port. Large replies of published ports use the
-/// VXLAN device, and must arrive nevertheless.
+/// VXLAN device before Linux 7.3, and must arrive nevertheless.
 fn passes_closed_firewalls(lab: &Lab) -> Result<()> {
     const CLOSED: &str = "table inet closed { chain input {
         type filter hook input priority 0; policy drop;
@@ -215,7 +215,11 @@ fn passes_closed_firewalls(lab: &Lab) -> Result<()> {
         netns::inside(&lab.namespace("client"), work)?.with_context(|| target.to_string())?;
     }
     let (received, _) = by_device(lab, "n3")?;
-    ensure!(received > 0, "no packet was large enough for the device");
+    let types = std::fs::read("/sys/kernel/btf/vmlinux")?;
+    let has_flag = types
+        .split(|it| *it == 0)
+        .any(|it| it == b"BPF_F_ADJ_ROOM_DECAP_L4_UDP");
+    assert_eq!(received == 0, has_flag, "{received} packets by the device");
     Ok(())
 }
 

@@ -47,6 +47,10 @@ pub(super) const ENCAP_FLAGS: u64 = BPF_F_ADJ_ROOM_ENCAP_L4_UDP as u64
 pub(super) const DECAP_FLAGS: u64 =
     BPF_F_ADJ_ROOM_FIXED_GSO as u64 | BPF_F_ADJ_ROOM_NO_CSUM_RESET as u64;
 
+/// `BPF_F_ADJ_ROOM_DECAP_L4_UDP` of Linux 7.3, which removes a GSO packet's mark as tunnelled. The call is its own probe:
+/// a kernel without the flag refuses it, and the unchanged packet goes to the device.
+const DECAP_L4_UDP: u64 = 1 << 10;
+
 /// The loopback interface of every namespace.
 const LOOPBACK: u32 = 1;
 /// Its Ethernet address.
@@ -179,15 +183,15 @@ pub(crate) fn decapsulate(skb: Skb, origin: &mut Origin) -> Decapsulated {
             divert(skb, local, origin)
         };
     };
-    if skb.gso_size() != 0 && !may_decapsulate_gso(skb, settings, &inner, room) {
-        return divert(skb, local, origin);
-    }
+    let is_segmented_later =
+        skb.gso_size() != 0 && !ends_in_tcp_socket(skb, settings, &inner, room);
+    let flags = if is_segmented_later { DECAP_L4_UDP } else { 0 };
     let growth = if room == OVERHEAD_V4 {
         -GROWTH_V4
     } else {
         -GROWTH_V6
     };
-    if !shrink(skb, growth, inner.is_v6()) {
+    if !shrink(skb, growth, inner.is_v6(), flags) {
         return divert(skb, local, origin);
     }
     origin.net = inner.net;
@@ -256,11 +260,10 @@ fn read_v6(skb: Skb, settings: &Settings, local: &Vtep, origin: &mut Origin) -> 
     Inner::from_v6(&bytes, skb.len() - ETHERNET_LENGTH)
 }
 
-/// Whether a GSO packet may be decapsulated here. The kernel keeps it marked as tunnelled. TCP
-/// sockets ignore that, but segmentation, for a UDP socket or on egress, would look for a tunnel
-/// header.
+/// Whether a GSO packet may stay marked as tunnelled. TCP sockets ignore that, but segmentation, for
+/// a UDP socket or on egress, would look for a tunnel header.
 #[inline(never)]
-fn may_decapsulate_gso(skb: Skb, settings: &Settings, inner: &Inner, room: usize) -> bool {
+fn ends_in_tcp_socket(skb: Skb, settings: &Settings, inner: &Inner, room: usize) -> bool {
     let at = ETHERNET + room + if inner.is_v6() { 6 } else { 9 };
     let Some([protocol]) = skb.load(at) else {
         return false;
@@ -294,14 +297,14 @@ fn pull(skb: Skb, length: u32) {
 ///
 /// Linux before 6.3 lacks the flags that change the family, so they are given only where needed.
 #[inline(always)]
-pub(super) fn shrink(skb: Skb, difference: i32, is_v6: bool) -> bool {
+pub(super) fn shrink(skb: Skb, difference: i32, is_v6: bool, flags: u64) -> bool {
     let is_over_v6 = skb.protocol() == u32::from(ethertype::IPV6.to_be());
     let family = match (is_over_v6, is_v6) {
         (false, true) => BPF_F_ADJ_ROOM_DECAP_L3_IPV6,
         (true, false) => BPF_F_ADJ_ROOM_DECAP_L3_IPV4,
         (false, false) | (true, true) => 0,
     };
-    if !skb.adjust_room(difference, DECAP_FLAGS | u64::from(family)) {
+    if !skb.adjust_room(difference, DECAP_FLAGS | flags | u64::from(family)) {
         return false;
     }
     // SAFETY: the helper takes the context and a number.

@@ -43,7 +43,7 @@ pub(crate) fn run(skb: Skb) -> i32 {
         return 2;
     }
     let is_v6 = inner == u32::from(ethertype::IPV6.to_be());
-    if !shrink(skb, -growth, is_v6) {
+    if !shrink(skb, -growth, is_v6, 0) {
         return 3;
     }
     if skb.protocol() == inner { 0 } else { 4 }
