@@ -1,15 +1,16 @@
-//! Packets received on uplinks. Most are for the node itself and pass unchanged.
+//! Packets received on uplinks, and on the device of the encrypted underlay.
+//! Most are for the node itself and pass unchanged.
 
 mod l3;
 
-use abi::{DropReason, Header, Observer, Verdict, protocol};
+use abi::{DropReason, Header, Observer, Verdict, protocol, vtep};
 use aya_ebpf::bindings::{TC_ACT_REDIRECT, TC_ACT_SHOT, TC_ACT_UNSPEC};
 
 use crate::{
     action::{self, Parsed},
     encapsulation::{self, Decapsulated, Origin, encrypted},
     from_overlay, link,
-    maps::SETTINGS,
+    maps::{SETTINGS, VTEPS},
     mesh,
     skb::Skb,
 };
@@ -25,11 +26,27 @@ pub(crate) fn receive(skb: Skb) -> i32 {
     if !link::is_for_interface(skb) {
         return TC_ACT_UNSPEC;
     }
-    if encrypted::is_forged(skb, ETHERNET) {
+    let Some(mut local) = VTEPS.get(0) else {
+        return TC_ACT_UNSPEC;
+    };
+    let is_encrypted = local.flags & vtep::ENCRYPTED != 0 && skb.ifindex() == local.ifindex;
+    if is_encrypted {
+        let has_frame = local.flags & vtep::RAW_TUNNEL == 0 || l3::add_ethernet(skb);
+        match encrypted::inside(0) {
+            Some(inside) if has_frame => local = inside,
+            Some(_) | None => return TC_ACT_UNSPEC,
+        }
+    } else if encrypted::is_forged(skb, ETHERNET) {
         return action::end(skb, Observer::FromUplink, Err(DropReason::Unencrypted));
     }
     let mut origin = Origin::default();
-    let decapsulated = encapsulation::decapsulate(skb, &mut origin);
+    let decapsulated = encapsulation::decapsulate(skb, local, &mut origin);
+    if is_encrypted && decapsulated == Decapsulated::No {
+        return TC_ACT_UNSPEC;
+    }
+    if is_encrypted && !encrypted::resolve(&mut origin) {
+        return action::end(skb, Observer::FromOverlay, Err(DropReason::WrongVtep));
+    }
     if decapsulated == Decapsulated::Diverted {
         return TC_ACT_REDIRECT;
     }

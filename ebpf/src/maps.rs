@@ -211,6 +211,10 @@ pub(crate) static WAYS: PerCpuArray<CachedRoute, 256> = PerCpuArray::new();
 #[btf_map]
 pub(crate) static OUTER: PerCpuArray<OuterHeaders, 1> = PerCpuArray::new();
 
+/// A node as it is inside the encrypted underlay.
+#[btf_map]
+pub(crate) static INSIDE: PerCpuArray<Vtep, 1> = PerCpuArray::new();
+
 #[btf_map]
 pub(crate) static NOTE: PerCpuArray<PacketReason, 1> = PerCpuArray::new();
 

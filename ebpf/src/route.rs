@@ -31,6 +31,7 @@ const OUTPUT: u32 = 1 << 1;
 /// `ip6_route_output_flags`).
 const LOOPBACK: u32 = 1;
 const FOUND: i64 = 0;
+const BLACKHOLE: i64 = 1;
 /// `BPF_FIB_LKUP_RET_NOT_FWDED`: the destination is local, or has no route.
 const NOT_FORWARDED: i64 = 4;
 /// `BPF_F_CURRENT_NETNS`.
@@ -176,6 +177,12 @@ fn find(skb: Skb, arrival: u32, destination: &Address, source: &Address) -> bool
     };
     let answer = fib_lookup(skb, interface, destination, source, flags);
     matches!(answer, FOUND | NO_NEIGHBOUR | TOO_BIG)
+}
+
+/// Whether a route discards the node's own packets to this address.
+#[inline(always)]
+pub(crate) fn is_blackhole(skb: Skb, destination: &Address, source: &Address) -> bool {
+    fib_lookup(skb, LOOPBACK, destination, source, 0) == BLACKHOLE
 }
 
 global! {

@@ -43,7 +43,7 @@ fn until_way(lab: &Lab, node: &str, key: &str, value: &str) -> Result<()> {
 }
 
 /// Number of packets that a node's VXLAN device has sent and received.
-fn by_device(lab: &Lab, node: &str) -> Result<(u64, u64)> {
+pub(super) fn by_device(lab: &Lab, node: &str) -> Result<(u64, u64)> {
     let text = ip(lab, node, "-json -statistics link show type vxlan")?;
     let links: Value = serde_json::from_str(&text)?;
     let count = |way: &str| links[0]["stats64"][way]["packets"].as_u64();

@@ -162,7 +162,8 @@ pub struct Vtep {
     /// The next hop towards the node on `ifindex`: a router or the node itself. Unspecified if the
     /// VXLAN device encapsulates.
     pub next_hop: Address,
-    /// The egress uplink towards the node; 0 if the VXLAN device encapsulates.
+    /// The egress uplink towards the node, in slot 0 the device of the encrypted underlay; 0 if
+    /// the VXLAN device encapsulates.
     pub ifindex: u32,
     /// Bits of [`vtep`].
     pub flags: u32,
@@ -179,4 +180,6 @@ pub mod vtep {
     pub const LOOPBACK: u32 = 1 << 1;
     /// In slot 0: there are encrypted networks.
     pub const ENCRYPTED: u32 = 1 << 2;
+    /// In slot 0: the device of the encrypted underlay has no Ethernet header.
+    pub const RAW_TUNNEL: u32 = 1 << 3;
 }

@@ -107,7 +107,7 @@ reasons! {
     NotAllowed = 35, "not-allowed";
     /// The network is encrypted, and the other node has sent the packet in plain text.
     Unencrypted = 36, "unencrypted";
-    /// The network is encrypted, and the other node has no address inside the tunnel yet.
+    /// The network is encrypted, and the tunnel's device is missing, or the other node has no address there yet.
     NoTunnel = 37, "no-tunnel";
     /// No rule of the network policy allows the connection; the client was told.
     Policy = 38, "policy";

@@ -95,7 +95,10 @@ impl Applied {
         let drift = if self.desired == *desired && self.facts == *facts {
             Some(plan::plan(wanted, observed))
         } else {
-            let before = lower::lower(&self.desired, &self.facts).ok();
+            // The tunnel's device comes and goes by netd's own doing.
+            let before = lower::lower(&self.desired, &self.facts)
+                .ok()
+                .filter(|_| self.facts.encrypted == facts.encrypted);
             before.map(|before| plan::plan(&before, observed))
         };
         observed.expired_tables = expired_tables;

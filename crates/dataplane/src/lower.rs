@@ -38,6 +38,8 @@ pub(crate) struct Facts {
     /// The node's own interfaces, except loopback, with their addresses.
     pub(crate) uplinks: BTreeMap<LinkName, Uplink>,
     pub(crate) loopback: Loopback,
+    /// The device of the encrypted underlay, if it is up.
+    pub(crate) encrypted: Option<Medium>,
     /// The cookie of the node's namespace; `None` if unknown.
     pub(crate) cookie: Option<u64>,
     /// The cookies of tasks' namespaces, as far as they can be entered.
@@ -153,8 +155,8 @@ pub(crate) fn lower(desired: &Desired, facts: &Facts) -> Result<KernelState, Vec
         ..KernelState::default()
     };
     pairs::lower(desired, facts, mtu, &mut kernel_state, &mut problems);
-    kernel_state.hooks = hooks(facts, &kernel_state);
     kernel_state.tables = tables::lower(desired, facts, mtu, &mut problems);
+    kernel_state.hooks = hooks(facts, &kernel_state);
     Host::of(desired, facts).put(&mut kernel_state);
     // The kernel limits the number of programs per hook: attach them only if needed.
     if !kernel_state.tables.netns.is_empty() {
@@ -247,6 +249,17 @@ fn hooks(facts: &Facts, kernel_state: &KernelState) -> BTreeSet<Hook> {
             hooks.insert(hook(name, Program::ToTask));
         }
     }
+
+    hooks.extend(
+        kernel_state
+            .tables
+            .encrypted_device()
+            .cloned()
+            .map(|link| Hook {
+                link,
+                program: Program::FromUplink,
+            }),
+    );
     for (name, uplink) in &facts.uplinks {
         hooks.extend(uplink.program().map(|program| hook(name, program)));
     }

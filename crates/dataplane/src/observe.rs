@@ -94,6 +94,7 @@ impl Node {
             names: names.clone(),
             uplinks,
             loopback,
+            encrypted: self.encrypted(names).map(|it| medium(it.kind)),
             cookie: None,
             cookies: BTreeMap::new(),
             vteps: nodes.vteps,
@@ -105,6 +106,14 @@ impl Node {
             forwarded_v6: before(FORWARDING_V6)?.map(|value| value != "0"),
             guard: None,
         })
+    }
+
+    /// The device of the encrypted underlay, if it is up.
+    pub(crate) fn encrypted(&self, names: &Names) -> Option<&Link> {
+        let name = names.encrypted();
+        self.links
+            .iter()
+            .find(|it| it.up && it.name == name.as_str())
     }
 
     /// The loopback interface, without sysctls.

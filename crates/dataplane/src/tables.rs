@@ -60,6 +60,11 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
+    /// The device of the encrypted underlay, if the programs use it.
+    pub(crate) fn encrypted_device(&self) -> Option<&LinkRef> {
+        self.vteps.get(&0)?.link.as_ref()
+    }
+
     /// Addresses of the nodes by number.
     pub(crate) fn numbers(&self) -> BTreeMap<u32, Address> {
         let address = |(number, vtep): (&u32, &Linked<Vtep>)| (*number, vtep.value.address);

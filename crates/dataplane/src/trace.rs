@@ -265,7 +265,7 @@ impl Simulation<'_> {
             let found = self.tables.vtep(number);
             found.filter(|it| !it.address.is_unspecified())
         };
-        let (Some(there), Some(_)) = (vtep(number), vtep(0)) else {
+        let (Some(there), Some(own)) = (vtep(number), vtep(0)) else {
             self.record("vteps", number.to_string(), "no node has this number");
             return Err(DropReason::NoVtep.into());
         };
@@ -279,7 +279,7 @@ impl Simulation<'_> {
             };
             let inner = format!("encrypted, to {}", IpAddr::from(inner));
             self.record("encrypted", network(net), inner);
-            native = false;
+            native = own.ifindex != 0;
         }
         let carrier = if native { "native" } else { "device" };
         self.record(

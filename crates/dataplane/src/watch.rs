@@ -36,6 +36,8 @@ struct Snapshot {
     /// The host's own interfaces, as the planner sees them.
     uplinks: BTreeMap<LinkName, Uplink>,
     loopback: Loopback,
+    /// The index of the encrypted underlay's device.
+    encrypted: Option<u32>,
     /// netd's interfaces.
     ours: BTreeSet<String>,
     /// The next hops to other nodes.
@@ -48,6 +50,7 @@ impl Snapshot {
     fn requires_apply(&self, last: &Self, is_wanted: impl Fn(&String) -> bool) -> bool {
         self.uplinks != last.uplinks
             || self.loopback != last.loopback
+            || self.encrypted != last.encrypted
             || last.ours.difference(&self.ours).any(is_wanted)
     }
 }
@@ -139,6 +142,7 @@ impl Events {
         Ok(Snapshot {
             uplinks: node.uplinks(),
             loopback: node.loopback(),
+            encrypted: node.encrypted(&self.names).map(|it| it.index),
             ours: ours.cloned().collect(),
             next_hops: self.next_hops(&node.names()).await?,
         })

@@ -1,13 +1,18 @@
-//! Encrypted networks: VXLAN between the nodes' addresses inside the tunnel. The kernel routes these
-//! packets to the device of the encrypted underlay.
+//! Encrypted networks: VXLAN between the nodes' addresses inside the tunnel. The programs
+//! redirect these packets to the tunnel's device; those of the VXLAN device get there by a route.
 
 use abi::{
-    Address, DropReason, EncryptedNetwork, NetId, Settings, Verdict, encrypted, ethertype, vtep,
+    Address, DropReason, EncryptedNetwork, NetId, Settings, Verdict, Vtep, encrypted, ethertype,
+    vtep,
 };
 
-use super::{ETHERNET, Origin, device, vtep as node};
+use aya_ebpf::helpers::generated::bpf_check_mtu;
+
+use super::{ETHERNET, Origin, device, native, vtep as node};
 use crate::{
-    maps::{ENCRYPTED, TUNNELS, VTEP_IDS},
+    global::global,
+    maps::{ENCRYPTED, INSIDE, TUNNELS, VTEP_IDS, slot},
+    route,
     skb::Skb,
 };
 
@@ -25,9 +30,14 @@ pub(super) fn network(net: NetId) -> Option<EncryptedNetwork> {
     Some(unsafe { *network })
 }
 
-/// Sends the packet to the node `number` through the tunnel.
-#[inline(never)]
-pub(super) fn send(
+global! {
+    /// Sends the packet to the node `number` through the tunnel.
+    pub(super) fn send(skb: Skb, settings: &Settings, net: NetId, number: u32, mtu: u32)
+        -> Result<Verdict, DropReason> = send_here as send_encrypted;
+}
+
+#[inline(always)]
+fn send_here(
     skb: Skb,
     settings: &Settings,
     net: NetId,
@@ -37,16 +47,47 @@ pub(super) fn send(
     if skb.gso_size() == 0 && skb.len() > mtu + ETHERNET {
         return Err(DropReason::TooBig);
     }
-    let remote = inner(number).ok_or(DropReason::NoTunnel)?;
+    let remote = inside(number).ok_or(DropReason::NoTunnel)?;
     let local = inner(0).ok_or(DropReason::NoTunnel)?;
-    device::send(skb, settings, net, &remote, &local)
+    if has_device(skb, remote.ifindex, mtu) {
+        let verdict = native::send(skb, settings, net, remote, local)?;
+        if verdict != Verdict::PASS {
+            return Ok(verdict);
+        }
+    } else if route::is_blackhole(skb, &remote.address, local) {
+        return Err(DropReason::NoTunnel);
+    }
+    device::send(skb, settings, net, &remote.address, local)
+}
+
+/// Whether the tunnel's device still exists: a redirect to a missing one is not counted. Its MTU is unusual, and tells it
+/// from another device that has got its index while netd is down.
+#[inline(always)]
+fn has_device(skb: Skb, ifindex: u32, inner_mtu: u32) -> bool {
+    let mut mtu = 0;
+    // SAFETY: the helper reads and writes the one word.
+    let exists = ifindex != 0
+        && unsafe { bpf_check_mtu(skb.raw().cast(), ifindex, &raw mut mtu, 0, 0) } >= 0;
+    exists && mtu == inner_mtu + native::GROWTH_V6.cast_unsigned()
+}
+
+/// A node as a neighbour on the tunnel's device. The result is valid until the next call.
+#[inline(always)]
+pub(crate) fn inside(number: u32) -> Option<&'static Vtep> {
+    let address = inner(number)?;
+    let inside = slot(&INSIDE).ok()?;
+    inside.address = *address;
+    inside.next_hop = *address;
+    inside.ifindex = node(0)?.ifindex;
+    inside.flags = vtep::NATIVE;
+    Some(inside)
 }
 
 /// Replaces the addresses inside the tunnel by those of the nodes; false if the packet was not sent
 /// from one node's address inside the tunnel to this one's.
 #[inline(never)]
 pub(crate) fn resolve(origin: &mut Origin) -> bool {
-    if inner(0) != Some(origin.local) {
+    if inner(0) != Some(&origin.local) {
         return false;
     }
     let Some(number) = VTEP_IDS.get_ptr(origin.remote) else {
@@ -57,7 +98,7 @@ pub(crate) fn resolve(origin: &mut Origin) -> bool {
     let (Some(remote), Some(local)) = (node(number), node(0)) else {
         return false;
     };
-    if inner(number) != Some(origin.remote) {
+    if inner(number) != Some(&origin.remote) {
         return false;
     }
     origin.remote = remote.address;
@@ -90,14 +131,13 @@ pub(crate) fn is_forged(skb: Skb, header: usize) -> bool {
 fn is_for_tunnel(skb: Skb, header: usize) -> bool {
     let destination = abi::Bytes::load(&skb, header + DESTINATION);
     let destination = destination.map(Address::from_v6_octets);
-    destination.is_some() && destination == inner(0)
+    destination.is_some() && destination.as_ref() == inner(0)
 }
 
 /// A node's address inside the tunnel.
 #[inline(always)]
-fn inner(number: u32) -> Option<Address> {
+fn inner(number: u32) -> Option<&'static Address> {
     let address = TUNNELS.get_ptr(number)?;
-    // SAFETY: the pointer came from the map during this run; the copy is one of whole words, and an
-    // entry only ever changes with its node.
-    Some(unsafe { *address })
+    // SAFETY: the pointer came from the map during this run; an entry only ever changes with its node.
+    Some(unsafe { &*address })
 }

@@ -21,7 +21,7 @@ use aya_ebpf::{
 use super::Origin;
 use crate::{
     global::global,
-    maps::{OUTER, SETTINGS, VTEPS, slot},
+    maps::{OUTER, SETTINGS, slot},
     route::NextHop,
     skb::Skb,
 };
@@ -161,8 +161,8 @@ pub(crate) enum Decapsulated {
 ///
 /// The sender is not checked here but in `from_overlay`, for both kinds of encapsulation.
 #[inline(never)]
-pub(crate) fn decapsulate(skb: Skb, origin: &mut Origin) -> Decapsulated {
-    let (Some(settings), Some(local)) = (SETTINGS.get(0), VTEPS.get(0)) else {
+pub(crate) fn decapsulate(skb: Skb, local: &Vtep, origin: &mut Origin) -> Decapsulated {
+    let Some(settings) = SETTINGS.get(0) else {
         return Decapsulated::No;
     };
     if local.flags & vtep::NATIVE == 0 {

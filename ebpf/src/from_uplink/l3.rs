@@ -2,10 +2,7 @@
 //! an Ethernet header, and are then handled like others.
 
 use abi::{Bytes, DropReason, Head, Header, Observer, ROUTER_MAC};
-use aya_ebpf::{
-    bindings::{TC_ACT_SHOT, TC_ACT_UNSPEC},
-    helpers::generated::bpf_skb_change_head,
-};
+use aya_ebpf::{bindings::TC_ACT_UNSPEC, helpers::generated::bpf_skb_change_head};
 
 use crate::{
     action,
@@ -58,18 +55,24 @@ pub(crate) fn receive(skb: Skb) -> i32 {
     if settings.ingress_net.0 == 0 || !read(skb, header) || !mesh::may_handle(settings, header) {
         return TC_ACT_UNSPEC;
     }
-    // SAFETY: the helper takes the context and numbers; nothing points into the packet.
-    if unsafe { bpf_skb_change_head(skb.raw(), ETHERNET_LENGTH, 0) } != 0 {
+    if !add_ethernet(skb) {
         return TC_ACT_UNSPEC;
-    }
-    let [a, b] = ethertype(skb);
-    let [c, d, e, f, g, h] = ROUTER_MAC;
-    let ethernet = [c, d, e, f, g, h, c, d, e, f, g, h, a, b];
-    if skb.store(0, &ethernet).is_err() {
-        return TC_ACT_SHOT;
     }
     let verdict = mesh::from_outside(skb, settings, header);
     action::end(skb, Observer::FromUplink, verdict)
+}
+
+/// Puts an Ethernet header before the packet; false if the kernel refuses.
+#[inline(always)]
+pub(super) fn add_ethernet(skb: Skb) -> bool {
+    // SAFETY: the helper takes the context and numbers; nothing points into the packet.
+    if unsafe { bpf_skb_change_head(skb.raw(), ETHERNET_LENGTH, 0) } != 0 {
+        return false;
+    }
+    let [a, b] = ethertype(skb);
+    let [c, d, e, f, g, h] = ROUTER_MAC;
+    skb.store(0, &[c, d, e, f, g, h, c, d, e, f, g, h, a, b])
+        .is_ok()
 }
 
 /// The packet's EtherType in network byte order.

@@ -5,12 +5,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use crate::encapsulation::by_device;
+use anyhow::{Context, Result, anyhow, ensure};
 use integration::capture::{Capture, Frames};
 use integration::lab::{Family, Lab, Mode, Spec};
 use integration::load::{self, Plan, Running};
 use integration::process::{self, Process};
-use integration::{binaries, can_make_labs, command, netns, wait};
+use integration::{binaries, can_make_labs, command, netns, probe, wait};
 
 use super::{PORT, REPLACED, all_answer, alone, busy};
 
@@ -144,7 +145,14 @@ fn encrypted_by_the_kernel_if_it_can() -> Result<()> {
         mode: Mode::Cluster { managers: 1 },
         ..Spec::new(&Spec::unique_name("kernel"), 2)
     })?;
-    let create = ["network", "create", "--attachable", "--encrypted", "app"];
+    let create = [
+        "network",
+        "create",
+        "--attachable",
+        "--encrypted",
+        "--ipv6",
+        "app",
+    ];
     lab.netctl("n1", &create)?;
     let client = lab.attach("n1", "app", "client")?;
     let server = lab.attach("n2", "app", "server")?;
@@ -167,6 +175,21 @@ fn encrypted_by_the_kernel_if_it_can() -> Result<()> {
     let frames = capture.stop()?;
     ensure!(frames.all > 100 && frames.marked == 0, "{frames:?}");
 
+    // Before Linux 6.3 the VXLAN device receives IPv4.
+    let text = command::run_inside(
+        &server.namespace,
+        "ip",
+        &["-6", "-brief", "addr", "show", "eth0", "scope", "global"],
+    )?;
+    let v6 = text
+        .split([' ', '/'])
+        .find_map(|it| it.parse().ok())
+        .context(text)?;
+    let before = by_device(&lab, "n1")?;
+    netns::inside(&client.namespace, || {
+        probe::download(SocketAddr::new(v6, PORT), 1_000_000)
+    })??;
+    assert_eq!(by_device(&lab, "n1")?, before);
     serving.kill();
 
     let is_in_kernel = Path::new("/sys/module/wireguard").exists();
@@ -182,6 +205,21 @@ fn encrypted_by_the_kernel_if_it_can() -> Result<()> {
                 && peer["Implementation"] == expected
                 && peer["KeySeconds"].is_u64()
         })
+    })?;
+    drops_without_the_device(lab, &client.namespace, target)
+}
+
+fn drops_without_the_device(mut lab: Lab, client: &str, target: SocketAddr) -> Result<()> {
+    let (node, before) = (lab.namespace("n1"), lab.drops("n1", "no-tunnel")?);
+    lab.kill("n1")?;
+    let device = dataplane::EncryptedDevice::name(&node);
+    command::ip_batch(Some(&node), &format!("link del {device}\n"))?;
+    let capture = Capture::start(&lab, MARKER)?;
+    netns::inside(client, || probe::send(None, target, MARKER.as_bytes()))??;
+    lab.start("n1")?;
+    assert_eq!(capture.stop()?.marked, 0);
+    wait::until(SWITCHED, "the packet is counted", || {
+        lab.drops("n1", "no-tunnel").is_ok_and(|it| it > before)
     })?;
     lab.down()
 }

@@ -138,6 +138,30 @@ fn check_medium(desired: &Desired, facts: &Facts, link: &LinkName) -> Result<(),
     }
 }
 
+/// Slot 0 of `vteps`.
+fn own(desired: &Desired, facts: &Facts) -> Linked<Vtep> {
+    let is_native = check_decapsulation(desired, facts).is_ok();
+    let has_networks = !desired.encryption.networks.is_empty();
+    let tunnel = facts.encrypted.filter(|_| is_native && has_networks);
+    let flags = [
+        (is_native, vtep::NATIVE),
+        (is_native && facts.loopback.is_open, vtep::LOOPBACK),
+        (has_networks, vtep::ENCRYPTED),
+        (tunnel == Some(Medium::RawIp), vtep::RAW_TUNNEL),
+    ];
+    Linked {
+        link: tunnel.map(|_| LinkRef::Named(facts.names.encrypted())),
+        value: Vtep {
+            address: desired.address.into(),
+            flags: flags
+                .iter()
+                .filter_map(|(is_set, flag)| is_set.then_some(flag))
+                .sum(),
+            ..Vtep::default()
+        },
+    }
+}
+
 /// Computes the `vteps` map from the node numbers.
 pub(super) fn lower(
     desired: &Desired,
@@ -158,27 +182,7 @@ pub(super) fn lower(
             value: device,
         };
         let vtep = if *number == 0 {
-            let loopback = if facts.loopback.is_open {
-                vtep::LOOPBACK
-            } else {
-                0
-            };
-            let encrypted = if desired.encryption.networks.is_empty() {
-                0
-            } else {
-                vtep::ENCRYPTED
-            };
-            let native = match check_decapsulation(desired, facts) {
-                Ok(()) => vtep::NATIVE | loopback,
-                Err(_) => 0,
-            };
-            Ok(Linked {
-                link: None,
-                value: Vtep {
-                    flags: native | encrypted,
-                    ..device
-                },
-            })
+            Ok(own(desired, facts))
         } else {
             native_next_hop(desired, facts, (*address).into()).map(|hop| Linked {
                 link: Some(LinkRef::Named(hop.link.clone())),

@@ -353,18 +353,27 @@ fn firewall(wanted: &KernelState, present: &KernelState, steps: &mut Steps) {
 
 fn hooks(wanted: &KernelState, present: &KernelState, steps: &mut Steps) {
     let old = present.hooks.difference(&wanted.hooks);
-    let is_gone = |hook: &&Hook| matches!(hook.link, LinkRef::Gone(_));
+    // Unless the maps name the encrypted underlay's device, the program takes its packets for forged ones.
+    let is_encrypted =
+        |state: &KernelState, hook: &Hook| state.tables.encrypted_device() == Some(&hook.link);
     // A new interface may get the index of a removed one, and so the same pin name.
-    let gone = old.clone().filter(is_gone);
-    steps
-        .before
-        .extend(gone.map(|hook| Change::Detach { hook: hook.clone() }));
-    let new = wanted.hooks.difference(&present.hooks);
-    steps
-        .before
-        .extend(new.map(|hook| Change::Attach { hook: hook.clone() }));
+    let is_early =
+        |hook: &&Hook| matches!(hook.link, LinkRef::Gone(_)) || is_encrypted(present, hook);
+    steps.before.extend(
+        old.clone()
+            .filter(is_early)
+            .map(|hook| Change::Detach { hook: hook.clone() }),
+    );
+    for hook in wanted.hooks.difference(&present.hooks) {
+        let step = if is_encrypted(wanted, hook) {
+            &mut steps.after
+        } else {
+            &mut steps.before
+        };
+        step.push(Change::Attach { hook: hook.clone() });
+    }
     // Remove the pin before the interface, while the interface can still be looked up by name.
-    let old = old.filter(|hook| !is_gone(hook));
+    let old = old.filter(|hook| !is_early(hook));
     let mut removal: Vec<Change> = old
         .map(|hook| Change::Detach { hook: hook.clone() })
         .collect();

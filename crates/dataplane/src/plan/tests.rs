@@ -270,6 +270,7 @@ fn lowered(desired: &Desired, case: &Case, model: &Model) -> (KernelState, Facts
         direct: BTreeMap::new(),
         table_limits: crate::backend_table::limits(desired),
         reserved_ports: "1000".to_owned(),
+        encrypted: None,
         forwarded_v6: Some(false),
         guard: None,
     };

@@ -237,6 +237,7 @@ impl Maps {
             // route.
             let vtep = numbered(vtep, index).unwrap_or(Vtep {
                 address: vtep.value.address,
+                flags: vtep.value.flags & abi::vtep::ENCRYPTED,
                 ..Vtep::default()
             });
             (*number, vtep)

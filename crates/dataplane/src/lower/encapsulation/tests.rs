@@ -59,6 +59,7 @@ fn facts() -> Facts {
         native: Ok(()),
         direct: BTreeMap::new(),
         reserved_ports: String::new(),
+        encrypted: None,
         forwarded_v6: None,
         guard: None,
     }
