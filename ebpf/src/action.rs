@@ -90,7 +90,7 @@ impl Decision {
             decision::NEIGHBOUR => unsafe {
                 bpf_redirect_neigh(ifindex, core::ptr::null_mut(), 0, 0)
             },
-            // Dropped, or undecided.
+            // Dropped, consumed or undecided.
             _ => return TC_ACT_SHOT,
         };
         done(result)

@@ -198,7 +198,7 @@ fn sum<const WORDS: usize>(words: &[u32; WORDS], before: u32) -> u32 {
 
 global! {
     /// Swaps source and destination address. All checksums stay valid.
-    fn swap_addresses(skb: Skb, header: &Header) -> Result<(), DropReason>
+    pub(crate) fn swap_addresses(skb: Skb, header: &Header) -> Result<(), DropReason>
         = swap_addresses_here as swap_addresses;
 
     /// Writes the payload length after the IP headers, and a new TTL.

@@ -1,5 +1,6 @@
 //! VXLAN encapsulation to and from other nodes, either by the programs themselves (`native`) or by
-//! the kernel's VXLAN device (`device`). The wire format is the same.
+//! the kernel's VXLAN device (`device`). The wire format is the same. On one Ethernet segment
+//! packets may go without it (`routed`).
 //!
 //! Other modules do not depend on the choice.
 
@@ -7,6 +8,7 @@ mod device;
 pub(crate) mod encrypted;
 mod native;
 pub(crate) mod probe;
+pub(crate) mod routed;
 
 use abi::{Address, DropReason, NetId, Settings, TunnelKey, Verdict, Vtep, vtep};
 
@@ -56,6 +58,12 @@ pub(crate) fn send(
         return Err(DropReason::TooBig);
     }
     if remote.flags & vtep::NATIVE != 0 {
+        if routed::is_enabled()
+            && net != settings.ingress_net
+            && routed::send(skb, net, number, remote)
+        {
+            return Ok(Verdict::REDIRECTED);
+        }
         let verdict = native::send(skb, settings, net, remote, &local.address)?;
         if verdict != Verdict::PASS {
             return Ok(verdict);

@@ -8,7 +8,7 @@ use aya_ebpf::bindings::{TC_ACT_REDIRECT, TC_ACT_SHOT, TC_ACT_UNSPEC};
 
 use crate::{
     action::{self, Parsed},
-    encapsulation::{self, Decapsulated, Origin, encrypted},
+    encapsulation::{self, Decapsulated, Origin, encrypted, routed},
     from_overlay, link,
     maps::{SETTINGS, VTEPS},
     mesh,
@@ -40,7 +40,7 @@ pub(crate) fn receive(skb: Skb) -> i32 {
         return action::end(skb, Observer::FromUplink, Err(DropReason::Unencrypted));
     }
     let mut origin = Origin::default();
-    let decapsulated = encapsulation::decapsulate(skb, local, &mut origin);
+    let mut decapsulated = encapsulation::decapsulate(skb, local, &mut origin);
     if is_encrypted && decapsulated == Decapsulated::No {
         return TC_ACT_UNSPEC;
     }
@@ -53,6 +53,13 @@ pub(crate) fn receive(skb: Skb) -> i32 {
     let Some((header, parsed)) = action::begin(skb) else {
         return TC_ACT_SHOT;
     };
+    if decapsulated == Decapsulated::No && routed::is_enabled() && parsed.is_ok() {
+        match routed::receive(skb, header, &mut origin) {
+            Ok(Verdict::PASS) => {}
+            Ok(Verdict::UNDECIDED) => decapsulated = Decapsulated::Yes,
+            verdict => return action::end(skb, Observer::FromOverlay, verdict),
+        }
+    }
     let (observer, verdict) = match decapsulated {
         Decapsulated::Yes => (
             Observer::FromOverlay,

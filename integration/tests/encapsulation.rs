@@ -14,7 +14,7 @@ use serde_json::Value;
 const TIMEOUT: Duration = Duration::from_secs(15);
 const TRANSFER: u64 = 2_000_000;
 
-fn up(name: &str, vtep: Family, carriers: &[&str]) -> Result<Lab> {
+pub(super) fn up(name: &str, vtep: Family, carriers: &[&str]) -> Result<Lab> {
     let spec = Spec {
         vtep,
         ..Spec::new(&Spec::unique_name(name), 3).with_carriers(carriers)
@@ -22,13 +22,13 @@ fn up(name: &str, vtep: Family, carriers: &[&str]) -> Result<Lab> {
     demo::up(spec)
 }
 
-fn ip(lab: &Lab, member: &str, arguments: &str) -> Result<String> {
+pub(super) fn ip(lab: &Lab, member: &str, arguments: &str) -> Result<String> {
     let words: Vec<&str> = arguments.split_whitespace().collect();
     command::run_inside(&lab.namespace(member), "ip", &words)
 }
 
 /// The route between n1 and n2, as reported by one of them.
-fn way(lab: &Lab, node: &str) -> Result<Value> {
+pub(super) fn way(lab: &Lab, node: &str) -> Result<Value> {
     let status = lab.ask(node, "status")?;
     let vteps = status["Vteps"].as_array().context("no Vteps")?;
     Ok(vteps.first().context("no other node")?.clone())
@@ -51,7 +51,7 @@ pub(super) fn by_device(lab: &Lab, node: &str) -> Result<(u64, u64)> {
 }
 
 /// The demo's remote backend, by its own address.
-fn far(lab: &Lab, family: Family) -> Result<SocketAddr> {
+pub(super) fn far(lab: &Lab, family: Family) -> Result<SocketAddr> {
     let document = lab.document();
     let task = document.tasks.iter().find(|task| task.name == "web-2");
     let address = family.of(&task.context("web-2")?.addresses);
@@ -59,7 +59,7 @@ fn far(lab: &Lab, family: Family) -> Result<SocketAddr> {
 }
 
 /// Transfers data in both directions with a task on the other node.
-fn transfer(lab: &Lab) -> Result<()> {
+pub(super) fn transfer(lab: &Lab) -> Result<()> {
     for family in Family::BOTH {
         let target = far(lab, family)?;
         let work = || {
@@ -72,7 +72,7 @@ fn transfer(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-fn load(lab: &Lab) -> Result<Running> {
+pub(super) fn load(lab: &Lab) -> Result<Running> {
     let plan = Plan {
         connections: 2,
         ..Plan::new(Mode::Crr, far(lab, Family::V4)?)

@@ -37,6 +37,7 @@ mod publish;
 mod reachability;
 mod rejections;
 mod restart;
+mod routed;
 mod shares;
 mod sockets;
 mod stack;

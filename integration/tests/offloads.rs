@@ -67,6 +67,11 @@ fn offloads_work_between_native_and_device_over_ipv6() -> Result<()> {
     try_rounds("offmixedsix", Family::V6, &["device", "native", "native"])
 }
 
+#[test]
+fn offloads_work_without_encapsulation() -> Result<()> {
+    try_rounds("offrouted", Family::V4, &["routed"; 3])
+}
+
 fn try_rounds(name: &str, vtep: Family, carriers: &[&str]) -> Result<()> {
     if !can_make_labs() {
         return Ok(());

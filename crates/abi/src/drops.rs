@@ -115,6 +115,8 @@ reasons! {
     Blocked = 39, "blocked";
     /// The client has opened more connections to a published port than its rate allows.
     RateLimited = 40, "rate-limited";
+    /// A probe for routing without encapsulation was not accepted; the two nodes use VXLAN.
+    RefusedProbe = 41, "refused-probe";
 }
 
 impl DropReason {

@@ -27,6 +27,7 @@ mod policy;
 mod probe;
 mod quote;
 mod rate;
+mod routed;
 mod segment;
 mod service;
 mod socket;
@@ -59,6 +60,7 @@ pub use policy::{DenialCount, DenialKey, Identity, PrefixKey, ReplyKey, RuleKey}
 pub use probe::{Observer, Probe, ProbeRole, TraceRecord, TunnelKey, decision};
 pub use quote::Quote;
 pub use rate::{Rate, RateKey};
+pub use routed::{Lease, LeaseKey, Neighbour, PathProbe, Subnet, SubnetKey};
 pub use segment::{SegmentSize, TcpOption, packet_length};
 pub use service::{
     AllowedKey, Backend, PublishedKey, Service, ServiceKey, backend_state, service_flag,

@@ -4,9 +4,10 @@
 use crate::{
     Address, Affinity, AffinityKey, AllowedKey, Backend, Correction, DenialCount, DenialKey,
     DropCounter, DropSample, EncryptedNetwork, Endpoint, EndpointKey, Flow, FlowKey, FragmentKey,
-    FragmentPorts, Identity, Iface, Load, Locality, NetId, Netns, NetnsNetwork, Network, PrefixKey,
-    Probe, PublishedKey, RuleKey, Service, ServiceKey, Settings, SocketTranslation,
-    SocketTranslations, TraceRecord, TrafficCount, TrafficKey, Vtep,
+    FragmentPorts, Identity, Iface, Lease, LeaseKey, Load, Locality, Neighbour, NetId, Netns,
+    NetnsNetwork, Network, PathProbe, PrefixKey, Probe, PublishedKey, RuleKey, Service, ServiceKey,
+    Settings, SocketTranslation, SocketTranslations, Subnet, SubnetKey, TraceRecord, TrafficCount,
+    TrafficKey, Vtep,
 };
 
 macro_rules! pod {
@@ -42,6 +43,12 @@ pod!(
     Iface,
     SocketTranslation,
     SocketTranslations,
+    Lease,
+    LeaseKey,
+    Neighbour,
+    PathProbe,
+    Subnet,
+    SubnetKey,
     Load,
     Locality,
     NetId,

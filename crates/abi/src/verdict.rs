@@ -31,6 +31,8 @@ pub enum Action {
     Undecided = 5,
     /// As [`Action::Neighbour`], with the redirect helper already called for a known next hop.
     Routed = 6,
+    /// It was meant for the program, and ends here without being counted.
+    Consumed = 7,
 }
 
 impl Verdict {
@@ -43,6 +45,12 @@ impl Verdict {
     /// See [`Action::Redirected`].
     pub const REDIRECTED: Self = Self {
         action: Action::Redirected,
+        ifindex: 0,
+    };
+
+    /// See [`Action::Consumed`].
+    pub const CONSUMED: Self = Self {
+        action: Action::Consumed,
         ifindex: 0,
     };
 

@@ -98,6 +98,10 @@ pub struct Vtep {
     pub interface: Option<String>,
     /// The neighbour there: a router, or the node itself.
     pub next_hop: Option<IpAddr>,
+    /// Whether packets of tasks go without encapsulation; `null` without that setting.
+    pub routed: Option<bool>,
+    /// Why they do not.
+    pub routed_reason: Option<String>,
 }
 
 /// A kernel program.

@@ -173,6 +173,7 @@ impl Assignment {
         });
         let blocks = all.blocks.iter();
         edge::Edge {
+            routed: all.routed,
             addresses: addresses.collect(),
             blocks: blocks.map(|(it, end)| (*it, end.map(|it| it.0))).collect(),
         }

@@ -121,7 +121,7 @@ impl Desired {
     }
 }
 
-/// Encapsulates and decapsulates packets between nodes. The wire format is VXLAN in every case.
+/// Encapsulates and decapsulates packets between nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Encapsulation {
     /// In the eBPF programs if the host and the uplink pass the checks, otherwise by the VXLAN
@@ -130,6 +130,8 @@ pub enum Encapsulation {
     Auto,
     /// In the eBPF programs wherever they can.
     Native,
+    /// As `Auto`, but without encapsulation to the nodes of the same segment, while probes pass.
+    Routed,
     /// By the kernel's VXLAN device.
     Device,
 }

@@ -7,6 +7,7 @@ mod clients;
 mod firewall;
 mod host;
 mod network;
+mod routing;
 mod tables;
 mod tunnel;
 
@@ -18,8 +19,10 @@ use crate::desired::Desired;
 use crate::kernel::bpf::Maps;
 use crate::kernel::tunnel_ping::PingTarget;
 use crate::lower::encryption::OverlayMtu;
-use crate::lower::{Facts, Underlay};
+use crate::lower::routing::{Routing, segment};
+use crate::lower::{self, Facts, Underlay};
 use crate::ports::PortClaims;
+use crate::routing::Paths;
 use crate::tables::MapUsage;
 
 /// Result of one check for one object.
@@ -70,6 +73,10 @@ pub struct CheckInput {
     pub(crate) map_usage: Vec<MapUsage>,
     /// The nftables table that restricts forwarding to tasks, if any.
     pub(crate) guard: Option<String>,
+    /// The uplinks with other nodes on their segments.
+    pub(crate) segments: BTreeSet<String>,
+    pub(crate) routing: Routing,
+    pub(crate) paths: Paths,
     /// Tasks on other nodes to ping through the tunnel.
     pub(crate) targets: Vec<PingTarget>,
     /// Mount point of the BPF file system.
@@ -79,7 +86,7 @@ pub struct CheckInput {
 type Check = fn(&CheckInput) -> Vec<Finding>;
 
 /// The checks, in the order of their output.
-const CHECKS: [Check; 15] = [
+const CHECKS: [Check; 16] = [
     host::kernel,
     host::mounts,
     host::jit,
@@ -92,6 +99,7 @@ const CHECKS: [Check; 15] = [
     network::offloads,
     network::reach,
     tunnel::reach,
+    routing::check,
     network::direct_return,
     firewall::foreign,
     firewall::ports,
@@ -140,6 +148,13 @@ impl CheckInput {
             publishes: !desired.published.is_empty(),
             returns_direct: desired.published.values().any(|it| it.returns_direct),
             claims: PortClaims::of(desired),
+            segments: desired
+                .vteps
+                .iter()
+                .filter_map(|it| segment(desired, facts, *it))
+                .map(ToString::to_string)
+                .collect(),
+            routing: lower::routing::lower(desired, facts),
             tunnel_port: Some(desired.encryption.port).filter(|port| *port > 0),
             gateways,
             guard: facts.guard.as_ref().map(|_| facts.names.table()),

@@ -36,6 +36,7 @@ use crate::record::Record;
 use crate::rejection::{self, Rejections};
 use crate::repair;
 use crate::resolver;
+use crate::routing::{self, Router};
 use crate::status::{Status, Warnings, open_firewalls, port_warnings};
 use crate::tables::{MapUsage, PreviousTables};
 use crate::tampering::{Expected, Tampering, Watched};
@@ -142,6 +143,7 @@ pub struct Dataplane {
     record: Record,
     forwards_for_others: bool,
     next_hops: NextHopCache,
+    router: Router,
     /// Results of the direct return test by node.
     direct: BTreeMap<IpAddr, DirectReturn>,
     startup_finished: bool,
@@ -258,7 +260,7 @@ impl Dataplane {
             firewalls: open_firewalls(&self.names.gateway_prefix()),
             ports: port_warnings(desired, &facts, &mut self.kernel_sockets),
         };
-        self.status.update(desired, &facts, &self.maps);
+        self.update_status(desired, &facts, &index);
         if outcome.problems.is_empty() && truncated.is_empty() {
             self.watched.send_replace(Some(Arc::new(Expected::of(
                 &wanted,
@@ -274,6 +276,21 @@ impl Dataplane {
             repaired,
             ..self.conclude(whole, outcome, rejected)?
         })
+    }
+
+    /// Brings the status up to date, and the candidates for routing, which are a part of it.
+    fn update_status(&mut self, desired: &Desired, facts: &Facts, index: &BTreeMap<LinkName, u32>) {
+        self.status.update(desired, facts, &self.maps);
+        let routing = self.status.check_input.routing.clone();
+        let neighbours = self.status.vteps.iter().filter_map(|(number, address)| {
+            let uplink = routing.nodes.get(address)?.as_ref()?;
+            Some((*number, (*address, *index.get(uplink)?)))
+        });
+        self.router.update(routing::Input {
+            address: desired.address,
+            neighbours: neighbours.collect(),
+            routing,
+        });
     }
 
     /// Puts the problems of a pass into the status.
@@ -378,6 +395,7 @@ impl Dataplane {
             policy: self.policy.clone(),
             identities: self.identities.clone(),
             consumed: self.consumed.clone(),
+            paths: self.router.paths.clone(),
         }
     }
 

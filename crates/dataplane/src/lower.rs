@@ -9,6 +9,7 @@ pub(crate) mod ipsec;
 mod node;
 mod pairs;
 pub(crate) mod resolv_conf;
+pub(crate) mod routing;
 pub(crate) mod settings;
 mod sockets;
 mod tables;

@@ -10,10 +10,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
 use abi::{Address, DropReason, Observer, ProbeRole, TunnelKey, decision, protocol, tcp};
+use model::Carrier;
 
 use crate::kernel::bpf::{TableError, clock_ns, clocks};
 use crate::read::{ReadError, ReadFailure};
 use crate::reader::{Reader, locked};
+use crate::routing::subnet_key;
 use crate::trace::{Outcome, Packet};
 use crate::watch::link_name;
 
@@ -129,8 +131,42 @@ impl Reader {
             let age = Duration::from_nanos(now.saturating_sub(noted.time_ns));
             wall.checked_sub(age).unwrap_or(wall)
         };
-        let read = |noted: &abi::TraceRecord| read(noted, &settings, time(noted));
+        let read = |noted: &abi::TraceRecord| {
+            let mut event = read(noted, &settings, time(noted))?;
+            if noted.decision == decision::REDIRECTED && matches!(event.outcome, Outcome::Uplink(_))
+            {
+                event.outcome = self
+                    .routed(event.packet_out.destination.ip())
+                    .unwrap_or(event.outcome);
+            }
+            Some(event)
+        };
         Ok(noted.iter().filter_map(read).collect())
+    }
+
+    /// The node of a packet that has left without encapsulation.
+    fn routed(&self, destination: IpAddr) -> Option<Outcome> {
+        let net = self
+            .maps
+            .routing
+            .subnets
+            .get(&subnet_key(destination.into()))
+            .ok()??
+            .net;
+        let task = self
+            .maps
+            .endpoints
+            .get(&abi::EndpointKey {
+                net,
+                address: destination.into(),
+            })
+            .ok()??;
+        Some(Outcome::Node {
+            to: *self.status.vteps.get(&task.vtep)?,
+            net,
+            backend: 0,
+            carrier: Carrier::Routed,
+        })
     }
 }
 
@@ -214,7 +250,7 @@ fn outcome(
                 to: key.to.into(),
                 net: key.net,
                 backend: frame.backend(key.net, settings),
-                native: false,
+                carrier: Carrier::Device,
             });
             let lost = Outcome::Unknown("the tunnel's device, with no key");
             (tunnel.unwrap_or(lost), frame.packet())
@@ -226,7 +262,7 @@ fn outcome(
                     to,
                     net,
                     backend: inner.backend(net, settings),
-                    native: true,
+                    carrier: Carrier::Native,
                 };
                 (tunnel, inner.packet())
             }

@@ -6,12 +6,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use abi::{DropReason, DropSample};
+use tokio::sync::watch;
 
 use crate::desired::Desired;
 use crate::doctor::CheckInput;
 use crate::kernel::bpf::{self, Maps, Pins, Samples};
 use crate::kernel_state::{Program, SocketHook};
 use crate::policy::{Identities, Policy};
+use crate::routing::Paths;
 use crate::status::Status;
 use crate::traffic::TrafficReader;
 use crate::watch::link_name;
@@ -26,6 +28,7 @@ pub struct Reader {
     pub(crate) policy: Policy,
     pub(crate) identities: Identities,
     pub(crate) consumed: Arc<Consumed>,
+    pub(crate) paths: watch::Receiver<Paths>,
 }
 
 /// The data that only one read gets from the kernel, which all readers therefore share.
@@ -55,9 +58,14 @@ impl Reader {
     /// Input of [`crate::run_checks`]; `bpffs` is the mount point of the BPF file system.
     #[must_use]
     pub fn check_input(&self, bpffs: PathBuf) -> CheckInput {
-        self.status
+        let input = self
+            .status
             .check_input
-            .completed(bpffs, self.desired.as_ref(), &self.maps)
+            .completed(bpffs, self.desired.as_ref(), &self.maps);
+        CheckInput {
+            paths: self.paths.borrow().clone(),
+            ..input
+        }
     }
 
     /// The status as of the last pass.
@@ -65,6 +73,7 @@ impl Reader {
     pub fn status(&self) -> Status {
         let mut status = self.status.clone();
         status.flow_capacity = self.maps.flows.capacity();
+        status.paths = self.paths.borrow().clone();
         status.programs = self.attached();
         status
     }

@@ -14,6 +14,7 @@ use crate::lower::{self, Facts, Underlay, direct_return, encapsulation};
 use crate::ports;
 use crate::problem::{Problem, ProblemCode};
 use crate::rejection::Object;
+use crate::routing::Paths;
 use crate::tables::MapUsage;
 
 /// Status of the data plane.
@@ -35,6 +36,8 @@ pub struct Status {
     pub device: Option<String>,
     /// Routes to the other nodes, by underlay address.
     pub node_routes: BTreeMap<IpAddr, NodeRoute>,
+    /// The present results of probes for routing without encapsulation.
+    pub paths: Paths,
     /// Interfaces by attached program; for socket hooks, the cgroup.
     pub programs: BTreeMap<&'static str, BTreeSet<String>>,
     /// Host interface of each attachment, by the endpoint's name.

@@ -24,6 +24,8 @@ use abi::{
     vtep,
 };
 
+use model::Carrier;
+
 use crate::policy::{Connection, Judgement};
 
 /// Read access to the maps.
@@ -42,6 +44,10 @@ pub trait Tables {
     fn tunnel(&self, number: u32) -> Option<Address>;
     /// A node by its number; 0 is this node.
     fn vtep(&self, number: u32) -> Option<Vtep>;
+    /// Whether a network's packets of one family go to a node without encapsulation, once they flow.
+    fn is_routed(&self, _node: u32, _net: NetId, _destination: IpAddr) -> bool {
+        false
+    }
     /// A node's number by its underlay address.
     fn node_number(&self, address: Address) -> Option<u32>;
     /// Whether an address belongs to this node.
@@ -125,8 +131,8 @@ pub enum Outcome {
         net: NetId,
         /// The backend encoded in a packet of the mesh, otherwise 0.
         backend: u32,
-        /// Whether the programs encapsulate the packet; otherwise the VXLAN device does.
-        native: bool,
+        /// Never `Auto`.
+        carrier: Carrier,
     },
     /// Sent through this uplink.
     Uplink(u32),
@@ -270,7 +276,16 @@ impl Simulation<'_> {
             return Err(DropReason::NoVtep.into());
         };
         let to = IpAddr::from(there.address);
-        let mut native = there.flags & vtep::NATIVE != 0;
+        let mut carrier = if there.flags & vtep::NATIVE == 0 {
+            Carrier::Device
+        } else if self
+            .tables
+            .is_routed(number, net, self.path.packet.destination.ip())
+        {
+            Carrier::Routed
+        } else {
+            Carrier::Native
+        };
         let sends = |it: &EncryptedNetwork| it.flags & encrypted::SENDS != 0;
         if self.tables.encrypted(net).is_some_and(|it| sends(&it)) {
             let Some(inner) = self.tables.tunnel(number) else {
@@ -279,9 +294,13 @@ impl Simulation<'_> {
             };
             let inner = format!("encrypted, to {}", IpAddr::from(inner));
             self.record("encrypted", network(net), inner);
-            native = own.ifindex != 0;
+            carrier = if own.ifindex == 0 {
+                Carrier::Device
+            } else {
+                Carrier::Native
+            };
         }
-        let carrier = if native { "native" } else { "device" };
+
         self.record(
             "vteps",
             number.to_string(),
@@ -291,7 +310,7 @@ impl Simulation<'_> {
             to,
             net,
             backend,
-            native,
+            carrier,
         })
     }
 

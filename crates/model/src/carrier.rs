@@ -3,8 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// How a node's packets get to other nodes, and are taken from them. On the wire both ways are the
-/// same VXLAN, so nodes may differ.
+/// How a node's packets get to other nodes, and are taken from them. Nodes may differ.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Carrier {
     /// Natively wherever that has been proven to work, else by the device.
@@ -12,22 +11,25 @@ pub enum Carrier {
     Auto,
     /// Natively wherever that is possible: the kernel programs write and remove VXLAN themselves.
     Native,
+    /// As `Auto`, but without encapsulation between such nodes of one Ethernet segment.
+    Routed,
     /// By the kernel's VXLAN device.
     Device,
 }
 
 /// A string that names no carrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a carrier is `auto`, `native` or `device`")]
+#[error("a carrier is `auto`, `native`, `routed` or `device`")]
 pub struct UnknownCarrier;
 
 impl Carrier {
-    /// The name: `auto`, `native` or `device`.
+    /// The name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Auto => "auto",
             Self::Native => "native",
+            Self::Routed => "routed",
             Self::Device => "device",
         }
     }
@@ -40,6 +42,7 @@ impl FromStr for Carrier {
         match name {
             "auto" => Ok(Self::Auto),
             "native" => Ok(Self::Native),
+            "routed" => Ok(Self::Routed),
             "device" => Ok(Self::Device),
             _ => Err(UnknownCarrier),
         }
@@ -58,7 +61,12 @@ mod tests {
 
     #[test]
     fn names_are_read_as_they_are_written() {
-        for carrier in [Carrier::Auto, Carrier::Native, Carrier::Device] {
+        for carrier in [
+            Carrier::Auto,
+            Carrier::Native,
+            Carrier::Routed,
+            Carrier::Device,
+        ] {
             assert_eq!(carrier.to_string().parse(), Ok(carrier));
         }
         assert_eq!("vxlan".parse::<Carrier>(), Err(UnknownCarrier));

@@ -13,6 +13,9 @@ pub struct Edge {
     pub addresses: BTreeMap<IpAddr, Floating>,
     /// The clients that published ports ignore, each until a time in milliseconds since 1970, or for ever.
     pub blocks: BTreeMap<IpNetwork, Option<u64>>,
+    /// Whether the uplinks carry packets of tasks without encapsulation.
+    #[serde(default)]
+    pub routed: bool,
 }
 
 /// A node's part in a floating address.

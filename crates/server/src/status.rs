@@ -40,7 +40,7 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<Status, Refusal> {
         overlay_mtu: state.applied.as_ref().map(|applied| applied.overlay_mtu),
         carrier: kind(device.as_ref()),
         carrier_reason: device,
-        vteps: vteps(&state),
+        vteps: vteps(&state, &kernel.attached.paths),
         encryption: encryption::encryption(agent),
         programs: programs(&kernel.attached),
         topology: topology(&state.load),
@@ -69,12 +69,13 @@ fn kind(device: Option<&String>) -> String {
     kind.to_owned()
 }
 
-fn vteps(state: &agent::State) -> Vec<Vtep> {
+fn vteps(state: &agent::State, paths: &dataplane::Paths) -> Vec<Vtep> {
     let (Some(topology), Some(applied)) = (&state.topology, &state.applied) else {
         return Vec::new();
     };
     let vtep = |(name, node): (&model::NodeName, &topology::Node)| {
         let way = applied.ways.get(&node.address)?;
+        let path = paths.get(&node.address);
         Some(Vtep {
             node: name.to_string(),
             address: node.address,
@@ -82,6 +83,8 @@ fn vteps(state: &agent::State) -> Vec<Vtep> {
             carrier_reason: way.device.clone(),
             interface: way.interface.clone(),
             next_hop: way.next_hop,
+            routed: path.map(Result::is_ok),
+            routed_reason: path.and_then(|it| it.err()).map(|it| it.to_string()),
         })
     };
     topology.nodes.iter().filter_map(vtep).collect()

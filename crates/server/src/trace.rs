@@ -134,10 +134,10 @@ impl<'a> PathFormatter<'a> {
         let (verdict, message) = match outcome {
             Outcome::Task(_) => (TraceVerdict::Deliver, format!("into {task} as {end}")),
             Outcome::Node {
-                to, net, native, ..
+                to, net, carrier, ..
             } => {
                 let (node, net) = (self.names.node(to), self.names.network(net.0));
-                let carrier = if native { "native" } else { "device" };
+
                 let message =
                     format!("to node {node} through network {net} by carrier {carrier} as {end}");
                 (TraceVerdict::Tunnel, message)

@@ -198,10 +198,10 @@ fn reason(number: u32) -> DropReason {
 /// Converts a number to an action.
 #[inline(always)]
 fn action(number: u32) -> Action {
-    if number > Action::Routed as u32 {
+    if number > Action::Consumed as u32 {
         return Action::Undecided;
     }
-    // SAFETY: the type is `repr(u32)`, and its numbers are all those up to that of `Routed`, as a test
+    // SAFETY: the type is `repr(u32)`, and its numbers are all those up to that of `Consumed`, as a test
     // below says.
     unsafe { core::mem::transmute::<u32, Action>(number) }
 }
@@ -267,11 +267,12 @@ mod tests {
             Action::Redirected,
             Action::Undecided,
             Action::Routed,
+            Action::Consumed,
         ];
         for (number, wanted) in (0..).zip(all) {
             assert_eq!(action(number), wanted);
         }
-        assert_eq!(action(7), Action::Undecided);
+        assert_eq!(action(8), Action::Undecided);
         assert_eq!(reason(u32::MAX), DropReason::NotReady);
     }
 

@@ -47,7 +47,7 @@ pub struct Spec {
     pub vtep: Family,
     /// Clients behind the underlay's router, besides `client`, which is on the underlay itself.
     pub outsiders: Vec<Outsider>,
-    /// The `carrier` setting of nodes in the topology, by name: `auto`, `native` or `device`. Other
+    /// The `carrier` setting of nodes in the topology, by name: `auto`, `native`, `routed` or `device`. Other
     /// nodes have no setting.
     #[serde(default)]
     pub carriers: BTreeMap<String, String>,

@@ -59,7 +59,7 @@ pub struct Node {
     /// Its blocks of the gateway pool.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gateway: Vec<String>,
-    /// `auto`, `native` or `device`.
+    /// `auto`, `native`, `routed` or `device`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub carrier: Option<String>,
 }

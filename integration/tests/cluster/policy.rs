@@ -1,8 +1,11 @@
 //! Network policy in a cluster: from an audit to enforcement, between nodes, and without managers.
 
-use anyhow::Result;
+use std::net::SocketAddr;
+
+use anyhow::{Context, Result};
 use integration::lab::{Lab, Mode, Spec};
-use integration::{can_make_labs, image};
+use integration::probe::{self, Transport};
+use integration::{can_make_labs, image, netns, wait};
 
 use super::run_in;
 
@@ -99,5 +102,54 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         netctl stack deploy shop; soon refused shop_api web; soon refused shop_api near; gets shop_web web
         "#;
     run(&lab, script)?;
+    lab.down()
+}
+
+#[test]
+fn policy_holds_in_a_routed_cluster() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("unwrapped"), 2)
+    })?;
+    lab.netctl("n1", &["network", "create", "--attachable", "plain"])?;
+    lab.serve_web(
+        1,
+        &[
+            "--network=plain",
+            "--constraint=node.hostname==n2",
+            "--allow-from=container:friend",
+        ],
+    )?;
+    let (friend, other) = (
+        lab.attach("n1", "plain", "friend")?,
+        lab.attach("n1", "plain", "other")?,
+    );
+    let all = lab.ask("n2", "endpoints")?;
+    let mut web = all
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|it| it["Node"] == "n2" && it["Network"] == "plain");
+    let address = web.find_map(|it| it["Addresses"][0].as_str()?.split('/').next()?.parse().ok());
+    let target = SocketAddr::new(address.with_context(|| all.to_string())?, 8080);
+    let ask = |client: &str| netns::inside(client, || probe::ask(Transport::Tcp, target));
+    let judged = || {
+        ask(&friend.namespace)?.answered()?;
+        ask(&other.namespace)?.refused().map(drop)
+    };
+    wait::until(super::REPLACED, "the policy holds", || judged().is_ok())?;
+    lab.netctl("n1", &["cluster", "update", "--routed"])?;
+    crate::routed::wait_routed(&lab, judged)?;
+    let is_routed = || {
+        lab.netctl("n2", &["status"])
+            .is_ok_and(|it| it.contains("routed to 1 of 1"))
+    };
+    wait::until(super::REPLACED, "status names the path", is_routed)?;
+    lab.netctl("n1", &["cluster", "update", "--routed=false"])?;
+    wait::until(super::REPLACED, "the setting is off", || !is_routed())?;
+    judged()?;
     lab.down()
 }

@@ -197,7 +197,9 @@ fn check(
         place(after.destination, after.destination_port),
     );
     if let Outcome::Node {
-        to, native: true, ..
+        to,
+        carrier: model::Carrier::Native,
+        ..
     } = simulated.outcome
         && destination == SocketAddr::new(to, view.contents.settings.data_path_port)
     {

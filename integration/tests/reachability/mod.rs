@@ -138,6 +138,17 @@ fn reachability_from_native_to_device_with_direct_return() -> Result<()> {
     })
 }
 
+#[test]
+fn reachability_without_encapsulation() -> Result<()> {
+    try_everything(Setup {
+        name: "reachrouted",
+        vtep: Family::V4,
+        translated: Translated::PerPacket,
+        carriers: ["routed"; 3],
+        returns: "via",
+    })
+}
+
 fn try_everything(setup: Setup) -> Result<()> {
     if !can_make_labs() {
         return Ok(());

@@ -208,6 +208,12 @@ pub(crate) struct Common {
     /// Encrypt traffic between nodes on all networks, including ingress
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encrypted: Option<bool>,
+    /// Send packets of tasks without VXLAN between nodes on one Ethernet segment
+    ///
+    /// Each pair of nodes is probed, and uses VXLAN while probes fail. Any machine on the segment that can use a node's
+    /// Ethernet address can pose as its tasks. Published ports and encrypted networks keep VXLAN.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    routed: Option<bool>,
     /// Store in which managers register their addresses for `netctl cluster join URL`; '' for none
     ///
     /// SCHEME://HOST[:PORT],.../PREFIX, where SCHEME is consul, consul+https, etcd, etcd+https or zk. The store holds
@@ -229,6 +235,7 @@ impl Common {
             heartbeat_ms: self.dispatcher_heartbeat,
             autolock: self.autolock,
             encrypted: self.encrypted,
+            routed: self.routed,
             discovery: self.discovery,
             ..ClusterSpec::default()
         }

@@ -34,6 +34,7 @@ impl Shown for Membership {
                     data_path_port: Some(4789),
                     autolock: Some(false),
                     encrypted: Some(false),
+                    routed: None,
                     heartbeat_ms: None,
                     discovery: None,
                 },
@@ -127,6 +128,7 @@ pub(crate) fn describe(membership: &Membership) -> Vec<String> {
                 cell::span(Duration::from_secs(validity))
             ),
         ]);
+        lines.extend(spec.routed.map(|it| format!("Routed:\t{}", cell::flag(it))));
         lines.extend(
             spec.discovery
                 .iter()

@@ -1,5 +1,6 @@
 //! The node as a whole: one page for people, problems and what is missing with them.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::SystemTime;
 
@@ -34,6 +35,8 @@ impl Shown for Status {
                 address: Ipv4Addr::new(192, 0, 2, 12).into(),
                 carrier: "device".to_owned(),
                 carrier_reason: Some("there is no route".to_owned()),
+                routed: None,
+                routed_reason: None,
                 interface: None,
                 next_hop: None,
             }],
@@ -154,7 +157,29 @@ fn carrier(status: &Status) -> String {
             format!("; to {}: {carrier}", vtep.node)
         });
     let all = because(&status.carrier, &status.carrier_reason);
-    std::iter::once(all).chain(exceptions).collect()
+    let count = status
+        .vteps
+        .iter()
+        .filter(|it| it.routed == Some(true))
+        .count();
+    let routed =
+        (count > 0).then(|| format!("; routed to {count} of {} nodes", status.vteps.len()));
+    let mut others = BTreeMap::<_, Vec<_>>::new();
+    for (reason, node) in status
+        .vteps
+        .iter()
+        .filter_map(|it| Some((it.routed_reason.as_ref()?, it.node.as_str())))
+    {
+        others.entry(reason).or_default().push(node);
+    }
+    let others = others
+        .iter()
+        .map(|(reason, nodes)| format!("; not routed to {} ({reason})", nodes.join(", ")));
+    std::iter::once(all)
+        .chain(exceptions)
+        .chain(routed)
+        .chain(others)
+        .collect()
 }
 
 fn topology(topology: &Topology, now: SystemTime) -> String {

@@ -211,6 +211,7 @@ fn attached(status: Status, topology: Option<&Topology>) -> Attached {
             .collect::<BTreeMap<_, _>>(),
         flow_capacity: u64::from(status.flow_capacity),
         maps: status.map_usage,
+        paths: status.paths,
     }
 }
 

@@ -41,6 +41,7 @@ impl Part<'_> {
         desired.encapsulation = match this.carrier {
             model::Carrier::Auto => Encapsulation::Auto,
             model::Carrier::Native => Encapsulation::Native,
+            model::Carrier::Routed => Encapsulation::Routed,
             model::Carrier::Device => Encapsulation::Device,
         };
         desired.data_path_port = data_path_port.get();

@@ -66,6 +66,7 @@ const PROGRAMS: &[Program] = &[
     ),
     // This kernel has bonds and VLANs.
     ("uplinks", INTEGRATION, NODES, &["stacked_uplink"]),
+    ("routed", INTEGRATION, NODES, &["routing_takes_packets"]),
     // Programs on this kernel decapsulate only packets of the underlay's family.
     ("offloads", INTEGRATION, NODES, &["offloads_work_natively"]),
     // Without the variants for classic tc, which is used here anyway.

@@ -93,6 +93,9 @@ pub struct ClusterSpec {
     /// Whether all networks are encrypted between nodes; `false` by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<bool>,
+    /// Whether nodes on one Ethernet segment send packets of tasks without encapsulation; `false` is left out of answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routed: Option<bool>,
     /// Milliseconds between two heartbeats of a node. The default of 5,000 is left out of answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heartbeat_ms: Option<u64>,

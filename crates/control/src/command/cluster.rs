@@ -6,6 +6,7 @@ use formats::Format;
 use model::NetworkName;
 use model::spec::{ClusterSpec, Labels, NetworkSpec, Role, parse_name};
 
+use super::edge::set_routed;
 use super::{CommandError, check_version, create_network};
 use crate::allocator::Allocator;
 use crate::ca::{JoinSecret, Signer};
@@ -29,6 +30,7 @@ pub fn create_cluster(
     }
     let pools: Vec<_> = cluster.spec.pools.iter().map(ToString::to_string).collect();
     draft.raise(first.description.newest_format().min(Format::NEWEST));
+    set_routed(draft, cluster.spec.routed)?;
     draft.put(cluster);
     draft.put(first);
     let ingress = create_network(
@@ -71,6 +73,7 @@ pub fn update_cluster(
         return Err(CommandError::Fixed);
     }
     check_version(&*cluster, version)?;
+    set_routed(draft, spec.routed)?;
     let key = draft.new_unlock_key();
     draft.change(cluster.id, |cluster: &mut Cluster| {
         let unlock = &mut cluster.trust.unlock;

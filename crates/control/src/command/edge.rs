@@ -158,6 +158,17 @@ pub fn unblock(draft: &mut Draft, prefix: IpNetwork) -> Result<(), CommandError>
     })
 }
 
+/// Passes the cluster's setting on to the nodes.
+pub(super) fn set_routed(draft: &mut Draft, routed: bool) -> Result<(), CommandError> {
+    if draft.get::<Edge>(Edge::ID).is_some_and(|it| it.routed) == routed {
+        return Ok(());
+    }
+    change(draft, |edge| {
+        edge.routed = routed;
+        Ok(())
+    })
+}
+
 fn change<T>(
     draft: &mut Draft,
     change: impl FnOnce(&mut Edge) -> Result<T, BadEdge>,
@@ -173,6 +184,7 @@ fn change<T>(
             meta: Meta::default(),
             addresses: BTreeMap::new(),
             blocks: BTreeMap::new(),
+            routed: false,
         },
     };
     let now = draft.time();

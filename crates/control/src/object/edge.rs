@@ -19,6 +19,9 @@ pub struct Edge {
     pub addresses: BTreeMap<IpAddr, FloatingAddress>,
     /// Blocked prefixes, each with the end of its block. Expired ones stay until the next change.
     pub blocks: BTreeMap<IpNetwork, Option<Time>>,
+    /// A copy of the cluster's setting: that object has keys, and no worker gets it.
+    #[serde(default)]
+    pub routed: bool,
 }
 
 impl Edge {

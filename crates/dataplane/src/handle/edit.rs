@@ -140,7 +140,16 @@ impl Dataplane {
         }
     }
 
-    fn refresh_status(&mut self, Applied { desired, facts, .. }: &Applied, edit: &Edit) {
+    fn refresh_status(
+        &mut self,
+        Applied {
+            desired,
+            facts,
+            index,
+            ..
+        }: &Applied,
+        edit: &Edit,
+    ) {
         let is_indirect = |it: &DirectReturn| *it != DirectReturn::Works;
         if edit.has_other_ports
             || !edit.published.is_empty() && facts.direct.values().any(is_indirect)
@@ -154,8 +163,12 @@ impl Dataplane {
                 self.warnings.firewalls = open_firewalls(&self.names.gateway_prefix());
             }
         }
-        if edit.has_other_ports || edit.has_other_nodes || !edit.tasks.is_empty() {
-            self.status.update(desired, facts, &self.maps);
+        if edit.has_other_ports
+            || edit.has_other_nodes
+            || !edit.tasks.is_empty()
+            || !edit.networks.is_empty()
+        {
+            self.update_status(desired, facts, index);
         }
     }
 }

@@ -20,6 +20,7 @@ use crate::ports::KernelSockets;
 use crate::problem::{Problem, ProblemCode};
 use crate::reader::Consumed;
 use crate::record::Record;
+use crate::routing::Router;
 use crate::status::{Status, Warnings};
 use crate::tables::PreviousTables;
 use crate::tampering::Watched;
@@ -74,6 +75,7 @@ impl Dataplane {
             names,
             netlink: Netlink::open().map_err(refused)?,
             programs,
+            router: Router::start(maps.routing.clone(), Netlink::open().map_err(refused)?),
             maps: Arc::new(maps),
             consumed: Arc::new(Consumed::new(samples)),
             record,

@@ -101,7 +101,7 @@ fn icmp(mac: Mac, source: Ipv6Addr, group: Ipv6Addr, mut message: Vec<u8>) -> Ve
 }
 
 /// A packet socket on an interface that receives the frames of one type; none for 0.
-fn open(index: u32, kind: u16) -> io::Result<OwnedFd> {
+pub(crate) fn open(index: u32, kind: u16) -> io::Result<OwnedFd> {
     const LENGTH: libc::socklen_t = 20;
     const _: () = assert!(size_of::<libc::sockaddr_ll>() == 20);
     let socket = socket_with(

@@ -86,7 +86,11 @@ fn tunnel_is_parsed_for_both_encapsulations() {
             to: "192.0.2.2".parse().unwrap(),
             net: NetId(INGRESS),
             backend: 7,
-            native,
+            carrier: if native {
+                Carrier::Native
+            } else {
+                Carrier::Device
+            },
         };
         assert_eq!(seen.outcome, expected);
         assert_eq!(

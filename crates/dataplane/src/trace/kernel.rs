@@ -15,6 +15,7 @@ use crate::kernel::bpf::{Maps, TableError, now_ns};
 use crate::policy::{Connection, Identities, Judgement, Policy};
 use crate::read::{ReadError, ReadFailure};
 use crate::reader::Reader;
+use crate::routing::{Paths, subnet_key};
 use crate::watch::link_index;
 
 /// Origin of a packet, in terms of the desired state.
@@ -53,6 +54,7 @@ struct Kernel<'a> {
     maps: &'a Maps,
     policy: &'a Policy,
     identities: &'a Identities,
+    paths: Paths,
     error: RefCell<Option<TableError>>,
 }
 
@@ -67,6 +69,7 @@ impl Reader {
             maps: &self.maps,
             policy: &self.policy,
             identities: &self.identities,
+            paths: self.paths.borrow().clone(),
             error: RefCell::new(None),
         };
         let path = simulate(&kernel, entry, packet);
@@ -113,6 +116,25 @@ impl Kernel<'_> {
 }
 
 impl Tables for Kernel<'_> {
+    fn is_routed(&self, node: u32, net: NetId, destination: IpAddr) -> bool {
+        let maps = &self.maps.routing;
+        let subnet = self.read(maps.subnets.get(&subnet_key(destination.into())));
+        let lease = self.read(maps.leases.get(&abi::LeaseKey {
+            node,
+            net,
+            is_v6: destination.is_ipv6().into(),
+        }));
+        let path = self
+            .vtep(node)
+            .and_then(|it| self.paths.get(&it.address.into()));
+        subnet
+            == Some(abi::Subnet {
+                net,
+                is_draining: 0,
+            })
+            && (path == Some(&Ok(())) || lease.is_some_and(|it| it.until_ns > self.now_ns()))
+    }
+
     fn settings(&self) -> Option<Settings> {
         self.read(self.maps.settings.get(&0))
     }

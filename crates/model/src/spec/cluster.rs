@@ -43,6 +43,9 @@ pub struct ClusterSpec {
     /// URL of the store in which managers register their addresses; empty if there is none.
     #[serde(default)]
     pub discovery: String,
+    /// Whether nodes on one Ethernet segment send packets of tasks without encapsulation.
+    #[serde(default)]
+    pub routed: bool,
 }
 
 impl Default for ClusterSpec {
@@ -69,6 +72,7 @@ impl Default for ClusterSpec {
             encrypted: false,
             docker: String::new(),
             discovery: String::new(),
+            routed: false,
         }
     }
 }

@@ -357,6 +357,8 @@ pub struct Attached {
     pub flow_capacity: u64,
     /// Usage of the other maps.
     pub maps: Vec<dataplane::MapUsage>,
+    /// The results of probes for routing without encapsulation.
+    pub paths: dataplane::Paths,
 }
 
 /// A task's attachment as it is in the kernel.

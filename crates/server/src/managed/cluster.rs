@@ -291,6 +291,7 @@ fn cluster(manager: &Manager) -> Option<Cluster> {
             data_path_port: Some(spec.data_path_port.get()),
             autolock: Some(spec.autolock),
             encrypted: Some(spec.encrypted),
+            routed: spec.routed.then_some(true),
             // Clients before 0.9 refuse the field.
             heartbeat_ms: (spec.heartbeat != spec::ClusterSpec::default().heartbeat)
                 .then(|| u64::try_from(spec.heartbeat.as_millis()).unwrap_or(u64::MAX)),
@@ -328,6 +329,7 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
         data_path_port,
         autolock,
         encrypted,
+        routed,
         heartbeat_ms,
         discovery,
         docker,
@@ -340,6 +342,7 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
     spec.docker = docker.unwrap_or(spec.docker);
     spec.heartbeat = heartbeat_ms.map_or(spec.heartbeat, Duration::from_millis);
     spec.encrypted = encrypted.unwrap_or(spec.encrypted);
+    spec.routed = routed.unwrap_or(spec.routed);
     spec.autolock = autolock.unwrap_or(spec.autolock);
     spec.labels = labels.unwrap_or(spec.labels);
     spec.task_history = task_history.unwrap_or(spec.task_history);

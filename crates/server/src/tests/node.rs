@@ -284,7 +284,7 @@ fn path(packet: dataplane::trace::Packet) -> dataplane::trace::PacketPath {
             to: ip("192.0.2.12"),
             net: dataplane::NetId(4097),
             backend: 0,
-            native: false,
+            carrier: model::Carrier::Device,
         },
         packet: dataplane::trace::Packet {
             destination: place("10.0.1.12:8080"),
@@ -419,6 +419,7 @@ fn attached() -> Attached {
         endpoints: BTreeMap::from([("web-1".to_owned(), interface)]),
         flow_capacity: 65_536,
         maps: Vec::new(),
+        paths: BTreeMap::new(),
     }
 }
 

@@ -227,6 +227,9 @@ impl NodeAgent {
         let mut desired = desired;
         desired::spare(&mut desired, &self.desired_state.host);
         desired.blocked = blocked;
+        if self.edge.get().routed {
+            desired.encapsulation = dataplane::Encapsulation::Routed;
+        }
         desired.floating = self.edge.get().addresses.keys().copied().collect();
         desired.encryption = (*self.desired_state.encryption).clone();
         desired.ingress_from = self.config.ingress_from.iter().collect();

@@ -6,7 +6,7 @@ use abi::hash::murmur3_32;
 use abi::{Address, Algorithm, Flow, FlowKey, Service, Vtep, delivery};
 
 use super::flows::{clock_ns, source_node};
-use super::object::Maps;
+use super::maps::Maps;
 use super::table::{Plain, Table, TableError};
 use crate::backend_table::BackendTable;
 use crate::names::LinkName;

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use abi::{Flow, FlowKey, Load, Seen, Side, delivery};
 
-use super::object::Maps;
+use super::maps::Maps;
 use super::table::{Table, TableError};
 
 /// Time between the expiry of an entry and its removal, so that no program is still using it.

@@ -6,7 +6,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::object::{LoadError, Maps, OBJECT, PINNED, Programs};
+use super::maps::{Maps, PINNED};
+use super::object::{LoadError, OBJECT, Programs};
 use super::pins::{self, PinError, Pins};
 use super::sys;
 use super::table::{Plain, Table};

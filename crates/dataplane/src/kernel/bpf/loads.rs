@@ -10,7 +10,7 @@ use std::os::fd::AsFd;
 use abi::{Correction, Flow, FlowKey, Load, RemoteLoad, Seen};
 
 use super::flows::owns_state;
-use super::object::Maps;
+use super::maps::Maps;
 use super::sys;
 use super::table::{TableError, slice};
 

@@ -5,7 +5,6 @@ use std::error::Error;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
-use abi::{DropCounter, DropReason};
 use aya::maps::{MapError, RingBuf};
 use aya::programs::{CgroupSock, CgroupSockAddr, ProgramError, SchedClassifier, SockOps};
 use aya::{Ebpf, EbpfError, EbpfLoader, Pod};
@@ -14,57 +13,16 @@ use super::attach::{AttachError, AttachMethod, PinnedLink};
 use super::cgroup::{self, CgroupError};
 use super::encapsulation;
 use super::growth::GROWING;
+use super::maps::{Maps, PINNED, open};
 use super::pins::{self, PinError, Pins};
 use super::program_cache::ProgramCache;
 use super::sys;
-use super::table::{CpuTable, Plain, Table, TableError};
+use super::table::TableError;
 use crate::kernel::requirements;
 use crate::kernel_state::{Program, SocketHook};
 
 /// The object with all programs, built by `cargo xtask build`.
 pub(super) static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("NETD_EBPF_OBJECT"));
-
-/// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 38] = [
-    "ADDRESSES",
-    "AFFINITIES",
-    "ALLOWED",
-    "BACKENDS",
-    "CHANGED",
-    "CONNECTED",
-    "CURSORS",
-    "DATAGRAMS",
-    "DENIALS",
-    "DROPS",
-    "EMBRYOS",
-    "ENCRYPTED",
-    "ENDPOINTS",
-    "FLOWS",
-    "FRAGMENTS",
-    "IDENTITIES",
-    "IFACES",
-    "LATER_DROPS",
-    "LOADS",
-    "LOCALITIES",
-    "NETNS",
-    "NETWORKS",
-    "PICKS",
-    "PREFIXES",
-    "PROBE",
-    "PUBLISHED",
-    "RATES",
-    "REPLIES",
-    "RULES",
-    "SAMPLES",
-    "SERVICES",
-    "SETTINGS",
-    "SIGHTINGS",
-    "TRAFFIC",
-    "TUNNELS",
-    "UNCONNECTED",
-    "VTEPS",
-    "VTEP_IDS",
-];
 
 /// The LRU maps, with their minimum capacity as in the object.
 const LRU_MAPS: [(&str, u32); 7] = [
@@ -132,54 +90,6 @@ pub(crate) struct Programs {
     /// Every pinned map, kept open to recreate deleted pins.
     maps: Vec<(&'static str, OwnedFd)>,
     native: Result<(), String>,
-}
-
-/// Every map.
-#[derive(Debug)]
-pub(crate) struct Maps {
-    pub(crate) settings: Table<u32, abi::Settings>,
-    pub(crate) ifaces: Table<u32, abi::Iface>,
-    /// Translated destinations of connected sockets, in socket-local storage.
-    pub(crate) connected: OwnedFd,
-    /// Socket cookies of connected UDP sockets to backends.
-    pub(crate) datagrams: Table<u64, u32>,
-    /// Namespace cookie to namespace.
-    pub(crate) netns: Table<u64, abi::Netns>,
-    pub(crate) networks: Table<abi::NetId, abi::Network>,
-    pub(crate) encrypted: Table<abi::NetId, abi::EncryptedNetwork>,
-    /// The nodes' addresses inside the encrypted underlay.
-    pub(crate) tunnels: Table<u32, abi::Address>,
-    pub(crate) endpoints: Table<abi::EndpointKey, abi::Endpoint>,
-    /// Time of the last change of `ifaces`, `endpoints` or `published`, in nanoseconds of the
-    /// monotonic clock.
-    pub(crate) changed: Table<u32, u64>,
-    pub(crate) vteps: Table<u32, abi::Vtep>,
-    pub(crate) vtep_ids: Table<abi::Address, u32>,
-    pub(crate) addresses: Table<abi::Address, u32>,
-    pub(crate) services: Table<abi::ServiceKey, abi::Service>,
-    pub(crate) published: Table<abi::PublishedKey, abi::Service>,
-    pub(crate) cursors: Table<u32, u32>,
-    pub(crate) backend_tables: Table<u32, u32>,
-    pub(crate) backends: Table<u32, abi::Backend>,
-    pub(crate) loads: Table<u32, abi::Load>,
-    pub(crate) localities: Table<abi::AffinityKey, abi::Locality>,
-    pub(crate) flows: Table<abi::FlowKey, abi::Flow>,
-    pub(crate) embryos: Table<abi::FlowKey, abi::Flow>,
-    pub(crate) drops: CpuTable<DropCounter>,
-    /// Counters of the drop reasons that do not fit into `drops`.
-    pub(crate) later_drops: CpuTable<DropCounter>,
-    /// Clients allowed to connect to published ports; the values are unused.
-    pub(crate) allowed: Table<abi::AllowedKey, u32>,
-    pub(crate) identities: Table<abi::EndpointKey, abi::Identity>,
-    /// Rules of the network policy; the values are unused.
-    pub(crate) rules: Table<abi::RuleKey, u32>,
-    pub(crate) prefixes: Table<abi::PrefixKey, abi::Identity>,
-    pub(crate) denials: Table<abi::DenialKey, abi::DenialCount>,
-    pub(crate) traffic: Table<abi::TrafficKey, abi::TrafficCount>,
-    /// Filter for packets to trace.
-    pub(crate) probe: Table<u32, abi::Probe>,
-    /// The program that adds to `loads` on behalf of user space.
-    pub(super) correct: OwnedFd,
 }
 
 /// Ring buffers with samples of single packets.
@@ -481,62 +391,6 @@ impl Programs {
             .get(&program)
             .expect("every program was loaded")
     }
-}
-
-impl Maps {
-    fn open(pins: &Pins, correct: OwnedFd) -> Result<Self, TableError> {
-        Ok(Self {
-            settings: table(pins, "SETTINGS")?,
-            ifaces: table(pins, "IFACES")?,
-            connected: open(pins, "CONNECTED")?,
-            datagrams: table(pins, "DATAGRAMS")?,
-            netns: table(pins, "NETNS")?,
-            networks: table(pins, "NETWORKS")?,
-            encrypted: table(pins, "ENCRYPTED")?,
-            tunnels: table(pins, "TUNNELS")?,
-            endpoints: table(pins, "ENDPOINTS")?,
-            changed: table(pins, "CHANGED")?,
-            vteps: table(pins, "VTEPS")?,
-            vtep_ids: table(pins, "VTEP_IDS")?,
-            addresses: table(pins, "ADDRESSES")?,
-            services: table(pins, "SERVICES")?,
-            published: table(pins, "PUBLISHED")?,
-            cursors: table(pins, "CURSORS")?,
-            backend_tables: table(pins, "PICKS")?,
-            backends: table(pins, "BACKENDS")?,
-            loads: table(pins, "LOADS")?,
-            localities: table(pins, "LOCALITIES")?,
-            flows: table(pins, "FLOWS")?,
-            embryos: table(pins, "EMBRYOS")?,
-            drops: CpuTable::new("DROPS", open(pins, "DROPS")?)?,
-            later_drops: CpuTable::new("LATER_DROPS", open(pins, "LATER_DROPS")?)?,
-            allowed: table(pins, "ALLOWED")?,
-            identities: table(pins, "IDENTITIES")?,
-            rules: table(pins, "RULES")?,
-            prefixes: table(pins, "PREFIXES")?,
-            denials: table(pins, "DENIALS")?,
-            traffic: table(pins, "TRAFFIC")?,
-            probe: table(pins, "PROBE")?,
-            correct,
-        })
-    }
-
-    /// The per-CPU counters of a drop reason.
-    pub(crate) fn dropped(&self, reason: DropReason) -> Result<Vec<DropCounter>, TableError> {
-        let number = reason as u32;
-        match number.checked_sub(DropReason::EARLY) {
-            Some(later) => self.later_drops.get(later),
-            None => self.drops.get(number),
-        }
-    }
-}
-
-fn table<K: Plain, V: Plain>(pins: &Pins, name: &'static str) -> Result<Table<K, V>, TableError> {
-    Table::new(name, open(pins, name)?)
-}
-
-fn open(pins: &Pins, name: &'static str) -> Result<OwnedFd, TableError> {
-    sys::object_get(&pins.maps().join(name)).map_err(|_| TableError::Missing(name))
 }
 
 impl Samples {

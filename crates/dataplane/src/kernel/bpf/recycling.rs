@@ -13,7 +13,8 @@ use std::{env, fs, io};
 use aya::maps::{Map, MapData, MapType, RingBuf};
 use aya::programs::ProgramInfo;
 
-use super::object::{OBJECT, PINNED};
+use super::maps::PINNED;
+use super::object::OBJECT;
 use super::program_cache::ProgramCache;
 use super::table::slice;
 use super::{filesystem, sys};

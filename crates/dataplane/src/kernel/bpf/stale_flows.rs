@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use abi::{Backend, Flow, FlowKey, Side, backend_state, delivery, protocol};
 
 use super::flows::{flow_entries, opposite_key, owns_state};
-use super::object::Maps;
+use super::maps::Maps;
 use super::table::TableError;
 use crate::tables::Balancer;
 

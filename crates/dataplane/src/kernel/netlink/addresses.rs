@@ -130,7 +130,28 @@ impl Netlink {
     /// The permanent neighbours of every interface.
     pub(crate) async fn neighbours(&self) -> Result<Vec<LinkNeighbour>, NetlinkError> {
         let messages = collect("list neighbours", self.handle.neighbours().get().execute()).await?;
-        Ok(messages.iter().filter_map(read_neighbour).collect())
+        let permanent = messages
+            .iter()
+            .filter(|it| it.header.state == NeighbourState::Permanent);
+        Ok(permanent.filter_map(read_neighbour).collect())
+    }
+
+    /// The neighbours on one interface whose Ethernet addresses are known.
+    pub(crate) async fn resolved_neighbours(
+        &self,
+        index: u32,
+    ) -> Result<Vec<LinkNeighbour>, NetlinkError> {
+        let mut request = self.handle.neighbours().get();
+        request
+            .message_mut()
+            .attributes
+            .push(NeighbourAttribute::IfIndex(index));
+        let messages = collect("list neighbours", request.execute()).await?;
+        Ok(messages
+            .iter()
+            .filter_map(read_neighbour)
+            .filter(|it| it.index == index)
+            .collect())
     }
 
     pub(crate) async fn put_neighbour(
@@ -201,9 +222,6 @@ fn read_address(message: &AddressMessage) -> Option<LinkAddress> {
 }
 
 fn read_neighbour(message: &NeighbourMessage) -> Option<LinkNeighbour> {
-    if message.header.state != NeighbourState::Permanent {
-        return None;
-    }
     let mut address = None;
     let mut mac = None;
     for attribute in &message.attributes {

@@ -1,0 +1,142 @@
+//! Routing without encapsulation, and its fallback to VXLAN.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use integration::lab::demo::{self, PROBE};
+use integration::lab::{Family, Lab};
+use integration::probe::{self, PersistentConnection};
+use integration::{can_make_labs, command, netns, wait};
+
+use crate::encapsulation::{far, ip, load, transfer, up, way};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Replaces the rules of the switch.
+pub(super) fn filter(lab: &Lab, rules: &str) -> Result<String> {
+    let table = format!(
+        "flush ruleset; table inet switch {{ chain ports {{ type filter hook forward priority 0; {rules}; }}; }}"
+    );
+    command::run_inside(&lab.namespace("wire"), "nft", &[table])
+}
+
+/// Repeats `traffic` until the switch sees none of it in VXLAN.
+pub(super) fn wait_routed(lab: &Lab, traffic: impl Fn() -> Result<()>) -> Result<()> {
+    let mut result = Ok(false);
+    wait::until(TIMEOUT, "traffic without VXLAN", || {
+        result =
+            filter(lab, "udp dport 4789 counter; meta l4proto != udp counter").and_then(|_| {
+                traffic()?;
+                let rules = command::run_inside(&lab.namespace("wire"), "nft", &["list ruleset"])?;
+                Ok(rules.contains("4789 counter packets 0 ")
+                    && !rules.contains("udp counter packets 0 "))
+            });
+        !matches!(result, Ok(false))
+    })?;
+    result.map(drop)
+}
+
+fn wait_no_answer(lab: &Lab) -> Result<()> {
+    wait::until(TIMEOUT, "n1 reports lost probes", || {
+        way(lab, "n1").is_ok_and(|it| it["RoutedReason"].to_string().contains("no answer"))
+    })
+}
+
+fn set_carrier(lab: &mut Lab, carrier: &str) -> Result<()> {
+    let mut topology = demo::topology(lab);
+    topology.node[1].carrier = Some(carrier.to_owned());
+    lab.apply_topology(&topology)
+}
+
+#[test]
+fn routing_is_switched_and_netd_killed_without_loss() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = up("routed", Family::V4, &["routed", "auto"])?;
+    let running = load(&lab)?;
+    wait_no_answer(&lab)?;
+    set_carrier(&mut lab, "routed")?;
+    wait_routed(&lab, || transfer(&lab))?;
+    for send in [&[][..], &["--send"]] {
+        wait::until(TIMEOUT, "trace names the path", || {
+            lab.netctl("n1", &[&["trace", PROBE, "web-2:8080"], send].concat())
+                .is_ok_and(|it| it.contains("carrier routed"))
+        })?;
+    }
+    lab.kill("n1")?;
+    transfer(&lab)?;
+    lab.start("n1")?;
+    wait_routed(&lab, || transfer(&lab))?;
+    set_carrier(&mut lab, "auto")?;
+    wait_no_answer(&lab)?;
+    running.wait_for_more(20)?;
+    running.stop_without_errors()?;
+    // It counts the packets that n2 did not take.
+    let rules = command::run_inside(&lab.namespace("n2"), "nft", &["list ruleset"])?;
+    assert!(rules.contains("counter packets 0 bytes 0 drop"), "{rules}");
+    lab.down()
+}
+
+#[test]
+fn routing_falls_back_while_the_segment_drops_its_packets() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = up("fallback", Family::V6, &["routed"; 2])?;
+    let target = far(&lab, Family::V4)?;
+    let mut open = netns::inside(&lab.namespace(PROBE), || {
+        PersistentConnection::connect(target)
+    })??;
+    for rule in [
+        "ip saddr 10.0.0.0/8 drop",
+        "ip saddr 10.0.0.0/8 ip length > 1400 drop",
+    ] {
+        wait_routed(&lab, || transfer(&lab))?;
+        filter(&lab, rule)?;
+        wait_no_answer(&lab)?;
+        open.ask().context(rule)?;
+        transfer(&lab).context(rule)?;
+    }
+    wait::until(TIMEOUT, "doctor has a remedy", || {
+        lab.ask("n1", "doctor")
+            .is_ok_and(|it| it.to_string().contains("source address check"))
+    })?;
+    wait_routed(&lab, || transfer(&lab))?;
+    ip(&lab, "n2", "link set eth0 address 02:00:00:00:00:77")?;
+    ip(&lab, "n1", "neigh flush dev eth0")?;
+    wait::until(TIMEOUT, "n2 is reached again", || transfer(&lab).is_ok())?;
+    wait_routed(&lab, || transfer(&lab))?;
+    open.ask()?;
+    lab.down()
+}
+
+#[test]
+fn routing_takes_packets_only_from_the_node_of_their_source() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = up("posing", Family::V4, &["routed"; 2])?;
+    wait_routed(&lab, || transfer(&lab))?;
+    let task = Family::V4
+        .of(&lab.document().task(PROBE).context("a task")?.addresses)
+        .context("an address")?;
+    let target = far(&lab, Family::V4)?;
+    ip(
+        &lab,
+        "client",
+        &format!("route add {} via {}", target.ip(), lab.vtep("n2")?),
+    )?;
+    for (source, count) in [([10, 0, 1, 222].into(), 1), (task, 2)] {
+        ip(&lab, "client", &format!("addr add {source} dev lo"))?;
+        netns::inside(&lab.namespace("client"), || {
+            probe::send(Some(source), target, b"who")
+        })??;
+        wait::until(TIMEOUT, "the drop is counted", || {
+            lab.drops("n2", "spoofed-inner").is_ok_and(|it| it == count)
+        })?;
+    }
+    wait_no_answer(&lab)?;
+    transfer(&lab)?;
+    lab.down()
+}
