@@ -137,18 +137,35 @@ fn write_rejection_here(skb: Skb, header: &Header) -> Result<bool, DropReason> {
 ///
 /// # Errors
 /// [`DropReason::TooBig`] if the packet must not be answered.
-#[inline(never)]
+#[inline(always)]
 pub(crate) fn too_big(
     skb: Skb,
     header: &Header,
     source: &Address,
     back: ReplyPath,
 ) -> Result<Verdict, DropReason> {
+    exceeds(skb, header, source, back, 0)
+}
+
+/// As [`too_big`], with another MTU unless it is 0.
+#[inline(never)]
+pub(crate) fn exceeds(
+    skb: Skb,
+    header: &Header,
+    source: &Address,
+    back: ReplyPath,
+    mtu: u16,
+) -> Result<Verdict, DropReason> {
     if !too_big::is_due(header) || !limit::admits() {
         return Err(DropReason::TooBig);
     }
     let length = skb.len();
-    too_big::write(skb, header, source, deliver::settings()?.overlay_mtu)?;
+    let mtu = if mtu == 0 {
+        deliver::settings()?.overlay_mtu
+    } else {
+        mtu
+    };
+    too_big::write(skb, header, source, mtu)?;
     send_counted(skb, (DropReason::TooBig, length), back)
 }
 

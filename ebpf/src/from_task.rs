@@ -11,7 +11,7 @@ use crate::{
     deliver::{self, policy},
     direct, encapsulation,
     flows::FastPath,
-    mesh,
+    masquerade, mesh,
     mesh::Client,
     node, recent, rewrite, size,
     skb::Skb,
@@ -211,5 +211,22 @@ fn to_outside(
     if policy::confines(iface.flags, header) {
         return answer::reject(skb, header, DropReason::Policy, reply_path(skb, iface));
     }
-    mesh::from_client(skb, settings, header, Client::Task(iface))
+    let verdict = mesh::from_client(skb, settings, header, Client::Task(iface))?;
+    if verdict != Verdict::PASS || masquerade::ports().is_none() {
+        return Ok(verdict);
+    }
+    match masquerade::send(skb, header) {
+        Err(DropReason::TooBig) => answer::exceeds(
+            skb,
+            header,
+            &header.destination,
+            reply_path(skb, iface),
+            masquerade::mtu(),
+        ),
+        // An open connection outlasts a route that is missing for a while.
+        Err(reason) if reason != DropReason::NoRoute || header.may_open() => {
+            answer::reject(skb, header, reason, reply_path(skb, iface))
+        }
+        verdict => verdict,
+    }
 }

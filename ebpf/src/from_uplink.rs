@@ -11,7 +11,7 @@ use crate::{
     encapsulation::{self, Decapsulated, Origin, encrypted, routed},
     from_overlay, link,
     maps::{SETTINGS, VTEPS},
-    mesh,
+    masquerade, mesh,
     skb::Skb,
 };
 
@@ -79,6 +79,12 @@ fn run(skb: Skb, header: &mut Header, parsed: Parsed) -> Result<Verdict, DropRea
     // Packets that cannot be parsed are never for published ports; the node's stack handles them.
     if parsed.is_err() {
         return Ok(Verdict::PASS);
+    }
+    if masquerade::may_receive(header) {
+        let verdict = masquerade::receive(skb, header)?;
+        if verdict != Verdict::PASS {
+            return Ok(verdict);
+        }
     }
     let Some(settings) = SETTINGS.get(0) else {
         return Ok(Verdict::PASS);

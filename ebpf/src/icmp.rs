@@ -8,7 +8,7 @@ mod translate;
 
 use abi::{
     DropReason, FlowKey, Header, MeshDirection, MeshHeader, NetId, Quote, Settings, Side, Verdict,
-    delivery,
+    delivery, protocol,
 };
 
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
     skb::{HelperRead, Skb},
 };
 
-pub(crate) use translate::{apply_reply, readdress};
+pub(crate) use translate::{apply_forward, apply_reply, quote_reply, readdress};
 
 /// A client task's error about a reply from a VIP: sent to the backend.
 #[inline(never)]
@@ -33,7 +33,7 @@ pub(crate) fn to_vip(skb: Skb, net: NetId, header: &Header) -> Result<Verdict, D
     let translation = frontend_key(net, quote)
         .and_then(|key| flows::peek(key))
         .ok_or(DropReason::NoFlow)?;
-    translate::apply_forward(skb, header, quote, translation)?;
+    apply_forward(skb, header, quote, translation)?;
     deliver::by_translation(skb, net, translation, MeshDirection::Forward)
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn from_client(
         return Ok(Verdict::PASS);
     };
     if translation.delivery.kind != delivery::MESH {
-        translate::apply_forward(skb, header, quote, translation)?;
+        apply_forward(skb, header, quote, translation)?;
     }
     deliver::by_translation(skb, net, translation, MeshDirection::Forward)
 }
@@ -135,7 +135,7 @@ pub(crate) fn from_node(
             .filter(|flow| flow.backend == mesh.backend && flow.delivery.kind == delivery::TASK)
             .ok_or(DropReason::NoFlow)?,
     };
-    translate::apply_forward(skb, header, quote, flow)?;
+    apply_forward(skb, header, quote, flow)?;
     let task = deliver::endpoint(net, &backend.address).ok_or(DropReason::UnknownBackend)?;
     if task.vtep != 0 {
         return Err(DropReason::NotLocal);
@@ -147,6 +147,12 @@ pub(crate) fn from_node(
 /// to a flow.
 #[inline(always)]
 fn quote(skb: Skb, header: &Header) -> Option<&'static Quote> {
+    any_quote(skb, header).filter(|it| it.protocol == protocol::TCP || it.protocol == protocol::UDP)
+}
+
+/// As [`quote`], for any protocol.
+#[inline(always)]
+pub(crate) fn any_quote(skb: Skb, header: &Header) -> Option<&'static Quote> {
     if !header.is_error() {
         return None;
     }

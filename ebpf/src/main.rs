@@ -26,6 +26,7 @@ mod icmp;
 mod link;
 mod loads;
 mod maps;
+mod masquerade;
 mod mesh;
 mod node;
 mod recent;

@@ -79,6 +79,10 @@ impl Skb {
         ifindex
     );
     field!(
+        /// The interface on which the packet has arrived; 0 if the node has sent it.
+        ingress_ifindex
+    );
+    field!(
         /// Length of the frame in bytes.
         len
     );

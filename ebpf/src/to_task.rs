@@ -3,7 +3,7 @@
 
 use abi::{DropReason, Header, HeaderError, Iface, MARK_UNSOLICITED, Verdict};
 
-use crate::{action::Parsed, maps::IFACES, skb::Skb};
+use crate::{action::Parsed, maps::IFACES, masquerade, skb::Skb};
 
 /// Handles a packet to a task.
 #[inline(always)]
@@ -24,7 +24,8 @@ pub(crate) fn run(skb: Skb, header: &mut Header, parsed: Parsed) -> Result<Verdi
     if header.destination != iface.v4 && header.destination != iface.v6 {
         return Err(DropReason::NoEndpoint);
     }
-    if skb.mark() == MARK_UNSOLICITED {
+    let is_unjudged = masquerade::ports().is_some() && skb.ingress_ifindex() != 0;
+    if skb.mark() == MARK_UNSOLICITED || is_unjudged && !masquerade::is_solicited(skb, header) {
         return Err(DropReason::Unsolicited);
     }
     Ok(Verdict::PASS)

@@ -144,6 +144,14 @@ impl Lab {
         self.netd = program;
     }
 
+    /// Replaces the further arguments of a node's netd, from its next start on.
+    pub fn set_args(&mut self, node: &str, args: &[&str]) {
+        self.spec.node_args.insert(
+            node.to_owned(),
+            args.iter().map(ToString::to_string).collect(),
+        );
+    }
+
     /// Writes the shared topology file; running daemons apply it.
     ///
     /// # Errors

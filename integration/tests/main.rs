@@ -31,6 +31,7 @@ mod isolation;
 mod kill;
 mod lab;
 mod leaks;
+mod masquerade;
 mod offloads;
 mod probe;
 mod publish;

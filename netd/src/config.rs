@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use dataplane::AttachMethod;
+use dataplane::PortRange;
 use model::spec::LogSpec;
 use model::{NodeName, Sources};
 use tracing_subscriber::filter::Targets;
@@ -51,6 +52,8 @@ pub(crate) struct Config {
     pub(crate) attach: Option<AttachMethod>,
     /// Whether `forwarding` is `all`.
     pub(crate) forwards_for_others: bool,
+    /// The ports with which eBPF masquerades; `None` for nftables.
+    pub(crate) masquerade: Option<PortRange>,
     pub(crate) audit_interval: Option<Duration>,
     /// Empty to follow /etc/resolv.conf.
     pub(crate) dns: Vec<SocketAddr>,
@@ -251,6 +254,7 @@ impl Given {
             forwards_for_others: self
                 .either("forwarding", ("tasks", false), ("all", true))
                 .unwrap_or_default(),
+            masquerade: self.masquerade(),
             dns: self.dns(),
             private_address: self.address("private_addr"),
             ingress_from: self.read("ingress_from", clients).unwrap_or_default(),
@@ -309,6 +313,22 @@ impl Given {
         }
     }
 
+    fn masquerade(&mut self) -> Option<PortRange> {
+        /// Above Linux's ephemeral ports, and those of mosh.
+        const PORTS: PortRange = PortRange {
+            first: 61_001,
+            last: 65_535,
+        };
+        let is_ebpf = self.either("masquerade", ("nftables", false), ("ebpf", true))?;
+        let ports = self.read("masquerade_ports", |text| {
+            if !is_ebpf {
+                return Err("it needs `masquerade = \"ebpf\"`");
+            }
+            port_range(text).ok_or("FIRST-LAST is needed, from 1024 to 65535")
+        });
+        is_ebpf.then(|| ports.unwrap_or(PORTS))
+    }
+
     fn dns(&mut self) -> Vec<SocketAddr> {
         let address = |text: &str| {
             let address = text.parse().map(|address| SocketAddr::new(address, 53));
@@ -331,6 +351,12 @@ impl Given {
 }
 
 /// Parses `ingress_from`. An empty list would allow all clients.
+fn port_range(text: &str) -> Option<PortRange> {
+    let (first, last) = text.split_once('-')?;
+    let (first, last) = (first.parse().ok()?, last.parse().ok()?);
+    (1024 <= first && first <= last).then_some(PortRange { first, last })
+}
+
 fn clients(text: &str) -> Result<Sources, String> {
     let sources = text.parse::<Sources>().map_err(|it| it.to_string())?;
     if sources.is_empty() {

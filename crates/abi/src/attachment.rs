@@ -42,6 +42,8 @@ pub mod iface {
     pub const GUARDED: u32 = 1 << 5;
     /// The policy for the outside only counts.
     pub const AUDIT: u32 = 1 << 6;
+    /// Not an attachment but an uplink through which the programs masquerade, with its primary addresses.
+    pub const UPLINK: u32 = 1 << 7;
 }
 
 /// Key of `endpoints`.

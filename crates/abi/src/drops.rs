@@ -117,6 +117,12 @@ reasons! {
     RateLimited = 40, "rate-limited";
     /// A probe for routing without encapsulation was not accepted; the two nodes use VXLAN.
     RefusedProbe = 41, "refused-probe";
+    /// The node has no route or no source address for a task's packet to the outside.
+    NoRoute = 42, "no-route";
+    /// No port of `masquerade_ports` was free for this server: widen the range.
+    PortsExhausted = 43, "ports-exhausted";
+    /// `masquerade = "ebpf"` translates only TCP, UDP, ping and their errors; other protocols need "nftables".
+    NotMasqueraded = 44, "not-masqueraded";
 }
 
 impl DropReason {
@@ -142,6 +148,8 @@ impl DropReason {
                 | Self::NoEndpoint
                 | Self::NotAllowed
                 | Self::Policy
+                | Self::NoRoute
+                | Self::NotMasqueraded
         )
     }
 

@@ -19,6 +19,7 @@ pub mod hash;
 mod header;
 mod load;
 mod mac;
+mod masquerade;
 mod mesh;
 mod node;
 mod pick;
@@ -53,6 +54,7 @@ pub use header::{
 };
 pub use load::{Correction, Load, RemoteLoad};
 pub use mac::{Mac, ROUTER_MAC};
+pub use masquerade::{NatEntry, NatKey, PortRange};
 pub use mesh::{DIRECT_RETURN_PROBE, MeshDirection, MeshHeader};
 pub use node::{ErrorCredit, LAYOUT, MARK_UNSOLICITED, NetId, Settings};
 pub use pick::{client_hash, connection_hash, cursor_key, pick_index};

@@ -4,10 +4,10 @@
 use crate::{
     Address, Affinity, AffinityKey, AllowedKey, Backend, Correction, DenialCount, DenialKey,
     DropCounter, DropSample, EncryptedNetwork, Endpoint, EndpointKey, Flow, FlowKey, FragmentKey,
-    FragmentPorts, Identity, Iface, Lease, LeaseKey, Load, Locality, Neighbour, NetId, Netns,
-    NetnsNetwork, Network, PathProbe, PrefixKey, Probe, PublishedKey, RuleKey, Service, ServiceKey,
-    Settings, SocketTranslation, SocketTranslations, Subnet, SubnetKey, TraceRecord, TrafficCount,
-    TrafficKey, Vtep,
+    FragmentPorts, Identity, Iface, Lease, LeaseKey, Load, Locality, NatEntry, NatKey, Neighbour,
+    NetId, Netns, NetnsNetwork, Network, PathProbe, PortRange, PrefixKey, Probe, PublishedKey,
+    RuleKey, Service, ServiceKey, Settings, SocketTranslation, SocketTranslations, Subnet,
+    SubnetKey, TraceRecord, TrafficCount, TrafficKey, Vtep,
 };
 
 macro_rules! pod {
@@ -23,6 +23,9 @@ macro_rules! pod {
 
 pod!(
     Address,
+    NatEntry,
+    NatKey,
+    PortRange,
     Affinity,
     AffinityKey,
     AllowedKey,

@@ -21,7 +21,7 @@ pub struct Quote {
     pub ip: u16,
     /// Offset of the quoted transport header in the frame.
     pub l4: u16,
-    /// TCP or UDP.
+    /// IP protocol number.
     pub protocol: u8,
     /// Zero.
     pub reserved: [u8; 3],
@@ -38,8 +38,11 @@ const FRAGMENT: u8 = 44;
 const FRAGMENT_HEADER: u16 = 8;
 
 impl Quote {
-    /// Parses the packet quoted by an ICMP error; `None` if it is not TCP or UDP, a later fragment,
-    /// or truncated. The previous contents are overwritten in any case.
+    /// Parses the packet quoted by an ICMP error; `None` if it is a later fragment, or truncated. The previous contents
+    /// are overwritten in any case.
+    ///
+    /// The ports of ICMP are the identifier and the sequence number of an echo, and
+    /// `l4` is their offset.
     #[inline(always)]
     #[must_use]
     pub fn read_into<B: Bytes + ?Sized>(&mut self, frame: &B, header: &Header) -> Option<()> {
@@ -49,9 +52,11 @@ impl Quote {
             Family::V4 => self.read_v4(frame)?,
             Family::V6 => self.read_v6(frame)?,
         }
-        let is_known = self.protocol == protocol::TCP || self.protocol == protocol::UDP;
-        if !is_known || u32::from(self.l4) + u32::from(PROMISED) > header.end {
+        if u32::from(self.l4) + u32::from(PROMISED) > header.end {
             return None;
+        }
+        if self.protocol == protocol::ICMP || self.protocol == protocol::ICMPV6 {
+            self.l4 += 4;
         }
         let [a, b, c, d] = frame.load(usize::from(self.l4))?;
         self.source_port = u16::from_be_bytes([a, b]);
@@ -172,10 +177,15 @@ mod tests {
     }
 
     #[test]
-    fn later_pieces_and_other_protocols_are_ignored() {
+    fn later_pieces_have_no_port_and_an_echo_its_identifier() {
         let ports = [0, 7, 0, 9, 0, 8, 0, 0];
         assert_eq!(read(Family::V4, &v4(0x45, 1, protocol::UDP, &ports)), None);
-        assert_eq!(read(Family::V4, &v4(0x45, 0, protocol::ICMP, &ports)), None);
+        assert_eq!(
+            read(Family::V4, &v4(0x45, 0, protocol::ICMP, &ports))
+                .unwrap()
+                .source_port,
+            8
+        );
         assert_eq!(read(Family::V4, &v4(0x44, 0, protocol::UDP, &ports)), None);
     }
 

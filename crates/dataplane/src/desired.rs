@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
-use abi::{Algorithm, Mac, NetId, Rate};
+use abi::{Algorithm, Mac, NetId, PortRange, Rate};
 use ipnetwork::IpNetwork;
 use model::persistent::{OrdMap, Persistent as _};
 
@@ -24,6 +24,8 @@ pub struct Desired {
     pub data_path_port: u16,
     /// The ingress network; `None` if no port is ever published.
     pub ingress: Option<NetId>,
+    /// The ports with which the programs masquerade; `None` if nftables does.
+    pub masquerade: Option<PortRange>,
     /// This node's blocks of gateway addresses.
     pub gateway_blocks: Vec<IpNetwork>,
     /// Blocks of ingress addresses besides the subnets of the ingress network: only tasks of this node have them.
@@ -72,6 +74,7 @@ impl Desired {
             encapsulation: Encapsulation::default(),
             data_path_port: 4789,
             ingress: None,
+            masquerade: None,
             gateway_blocks: Vec::new(),
             ingress_blocks: Vec::new(),
             vteps: BTreeSet::new(),

@@ -68,7 +68,7 @@ pub struct CheckInput {
     pub(crate) claims: PortClaims,
     /// UDP port of encrypted networks, if there are any.
     pub(crate) tunnel_port: Option<u16>,
-    /// Name prefix of the gateway attachments' interfaces; empty if there are none.
+    /// Name prefix of the gateway attachments' interfaces; empty if the host forwards for none.
     pub(crate) gateways: String,
     pub(crate) map_usage: Vec<MapUsage>,
     /// The nftables table that restricts forwarding to tasks, if any.
@@ -76,6 +76,8 @@ pub struct CheckInput {
     /// The uplinks with other nodes on their segments.
     pub(crate) segments: BTreeSet<String>,
     pub(crate) routing: Routing,
+    /// The ports with which the programs masquerade, and the number of packets that have found none.
+    pub(crate) masquerade: Option<(abi::PortRange, u64)>,
     pub(crate) paths: Paths,
     /// Tasks on other nodes to ping through the tunnel.
     pub(crate) targets: Vec<PingTarget>,
@@ -86,7 +88,7 @@ pub struct CheckInput {
 type Check = fn(&CheckInput) -> Vec<Finding>;
 
 /// The checks, in the order of their output.
-const CHECKS: [Check; 16] = [
+const CHECKS: [Check; 17] = [
     host::kernel,
     host::mounts,
     host::jit,
@@ -94,6 +96,7 @@ const CHECKS: [Check; 16] = [
     host::rp_filter,
     host::reserved_ports,
     host::conntrack,
+    host::masquerade,
     host::neighbours,
     network::mtu,
     network::offloads,
@@ -134,7 +137,7 @@ impl CheckInput {
         let gateways = if desired.gateways.is_empty() {
             String::new()
         } else {
-            facts.names.gateway_prefix()
+            facts.forwarded_gateways()
         };
         Self {
             overlay_mtu: underlay
@@ -148,6 +151,7 @@ impl CheckInput {
             publishes: !desired.published.is_empty(),
             returns_direct: desired.published.values().any(|it| it.returns_direct),
             claims: PortClaims::of(desired),
+            masquerade: facts.masquerade.map(|it| (it, 0)),
             segments: desired
                 .vteps
                 .iter()
@@ -173,6 +177,16 @@ impl CheckInput {
             bpffs,
             map_usage: tables::map_usage(maps).unwrap_or_default(),
             targets: targets.unwrap_or_default(),
+            masquerade: self.masquerade.map(|(ports, _)| {
+                (
+                    ports,
+                    maps.dropped(abi::DropReason::PortsExhausted)
+                        .iter()
+                        .flatten()
+                        .map(|it| it.count)
+                        .sum(),
+                )
+            }),
             ..self.clone()
         }
     }

@@ -37,6 +37,7 @@ impl Edit {
             encapsulation,
             data_path_port,
             ingress,
+            masquerade,
             gateway_blocks,
             ingress_blocks,
             vteps,
@@ -60,6 +61,7 @@ impl Edit {
             && *encapsulation == new.encapsulation
             && *data_path_port == new.data_path_port
             && *ingress == new.ingress
+            && *masquerade == new.masquerade
             && *gateway_blocks == new.gateway_blocks
             && *ingress_blocks == new.ingress_blocks
             && *encryption == new.encryption

@@ -257,7 +257,7 @@ impl Dataplane {
         self.status.map_usage = MapUsage::of(&self.maps, &wanted.tables, &observed.table_locations);
         self.warnings = Warnings {
             degraded: std::mem::take(&mut outcome.degraded),
-            firewalls: open_firewalls(&self.names.gateway_prefix()),
+            firewalls: open_firewalls(&facts.forwarded_gateways()),
             ports: port_warnings(desired, &facts, &mut self.kernel_sockets),
         };
         self.update_status(desired, &facts, &index);
@@ -448,12 +448,12 @@ impl Dataplane {
         let mut facts = node
             .facts(&self.names, &self.record, nodes)
             .map_err(problem)?;
-        facts.guard = guard::guard(
+        guard::complete(
             &self.netlink,
             &self.record,
             self.forwards_for_others,
             desired,
-            &facts,
+            &mut facts,
         )
         .await?;
         Ok((node, facts))

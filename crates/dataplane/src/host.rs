@@ -90,6 +90,8 @@ pub(crate) fn dependent_settings(record: &Record, key: &str) -> Result<Settings,
     let names = interfaces.chain(["default".to_owned()]);
     others.extend(names.map(|name| (format!("net/{family}/conf/{name}/forwarding"), "0")));
     let mut different = Settings::new();
+    // Those that netd has set have their own records.
+    others.retain(|(key, _)| !record.node().contains_key(key));
     for (key, usual) in others {
         let value = sysctl::read(&key)?.filter(|value| value != usual);
         different.extend(value.map(|value| (key, value)));

@@ -48,7 +48,7 @@ pub mod trace;
 pub mod traffic;
 mod watch;
 
-pub use abi::{Algorithm, FlowState, Identity, Load, NetId, Rate, RemoteLoad};
+pub use abi::{Algorithm, FlowState, Identity, Load, NetId, PortRange, Rate, RemoteLoad};
 pub use cleanup::{Cleanup, CleanupReport, DAEMON_STATE_DIR, cleanup};
 pub use desired::*;
 pub use doctor::{CheckInput, Finding, Verdict, run_checks};

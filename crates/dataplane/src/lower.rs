@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use abi::Address;
+use abi::{Address, PortRange};
 
 use crate::backend_table::Limits;
 use crate::desired::Desired;
@@ -61,6 +61,31 @@ pub(crate) struct Facts {
     pub(crate) forwarded_v6: Option<bool>,
     /// The forwarding restriction.
     pub(crate) guard: Option<Guard>,
+    pub(crate) forwarding: Forwarding,
+    /// The ports with which the programs masquerade; `None` if nftables does.
+    pub(crate) masquerade: Option<PortRange>,
+}
+
+impl Facts {
+    /// The name prefix of the gateway attachments; empty if the host's forward rules do not see their packets.
+    pub(crate) fn forwarded_gateways(&self) -> String {
+        if self.masquerade.is_some() {
+            String::new()
+        } else {
+            self.names.gateway_prefix()
+        }
+    }
+}
+
+/// Where netd enables forwarding. It never takes that back while it runs: others may have come to rely on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Forwarding {
+    /// On all interfaces.
+    All,
+    /// On loopback, which forwards nothing but lets the programs look up routes.
+    Loopback,
+    /// First the one, then all.
+    Both,
 }
 
 /// An interface of the host that netd did not create.
@@ -70,6 +95,8 @@ pub(crate) struct Uplink {
     pub(crate) mtu: u32,
     /// Its addresses that the node answers beyond the link.
     pub(crate) addresses: BTreeSet<IpAddr>,
+    /// Those of global scope, in the kernel's order: the primary one first.
+    pub(crate) sources: Vec<IpAddr>,
     pub(crate) medium: Medium,
     pub(crate) is_up: bool,
     /// Whether it is a port of a bridge, a bond or similar.

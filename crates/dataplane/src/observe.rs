@@ -15,7 +15,7 @@ use crate::kernel_state::{End, Hook, KernelState, Namespace, Pair, Route, Socket
 use crate::lower::direct_return::DirectReturn;
 use crate::lower::encapsulation::{Medium, NextHop};
 use crate::lower::settings::{FORWARDING_V6, RESERVED_PORTS};
-use crate::lower::{Facts, Loopback, Uplink};
+use crate::lower::{Facts, Forwarding, Loopback, Uplink};
 use crate::names::{self, LinkName, LinkRole, Names};
 use crate::plan::Observed;
 use crate::record::Record;
@@ -105,6 +105,8 @@ impl Node {
             reserved_ports: before(RESERVED_PORTS)?.unwrap_or_default(),
             forwarded_v6: before(FORWARDING_V6)?.map(|value| value != "0"),
             guard: None,
+            forwarding: Forwarding::All,
+            masquerade: None,
         })
     }
 
@@ -140,6 +142,12 @@ impl Node {
                 Uplink {
                     mtu: link.mtu,
                     addresses,
+                    sources: self
+                        .addresses
+                        .iter()
+                        .filter(|it| it.index == link.index && it.global)
+                        .map(|it| it.address.ip())
+                        .collect(),
                     medium: medium(link.kind),
                     is_up: link.up,
                     is_port,

@@ -116,6 +116,7 @@ fn entries(change: &TableChange) -> Vec<String> {
     }
     match change {
         TableChange::PutSettings(it) => each("put", std::slice::from_ref(it)),
+        TableChange::PutMasquerade(it) => each("put", std::slice::from_ref(it)),
         TableChange::PutVteps(it) => each("put", it),
         TableChange::PutNetworks(it) => each("put", it),
         TableChange::PutTunnels(it) => each("put", it),

@@ -118,9 +118,18 @@ pub(crate) fn port_warnings(
     of_kernel: &mut ports::KernelSockets,
 ) -> Vec<Problem> {
     let missing = lower::missing_address(desired).into_iter();
+    let by_nftables = (desired.masquerade != facts.masquerade).then(|| {
+        Problem::new(
+            ProblemCode::Feature,
+            "nftables masquerades instead of eBPF, which would bypass this host's IPsec policies"
+                .to_owned(),
+            "`masquerade = \"nftables\"`",
+        )
+    });
     missing
         .chain(ports::report_conflicts(desired, of_kernel))
         .chain(direct_return::problems(desired, facts))
+        .chain(by_nftables)
         .collect()
 }
 
@@ -129,9 +138,7 @@ pub(crate) fn open_firewalls(gateways: &str) -> Vec<Problem> {
     let warnings = requirements::warnings(gateways);
     let is_firewall = |it: &Problem| it.code == ProblemCode::ForeignFirewall;
     // Most hosts have no such firewall, and each look starts a process.
-    let missing = warnings
-        .iter()
-        .any(is_firewall)
+    let missing = (!gateways.is_empty() && warnings.iter().any(is_firewall))
         .then(|| iptables::missing(gateways));
     let Some(missing) = missing.filter(|it| !it.is_empty()) else {
         return warnings;

@@ -33,6 +33,7 @@ pub struct MapUsage {
 pub(crate) struct Tables {
     /// Linked to the VXLAN device.
     pub(crate) settings: Option<Linked<Settings>>,
+    pub(crate) masquerade: abi::PortRange,
     /// By node number, linked to the uplink; 0 is this node.
     pub(crate) vteps: BTreeMap<u32, Linked<Vtep>>,
     pub(crate) networks: BTreeMap<NetId, Network>,

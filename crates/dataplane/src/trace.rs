@@ -48,6 +48,10 @@ pub trait Tables {
     fn is_routed(&self, _node: u32, _net: NetId, _destination: IpAddr) -> bool {
         false
     }
+    /// The ports with which the programs masquerade.
+    fn masquerade(&self) -> Option<abi::PortRange> {
+        None
+    }
     /// A node's number by its underlay address.
     fn node_number(&self, address: Address) -> Option<u32>;
     /// Whether an address belongs to this node.
@@ -134,7 +138,7 @@ pub enum Outcome {
         /// Never `Auto`.
         carrier: Carrier,
     },
-    /// Sent through this uplink.
+    /// Sent through this uplink; 0 for that of the node's route.
     Uplink(u32),
     /// Delivered to a process of the node, through the node's own attachment.
     Own,

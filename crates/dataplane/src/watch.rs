@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::kernel::bpf::LinkNames;
-use crate::kernel::netlink::{Netlink, NetlinkError, Watch};
+use crate::kernel::netlink::{Netlink, NetlinkError, Watch, has_outgoing_ipsec};
 use crate::lower::{Loopback, Uplink};
 use crate::names::{LinkName, LinkRole, Names};
 use crate::next_hops::{self, NextHops};
@@ -38,6 +38,7 @@ struct Snapshot {
     loopback: Loopback,
     /// The index of the encrypted underlay's device.
     encrypted: Option<u32>,
+    has_ipsec: bool,
     /// netd's interfaces.
     ours: BTreeSet<String>,
     /// The next hops to other nodes.
@@ -50,6 +51,7 @@ impl Snapshot {
     fn requires_apply(&self, last: &Self, is_wanted: impl Fn(&String) -> bool) -> bool {
         self.uplinks != last.uplinks
             || self.loopback != last.loopback
+            || self.has_ipsec != last.has_ipsec
             || self.encrypted != last.encrypted
             || last.ours.difference(&self.ours).any(is_wanted)
     }
@@ -130,6 +132,7 @@ impl Events {
         };
         let snapshot = next_hops.map(|next_hops| Snapshot {
             next_hops,
+            has_ipsec: has_outgoing_ipsec(),
             ..last.clone()
         });
         log_error(snapshot)
@@ -142,6 +145,7 @@ impl Events {
         Ok(Snapshot {
             uplinks: node.uplinks(),
             loopback: node.loopback(),
+            has_ipsec: has_outgoing_ipsec(),
             encrypted: node.encrypted(&self.names).map(|it| it.index),
             ours: ours.cloned().collect(),
             next_hops: self.next_hops(&node.names()).await?,

@@ -142,7 +142,7 @@ impl<'a> PathFormatter<'a> {
                     format!("to node {node} through network {net} by carrier {carrier} as {end}");
                 (TraceVerdict::Tunnel, message)
             }
-            Outcome::Uplink(_) => (TraceVerdict::Uplink, format!("to its client as {end}")),
+            Outcome::Uplink(_) => (TraceVerdict::Uplink, format!("to the outside as {end}")),
             Outcome::Own => (
                 TraceVerdict::Stack,
                 format!("to one of the node's own processes as {end}"),

@@ -1,4 +1,4 @@
-//! Uplinks without Ethernet header: WireGuard, tun, PPP, IP in IP. Packets for published ports get
+//! Uplinks without Ethernet header: WireGuard, tun, PPP, IP in IP. Packets for published ports and tasks get
 //! an Ethernet header, and are then handled like others.
 
 use abi::{Bytes, DropReason, Head, Header, Observer, ROUTER_MAC};
@@ -8,7 +8,7 @@ use crate::{
     action,
     encapsulation::encrypted,
     maps::{HEADER, SETTINGS, slot},
-    mesh,
+    masquerade, mesh,
     skb::{HelperRead, Skb},
 };
 
@@ -52,13 +52,15 @@ pub(crate) fn receive(skb: Skb) -> i32 {
     let (Some(settings), Ok(header)) = (SETTINGS.get(0), slot(&HEADER)) else {
         return TC_ACT_UNSPEC;
     };
-    if settings.ingress_net.0 == 0 || !read(skb, header) || !mesh::may_handle(settings, header) {
+    if !read(skb, header)
+        || !(masquerade::may_receive(header) || mesh::may_handle(settings, header))
+    {
         return TC_ACT_UNSPEC;
     }
     if !add_ethernet(skb) {
         return TC_ACT_UNSPEC;
     }
-    let verdict = mesh::from_outside(skb, settings, header);
+    let verdict = super::run(skb, header, Ok(()));
     action::end(skb, Observer::FromUplink, verdict)
 }
 

@@ -63,7 +63,7 @@ global! {
         flow: &Translation,
     ) -> Result<(), DropReason> = quote_forward_here as translate_quote;
 
-    fn quote_reply(
+    pub(crate) fn quote_reply(
         skb: Skb,
         header: &Header,
         quote: &Quote,

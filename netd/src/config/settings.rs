@@ -55,6 +55,11 @@ pub(super) const SETTINGS: &[Setting] = &[
                where the kernel has it (6.6), else tc]"),
     setting("forwarding", Text, "tasks|all").default("tasks")
         .help("Traffic to forward if IP forwarding was off before netd: only that of tasks, or all"),
+    setting("masquerade", Text, "nftables|ebpf").default("nftables")
+        .help("Translator of the connections of tasks to the outside; ebpf needs no connection tracking, and bypasses the \
+               host's forward and NAT rules"),
+    setting("masquerade_ports", Text, "FIRST-LAST")
+        .help("Ports to reserve for masquerading in eBPF; each carries one connection per server [default: 61001-65535]"),
     setting("audit_interval", Number, "SECONDS")
         .help("Interval between audits, which compare the kernel with the desired state and repair it \
                [default: 30, or 500 times as long as one takes]"),

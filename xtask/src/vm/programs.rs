@@ -67,6 +67,8 @@ const PROGRAMS: &[Program] = &[
     // This kernel has bonds and VLANs.
     ("uplinks", INTEGRATION, NODES, &["stacked_uplink"]),
     ("routed", INTEGRATION, NODES, &["routing_takes_packets"]),
+    // This kernel does not tell programs the source address of a route.
+    ("masquerade", INTEGRATION, NODES, &["masquerading_needs_no"]),
     // Programs on this kernel decapsulate only packets of the underlay's family.
     ("offloads", INTEGRATION, NODES, &["offloads_work_natively"]),
     // Without the variants for classic tc, which is used here anyway.

@@ -101,6 +101,7 @@ pub(super) fn jit(_: &CheckInput) -> Vec<Finding> {
 pub(super) fn forwarding(input: &CheckInput) -> Vec<Finding> {
     let mut findings: Vec<Finding> = [("IPv4", FORWARDING_V4), ("IPv6", FORWARDING_V6)]
         .into_iter()
+        .filter(|_| input.masquerade.is_none())
         .filter_map(|(family, key)| {
             let value = sysctl::read(key).ok().flatten()?;
             let name = key.replace('/', ".");
@@ -185,6 +186,30 @@ pub(super) fn reserved_ports(input: &CheckInput) -> Vec<Finding> {
             "find out who changed it: netd sets it",
         ),
     }]
+}
+
+/// Masquerading by the programs.
+pub(super) fn masquerade(input: &CheckInput) -> Vec<Finding> {
+    let finding = input
+        .masquerade
+        .map(|(abi::PortRange { first, last }, dropped)| {
+            let about = format!("{first}-{last}");
+            if dropped == 0 {
+                Finding::ok(
+                    "masquerade",
+                    &about,
+                    "in eBPF: the host's forward rules do not see what tasks send out",
+                )
+            } else {
+                Finding::warn(
+                    "masquerade",
+                    &about,
+                    format!("{dropped} packets have found no free port for their server"),
+                    "a wider range in `masquerade_ports`",
+                )
+            }
+        });
+    Vec::from_iter(finding)
 }
 
 /// The connection tracking table, used for masquerading.

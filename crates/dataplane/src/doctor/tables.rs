@@ -12,7 +12,7 @@ use crate::problem::{Problem, ProblemCode};
 use crate::tables::{FrontendKey, MapUsage, TableLocation, Tables};
 
 /// Effect of a full map, and the remedy.
-const WHEN_FULL: [(&str, &str, &str); 14] = [
+const WHEN_FULL: [(&str, &str, &str); 15] = [
     (
         "flows",
         "established flows stay; new flows remain in the map of half-open flows, where newer ones may evict them",
@@ -22,6 +22,11 @@ const WHEN_FULL: [(&str, &str, &str); 14] = [
         "embryos",
         "the oldest half-open flow is evicted; established flows are not affected",
         "",
+    ),
+    (
+        "masqueraded",
+        "tasks make no new connections to the outside",
+        "`masquerade = \"nftables\"`",
     ),
     ("endpoints", REFUSED, SMALLER),
     ("services", REFUSED, SMALLER),
@@ -55,6 +60,13 @@ pub(super) fn map_usage(maps: &Maps) -> Result<Vec<MapUsage>, TableError> {
         MapUsage::new("flows", flows, maps.flows.capacity()),
         MapUsage::new("embryos", embryos, maps.embryos.capacity()),
     ];
+    if tables.masquerade.first != 0 {
+        usage.push(MapUsage::new(
+            "masqueraded",
+            maps.masqueraded.count(|_, _| true)?,
+            maps.masqueraded.capacity(),
+        ));
+    }
     usage.extend(MapUsage::of(maps, &tables, &locations));
     Ok(usage)
 }

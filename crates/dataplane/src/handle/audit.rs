@@ -127,12 +127,12 @@ impl Audit {
             direct,
         };
         let mut facts = node.facts(names, &self.record, nodes)?;
-        facts.guard = guard::guard(
+        guard::complete(
             &netlink,
             &self.record,
             self.forwards_for_others,
             desired,
-            &facts,
+            &mut facts,
         )
         .await
         .map_err(|it| it.message)?;
@@ -145,7 +145,7 @@ impl Audit {
             .find(|it| it.name == names.encrypted().as_str());
         let is_same_host = facts == self.facts
             && tunnel.is_none_or(|it| node.end(it).lost_routes.is_empty())
-            && requirements::warnings(&names.gateway_prefix()) == self.warnings.firewalls
+            && requirements::warnings(&facts.forwarded_gateways()) == self.warnings.firewalls
             && port_warnings(desired, &facts, &mut self.kernel_sockets) == self.warnings.ports;
         let (true, Ok(mut wanted)) = (is_same_host, lower::lower(desired, &facts)) else {
             return Ok(None);

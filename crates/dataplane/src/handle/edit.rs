@@ -160,7 +160,7 @@ impl Dataplane {
             locked(&self.consumed.traffic).note(&facts.cookies);
             // Unlike nftables, these report no changes.
             if iptables::legacy_tools().next().is_some() {
-                self.warnings.firewalls = open_firewalls(&self.names.gateway_prefix());
+                self.warnings.firewalls = open_firewalls(&facts.forwarded_gateways());
             }
         }
         if edit.has_other_ports

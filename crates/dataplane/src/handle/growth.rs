@@ -49,6 +49,7 @@ impl Dataplane {
                 + desired.services.len()
                 + desired.node_addresses.len()
                 + gateways,
+            masquerades: desired.masquerade.is_some(),
             vips: desired.services.len(),
             ports: desired.published.len(),
             identities: desired.identities.len(),

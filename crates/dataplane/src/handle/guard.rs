@@ -1,18 +1,42 @@
-//! Restricts forwarding, which netd has enabled for its tasks.
+//! Decides who carries the packets of tasks to the outside, and restricts forwarding where netd enables it.
 
 use super::problem;
 use crate::desired::Desired;
 use crate::host;
-use crate::kernel::netlink::Netlink;
+use crate::kernel::netlink::{Netlink, has_outgoing_ipsec};
 use crate::kernel::sysctl;
 use crate::kernel_state::Guard;
-use crate::lower::settings::FORWARDING_V4;
-use crate::lower::{self, Facts};
+use crate::lower::settings::{FORWARDING_V4, FORWARDING_V6, LOOPBACK_FORWARDING};
+use crate::lower::{self, Facts, Forwarding};
 use crate::problem::Problem;
 use crate::record::Record;
 
+/// Sets `masquerade`, `forwarding` and `guard`.
+pub(super) async fn complete(
+    netlink: &Netlink,
+    record: &Record,
+    forwards_for_others: bool,
+    desired: &Desired,
+    facts: &mut Facts,
+) -> Result<(), Problem> {
+    facts.masquerade = desired.masquerade.filter(|_| !has_outgoing_ipsec());
+    let has_set = |keys: [&str; 2]| keys.iter().any(|it| record.node().contains_key(*it));
+    if facts.masquerade.is_some()
+        && !forwards_for_others
+        && !has_set([FORWARDING_V4, FORWARDING_V6])
+    {
+        facts.forwarding = Forwarding::Loopback;
+        return Ok(());
+    }
+    if has_set(LOOPBACK_FORWARDING) {
+        facts.forwarding = Forwarding::Both;
+    }
+    facts.guard = guard(netlink, record, forwards_for_others, desired, facts).await?;
+    Ok(())
+}
+
 /// `None` if the node forwarded before netd, or is configured to forward all traffic.
-pub(super) async fn guard(
+async fn guard(
     netlink: &Netlink,
     record: &Record,
     forwards_for_others: bool,

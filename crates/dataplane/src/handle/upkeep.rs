@@ -83,6 +83,7 @@ impl Dataplane {
     pub fn collect_garbage(&mut self) -> Result<usize, ReadError> {
         self.consumed.take_samples();
         let removed = self.maps.collect_garbage(now_ns()).map_err(failure)?;
+        self.maps.expire_masqueraded(now_ns()).map_err(failure)?;
         let next = self.drift.next;
         let others = self
             .applied

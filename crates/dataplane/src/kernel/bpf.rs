@@ -10,6 +10,7 @@ mod growth;
 mod layout;
 mod loads;
 mod maps;
+mod masqueraded;
 mod object;
 mod pins;
 mod program_cache;

@@ -20,7 +20,7 @@ use crate::kernel::netns::{Netns, NetnsError};
 pub(crate) use addresses::{LinkAddress, LinkNeighbour};
 pub(crate) use filters::{Filter, Side};
 pub(crate) use links::{Kind, Link, NewPair, Port};
-pub(crate) use policies::policies;
+pub(crate) use policies::{has_outgoing_ipsec, policies};
 pub(crate) use routes::Routes;
 pub(crate) use watch::Watch;
 

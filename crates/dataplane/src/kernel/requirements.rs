@@ -26,7 +26,7 @@ pub(crate) fn missing() -> Vec<Problem> {
 }
 
 /// Conditions that will block traffic although setup succeeds. `gateways` is the name prefix of
-/// the gateway attachments.
+/// the gateway attachments, or empty if forward rules do not matter.
 pub(crate) fn warnings(gateways: &str) -> Vec<Problem> {
     let mut problems = Vec::new();
     if !Path::new("/proc/sys/net/ipv6").exists() {
@@ -40,6 +40,7 @@ pub(crate) fn warnings(gateways: &str) -> Vec<Problem> {
         Ok(chains) => problems.extend(
             chains
                 .into_iter()
+                .filter(|chain| chain.hook != "forward" || !gateways.is_empty())
                 .filter(|chain| !lets_tasks_pass(chain, gateways))
                 .map(|chain| foreign(&chain.hook, &format!("nftables chain {}", chain.name))),
         ),

@@ -11,7 +11,7 @@ use crate::kernel_state::{Firewall, Masquerade};
 pub(super) fn lower(desired: &Desired, facts: &Facts) -> Option<Firewall> {
     // Any NAT rule makes the kernel track all connections of the node: add one only if needed.
     let has_tasks = !desired.gateways.is_empty();
-    let masquerade = has_tasks.then(|| Masquerade {
+    let masquerade = (has_tasks && facts.masquerade.is_none()).then(|| Masquerade {
         gateways: facts.names.gateway_prefix(),
         sources: desired.gateway_blocks.iter().copied().collect(),
         ports: largest_gap(&settings::ports(desired)),

@@ -2,21 +2,35 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Facts;
+use super::{Facts, Forwarding};
 use crate::desired::Desired;
 
 pub(crate) const RESERVED_PORTS: &str = "net/ipv4/ip_local_reserved_ports";
 pub(crate) const FORWARDING_V4: &str = "net/ipv4/ip_forward";
 pub(crate) const FORWARDING_V6: &str = "net/ipv6/conf/all/forwarding";
 
+pub(crate) const LOOPBACK_FORWARDING: [&str; 2] =
+    ["net/ipv4/conf/lo/forwarding", "net/ipv6/conf/lo/forwarding"];
+
 pub(super) fn lower(desired: &Desired, facts: &Facts) -> BTreeMap<String, String> {
     let mut sysctls = BTreeMap::new();
     let mut set = |key: String, value: &str| sysctls.insert(key, value.to_owned());
-    set(FORWARDING_V4.to_owned(), "1");
+    let mut reserved = ports(desired);
+    reserved.extend(facts.masquerade.iter().flat_map(|it| it.first..=it.last));
     set(
         RESERVED_PORTS.to_owned(),
-        &merge_ports(&facts.reserved_ports, &ports(desired)),
+        &merge_ports(&facts.reserved_ports, &reserved),
     );
+    if facts.forwarding != Forwarding::All {
+        let [v4, v6] = LOOPBACK_FORWARDING;
+        for key in [v4].into_iter().chain(facts.forwarded_v6.map(|_| v6)) {
+            set(key.to_owned(), "1");
+        }
+    }
+    if facts.forwarding == Forwarding::Loopback {
+        return sysctls;
+    }
+    set(FORWARDING_V4.to_owned(), "1");
     if let Some(forwarded) = facts.forwarded_v6 {
         set(FORWARDING_V6.to_owned(), "1");
         // A forwarding node ignores router advertisements unless accept_ra is 2.

@@ -12,7 +12,7 @@ use abi::{
 };
 
 use super::encryption::{self, OverlayMtu};
-use super::{Facts, direct_return, node};
+use super::{Facts, Uplink, direct_return, node};
 use crate::backend_table::{self, BackendTable, Candidate};
 use crate::desired::{Desired, Frontend, Location, Published, Service};
 use crate::problem::{Problem, ProblemCode};
@@ -63,6 +63,7 @@ pub(super) fn lower(
             .iter()
             .map(|(net, n)| (*net, network(n)))
             .collect(),
+        masquerade: facts.masquerade.unwrap_or_default(),
         encrypted: encryption::networks(desired, mtu),
         tunnels: encryption::tunnels(desired, &vteps),
         netns: super::sockets::lower(desired, facts),
@@ -209,15 +210,26 @@ impl Lowering<'_> {
         }
         ifaces.extend(node::iface(self.desired, self.facts));
         let uplinks = self.facts.uplinks.iter();
-        ifaces.extend(uplinks.filter(|(_, it)| it.is_in_vrf).map(|(name, _)| {
-            let flags = iface::VRF;
-            let iface = Iface {
-                flags,
-                ..Iface::default()
-            };
-            (LinkRef::Named(name.clone()), iface)
-        }));
+        let uplinks = uplinks.map(|(name, it)| (LinkRef::Named(name.clone()), self.uplink(it)));
+        ifaces.extend(uplinks.filter(|(_, it)| it.flags != 0));
         ifaces
+    }
+
+    fn uplink(&self, uplink: &Uplink) -> Iface {
+        let mut iface = Iface::default();
+        if uplink.is_in_vrf {
+            iface.flags |= iface::VRF;
+        }
+        if self.facts.masquerade.is_some() && uplink.program().is_some() {
+            iface.flags |= iface::UPLINK;
+            // For kernels that do not tell programs the source address of a route.
+            let mut sources = uplink.sources.clone();
+            sources.retain(|it| !self.desired.floating.contains(it));
+            sources.sort_by_key(|it| matches!(it, IpAddr::V6(it) if it.is_unique_local()));
+            sources.push(self.desired.address);
+            (iface.v4, iface.v6) = by_family(&sources);
+        }
+        iface
     }
 
     /// `flag` if one of the addresses belongs to a backend.

@@ -338,7 +338,15 @@ fn files(wanted: &KernelState, present: &KernelState, steps: &mut Steps) {
 fn firewall(wanted: &KernelState, present: &KernelState, steps: &mut Steps) {
     match (&wanted.firewall, &present.firewall) {
         (Some(wanted), present) if present.as_ref() != Some(wanted) => {
-            steps.before.push(Change::ReplaceFirewall {
+            // The rules for masquerading stay until the programs have taken over.
+            let is_ending = wanted.masquerade.is_none()
+                && present.as_ref().is_some_and(|it| it.masquerade.is_some());
+            let step = if is_ending {
+                &mut steps.removal
+            } else {
+                &mut steps.before
+            };
+            step.push(Change::ReplaceFirewall {
                 firewall: wanted.clone(),
             });
         }

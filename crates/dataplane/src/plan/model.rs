@@ -313,6 +313,7 @@ impl Model {
         let tables = &mut self.kernel_state.tables;
         match change {
             TableChange::PutSettings(settings) => self.settings = Some(self.numbered(settings)),
+            TableChange::PutMasquerade(ports) => tables.masquerade = *ports,
             TableChange::PutVteps(vteps) => tables.vteps.extend(vteps.iter().cloned()),
             TableChange::RemoveVteps(vteps) => {
                 tables

@@ -18,6 +18,8 @@ use crate::tables::{FrontendKey, LinkRef, Linked, Tables};
 pub(crate) enum TableChange {
     /// Replaces the settings entry.
     PutSettings(Linked<Settings>),
+    /// Switches masquerading by the programs.
+    PutMasquerade(abi::PortRange),
     /// Adds nodes.
     PutVteps(Vec<(u32, Linked<Vtep>)>),
     /// Adds networks.
@@ -80,6 +82,7 @@ impl TableChange {
     pub(crate) const fn concerns(&self) -> Option<(&'static str, usize)> {
         Some(match self {
             Self::PutSettings(_) => ("settings", 1),
+            Self::PutMasquerade(_) => ("masquerade", 1),
             Self::PutVteps(it) => ("vteps", it.len()),
             Self::RemoveVteps(it) => ("vteps", it.len()),
             Self::PutNetworks(it) => ("networks", it.len()),
@@ -151,6 +154,11 @@ pub(super) fn plan(wanted: &Tables, observed: &Observed) -> Steps {
     let present = &observed.kernel_state.tables;
     let mut steps = Steps::default();
     put(wanted, present, &mut steps.put);
+    if wanted.masquerade != present.masquerade {
+        steps
+            .put
+            .push(TableChange::PutMasquerade(wanted.masquerade));
+    }
     frontends::plan(wanted, observed, &mut steps);
     push(
         &mut steps.publish,

@@ -271,6 +271,8 @@ fn lowered(desired: &Desired, case: &Case, model: &Model) -> (KernelState, Facts
         table_limits: crate::backend_table::limits(desired),
         reserved_ports: "1000".to_owned(),
         encrypted: None,
+        forwarding: crate::lower::Forwarding::All,
+        masquerade: None,
         forwarded_v6: Some(false),
         guard: None,
     };

@@ -116,6 +116,11 @@ impl Kernel<'_> {
 }
 
 impl Tables for Kernel<'_> {
+    fn masquerade(&self) -> Option<abi::PortRange> {
+        self.read(self.maps.masquerade.get(&0))
+            .filter(|it| it.first != 0)
+    }
+
     fn is_routed(&self, node: u32, net: NetId, destination: IpAddr) -> bool {
         let maps = &self.maps.routing;
         let subnet = self.read(maps.subnets.get(&subnet_key(destination.into())));

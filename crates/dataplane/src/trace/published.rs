@@ -84,7 +84,24 @@ impl Simulation<'_> {
             return Ok(Outcome::Task(other.ifindex));
         }
         self.let_leave(iface)?;
-        self.deliver_to_published(ifindex, settings.ingress_net, false)
+        let outcome = self.deliver_to_published(ifindex, settings.ingress_net, false)?;
+        Ok(self.masquerade(outcome))
+    }
+
+    fn masquerade(&mut self, outcome: Outcome) -> Outcome {
+        let leaves = outcome == Outcome::Stack && !self.tables.is_own(self.destination());
+        let Some(ports) = self.tables.masquerade().filter(|_| leaves) else {
+            return outcome;
+        };
+        self.record(
+            "masquerade",
+            "",
+            format!(
+                "it gets an address of the node, and a port from {} to {}",
+                ports.first, ports.last
+            ),
+        );
+        Outcome::Uplink(0)
     }
 
     /// From another node, outside of the mesh: traffic between a node's own process and a task.

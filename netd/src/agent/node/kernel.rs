@@ -227,6 +227,7 @@ impl NodeAgent {
         let mut desired = desired;
         desired::spare(&mut desired, &self.desired_state.host);
         desired.blocked = blocked;
+        desired.masquerade = self.config.masquerade;
         if self.edge.get().routed {
             desired.encapsulation = dataplane::Encapsulation::Routed;
         }

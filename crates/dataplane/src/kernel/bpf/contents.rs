@@ -57,6 +57,7 @@ impl Maps {
             vteps: vteps
                 .map(|(number, vtep)| (number, local(vtep, names)))
                 .collect(),
+            masquerade: self.masquerade.get(&0)?.unwrap_or_default(),
             networks: self.networks.entries()?.into_iter().collect(),
             encrypted: self.encrypted.entries()?.into_iter().collect(),
             tunnels: tunnels.collect(),
@@ -142,6 +143,7 @@ impl Maps {
             TableChange::PutSettings(settings) => {
                 Ok(self.settings.put(&0, &numbered(settings, index)?)?)
             }
+            TableChange::PutMasquerade(ports) => Ok(self.masquerade.put(&0, ports)?),
             TableChange::PutVteps(vteps) => self.put_vteps(vteps, index),
             TableChange::RemoveVteps(vteps) => Ok(self.remove_vteps(vteps)?),
             TableChange::PutNetworks(networks) => Ok(self.networks.put_all(networks)?),

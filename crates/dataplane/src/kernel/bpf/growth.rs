@@ -13,7 +13,7 @@ use super::sys;
 use super::table::{Plain, Table};
 
 /// The maps, with their first and their largest capacities.
-pub(super) const GROWING: [(&str, u32, u32); 8] = [
+pub(super) const GROWING: [(&str, u32, u32); 9] = [
     ("ENDPOINTS", 1 << 15, 1 << 18),
     ("SERVICES", 1 << 15, 1 << 18),
     ("PUBLISHED", 1 << 15, 1 << 18),
@@ -22,7 +22,10 @@ pub(super) const GROWING: [(&str, u32, u32); 8] = [
     ("BACKENDS", 1 << 15, 1 << 20),
     ("LOADS", 1 << 15, 1 << 20),
     ("PICKS", MOST_PICKS / 2, MOST_PICKS),
+    // In one step and before its first entry: a copy would miss new connections.
+    ("MASQUERADED", 1, MOST_MASQUERADED),
 ];
+const MOST_MASQUERADED: u32 = 1 << 19;
 /// Largest array of backend tables: four times the budget of the hashing algorithms, for present, previous, new and
 /// quarantined tables.
 pub(crate) const MOST_PICKS: u32 = 1 << 21;
@@ -36,6 +39,7 @@ pub(crate) struct Census {
     pub(crate) identities: usize,
     pub(crate) backends: usize,
     pub(crate) picks: usize,
+    pub(crate) masquerades: bool,
 }
 
 impl Maps {
@@ -49,6 +53,7 @@ impl Maps {
             identities,
             backends,
             picks,
+            masquerades,
         } = census;
         let usage = [
             (addresses, self.endpoints.capacity()),
@@ -59,6 +64,10 @@ impl Maps {
             (backends, self.backends.capacity()),
             (backends, self.loads.capacity()),
             (picks, self.backend_tables.capacity()),
+            (
+                usize::from(masquerades) * MOST_MASQUERADED as usize,
+                self.masqueraded.capacity(),
+            ),
         ];
         let short_of = |factor: usize| {
             GROWING.into_iter().zip(usage).filter_map(
@@ -104,6 +113,7 @@ impl Maps {
         fill(pins, &self.cursors)?;
         fill(pins, &self.backends)?;
         fill(pins, &self.backend_tables)?;
+        fill(pins, &self.masqueraded)?;
         fill(pins, &self.loads)
     }
 }

@@ -10,7 +10,7 @@ use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
 /// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 41] = [
+pub(super) const PINNED: [&str; 43] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -32,6 +32,8 @@ pub(super) const PINNED: [&str; 41] = [
     "LEASES",
     "LOADS",
     "LOCALITIES",
+    "MASQUERADE",
+    "MASQUERADED",
     "NEIGHBOURS",
     "NETNS",
     "NETWORKS",
@@ -96,6 +98,8 @@ pub(crate) struct Maps {
     pub(crate) prefixes: Table<abi::PrefixKey, abi::Identity>,
     pub(crate) denials: Table<abi::DenialKey, abi::DenialCount>,
     pub(crate) traffic: Table<abi::TrafficKey, abi::TrafficCount>,
+    pub(crate) masquerade: Table<u32, abi::PortRange>,
+    pub(crate) masqueraded: Table<abi::NatKey, abi::NatEntry>,
     pub(crate) routing: Arc<RoutingMaps>,
     /// Filter for packets to trace.
     pub(crate) probe: Table<u32, abi::Probe>,
@@ -149,6 +153,8 @@ impl Maps {
                 subnets: table(pins, "SUBNETS")?,
                 leases: table(pins, "LEASES")?,
             }),
+            masquerade: table(pins, "MASQUERADE")?,
+            masqueraded: table(pins, "MASQUERADED")?,
             probe: table(pins, "PROBE")?,
             correct,
         })

@@ -60,6 +60,8 @@ fn facts() -> Facts {
         direct: BTreeMap::new(),
         reserved_ports: String::new(),
         encrypted: None,
+        forwarding: crate::lower::Forwarding::All,
+        masquerade: None,
         forwarded_v6: None,
         guard: None,
     }

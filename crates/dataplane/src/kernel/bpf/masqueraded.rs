@@ -1,0 +1,54 @@
+//! Expiry of masqueraded connections.
+
+use std::collections::{HashMap, HashSet};
+
+use abi::{NatEntry, NatKey};
+
+use super::maps::Maps;
+use super::table::TableError;
+
+impl Maps {
+    /// Removes the connections that are idle, whose task has ended, or whose address the node has lost.
+    pub(crate) fn expire_masqueraded(&self, now_ns: u64) -> Result<(), TableError> {
+        let table = &self.masqueraded;
+        let all: HashMap<NatKey, NatEntry> = table.entries()?.into_iter().collect();
+        if all.is_empty() {
+            return Ok(());
+        }
+        let tasks: HashSet<_> = self.ifaces.entries()?.into_iter().map(|it| it.0).collect();
+        let addresses: HashSet<_> = self
+            .addresses
+            .entries()?
+            .into_iter()
+            .map(|it| it.0)
+            .collect();
+        let is_over = |key: &NatKey, it: &NatEntry| {
+            it.is_expired(key.protocol, now_ns)
+                || !tasks.contains(&it.task)
+                || key.side == NatKey::NODE && !addresses.contains(&key.local)
+        };
+        let is_garbage = |key: &NatKey, entry: Option<NatEntry>, twin: Option<NatEntry>| {
+            entry.is_some_and(|entry| {
+                if key.side != NatKey::TASK {
+                    return is_over(key, &entry);
+                }
+                let node = key.twin(&entry);
+                twin.is_none_or(|it| node.twin(&it) != *key || is_over(&node, &it))
+            })
+        };
+        for (key, entry) in &all {
+            let twin = key.twin(entry);
+            // Packets have gone on since the snapshot.
+            if is_garbage(key, Some(*entry), all.get(&twin).copied())
+                && is_garbage(
+                    key,
+                    table.get(key)?.filter(|it| it == entry),
+                    table.get(&twin)?,
+                )
+            {
+                table.remove(key)?;
+            }
+        }
+        Ok(())
+    }
+}

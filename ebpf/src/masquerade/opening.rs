@@ -1,0 +1,173 @@
+//! The first packet of a masqueraded connection: selects the node's address and port.
+
+use abi::{Address, DropReason, Header, NatEntry, NatKey, PublishedKey, Verdict, protocol};
+use aya_ebpf::{
+    bindings::{BPF_ANY, BPF_NOEXIST},
+    helpers::generated::bpf_get_prandom_u32,
+};
+
+use super::{MASQUERADED, NAT_SCRATCH, Scratch, entry, find, is_syn, ports, track};
+use crate::{
+    atomic, deliver,
+    drops::now_ns,
+    global::global,
+    maps::{ADDRESSES, PUBLISHED, slot},
+    route,
+    skb::Skb,
+};
+
+/// Random ports to try. With nine of ten in use, one connection in 850 finds none.
+const TRIES: u32 = 64;
+/// Tries that spare the ports of closed connections, which the server may still have in TIME-WAIT.
+const SPARING_TRIES: u32 = 4;
+
+global! {
+    /// Makes sure that the packet's connection has an entry for its present route, and sets `Scratch::node`.
+    pub(super) fn open(skb: Skb, header: &Header) -> Result<(), DropReason> = open_here as masquerade_open;
+
+    /// Handles a packet without a route through an uplink. `has_key` says whether `Scratch::key` is its own.
+    pub(super) fn to_host(skb: Skb, header: &Header, has_key: bool) -> Result<Verdict, DropReason>
+        = to_host_here as masquerade_to_host;
+
+    /// Tries to enter `Scratch::new` with a random port.
+    fn take_port(skb: Skb, may_reuse: bool) -> Result<bool, DropReason> = take_port_here as masquerade_take_port;
+}
+
+#[inline(always)]
+fn open_here(skb: Skb, header: &Header) -> Result<(), DropReason> {
+    let present = find(skb);
+    let Scratch { key, node, new } = slot(&NAT_SCRATCH)?;
+    if !route::select_source(skb, header, deliver::settings()?.overlay_mtu, new) {
+        return Err(DropReason::NoRoute);
+    }
+    if let Some(present) = present.filter(|_| node.local == new.address) {
+        (present.uplink, present.mtu) = (new.uplink, new.mtu);
+        if !is_syn(header) {
+            return Ok(());
+        }
+        if claim(present) & NatEntry::CLAIMED == 0 {
+            present.seen = 0;
+            return Ok(());
+        }
+    }
+    if !may_open(header) {
+        return Err(DropReason::NoFlow);
+    }
+    *node = *key;
+    (node.local, node.side) = (new.address, NatKey::NODE);
+    begin(skb, key, new);
+    let mut tries = 0;
+    while !take_port(skb, tries >= SPARING_TRIES)? {
+        tries += 1;
+        if tries == TRIES {
+            return Err(DropReason::PortsExhausted);
+        }
+    }
+    let Scratch { key, node, new } = slot(&NAT_SCRATCH)?;
+    (new.address, new.port) = (node.local, node.local_port);
+    insert(key, new, BPF_ANY)
+}
+
+#[inline(always)]
+fn to_host_here(skb: Skb, header: &Header, has_key: bool) -> Result<Verdict, DropReason> {
+    if ADDRESSES.get_ptr(header.destination).is_none() && !route::is_link_local(&header.destination)
+    {
+        return Err(DropReason::NoRoute);
+    }
+    let Scratch { key, new, .. } = slot(&NAT_SCRATCH)?;
+    key.side = NatKey::HOST;
+    match entry(key) {
+        _ if !has_key => {}
+        Some(it) if it.task == skb.ifindex() && !is_syn(header) => {
+            _ = track(skb, header, it, false)
+        }
+        Some(_) | None if may_open(header) && route::is_forwarding(skb, header) => {
+            begin(skb, key, new);
+            // The host's own replies need no entry.
+            let _ = insert(key, new, BPF_ANY);
+        }
+        Some(_) | None => {}
+    }
+    Ok(Verdict::PASS)
+}
+
+#[inline(always)]
+fn take_port_here(skb: Skb, may_reuse: bool) -> Result<bool, DropReason> {
+    let (Scratch { node, new, .. }, ports) =
+        (slot(&NAT_SCRATCH)?, ports().ok_or(DropReason::NotReady)?);
+    // SAFETY: takes nothing.
+    let random = unsafe { bpf_get_prandom_u32() };
+    let [low, high, ..] = (random % (u32::from(ports.last - ports.first) + 1)).to_le_bytes();
+    node.local_port = ports.first + u16::from_le_bytes([low, high]);
+    let is_closed = |seen: u32| seen & (NatEntry::CLOSED | NatEntry::CLAIMED) == NatEntry::CLOSED;
+    let former = entry(node);
+    if former
+        .as_ref()
+        .is_some_and(|it| !may_reuse || !is_closed(it.seen))
+        || is_the_hosts(skb, node)
+    {
+        return Ok(false);
+    }
+    match former {
+        Some(former) => Ok(is_closed(claim(former)) && insert(node, new, BPF_ANY).is_ok()),
+        None => match insert(node, new, BPF_NOEXIST) {
+            // Another CPU was first.
+            Err(_) if entry(node).is_some() => Ok(false),
+            inserted => inserted.map(|()| true),
+        },
+    }
+}
+
+/// Whether a socket or a published port of the node would get the replies. The range is reserved only against ports that
+/// the kernel selects.
+#[inline(always)]
+fn is_the_hosts(skb: Skb, key: &NatKey) -> bool {
+    let (port, protocol) = (key.local_port, key.protocol);
+    let is_published = |address| {
+        PUBLISHED
+            .get_ptr(PublishedKey {
+                address,
+                port,
+                protocol,
+                reserved: 0,
+            })
+            .is_some()
+    };
+    (protocol == protocol::TCP || protocol == protocol::UDP)
+        && (route::has_socket(
+            skb,
+            protocol,
+            (&key.remote, key.remote_port),
+            (&key.local, port),
+        ) || is_published(key.local)
+            || is_published(if key.local.is_v4() {
+                Address::ANY_V4
+            } else {
+                Address::UNSPECIFIED
+            }))
+}
+
+/// Returns the state before: of two CPUs only one finds it unclaimed.
+#[inline(always)]
+fn claim(entry: &mut NatEntry) -> u32 {
+    // SAFETY: an aligned word of a map value.
+    unsafe { atomic::set_u32(&raw mut entry.seen, NatEntry::CLAIMED) }
+}
+
+#[inline(always)]
+fn begin(skb: Skb, task: &NatKey, new: &mut NatEntry) {
+    (new.address, new.port) = (task.local, task.local_port);
+    (new.task, new.last_ns) = (skb.ifindex(), now_ns());
+}
+
+#[inline(always)]
+fn insert(key: &NatKey, entry: &NatEntry, flags: u32) -> Result<(), DropReason> {
+    MASQUERADED
+        .insert(key, entry, flags.into())
+        .map_err(|_| DropReason::TableFull)
+}
+
+#[inline(always)]
+fn may_open(header: &Header) -> bool {
+    header.may_open() && !header.is_error()
+}
