@@ -6,6 +6,7 @@
 
 mod cluster;
 mod data;
+mod disruptions;
 mod edge;
 mod error;
 mod keys;
@@ -63,15 +64,17 @@ use crate::draft::Draft;
 use crate::object::{Node, Stored};
 use crate::state::{Refusal, State};
 
-/// Warnings for the labels of a service that have no effect yet, and for the ports that it takes from containers.
+/// Warnings for the labels of a service that have no effect yet, for the ports that it takes from containers,
+/// and for a change that nodes cannot apply smoothly.
 /// The services that are `coming` count as present.
 #[must_use]
-pub fn label_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
+pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
     [
         policy::warnings(state, spec, coming),
         steering::warnings(state, spec),
         labels::warnings(spec),
         standalone::warnings(state, spec),
+        disruptions::warnings(state, spec),
     ]
     .concat()
 }

@@ -50,6 +50,13 @@ impl Table {
         self.held.complete()
     }
 
+    /// Identifies the run of the owner whose versions these are, once there is no gap among them. Later runs have higher
+    /// numbers.
+    #[must_use]
+    pub fn whole_life(&self) -> Option<u64> {
+        (!self.held.has_gaps()).then_some(self.life.id)
+    }
+
     /// The records by key, each with the version of its last change.
     pub fn entries(&self) -> impl Iterator<Item = (&str, &Body, u64)> {
         self.slots

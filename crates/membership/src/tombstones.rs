@@ -153,7 +153,9 @@ fn has_ended(state: &State, task: Id, now: Time) -> bool {
     is_lost(node, now)
         && match task.slot {
             Slot::Number(_) => task.desired == TaskState::Remove || is_replaced(),
-            Slot::Node(_) => state.get::<Service>(task.service).is_none(),
+            Slot::Node(_) => {
+                task.desired == TaskState::Remove || state.get::<Service>(task.service).is_none()
+            }
             Slot::Attachment | Slot::Container => false,
         }
 }

@@ -199,9 +199,23 @@ fn tasks_of_a_node_that_misses_the_restart_of_all_serve_until_they_are_removed()
         ..Spec::new(&Spec::unique_name("unheard"), 3)
     })?;
     lab.serve_web(1, &["--constraint=node.hostname==n2"])?;
-    let create =
-        "service create --name=old --constraint=node.hostname==n2 --publish=8081:8080 sleep 600";
+    let create = "service create --name=old --mode=global --constraint=node.hostname==n2 --publish=8081:8080 sleep 600";
     lab.netctl("n1", &Vec::from_iter(create.split(' ')))?;
+    let create =
+        "service create --name=near --constraint=node.hostname==n1 --publish=8082:8080 sleep 600";
+    lab.netctl("n1", &Vec::from_iter(create.split(' ')))?;
+    for _ in 0..3 {
+        lab.netctl(
+            "n1",
+            &[
+                "service",
+                "update",
+                "--force",
+                "--update-monitor=1ms",
+                "near",
+            ],
+        )?;
+    }
     // Nodes save the records of others once a second.
     std::thread::sleep(Duration::from_secs(3));
     for node in ["n3", "n1", "n2"] {
@@ -215,13 +229,35 @@ fn tasks_of_a_node_that_misses_the_restart_of_all_serve_until_they_are_removed()
     };
     lab.wait_managers(1)?;
     assert!(!lacks("old"));
-    lab.netctl("n1", &["service", "rm", "old"])?;
+    // Saved records do not outlast their owner's, whose versions have begun anew.
+    lab.netctl("n1", &["service", "rm", "near"])?;
+    wait::until(
+        Duration::from_secs(8),
+        "the removed service is forgotten",
+        || lacks("near"),
+    )?;
+    lab.netctl(
+        "n1",
+        &[
+            "service",
+            "update",
+            "--detach",
+            "--constraint-add=node.labels.no==1",
+            "old",
+        ],
+    )?;
     wait::until(
         Duration::from_secs(60),
-        "the removed service is forgotten",
+        "the removed task is forgotten",
         || lacks("old"),
     )?;
     connect(&lab, target(&lab, "n3", Family::V4)?)?;
+    let warnings = super::run_script(
+        &lab,
+        "n1",
+        "netctl network create other; netctl service update -d --network-add other web 2>&1",
+    )?;
+    assert!(warnings.contains("nodes that are down"), "{warnings}");
     lab.netctl("n1", &["node", "rm", "--force", "n2"])?;
     wait::until(REPLACED, "the removed node is forgotten", || lacks("web"))?;
     lab.down()

@@ -162,7 +162,7 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     accepted.warnings.extend(warning);
     accepted
         .warnings
-        .extend(command::label_warnings(&manager.state(), &wanted, &[]));
+        .extend(command::service_warnings(&manager.state(), &wanted, &[]));
     accepted.warnings.extend(existing.into_warnings());
     Ok(accepted)
 }
@@ -227,7 +227,7 @@ pub(crate) async fn update(
     accepted.warnings.extend(warning.into_iter().chain(kept));
     accepted
         .warnings
-        .extend(command::label_warnings(&state, &wanted, &[]));
+        .extend(command::service_warnings(&state, &wanted, &[]));
     // It may be a `docker stack deploy`, which replaces all labels.
     if change.spec.docker.is_some() && control::stack_of(&wanted.labels).is_some() {
         accepted

@@ -8,6 +8,7 @@ use super::joined::Joined;
 use super::{Owner, RecordName};
 use crate::raw::{Relocate, Topology};
 use crate::record::{self, BadRecord, Record};
+use crate::topology::naming::first_label;
 use crate::{Position, ProblemKind};
 
 /// All readable records. Each has two lines of the joined file, so that every problem refers to a record: one for its
@@ -130,7 +131,7 @@ impl Sources {
     }
 
     /// The line to leave out for a problem, with its owner and the reason: the line with the problem, unless the
-    /// conflict is with one of a lost node, or with a new one.
+    /// conflict is with an outdated one, with one of a lost node, or with a new one.
     fn judge(&self, problem: &Failure<Line, ProblemKind>) -> Option<(usize, &Source, String)> {
         let source = self.at(problem.object)?;
         let (mut parties, mut kind) = (vec![(problem.object, source)], problem.cause.clone());
@@ -141,9 +142,14 @@ impl Sources {
             *position = Position::Record(other.key.as_str().into(), other.owner.clone());
             parties.push((line, other));
         }
-        let lost = parties
+        let outdated = parties
             .iter()
-            .find(|(_, it)| self.all_alike(it, |it| it.is_lost));
+            .find(|(_, it)| parties.iter().any(|(_, other)| other.supersedes(it)));
+        let lost = outdated.or_else(|| {
+            parties
+                .iter()
+                .find(|(_, it)| self.all_alike(it, |it| it.is_lost))
+        });
         let fresh = parties.iter().find(|(_, it)| self.is_fresh(it));
         Some(match (lost, fresh) {
             (Some(&(line, lost)), _) => (line, lost, kind.to_string()),
@@ -230,6 +236,21 @@ impl Source {
             }
         };
         vni.given().map_or(0, |it| it.value)
+    }
+
+    /// Whether it is a later description of the other's service. Their keys differ if its first network has changed.
+    fn supersedes(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(|it| {
+            let Record::Service(it) = &it.record else {
+                return None;
+            };
+            Some((
+                first_label(&it.value.name.given()?.value),
+                it.value.generation.given()?.value,
+            ))
+        });
+        own.zip(other)
+            .is_some_and(|(own, other)| own.0 == other.0 && own.1 > other.1)
     }
 
     /// Whether two records describe one service alike, whatever their backends are.

@@ -248,6 +248,19 @@ fn a_higher_generation_resolves_a_conflict_without_a_refusal() {
 }
 
 #[test]
+fn a_service_does_not_yield_to_its_own_earlier_record() {
+    let (mut older, mut newer) = (file(1), file(2));
+    older.services[0].value.name = "web.app".into();
+    older.services[0].value.generation = 1.into();
+    newer.services[0].value.generation = 2.into();
+    let cluster = joined(&tables(vec![older, newer]));
+    assert_eq!(
+        Vec::from_iter(cluster.topology.services.keys().map(|it| it.as_str())),
+        ["web"]
+    );
+}
+
+#[test]
 fn nodes_that_disagree_are_told() {
     let mut other = file(2);
     other.services[0].value.algorithm = "lc".into();

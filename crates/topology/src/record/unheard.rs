@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use gossip::{Body, Table};
 use model::{Id, NodeName};
 
-use super::RecordMap;
+use super::own::text;
 use super::tombstones::Tombstones;
+use super::{Record, RecordMap, read};
+use crate::topology::naming::first_label;
 
 /// Key prefix of a question, before the node's name. Its body is empty.
 pub const QUESTION: &str = "unheard/";
@@ -64,8 +66,21 @@ impl Remaining {
         if self.0.is_empty() {
             return RecordMap::new();
         }
+        // A service without backends may have been removed, and is of no use otherwise.
+        let decoded = read(records.iter().map(|(key, body)| (&**key, body)));
+        let services = decoded.values().flatten().filter_map(|it| {
+            let Record::Service(it) = it else {
+                return None;
+            };
+            (!it.value.backends.is_empty()).then(|| first_label(text(&it.value.name)))
+        });
+        let served = BTreeSet::from_iter(services);
         let mut tombstones = Tombstones::default();
-        tombstones.update(records, |task| !self.0.contains(&task), |_| false);
+        tombstones.update(
+            records,
+            |task| !self.0.contains(&task),
+            |service| !served.contains(service),
+        );
         tombstones.filter(records)
     }
 }

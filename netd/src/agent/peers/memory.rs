@@ -55,6 +55,9 @@ impl Serialize for Bytes<'_> {
 /// Times of death by node. They follow the [`Contents`], where releases before 0.10.0 neither write nor read them.
 type Deaths = BTreeMap<String, SystemTime>;
 
+/// The lives that the versions of the tables belong to; after the [`Deaths`].
+type Lives = BTreeMap<String, u64>;
+
 /// Saved records of peers.
 #[derive(Debug)]
 pub(super) struct Memory {
@@ -62,6 +65,7 @@ pub(super) struct Memory {
     file: PathBuf,
     /// Of the time before the start; empty once it no longer counts.
     before: BTreeMap<NodeName, (u64, Records)>,
+    lives: Lives,
     /// Times of death of the saved nodes that were dead before the start, or have not appeared since.
     dead: BTreeMap<NodeName, Instant>,
     /// Deadline for the other saved nodes to appear; `None` once it has passed.
@@ -84,7 +88,7 @@ impl Memory {
     /// before a reboot are dropped: its tasks have ended.
     pub(super) fn load(state_dir: &Path, node: &NodeName) -> Self {
         let file = state_dir.join(dataplane::DAEMON_STATE_DIR).join("peers");
-        let (contents, deaths) = read(&file).unwrap_or_else(|error| {
+        let (contents, (deaths, lives)) = read(&file).unwrap_or_else(|error| {
             warn!(file = %file.display(), %error, "cannot read the saved records of other nodes");
             Default::default()
         });
@@ -108,6 +112,7 @@ impl Memory {
             expected_until: (!before.is_empty()).then_some(started + REDISCOVERY_TIMEOUT),
             before,
             started,
+            lives,
             has_managers: false,
             until: started + REDISCOVERY_TIMEOUT,
             written: None,
@@ -141,8 +146,16 @@ impl Memory {
     /// Saved records of a node, until all have been received again.
     pub(super) fn of(&self, node: &NodeName, snapshot: &Snapshot) -> Option<&Records> {
         let (version, records) = self.before.get(node)?;
-        let heard = snapshot.tables.get(node).map_or(0, |table| table.version());
-        (heard < *version).then_some(records)
+        let Some(table) = snapshot.tables.get(node) else {
+            return Some(records);
+        };
+        // After a restart of all nodes versions begin anew. An owner publishes `node` with all its other records.
+        let is_later = self
+            .lives
+            .get(node.as_str())
+            .is_some_and(|it| table.whole_life() > Some(*it));
+        (table.version() < *version && !(is_later && table.get("node").is_some()))
+            .then_some(records)
     }
 
     /// Saved records of a node.
@@ -194,9 +207,7 @@ impl Memory {
             });
         }
         if self.has_managers {
-            if has_company {
-                self.until = now + APPEARANCE_TIMEOUT;
-            }
+            self.until = now + APPEARANCE_TIMEOUT;
             self.remove_ended_tasks(snapshot);
         }
     }
@@ -259,15 +270,15 @@ impl Memory {
             let unheard = unheard
                 .map(|(name, it)| (name.clone(), it.clone()))
                 .collect();
-            let (file, tables, deaths) = (
+            let (file, tables, appendix) = (
                 self.file.clone(),
                 snapshot.tables.clone(),
-                self.deaths(snapshot),
+                (self.deaths(snapshot), self.lives(snapshot)),
             );
             let owners = owners.clone();
             let report = |error: io::Error| warn!(%error, "cannot save the records of other nodes");
             let save =
-                move || write(&file, &tables, &owners, &unheard, &deaths).unwrap_or_else(report);
+                move || write(&file, &tables, &owners, &unheard, &appendix).unwrap_or_else(report);
             self.writer = thread::Builder::new()
                 .name("peers".to_owned())
                 .spawn(save)
@@ -282,6 +293,17 @@ impl Memory {
     fn await_writer(&mut self) {
         // A panic has been printed.
         drop(self.writer.take().map(JoinHandle::join));
+    }
+
+    fn lives(&self, snapshot: &Snapshot) -> Lives {
+        let life = |name: &NodeName| match self.of(name, snapshot) {
+            Some(_) => self.lives.get(name.as_str()).copied(),
+            None => snapshot.tables.get(name)?.whole_life(),
+        };
+        let names = snapshot.tables.keys().chain(self.nodes());
+        names
+            .filter_map(|it| Some((it.to_string(), life(it)?)))
+            .collect()
     }
 
     fn deaths(&self, snapshot: &Snapshot) -> Deaths {
@@ -300,7 +322,7 @@ fn write(
     tables: &gossip::Tables,
     owners: &Owners,
     unheard: &BTreeMap<NodeName, (u64, Records)>,
-    deaths: &Deaths,
+    appendix: &(Deaths, Lives),
 ) -> io::Result<()> {
     let heard = tables.iter().map(|(name, table)| {
         // Tombstones are not saved, so neither are the records that they hide.
@@ -328,13 +350,13 @@ fn write(
     }
     let draft = file.with_extension("new");
     let bytes =
-        postcard::to_allocvec(&(record::VERSION, contents, deaths)).map_err(io::Error::other)?;
+        postcard::to_allocvec(&(record::VERSION, contents, appendix)).map_err(io::Error::other)?;
     fs::write(&draft, bytes)?;
     fs::rename(&draft, file)
 }
 
 /// Ignores files of another version; gossip soon restores their contents.
-fn read(file: &Path) -> io::Result<(Contents, Deaths)> {
+fn read(file: &Path) -> io::Result<(Contents, (Deaths, Lives))> {
     let bytes = match fs::read(file) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),

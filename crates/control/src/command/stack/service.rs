@@ -9,7 +9,7 @@ use model::{Id, Port, Protocol};
 
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
 use crate::command::volume::has_tasks;
-use crate::command::{CommandError, Rollback, create_service, label_warnings, update_service};
+use crate::command::{CommandError, Rollback, create_service, service_warnings, update_service};
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes, is_placed};
 use crate::state::State;
 use crate::volumes::{VOLUMES_SINCE, claim};
@@ -52,7 +52,7 @@ impl<'a> Transition<'a> {
 
     pub(super) fn warn_of_labels(&mut self) {
         for spec in &self.wanted.services {
-            for warning in label_warnings(&self.draft, spec, &self.wanted.services) {
+            for warning in service_warnings(&self.draft, spec, &self.wanted.services) {
                 self.warn(warning);
             }
         }
