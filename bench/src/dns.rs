@@ -266,7 +266,7 @@ fn row(peer: &str, ours: &[Sample], theirs: &[Sample]) -> Result<Row> {
     let middle = |values: Vec<f64>| median(&values).context("no round was run");
     let rate = |samples: &[Sample]| samples.iter().map(|it| it.per_second).collect();
     let pairs = ours.iter().zip(theirs);
-    let (ratio, spread) = middle(pairs.map(|(a, b)| a.per_second / b.per_second).collect())?;
+    let (ratio, spread) = middle(pairs.map(|(a, b)| b.cpu_ns / a.cpu_ns).collect())?;
     let cost = |samples: &[Sample]| middle(samples.iter().map(|it| it.cpu_ns).collect());
     progress(&format!(
         "  {peer} takes {:.0} ns of CPU for a query",

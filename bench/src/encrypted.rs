@@ -55,6 +55,7 @@ fn measure(lab: &Lab, servers: &mut Vec<String>, effort: &Effort) -> Result<Vec<
             name,
             namespace: client.namespace,
             targets: vec![SocketAddr::new(server.address, PORT)],
+            is_download: false,
         });
     }
     let mut peer = Fabric::new(2, 0)?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use integration::lab::topology::Topology;
-use integration::lab::{Family, Lab, Spec};
+use integration::lab::{Family, Lab, Spec, Uplink};
 use integration::process::{self, Process};
 use integration::{binaries, command, netns, wait};
 use serde_json::Value;
@@ -30,7 +30,7 @@ const READY: Duration = Duration::from_secs(90);
 const CLIENT_PORTS: &str = "20000 24095";
 
 /// The nodes' carriers, in their order.
-const CARRIERS: [&str; 4] = ["native", "native", "device", "device"];
+const CARRIERS: [&str; 6] = ["native", "native", "device", "device", "routed", "routed"];
 
 /// The problem of a node whose published ports ask for direct return in vain.
 const DIRECT_RETURN: &str = "direct-return";
@@ -40,6 +40,7 @@ const DIRECT_RETURN: &str = "direct-return";
 pub(super) struct Fabric {
     lab: Lab,
     with_netd: usize,
+    bridged: BTreeSet<&'static str>,
 }
 
 impl Fabric {
@@ -50,11 +51,25 @@ impl Fabric {
         for member in lab.nodes().iter().map(String::as_str).chain(["wire"]) {
             netns::inside(&lab.namespace(member), plain_bridges)??;
         }
-        Ok(Self { lab, with_netd })
+        Ok(Self {
+            lab,
+            with_netd,
+            bridged: BTreeSet::new(),
+        })
     }
 
     pub(super) fn lab(&self) -> &Lab {
         &self.lab
+    }
+
+    /// Makes a bridge the uplink of a node.
+    pub(super) fn bridge(&mut self, node: &'static str) -> Result<()> {
+        self.bridged.insert(node);
+        self.lab.stack_uplink(node, Uplink::Bridge)
+    }
+
+    pub(super) fn set_args(&mut self, node: &str, args: &[&str]) {
+        self.lab.set_args(node, args);
     }
 
     /// Makes tasks, given as name and node.
@@ -94,6 +109,7 @@ impl Fabric {
             name,
             namespace: self.lab.namespace(from),
             targets: vec![SocketAddr::new(address, port)],
+            is_download: false,
         })
     }
 
@@ -171,16 +187,9 @@ impl Fabric {
         labs::retire(self.lab);
     }
 
-    /// Has the nodes and the client cut packets to the MTU before the wire, as a NIC without offloads needs. Every
-    /// NIC's driver merges them again (GRO), which a veth does only on request.
-    fn segment_in_software(&self) -> Result<()> {
-        let offloads = [
-            "tso",
-            "tx-udp_tnl-segmentation",
-            "tx-udp_tnl-csum-segmentation",
-        ];
-        let off = offloads.into_iter().flat_map(|it| [it, "off"]);
-        let args: Vec<_> = ["-K", "eth0", "gro", "on"].into_iter().chain(off).collect();
+    /// Turns offloads of the nodes and the client off. Every NIC's driver merges packets again (GRO), which a veth does
+    /// only on request.
+    fn turn_off(&self, offloads: &str) -> Result<()> {
         for member in self
             .lab
             .nodes()
@@ -188,25 +197,47 @@ impl Fabric {
             .map(String::as_str)
             .chain(["client"])
         {
-            command::run_inside(&self.lab.namespace(member), "ethtool", &args)?;
-            // A veth merges only what its peer could not have sent whole.
-            let port = ["-K", member, "tso", "off"];
-            command::run_inside(&self.lab.namespace("wire"), "ethtool", &port)?;
+            let card = if self.bridged.contains(member) {
+                "cable0"
+            } else {
+                "eth0"
+            };
+            // Without the second option a veth merges only what its peer could not have sent whole.
+            let args = format!("-K {card} gro on rx-udp-gro-forwarding on {offloads}");
+            command::run_inside(
+                &self.lab.namespace(member),
+                "ethtool",
+                &Vec::from_iter(args.split(' ')),
+            )?;
         }
         Ok(())
     }
 
-    /// Compares paths of this lab, and takes it down, whatever comes of it. Transfers are compared twice.
+    /// Compares paths of this lab, and takes it down, whatever comes of it. Transfers are compared with cards that segment
+    /// everything, only TCP, and nothing.
     pub(super) fn compare(self, contest: Contest<'_>, effort: &Effort) -> Result<Vec<Row>> {
         if contest.work != traffic::Work::Transfer {
             return compare_across(vec![self], contest, effort);
         }
+        let renamed = |suffix| {
+            move |row: Row| Row {
+                variant: format!("{}-{suffix}", row.variant),
+                ..row
+            }
+        };
         let mut rows = rounds::compare(contest, &self.processes()?, effort)?;
-        self.segment_in_software()?;
-        for row in compare_across(vec![self], contest, effort)? {
-            let variant = format!("{}-no-offload", row.variant);
-            rows.push(Row { variant, ..row });
-        }
+        self.turn_off("tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off")?;
+        rows.extend(
+            rounds::compare(contest, &self.processes()?, effort)?
+                .into_iter()
+                .map(renamed("tcp-offload")),
+        );
+        self.turn_off("tso off")?;
+        rows.extend(
+            compare_across(vec![self], contest, effort)?
+                .into_iter()
+                .map(renamed("no-offload")),
+        );
         Ok(rows)
     }
 }

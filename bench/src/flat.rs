@@ -185,6 +185,7 @@ impl Size {
                 name: name?,
                 namespace: fabric.lab().namespace(from),
                 targets,
+                is_download: false,
             })
         });
         Ok(paths.collect())

@@ -79,6 +79,20 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
         paths.push(path(&fabric, "remote, direct return", "n1", DIRECT_PORT)?);
         comparisons.push(DIRECT);
     }
+    if work == Work::Transfer {
+        paths.insert(
+            2,
+            Path {
+                is_download: true,
+                ..path(&fabric, "remote download", "n1", FAR_PORT)?
+            },
+        );
+        comparisons.push(Comparison::new(
+            "remote-download",
+            "remote download",
+            "remote",
+        ));
+    }
     if relayed {
         paths.push(path(&fabric, "haproxy local", "n5", NEAR_PROXY_PORT)?);
         paths.push(path(&fabric, "haproxy remote", "n5", FAR_PROXY_PORT)?);

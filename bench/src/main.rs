@@ -22,6 +22,7 @@ mod ingress;
 mod labs;
 mod load;
 mod managers;
+mod masquerade;
 mod measurement;
 mod observe;
 mod overlay;

@@ -7,7 +7,7 @@ use crate::report::Row;
 use crate::traffic::Work;
 use crate::{
     Effort, catalog, change, cluster, containers, dns, encrypted, failover, flat, gossip, ingress,
-    load, managers, observe, overlay, packet, policy, restart, scale, vip, volume,
+    load, managers, masquerade, observe, overlay, packet, policy, restart, scale, vip, volume,
 };
 
 /// A measurement.
@@ -35,6 +35,10 @@ pub(crate) enum Measurement {
     IngressRr,
     /// The same with a transfer, with and without segmentation offload on the wire.
     IngressStream,
+    /// From a task to the outside, masqueraded in eBPF, against nftables: a connection each.
+    EgressCrr,
+    /// To a process of a node, against one on a host without netd: a connection each.
+    HostCrr,
     /// A server with a network policy, among 10,000 rules, against one without; and the same with nftables.
     Policy,
     /// The holder of a floating address is lost: until new connections work, against keepalived.
@@ -125,6 +129,8 @@ pub(crate) fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>>
         Measurement::OverlayStream => overlay::run("overlay-stream", Work::Transfer, effort),
         Measurement::VipStream => vip::run("vip-stream", Work::Transfer, effort),
         Measurement::IngressStream => ingress::run("ingress-stream", Work::Transfer, effort),
+        Measurement::EgressCrr => masquerade::egress(effort),
+        Measurement::HostCrr => masquerade::host(effort),
         Measurement::Policy => policy::run(effort),
         Measurement::Failover => failover::run(effort),
         Measurement::Flat10k => flat::to_10k(effort),

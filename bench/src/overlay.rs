@@ -16,53 +16,94 @@ const NETWORK: &str = "bench";
 const COMPARISONS: &[Comparison] = &[
     Comparison::new("native", "native", "bridge+vxlan"),
     Comparison::new("native-v6", "native v6", "bridge+vxlan v6"),
+    Comparison::new("bridge", "bridge", "bridge+vxlan on a bridge"),
+    Comparison::new("routed", "routed", "bridge+vxlan"),
     Comparison::new("device", "device", "bridge+vxlan"),
     Comparison::new("device-v6", "device v6", "bridge+vxlan v6"),
 ];
 
-/// Tasks by node, the asking one of each pair before the one that answers.
-const TASKS: [(&str, &str); 6] = [
-    ("ask", "n1"),
-    ("answer", "n2"),
-    ("dask", "n3"),
-    ("danswer", "n4"),
-    ("kask", "n5"),
-    ("kanswer", "n6"),
+/// The pairs of nodes with netd: the name of the path, then client and server.
+const PAIRS: [(&str, [Member; 2]); 4] = [
+    (
+        "native",
+        [member("ask", "n1", 11), member("answer", "n2", 12)],
+    ),
+    (
+        "device",
+        [member("dask", "n3", 13), member("danswer", "n4", 14)],
+    ),
+    (
+        "routed",
+        [member("rask", "n5", 15), member("ranswer", "n6", 16)],
+    ),
+    (
+        "bridge",
+        [member("bask", "n7", 17), member("banswer", "n8", 18)],
+    ),
 ];
+/// Those with the kernel's overlay.
+const REFERENCES: [(&str, [Member; 2]); 2] = [
+    (
+        "bridge+vxlan",
+        [member("kask", "n9", 11), member("kanswer", "n10", 12)],
+    ),
+    (
+        "bridge+vxlan on a bridge",
+        [member("kbask", "n11", 11), member("kbanswer", "n12", 12)],
+    ),
+];
+
+const fn member(task: &'static str, node: &'static str, host: u8) -> Member {
+    Member { task, node, host }
+}
 
 pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec<Row>> {
     progress(&format!(
-        "{name}: two nodes with netd for each carrier, two with bridge and VXLAN"
+        "{name}: a pair of nodes for each carrier and uplink"
     ));
-    let mut fabric = Fabric::new(6, 4)?;
-    fabric.add_tasks(&TASKS)?;
+    let mut fabric = Fabric::new(12, 8)?;
+    for it in PAIRS[3].1.iter().chain(&REFERENCES[1].1) {
+        fabric.bridge(it.node)?;
+    }
+    for (_, [client, server]) in PAIRS.iter().chain(&REFERENCES) {
+        fabric.add_tasks(&[(client.task, client.node), (server.task, server.node)])?;
+        fabric.ask_from(client.task)?;
+        fabric.serve(server.task)?;
+    }
     let mut topology = fabric.topology();
     topology.add_network(NETWORK, 1);
-    for ((task, _), host) in TASKS.into_iter().take(4).zip(11..) {
-        topology.attach(fabric.lab(), task, NETWORK, host);
+    for it in PAIRS.iter().flat_map(|it| &it.1) {
+        topology.attach(fabric.lab(), it.task, NETWORK, it.host);
     }
     fabric.start(&topology)?;
-    let kernel = [("kask", "n5", 11), ("kanswer", "n6", 12)];
-    let kernel = kernel.map(|(task, node, host)| Member { task, node, host });
-    reference::connect(&fabric, &kernel)?;
-    for pair in TASKS.chunks(2) {
-        fabric.ask_from(pair[0].0)?;
-        fabric.serve(pair[1].0)?;
-    }
+    let ours = |name, [client, server]: &[Member; 2], family: Family| {
+        fabric.path(
+            name,
+            client.task,
+            (
+                family.of(&topology.addresses(NETWORK, server.host)),
+                work.port(),
+            ),
+        )
+    };
+    let theirs = |name, [client, server]: &[Member; 2], family| {
+        fabric.path(
+            name,
+            client.task,
+            (Some(server.address(family)), work.port()),
+        )
+    };
     let mut paths = Vec::new();
-    for (family, names) in [
-        (Family::V4, ["native", "device", "bridge+vxlan"]),
-        (Family::V6, ["native v6", "device v6", "bridge+vxlan v6"]),
-    ] {
-        let targets = [
-            family.of(&topology.addresses(NETWORK, 12)),
-            family.of(&topology.addresses(NETWORK, 14)),
-            Some(kernel[1].address(family)),
-        ];
-        for ((name, task), target) in names.into_iter().zip(["ask", "dask", "kask"]).zip(targets) {
-            paths.push(fabric.path(name, task, (target, work.port()))?);
-        }
+    for (name, pair) in &PAIRS {
+        paths.push(ours(name, pair, Family::V4)?);
     }
+    for (name, pair) in &REFERENCES {
+        reference::connect(&fabric, pair)?;
+        paths.push(theirs(name, pair, Family::V4)?);
+    }
+    paths.push(ours("native v6", &PAIRS[0].1, Family::V6)?);
+    paths.push(theirs("bridge+vxlan v6", &REFERENCES[0].1, Family::V6)?);
+    paths.push(ours("device v6", &PAIRS[1].1, Family::V6)?);
     let contest = Contest {
         name,
         work,

@@ -116,6 +116,7 @@ fn with_netd(lab: &Lab) -> Result<Vec<Path>> {
             name,
             namespace: client.namespace.clone(),
             targets: vec![SocketAddr::new(address, PORT)],
+            is_download: false,
         })
     };
     ["guarded", "open"].map(path).into_iter().collect()

@@ -13,8 +13,8 @@ use super::{Effort, profile, progress};
 /// enough others.
 const DISTURBED: f64 = 0.04;
 /// How long a path is used before it is the next one's turn. What a shared machine does to figures
-/// changes within seconds: paths that are compared must not lie further apart.
-const TURN: Duration = Duration::from_millis(400);
+/// changes within a second: paths that are compared must not lie further apart.
+const TURN: Duration = Duration::from_millis(50);
 /// After this many times the rounds asked for, what there is has to do.
 const PATIENCE: usize = 3;
 
@@ -75,7 +75,7 @@ pub(super) fn compare(
 ) -> Result<Vec<Row>> {
     // Neighbours are resolved, programs compiled, tables warm.
     for path in contest.paths {
-        traffic::sample(path, contest.work, effort.window / 2, own)?;
+        traffic::sample(path, contest.work, (effort.window / 2).min(12 * TURN), own)?;
     }
     let rounds = quiet_rounds(contest, own, effort)?;
     for path in contest.paths.iter().filter(|_| effort.profiles) {

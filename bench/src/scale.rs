@@ -376,6 +376,7 @@ impl Cluster {
             name,
             namespace,
             targets,
+            is_download: false,
         })
     }
 

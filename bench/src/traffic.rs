@@ -27,7 +27,7 @@ use integration::netns;
 /// How many connections there are at the same time.
 const CONNECTIONS: usize = 32;
 /// How long a path is used before its window begins.
-const WARM_UP: Duration = Duration::from_millis(100);
+const WARM_UP: Duration = Duration::from_millis(10);
 /// More failures per operation than this, and the path does not work.
 const WORST_FAILURE_SHARE: f64 = 1e-3;
 
@@ -71,6 +71,8 @@ pub(super) struct Path {
     pub(super) namespace: String,
     /// The server's addresses, as the client knows them: connections take them in turn.
     pub(super) targets: Vec<SocketAddr>,
+    /// Whether the server sends a transfer.
+    pub(super) is_download: bool,
 }
 
 /// What the windows of a path's use gave. Times are in seconds.
@@ -137,9 +139,9 @@ pub(super) fn sample(
 
 fn window(path: &Path, work: Work, length: Duration, own: &BTreeSet<i32>) -> Result<Sample> {
     cpu::pin(cpu::CLIENT)?;
-    let mut client = Source::start(work, &path.targets)?;
-    client.run_until(Instant::now() + WARM_UP)?;
+    let mut client = Source::start(work, path)?;
     let others = Foreign::now(own)?;
+    client.run_until(Instant::now() + WARM_UP)?;
     let before = client.operations();
     let (start, idle) = (Instant::now(), Idle::now()?);
     client.run_until(start + length)?;
@@ -170,12 +172,13 @@ enum Source {
 }
 
 impl Source {
-    fn start(work: Work, targets: &[SocketAddr]) -> Result<Self> {
+    fn start(work: Work, path: &Path) -> Result<Self> {
+        let targets = &path.targets;
         Ok(match work {
             Work::Crr => Self::Connections(Client::start(targets, CONNECTIONS, false)?),
             Work::Rr => Self::Connections(Client::start(targets, CONNECTIONS, true)?),
             Work::Udp => Self::Datagrams(Datagrams::start(targets)?),
-            Work::Transfer => Self::Transfer(Transfer::start(targets)?),
+            Work::Transfer => Self::Transfer(Transfer::start(targets, path.is_download)?),
         })
     }
 

@@ -4,7 +4,6 @@
 //! The server closes its side, then the client the whole, then the server forgets: nobody is left
 //! to answer with a reset, whether or not there is room for connections in TIME_WAIT.
 
-use std::io::Read as _;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
@@ -73,7 +72,12 @@ pub(crate) fn respond() -> Result<()> {
         server.count_datagrams((Ipv6Addr::UNSPECIFIED, port).into())?;
     }
     let sink = TcpListener::bind((Ipv6Addr::UNSPECIFIED, transfer::PORT))?;
-    std::thread::spawn(move || take_transfers(&sink));
+    std::thread::spawn(move || {
+        sink.incoming()
+            .flatten()
+            .map(transfer::Transfer::serve)
+            .for_each(drop)
+    });
     let mut events = Vec::with_capacity(64);
     loop {
         epoll::wait(&server.epoll, spare_capacity(&mut events), None).context("wait")?;
@@ -81,14 +85,6 @@ pub(crate) fn respond() -> Result<()> {
             let number = usize::try_from(event.data.u64()).context("a socket's number")?;
             server.handle(number, event.flags)?;
         }
-    }
-}
-
-/// Reads everything that is sent, one transfer after the other.
-fn take_transfers(sink: &TcpListener) {
-    let mut room = vec![0; 256 << 10];
-    for mut transfer in sink.incoming().flatten() {
-        while transfer.read(&mut room).is_ok_and(|length| length > 0) {}
     }
 }
 
