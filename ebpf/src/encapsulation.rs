@@ -47,29 +47,31 @@ pub(crate) fn send(
     number: u32,
 ) -> Result<Verdict, DropReason> {
     link::clear_tag(skb);
-    if let Some(network) = encrypted::network(net)
+    let (remote, local) = if let Some(network) = encrypted::network(net)
         && network.flags & abi::encrypted::SENDS != 0
     {
-        return encrypted::send(skb, settings, net, number, u32::from(network.mtu));
-    }
-    let remote = vtep(number).ok_or(DropReason::NoVtep)?;
-    let local = vtep(0).ok_or(DropReason::NoVtep)?;
-    if skb.gso_size() == 0 && skb.len() > u32::from(settings.overlay_mtu) + ETHERNET {
-        return Err(DropReason::TooBig);
-    }
-    if remote.flags & vtep::NATIVE != 0 {
+        encrypted::ends(skb, number, network.mtu.into())?
+    } else {
+        let remote = vtep(number).ok_or(DropReason::NoVtep)?;
+        let local = vtep(0).ok_or(DropReason::NoVtep)?;
+        if skb.gso_size() == 0 && skb.len() > u32::from(settings.overlay_mtu) + ETHERNET {
+            return Err(DropReason::TooBig);
+        }
         if routed::is_enabled()
             && net != settings.ingress_net
             && routed::send(skb, net, number, remote)
         {
             return Ok(Verdict::REDIRECTED);
         }
-        let verdict = native::send(skb, settings, net, remote, &local.address)?;
+        (remote, &local.address)
+    };
+    if remote.flags & vtep::NATIVE != 0 {
+        let verdict = native::send(skb, settings, net, remote, local)?;
         if verdict != Verdict::PASS {
             return Ok(verdict);
         }
     }
-    device::send(skb, settings, net, &remote.address, &local.address)
+    device::send(skb, settings, net, &remote.address, local)
 }
 
 /// Reads the tunnel metadata of a packet on the VXLAN device; false if there is none.

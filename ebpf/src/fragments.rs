@@ -34,6 +34,17 @@ pub(crate) fn remember(net: NetId, header: &Header) {
     }
 }
 
+/// For a first fragment, removes the ports of an earlier packet with the same identification.
+#[inline(always)]
+pub(crate) fn forget(net: NetId, header: &Header) {
+    if header.fragment == Fragment::First
+        && let Ok(key) = key(net, header)
+    {
+        // Mostly there are none.
+        let _ = FRAGMENTS.remove(key);
+    }
+}
+
 /// Sets the ports in a later fragment's header.
 ///
 /// # Errors

@@ -3,6 +3,8 @@
 //! Maps written only by user space allocate entries on demand. The flow maps are preallocated, so
 //! an insertion in the packet path cannot fail for lack of memory. The sizes suit a small node;
 //! netd changes them when it loads the object.
+//!
+//! A program may use 64 maps, and `from_uplink` does: a new per-CPU value has to share a slot.
 
 use abi::{
     Address, Affinity, AffinityKey, Backend, DropCounter, DropReason, EncryptedNetwork, Endpoint,

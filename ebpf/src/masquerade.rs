@@ -1,12 +1,12 @@
 //! Masquerading without netfilter: packets between tasks and the outside bypass the node's stack.
 //!
-//! A packet from outside is taken only if its whole five-tuple is a connection's. Entries expire in user space.
+//! A packet from outside is taken only if its whole five-tuple is a connection's. User space removes expired entries.
 
 mod opening;
 mod packet;
 
 use abi::{
-    Action, Bytes as _, DropReason, Fragment, Header, NatEntry, NatKey, NetId, PortRange, Verdict,
+    Bytes as _, DropReason, Flow, Fragment, Header, NatEntry, NatKey, NetId, PortRange, Verdict,
     packet_length, protocol, tcp,
 };
 use aya_ebpf::{
@@ -17,10 +17,12 @@ use aya_ebpf::{
 use crate::{
     atomic,
     drops::now_ns,
-    fragments,
+    flows, fragments,
     global::global,
+    link,
     maps::{GROWS, slot},
-    recent, rewrite, route,
+    recent, rewrite,
+    route::NextHop,
     skb::{HelperRead, Skb},
 };
 
@@ -53,7 +55,7 @@ pub(crate) fn ports() -> Option<&'static PortRange> {
 #[inline(always)]
 pub(crate) fn may_receive(header: &Header) -> bool {
     let port = header.destination_port;
-    ports().is_some_and(|it| port == 0 || it.first <= port && port <= it.last)
+    ports().is_some_and(|it| port == 0 || header.fragment == Fragment::First || it.contains(port))
 }
 
 /// The MTU to report after [`send`] has failed with [`DropReason::TooBig`].
@@ -79,22 +81,20 @@ global! {
 
 #[inline(always)]
 fn send_here(skb: Skb, header: &mut Header) -> Result<Verdict, DropReason> {
-    let is_known = packet::read_key(skb, header, NatKey::TASK);
-    let verdict = route::redirect(skb, skb.ifindex(), &header.destination, &header.source);
-    if verdict.action != Action::Routed {
-        return opening::to_host(skb, header, is_known);
+    if !packet::read_key(skb, header, NatKey::TASK) {
+        return match header.fragment {
+            _ if opening::is_for_host(header) => Ok(Verdict::PASS),
+            Fragment::Later => Err(DropReason::OrphanFragment),
+            Fragment::Whole | Fragment::First => Err(DropReason::NotMasqueraded),
+        };
     }
-    if !is_known {
-        return Err(if header.fragment == Fragment::Later {
-            DropReason::OrphanFragment
-        } else {
-            DropReason::NotMasqueraded
-        });
-    }
-    let entry = match find(skb) {
-        Some(it) if it.uplink == verdict.ifindex && !is_syn(header) => it,
+    let found = if is_syn(header) { None } else { find(skb) };
+    let entry = match found {
+        Some(it) if flows::ticks().wrapping_sub(it.routed_ticks) < Flow::CONFIRMED_TICKS => it,
         Some(_) | None => {
-            opening::open(skb, header)?;
+            if !opening::open(skb, header)? {
+                return opening::to_host(skb, header);
+            }
             entry(&slot(&NAT_SCRATCH)?.node).ok_or(DropReason::TableFull)?
         }
     };
@@ -106,12 +106,15 @@ fn send_here(skb: Skb, header: &mut Header) -> Result<Verdict, DropReason> {
     }
     track(skb, header, entry, false);
     packet::rewrite_source(skb, header, &scratch.node.local, scratch.node.local_port)?;
-    Ok(verdict)
+    link::clear_tag(skb);
+    NextHop::of(&entry.next_hop).redirect(entry.uplink);
+    Ok(Verdict::routed(entry.uplink))
 }
 
 #[inline(always)]
 fn receive_here(skb: Skb, header: &mut Header) -> Result<Verdict, DropReason> {
     let Some(entry) = find_reply(skb, header, NatKey::NODE) else {
+        fragments::forget(NetId::GATEWAY, header);
         return Ok(Verdict::PASS);
     };
     // The task has ended: the stack refuses the packet.
@@ -155,7 +158,13 @@ fn track_here(skb: Skb, header: &Header, entry: &mut NatEntry, is_reply: bool) -
         return false;
     }
     fragments::remember(NetId::GATEWAY, header);
-    let mut seen = if is_reply { NatEntry::REPLY } else { 0 };
+    let mut seen = if is_reply {
+        NatEntry::REPLY
+    } else if entry.seen & NatEntry::REPLY != 0 {
+        NatEntry::STREAM
+    } else {
+        0
+    };
     if header.protocol == protocol::TCP
         && header.has_transport()
         && let Some([_, _, _, _, a, b, c, d, e, f, g, h]) = skb.load(header.l4.into())
@@ -165,6 +174,9 @@ fn track_here(skb: Skb, header: &Header, entry: &mut NatEntry, is_reply: bool) -
         } else {
             entry.acknowledged = u32::from_be_bytes([e, f, g, h]);
             seen = NatEntry::sent(header.flags);
+            if entry.seen & NatEntry::RESET != 0 {
+                entry.seen &= !NatEntry::RESET;
+            }
         }
     }
     if entry.seen & seen != seen {

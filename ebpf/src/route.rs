@@ -1,7 +1,9 @@
 //! Route lookups for packets to clients. They use the node's own routes, as its processes do,
 //! whichever interface the client's packets arrive on.
 
-use abi::{Address, Flow, Header, NatEntry, Verdict, iface, protocol, tcp};
+pub(crate) mod outbound;
+
+use abi::{Address, Flow, Header, Verdict, iface, protocol, tcp};
 use aya_ebpf::helpers::generated::{
     bpf_fib_lookup, bpf_redirect_neigh, bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp,
 };
@@ -19,8 +21,7 @@ pub(crate) type FibLookup = [u32; 16];
 
 const LENGTH: i32 = 64;
 const _: () = assert!(size_of::<FibLookup>() == 64);
-/// In the second half of the word.
-const MTU: usize = 1;
+
 const INTERFACE: usize = 2;
 const SOURCE: usize = 4;
 const DESTINATION: usize = 8;
@@ -38,10 +39,7 @@ const BLACKHOLE: i64 = 1;
 const NOT_FORWARDED: i64 = 4;
 /// `BPF_FIB_LKUP_RET_FWD_DISABLED`: the input interface does not forward.
 const FORWARDING_OFF: i64 = 5;
-/// `BPF_FIB_LOOKUP_SRC`, since Linux 6.7: the result has the source address that the node would select.
-const WITH_SOURCE: u32 = 1 << 4;
-/// `-EINVAL`, for an unknown flag.
-const UNKNOWN_FLAG: i64 = -22;
+
 /// `BPF_F_CURRENT_NETNS`.
 const CURRENT_NAMESPACE: u64 = u64::MAX;
 /// `BPF_FIB_LKUP_RET_NO_NEIGH`: a route without neighbour entry, which the redirect resolves.
@@ -193,63 +191,6 @@ pub(crate) fn is_forwarding(skb: Skb, header: &Header) -> bool {
     fib_lookup(skb, skb.ifindex(), &header.destination, &header.source, 0) != FORWARDING_OFF
 }
 
-global! {
-    /// Sets `uplink`, `address` and `mtu` for a task's packet to the outside, whose own MTU is `mtu`; false if it has no
-    /// route through an interface on which the programs would see the replies.
-    pub(crate) fn select_source(skb: Skb, header: &Header, mtu: u16, entry: &mut NatEntry) -> bool
-        = select_source_here as select_source;
-}
-
-#[inline(always)]
-fn select_source_here(skb: Skb, header: &Header, mtu: u16, entry: &mut NatEntry) -> bool {
-    let look_up = |length: u16, flags: u32| {
-        fib_lookup(
-            skb,
-            LOOPBACK,
-            &header.destination,
-            &header.source,
-            u32::from(length) << 16 | flags,
-        )
-    };
-    let mut flags = WITH_SOURCE;
-    let mut code = look_up(mtu, flags);
-    if code == UNKNOWN_FLAG {
-        flags = 0;
-        code = look_up(mtu, flags);
-    }
-    entry.mtu = 0;
-    if let (TOO_BIG, Ok(answer)) = (code, slot(&ROUTE)) {
-        let [.., a, b] = answer[MTU].to_ne_bytes();
-        entry.mtu = u16::from_ne_bytes([a, b]);
-        code = look_up(entry.mtu, flags);
-    }
-    let (FOUND | NO_NEIGHBOUR, Ok(answer)) = (code, slot(&ROUTE)) else {
-        return false;
-    };
-    entry.uplink = answer[INTERFACE];
-    let Some(uplink) = IFACES.get_ptr(entry.uplink) else {
-        return false;
-    };
-    // SAFETY: the pointer came from the map during this run.
-    let uplink = unsafe { &*uplink };
-    entry.address = match (flags == WITH_SOURCE, header.destination.is_v4()) {
-        (true, true) => Address::from_v4_word(answer[SOURCE]),
-        (true, false) => Address {
-            words: [
-                answer[SOURCE],
-                answer[SOURCE + 1],
-                answer[SOURCE + 2],
-                answer[SOURCE + 3],
-            ],
-        },
-        (false, true) => uplink.v4,
-        (false, false) => uplink.v6,
-    };
-    uplink.flags & iface::UPLINK != 0
-        && !entry.address.is_martian()
-        && !is_link_local(&entry.address)
-}
-
 /// Whether a route discards the node's own packets to this address.
 #[inline(always)]
 pub(crate) fn is_blackhole(skb: Skb, destination: &Address, source: &Address) -> bool {
@@ -340,8 +281,7 @@ fn is_in_vrf(interface: u32) -> bool {
     })
 }
 
-/// Looks up a route and returns the helper's code. Stores the result in [`ROUTE`]. The high half of
-/// `flags` is a length to compare with the route's MTU; 0 for the packet's.
+/// Looks up a route and returns the helper's code. Stores the result in [`ROUTE`].
 #[inline(never)]
 fn fib_lookup(
     skb: Skb,
@@ -353,11 +293,15 @@ fn fib_lookup(
     let Ok(lookup) = slot(&ROUTE) else {
         return -1;
     };
+    fill(lookup, interface, destination, source);
+    submit(skb, lookup, flags)
+}
+
+#[inline(always)]
+fn fill(lookup: &mut FibLookup, interface: u32, destination: &Address, source: &Address) {
     *lookup = [0; 16];
     lookup[INTERFACE] = interface;
-    let [.., low, high] = flags.to_le_bytes();
-    let [a, b] = u16::from_le_bytes([low, high]).to_ne_bytes();
-    lookup[MTU] = u32::from_ne_bytes([0, 0, a, b]);
+
     if destination.is_v4() {
         lookup[0] = u32::from_ne_bytes([AF_INET, 0, 0, 0]);
         lookup[SOURCE] = source.v4_word();
@@ -375,7 +319,11 @@ fn fib_lookup(
         lookup[DESTINATION + 2] = c;
         lookup[DESTINATION + 3] = d;
     }
+}
+
+#[inline(always)]
+fn submit(skb: Skb, lookup: &mut FibLookup, flags: u32) -> i64 {
     let raw = lookup.as_mut_ptr().cast();
     // SAFETY: `lookup` has the size of the structure, which the helper reads and writes.
-    unsafe { bpf_fib_lookup(skb.raw().cast(), raw, LENGTH, flags & 0xffff) }
+    unsafe { bpf_fib_lookup(skb.raw().cast(), raw, LENGTH, flags) }
 }

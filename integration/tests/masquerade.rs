@@ -79,6 +79,11 @@ fn masquerading_needs_no_netfilter_and_outlives_netd() -> Result<()> {
         .trim(),
         "0"
     );
+    // Otherwise forwarding on loopback would have removed advertised routes.
+    assert_eq!(
+        run(&lab, "n1", "cat /proc/sys/net/ipv6/conf/eth0/accept_ra")?.trim(),
+        "2"
+    );
     let mut open = connect(&lab, lab.underlay().client()[0])?;
     lab.kill("n1")?;
     for (server, node) in lab
@@ -152,6 +157,21 @@ fn masquerading_follows_routes_and_their_mtus() -> Result<()> {
         exchange(&lab, near, node)?;
         assert!(ip(&lab, PROBE, &format!("route get {near}"))?.contains("mtu 1290"));
 
+        let rule = |verb: &str| {
+            ip(
+                &lab,
+                "n1",
+                &format!(
+                    "-{} rule {verb} ipproto tcp dport {PORT} prohibit",
+                    [4, 6][family]
+                ),
+            )
+        };
+        rule("add")?;
+        in_task(&lab, || {
+            probe::ask(Transport::Tcp, (far, PORT).into()).refused()
+        })?;
+        rule("del")?;
         let mut open = connect(&lab, far)?;
         ip(&lab, "n1", &format!("route add unreachable {far}"))?;
         in_task(&lab, || {
@@ -243,6 +263,12 @@ fn masquerading_is_switched_and_lets_only_replies_in() -> Result<()> {
     )?;
     in_task(&lab, || probe::download((node, 99).into(), 100_000))?;
 
+    let mut open = connect(&lab, server)?;
+    lab.stop("n1")?;
+    lab.set_args("n1", &[EBPF, "--masquerade-ports=2000-2999"]);
+    lab.start("n1")?;
+    assert_eq!(open.ask().unwrap_err().kind(), ErrorKind::ConnectionReset);
+
     ip(
         &lab,
         "n1",
@@ -252,7 +278,10 @@ fn masquerading_is_switched_and_lets_only_replies_in() -> Result<()> {
         lab.ask("n1", "status")
             .is_ok_and(|it| it["Problems"].to_string().contains("IPsec"))
     })?;
-    assert!(connect(&lab, server)?.ask()?.client.port() < 61_000);
+    let mut open = connect(&lab, server)?;
+    ip(&lab, "n1", "xfrm policy flush")?;
+    lab.apply_topology(&demo::topology(&lab))?;
+    assert!(open.ask()?.client.port() > 2999);
     requests
         .into_iter()
         .try_for_each(|it| it.stop_without_errors())?;

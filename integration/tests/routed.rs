@@ -4,13 +4,24 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use integration::lab::demo::{self, PROBE};
-use integration::lab::{Family, Lab};
+use integration::lab::{Family, Lab, Spec, Uplink};
 use integration::probe::{self, PersistentConnection};
 use integration::{can_make_labs, command, netns, wait};
 
 use crate::encapsulation::{far, ip, load, transfer, up, way};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Whether a lab's switch can have rules.
+pub(super) fn can_filter() -> bool {
+    // It may be built in.
+    let _ = command::run("modprobe", &["br_netfilter"]);
+    let is_loaded = std::path::Path::new("/proc/sys/net/bridge").exists();
+    if !is_loaded {
+        integration::report_skip("needs the module br_netfilter");
+    }
+    is_loaded && can_make_labs()
+}
 
 /// Replaces the rules of the switch.
 pub(super) fn filter(lab: &Lab, rules: &str) -> Result<String> {
@@ -50,7 +61,7 @@ fn set_carrier(lab: &mut Lab, carrier: &str) -> Result<()> {
 
 #[test]
 fn routing_is_switched_and_netd_killed_without_loss() -> Result<()> {
-    if !can_make_labs() {
+    if !can_filter() {
         return Ok(());
     }
     let mut lab = up("routed", Family::V4, &["routed", "auto"])?;
@@ -80,7 +91,7 @@ fn routing_is_switched_and_netd_killed_without_loss() -> Result<()> {
 
 #[test]
 fn routing_falls_back_while_the_segment_drops_its_packets() -> Result<()> {
-    if !can_make_labs() {
+    if !can_filter() {
         return Ok(());
     }
     let lab = up("fallback", Family::V6, &["routed"; 2])?;
@@ -113,7 +124,7 @@ fn routing_falls_back_while_the_segment_drops_its_packets() -> Result<()> {
 
 #[test]
 fn routing_takes_packets_only_from_the_node_of_their_source() -> Result<()> {
-    if !can_make_labs() {
+    if !can_filter() {
         return Ok(());
     }
     let lab = up("posing", Family::V4, &["routed"; 2])?;
@@ -138,5 +149,24 @@ fn routing_takes_packets_only_from_the_node_of_their_source() -> Result<()> {
     }
     wait_no_answer(&lab)?;
     transfer(&lab)?;
+    lab.down()
+}
+
+#[test]
+fn routing_avoids_a_bridge_that_calls_netfilter() -> Result<()> {
+    if !can_filter() {
+        return Ok(());
+    }
+    let mut lab =
+        demo::prepare(Spec::new(&Spec::unique_name("bridged"), 3).with_carriers(&["routed"; 2]))?;
+    lab.stack_uplink("n1", Uplink::Bridge)?;
+    lab.start_all()?;
+    wait::until(TIMEOUT, "n1 names the reason", || {
+        way(&lab, "n1").is_ok_and(|it| it["RoutedReason"].to_string().contains("br_netfilter"))
+    })?;
+    let off = ["iptables", "ip6tables"].map(|it| format!("net.bridge.bridge-nf-call-{it}=0"));
+    command::run_inside(&lab.namespace("n1"), "sysctl", &off)?;
+    lab.reload("n1")?;
+    wait_routed(&lab, || transfer(&lab))?;
     lab.down()
 }

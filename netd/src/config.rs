@@ -324,7 +324,13 @@ impl Given {
             if !is_ebpf {
                 return Err("it needs `masquerade = \"ebpf\"`");
             }
-            port_range(text).ok_or("FIRST-LAST is needed, from 1024 to 65535")
+            let ports = port_range(text).ok_or("FIRST-LAST is needed, from 1024 to 65535")?;
+let ephemeral = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
+match port_range(&ephemeral.trim().replace('\t', "-")) {
+Some(own) if (own.first..=own.last).filter(|it| !ports.contains(*it)).count() < usize::from(own.last - own.first) / 2 =>
+Err("it takes more than half of net.ipv4.ip_local_port_range from the host's own connections"),
+Some(_) | None => Ok(ports),
+}
         });
         is_ebpf.then(|| ports.unwrap_or(PORTS))
     }

@@ -17,6 +17,15 @@ pub struct PortRange {
 
 const _: () = assert!(size_of::<PortRange>() == 4);
 
+impl PortRange {
+    /// Whether it has this port.
+    #[inline(always)]
+    #[must_use]
+    pub const fn contains(self, port: u16) -> bool {
+        self.first <= port && port <= self.last
+    }
+}
+
 /// Key of `masqueraded`. The identifier of an ICMP echo is its local port.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -66,6 +75,10 @@ impl NatKey {
 pub struct NatEntry {
     /// Time of the last packet, nanoseconds of the coarse monotonic clock.
     pub last_ns: u64,
+    /// Time of the route lookup in jiffies.
+    pub routed_ticks: u64,
+    /// Its next hop.
+    pub next_hop: Address,
     /// The local address on the other side.
     pub address: Address,
     /// The local port there.
@@ -84,19 +97,21 @@ pub struct NatEntry {
     pub reserved: u32,
 }
 
-const _: () = assert!(size_of::<NatEntry>() == 48);
+const _: () = assert!(size_of::<NatEntry>() == 72);
 
 impl NatEntry {
     /// The server has sent a packet.
     pub const REPLY: u32 = 1 << 0;
-    /// The task has sent FIN or RST.
+    /// The task has sent FIN.
     pub const TASK_END: u32 = 1 << 1;
     /// The server has.
     pub const SERVER_END: u32 = 1 << 2;
     /// A CPU is giving the port to a new connection.
     pub const CLAIMED: u32 = 1 << 3;
-    /// Both have ended.
-    pub const CLOSED: u32 = Self::TASK_END | Self::SERVER_END;
+    /// Either has sent RST, and the task nothing since: it ignores a wrong one.
+    pub const RESET: u32 = 1 << 4;
+    /// The task has sent a datagram after a reply.
+    pub const STREAM: u32 = 1 << 5;
     /// Largest distance of a reset's sequence number from the expected one. Otherwise anyone who tries all ports could
     /// end a connection (RFC 5961 §3).
     const WINDOW: u32 = 1 << 16;
@@ -106,7 +121,7 @@ impl NatEntry {
     #[must_use]
     pub const fn sent(flags: u8) -> u32 {
         if flags & tcp::RST != 0 {
-            Self::CLOSED
+            Self::RESET
         } else if flags & tcp::FIN != 0 {
             Self::TASK_END
         } else {
@@ -122,7 +137,7 @@ impl NatEntry {
             .wrapping_sub(self.acknowledged)
             .wrapping_add(Self::WINDOW);
         if flags & tcp::RST != 0 && (self.seen & Self::REPLY == 0 || distance < 2 * Self::WINDOW) {
-            Self::CLOSED
+            Self::RESET
         } else if flags & tcp::FIN != 0 {
             Self::REPLY | Self::SERVER_END
         } else {
@@ -130,15 +145,33 @@ impl NatEntry {
         }
     }
 
-    /// Whether it has been idle for too long (RFC 4787 §4.3, RFC 5382 §5).
+    #[inline(always)]
+    const fn is_closed(&self) -> bool {
+        self.seen & Self::RESET != 0
+            || self.seen & Self::TASK_END != 0 && self.seen & Self::SERVER_END != 0
+    }
+
+    /// Whether a new connection may have its port when ports are scarce. Resolvers take one for each query.
+    #[inline(always)]
+    #[must_use]
+    pub const fn may_yield(&self, protocol: u8, now_ns: u64) -> bool {
+        let is_answered = protocol != protocol::TCP
+            && self.seen == Self::REPLY
+            && self.last_ns + 1_000_000_000 < now_ns;
+        self.seen & Self::CLAIMED == 0
+            && (self.is_closed() || is_answered || self.is_expired(protocol, now_ns))
+    }
+
+    /// Whether it has been idle for too long. The times are about those of netfilter.
+    #[inline(always)]
     #[must_use]
     pub const fn is_expired(&self, protocol: u8, now_ns: u64) -> bool {
         let seconds: u64 = match protocol {
-            protocol::TCP if self.seen & Self::CLOSED == Self::CLOSED => 10,
+            protocol::TCP if self.is_closed() => 10,
             protocol::TCP if self.seen & Self::REPLY == 0 => 120,
             protocol::TCP if self.seen & Self::TASK_END != 0 => 3600,
             protocol::TCP => 5 * 24 * 3600,
-            protocol::UDP if self.seen & Self::REPLY != 0 => 120,
+            protocol::UDP if self.seen & Self::STREAM != 0 => 120,
             _ => 30,
         };
         self.last_ns + seconds * 1_000_000_000 < now_ns
@@ -150,17 +183,40 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_answered_query_yields_its_port_but_no_open_connection() {
+        let yields = |seen, protocol, seconds: u64| {
+            NatEntry {
+                seen,
+                ..NatEntry::default()
+            }
+            .may_yield(protocol, seconds * 1_000_000_000)
+        };
+        assert!(yields(NatEntry::REPLY, protocol::UDP, 2));
+        assert!(!yields(0, protocol::UDP, 2) && yields(0, protocol::UDP, 31));
+        assert!(!yields(
+            NatEntry::REPLY | NatEntry::STREAM,
+            protocol::UDP,
+            100
+        ));
+        assert!(!yields(
+            NatEntry::REPLY | NatEntry::SERVER_END,
+            protocol::TCP,
+            100_000
+        ));
+    }
+
+    #[test]
     fn only_a_reset_near_the_expected_number_closes() {
         let entry = NatEntry {
             seen: NatEntry::REPLY,
             acknowledged: u32::MAX,
             ..NatEntry::default()
         };
-        assert_eq!(entry.received(tcp::RST, 1000), NatEntry::CLOSED);
+        assert_eq!(entry.received(tcp::RST, 1000), NatEntry::RESET);
         assert_eq!(entry.received(tcp::RST, 1 << 30), NatEntry::REPLY);
         assert_eq!(
             NatEntry::default().received(tcp::RST, 1 << 30),
-            NatEntry::CLOSED
+            NatEntry::RESET
         );
     }
 }

@@ -23,8 +23,16 @@ pub struct Neighbour {
 const _: () = assert!(size_of::<Neighbour>() == 40);
 
 impl Neighbour {
-    /// Duration of a refusal. It ends earlier if the node's Ethernet address changes.
-    pub const REFUSAL_NS: u64 = 3_600_000_000_000;
+    /// Has the node fall back to VXLAN: some bonds send each flow from another address, so a probe proves nothing for
+    /// them. At first only briefly, since the task's address may just have moved to another node.
+    #[inline(always)]
+    pub const fn refuse(&mut self, now_ns: u64) {
+        const SECOND: u64 = 1_000_000_000;
+        if let Some(since) = now_ns.checked_sub(self.refused_until_ns) {
+            let is_repeated = self.refused_until_ns != 0 && since < 60 * SECOND;
+            self.refused_until_ns = now_ns + SECOND * if is_repeated { 3600 } else { 10 };
+        }
+    }
 }
 
 /// Key of `subnets`, a longest-prefix trie.

@@ -18,8 +18,8 @@ use crate::desired::Desired;
 use crate::host;
 use crate::kernel::bpf::{self, AttachMethod, LoadDrift, Maps, Programs};
 use crate::kernel::cookie;
-use crate::kernel::netlink::Netlink;
-use crate::kernel_state::KernelState;
+use crate::kernel::netlink::{Netlink, has_outgoing_ipsec};
+use crate::kernel_state::{KernelState, Program};
 use crate::lock::Lock;
 use crate::lower::admission::Admission;
 use crate::lower::direct_return::DirectReturn;
@@ -147,6 +147,8 @@ pub struct Dataplane {
     /// Results of the direct return test by node.
     direct: BTreeMap<IpAddr, DirectReturn>,
     startup_finished: bool,
+    /// It stays set: policies come and go with their VPN, and each switch of masquerading resets connections.
+    has_seen_ipsec: bool,
     /// Whether a growth of the maps has begun and not ended.
     is_growing: bool,
     /// Whether a backend table has ever found no room. Only the planner knows: that depends on the gaps in the array.
@@ -407,7 +409,16 @@ impl Dataplane {
 
     /// Releases the process's resources. Programs, maps and devices stay, and traffic continues.
     pub fn close(self) {
-        drop(self);
+        // After a rollback the program of 0.9.0 would drop all packets there. Without any, the VXLAN device takes them.
+        if let Ok(Some(own)) = self.maps.vteps.get(&0)
+            && own.ifindex != 0
+            && let Err(error) = self
+                .programs
+                .pins()
+                .detach(Program::FromUplink, own.ifindex)
+        {
+            tracing::debug!(%error, "a program stays on the device of the encrypted underlay");
+        }
     }
 
     /// Completes, once, what an earlier process may have left unfinished.
@@ -448,6 +459,10 @@ impl Dataplane {
         let mut facts = node
             .facts(&self.names, &self.record, nodes)
             .map_err(problem)?;
+        self.has_seen_ipsec |= desired.masquerade.is_some() && has_outgoing_ipsec();
+        facts.masquerade = desired
+            .masquerade
+            .filter(|_| !self.has_seen_ipsec && self.maps.masqueraded.capacity() > 1);
         guard::complete(
             &self.netlink,
             &self.record,

@@ -99,6 +99,8 @@ pub(crate) struct Uplink {
     pub(crate) sources: Vec<IpAddr>,
     pub(crate) medium: Medium,
     pub(crate) is_up: bool,
+    /// Whether it is a bridge whose packets pass the host's firewall before the programs see them.
+    pub(crate) has_netfilter: bool,
     /// Whether it is a port of a bridge, a bond or similar.
     pub(crate) is_port: bool,
     /// Whether it is a port of a VRF, with its own routes.

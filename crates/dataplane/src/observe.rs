@@ -150,6 +150,7 @@ impl Node {
                         .collect(),
                     medium: medium(link.kind),
                     is_up: link.up,
+                    has_netfilter: link.is_bridge && bridges_call_netfilter(),
                     is_port,
                     is_in_vrf: link.port == Port::Vrf,
                     accepts_ra: false,
@@ -170,6 +171,16 @@ impl Node {
     pub(crate) fn end(&self, link: &Link) -> End {
         end(link, &self.addresses, &self.neighbours, &self.routes)
     }
+}
+
+fn bridges_call_netfilter() -> bool {
+    let is_on = |it| {
+        sysctl::read(&format!("net/bridge/bridge-nf-call-{it}"))
+            .ok()
+            .flatten()
+            .is_some_and(|it| it != "0")
+    };
+    is_on("iptables") || is_on("ip6tables")
 }
 
 /// Whether an address is only valid on one link or host.

@@ -25,6 +25,8 @@ use crate::lower::routing::Routing;
 
 /// Time between two rounds. A lease outlasts one lost probe.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// Probes without a pause: a socket has room for about 13 jumbo frames.
+const BURST: usize = 8;
 /// Time for which a path is probed after its last packet. Nodes without traffic are probed once in it, for the status.
 const IDLE_NS: u64 = 10_000_000_000;
 /// Time for which packets of a subnet are taken after the last answer.
@@ -33,8 +35,8 @@ const DRAIN: Duration = Duration::from_nanos(2 * Lease::DURATION_NS);
 /// Why packets to a node are encapsulated although routing is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotRouted {
-    /// A router or the VXLAN device is on the way.
-    #[error("it is not reached natively on one Ethernet segment")]
+    /// It is no candidate.
+    #[error("a router, the VXLAN device or a bridge with br_netfilter is on the way")]
     OtherSegment,
     /// No network qualifies.
     #[error("there is no unencrypted network with a subnet of its own")]
@@ -147,7 +149,7 @@ impl Prober {
             self.remove_neighbours(input)?;
         }
         let neighbours = self.resolve(input).await?;
-        self.probe(input, &neighbours)
+        self.probe(input, &neighbours).await
     }
 
     /// A subnet waits until those that overlap it have drained: their packets would be taken for its own.
@@ -243,7 +245,7 @@ impl Prober {
     }
 
     /// Notes the answers to the last round, and sends the next.
-    fn probe(
+    async fn probe(
         &mut self,
         input: &Input,
         neighbours: &BTreeMap<u32, Neighbour>,
@@ -296,6 +298,9 @@ impl Prober {
             // One that cannot be sent is one without an answer.
             let _ = send(socket, &frame, SendFlags::DONTWAIT);
             self.probed.insert(key, now);
+            if self.probed.len().is_multiple_of(BURST) {
+                sleep(Duration::from_millis(1)).await;
+            }
         }
         Ok(())
     }

@@ -1,14 +1,11 @@
 //! Encrypted networks: VXLAN between the nodes' addresses inside the tunnel. The programs
 //! redirect these packets to the tunnel's device; those of the VXLAN device get there by a route.
 
-use abi::{
-    Address, DropReason, EncryptedNetwork, NetId, Settings, Verdict, Vtep, encrypted, ethertype,
-    vtep,
-};
+use abi::{Address, DropReason, EncryptedNetwork, NetId, Vtep, encrypted, ethertype, vtep};
 
 use aya_ebpf::helpers::generated::bpf_check_mtu;
 
-use super::{ETHERNET, Origin, device, native, vtep as node};
+use super::{ETHERNET, Origin, native, vtep as node};
 use crate::{
     global::global,
     maps::{ENCRYPTED, INSIDE, TUNNELS, VTEP_IDS, slot},
@@ -30,34 +27,34 @@ pub(super) fn network(net: NetId) -> Option<EncryptedNetwork> {
     Some(unsafe { *network })
 }
 
+/// The node `number` and this node's address inside the tunnel, for a packet of a network with this MTU.
+#[inline(always)]
+pub(super) fn ends(
+    skb: Skb,
+    number: u32,
+    mtu: u32,
+) -> Result<(&'static Vtep, &'static Address), DropReason> {
+    find_path(skb, number, mtu)?;
+    Ok((slot(&INSIDE)?, inner(0).ok_or(DropReason::NoTunnel)?))
+}
+
 global! {
-    /// Sends the packet to the node `number` through the tunnel.
-    pub(super) fn send(skb: Skb, settings: &Settings, net: NetId, number: u32, mtu: u32)
-        -> Result<Verdict, DropReason> = send_here as send_encrypted;
+    fn find_path(skb: Skb, number: u32, mtu: u32) -> Result<(), DropReason> = find_path_here as find_encrypted_path;
 }
 
 #[inline(always)]
-fn send_here(
-    skb: Skb,
-    settings: &Settings,
-    net: NetId,
-    number: u32,
-    mtu: u32,
-) -> Result<Verdict, DropReason> {
+fn find_path_here(skb: Skb, number: u32, mtu: u32) -> Result<(), DropReason> {
     if skb.gso_size() == 0 && skb.len() > mtu + ETHERNET {
         return Err(DropReason::TooBig);
     }
     let remote = inside(number).ok_or(DropReason::NoTunnel)?;
-    let local = inner(0).ok_or(DropReason::NoTunnel)?;
-    if has_device(skb, remote.ifindex, mtu) {
-        let verdict = native::send(skb, settings, net, remote, local)?;
-        if verdict != Verdict::PASS {
-            return Ok(verdict);
+    if !has_device(skb, remote.ifindex, mtu) {
+        remote.flags = 0;
+        if inner(0).is_none_or(|local| route::is_blackhole(skb, &remote.address, local)) {
+            return Err(DropReason::NoTunnel);
         }
-    } else if route::is_blackhole(skb, &remote.address, local) {
-        return Err(DropReason::NoTunnel);
     }
-    device::send(skb, settings, net, &remote.address, local)
+    Ok(())
 }
 
 /// Whether the tunnel's device still exists: a redirect to a missing one is not counted. Its MTU is unusual, and tells it
@@ -73,7 +70,7 @@ fn has_device(skb: Skb, ifindex: u32, inner_mtu: u32) -> bool {
 
 /// A node as a neighbour on the tunnel's device. The result is valid until the next call.
 #[inline(always)]
-pub(crate) fn inside(number: u32) -> Option<&'static Vtep> {
+pub(crate) fn inside(number: u32) -> Option<&'static mut Vtep> {
     let address = inner(number)?;
     let inside = slot(&INSIDE).ok()?;
     inside.address = *address;

@@ -5,7 +5,7 @@
 
 use abi::{
     Address, Bytes as _, DropReason, EndpointKind, Header, Lease, LeaseKey, Neighbour, NetId,
-    PathProbe, Subnet, Verdict, Vtep, ethertype, protocol,
+    PathProbe, Subnet, Verdict, Vtep, ethertype, protocol, vtep,
 };
 use aya_ebpf::{
     bindings::BPF_NOEXIST,
@@ -25,7 +25,7 @@ static NEIGHBOURS: Array<Neighbour, 4096> = Array::new();
 static SUBNETS: LpmTrie<[u32; 4], Subnet, 16_384> = LpmTrie::new();
 
 #[btf_map]
-static LEASES: HashMap<LeaseKey, Lease, 4096, GROWS> = HashMap::new();
+static LEASES: HashMap<LeaseKey, Lease, 1024, GROWS> = HashMap::new();
 
 const UDP_HEADER: u32 = 8;
 
@@ -49,7 +49,7 @@ global! {
 fn send_here(skb: Skb, net: NetId, number: u32, remote: &Vtep) -> bool {
     let Some(neighbour) = NEIGHBOURS
         .get(number)
-        .filter(|it| it.address == remote.address)
+        .filter(|it| it.address == remote.address && remote.flags & vtep::NATIVE != 0)
     else {
         return false;
     };
@@ -84,8 +84,7 @@ fn receive_here(skb: Skb, header: &Header, origin: &mut Origin) -> Result<Verdic
     };
     let neighbour = neighbour(sender.vtep)?;
     if !is_from(skb, neighbour) {
-        // Some bonds send each flow from another address, so a probe proves nothing for them.
-        neighbour.refused_until_ns = now_ns() + Neighbour::REFUSAL_NS;
+        neighbour.refuse(now_ns());
         return Err(DropReason::SpoofedInner);
     }
     origin.net = subnet.net;

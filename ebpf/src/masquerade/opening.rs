@@ -22,11 +22,12 @@ const TRIES: u32 = 64;
 const SPARING_TRIES: u32 = 4;
 
 global! {
-    /// Makes sure that the packet's connection has an entry for its present route, and sets `Scratch::node`.
-    pub(super) fn open(skb: Skb, header: &Header) -> Result<(), DropReason> = open_here as masquerade_open;
+    /// Makes sure that the packet's connection has an entry for its present route, and sets `Scratch::node`; false
+    /// without a route.
+    pub(super) fn open(skb: Skb, header: &Header) -> Result<bool, DropReason> = open_here as masquerade_open;
 
-    /// Handles a packet without a route through an uplink. `has_key` says whether `Scratch::key` is its own.
-    pub(super) fn to_host(skb: Skb, header: &Header, has_key: bool) -> Result<Verdict, DropReason>
+    /// Handles a packet without a route through an uplink.
+    pub(super) fn to_host(skb: Skb, header: &Header) -> Result<Verdict, DropReason>
         = to_host_here as masquerade_to_host;
 
     /// Tries to enter `Scratch::new` with a random port.
@@ -34,20 +35,23 @@ global! {
 }
 
 #[inline(always)]
-fn open_here(skb: Skb, header: &Header) -> Result<(), DropReason> {
+fn open_here(skb: Skb, header: &Header) -> Result<bool, DropReason> {
     let present = find(skb);
     let Scratch { key, node, new } = slot(&NAT_SCRATCH)?;
-    if !route::select_source(skb, header, deliver::settings()?.overlay_mtu, new) {
-        return Err(DropReason::NoRoute);
+    if !route::outbound::find(skb, key, deliver::settings()?.overlay_mtu, new) {
+        return Ok(false);
     }
-    if let Some(present) = present.filter(|_| node.local == new.address) {
+    let is_usable =
+        node.local == new.address && ports().is_some_and(|it| it.contains(node.local_port));
+    if let Some(present) = present.filter(|_| is_usable) {
         (present.uplink, present.mtu) = (new.uplink, new.mtu);
+        (present.next_hop, present.routed_ticks) = (new.next_hop, new.routed_ticks);
         if !is_syn(header) {
-            return Ok(());
+            return Ok(true);
         }
         if claim(present) & NatEntry::CLAIMED == 0 {
-            present.seen = 0;
-            return Ok(());
+            (present.last_ns, present.seen) = (now_ns(), 0);
+            return Ok(true);
         }
     }
     if !may_open(header) {
@@ -65,19 +69,22 @@ fn open_here(skb: Skb, header: &Header) -> Result<(), DropReason> {
     }
     let Scratch { key, node, new } = slot(&NAT_SCRATCH)?;
     (new.address, new.port) = (node.local, node.local_port);
-    insert(key, new, BPF_ANY)
+    insert(key, new, BPF_ANY).map(|()| true)
 }
 
 #[inline(always)]
-fn to_host_here(skb: Skb, header: &Header, has_key: bool) -> Result<Verdict, DropReason> {
-    if ADDRESSES.get_ptr(header.destination).is_none() && !route::is_link_local(&header.destination)
-    {
+pub(super) fn is_for_host(header: &Header) -> bool {
+    ADDRESSES.get_ptr(header.destination).is_some() || route::is_link_local(&header.destination)
+}
+
+#[inline(always)]
+fn to_host_here(skb: Skb, header: &Header) -> Result<Verdict, DropReason> {
+    if !is_for_host(header) {
         return Err(DropReason::NoRoute);
     }
     let Scratch { key, new, .. } = slot(&NAT_SCRATCH)?;
     key.side = NatKey::HOST;
     match entry(key) {
-        _ if !has_key => {}
         Some(it) if it.task == skb.ifindex() && !is_syn(header) => {
             _ = track(skb, header, it, false)
         }
@@ -99,17 +106,18 @@ fn take_port_here(skb: Skb, may_reuse: bool) -> Result<bool, DropReason> {
     let random = unsafe { bpf_get_prandom_u32() };
     let [low, high, ..] = (random % (u32::from(ports.last - ports.first) + 1)).to_le_bytes();
     node.local_port = ports.first + u16::from_le_bytes([low, high]);
-    let is_closed = |seen: u32| seen & (NatEntry::CLOSED | NatEntry::CLAIMED) == NatEntry::CLOSED;
+
     let former = entry(node);
+    let seen = former.as_ref().map_or(0, |it| it.seen);
     if former
         .as_ref()
-        .is_some_and(|it| !may_reuse || !is_closed(it.seen))
+        .is_some_and(|it| !may_reuse || !it.may_yield(node.protocol, new.last_ns))
         || is_the_hosts(skb, node)
     {
         return Ok(false);
     }
     match former {
-        Some(former) => Ok(is_closed(claim(former)) && insert(node, new, BPF_ANY).is_ok()),
+        Some(former) => Ok(claim(former) == seen && insert(node, new, BPF_ANY).is_ok()),
         None => match insert(node, new, BPF_NOEXIST) {
             // Another CPU was first.
             Err(_) if entry(node).is_some() => Ok(false),

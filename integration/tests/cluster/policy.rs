@@ -107,7 +107,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
 
 #[test]
 fn policy_holds_in_a_routed_cluster() -> Result<()> {
-    if !can_make_labs() {
+    if !crate::routed::can_filter() {
         return Ok(());
     }
     let lab = Lab::started(Spec {

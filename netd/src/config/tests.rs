@@ -118,6 +118,35 @@ fn a_node_forwards_for_tasks_unless_it_is_told_otherwise() {
 }
 
 #[test]
+fn ports_for_masquerading_leave_some_to_the_host() {
+    let typed = typed("--static t.toml --node n1");
+    let config = |kind: &str, ports: &str| {
+        typed
+            .clone()
+            .over(written(&format!(
+                "masquerade = '{kind}'\nmasquerade_ports = '{ports}'"
+            )))
+            .config()
+    };
+    assert_eq!(
+        config("ebpf", "2000-2999")
+            .unwrap()
+            .masquerade
+            .unwrap()
+            .last,
+        2999
+    );
+    for (kind, ports, why) in [
+        ("nftables", "2000-2999", "it needs"),
+        ("ebpf", "3000-2000", "FIRST-LAST"),
+        ("ebpf", "1024-65535", "more than half"),
+    ] {
+        let error = config(kind, ports).unwrap_err().to_string();
+        assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
 fn clients_of_published_ports_are_prefixes() {
     let typed = typed("--static t.toml --node n1");
     let config = |text: &str| typed.clone().over(written(text)).config();

@@ -205,7 +205,7 @@ pub(super) fn masquerade(input: &CheckInput) -> Vec<Finding> {
                     "masquerade",
                     &about,
                     format!("{dropped} packets have found no free port for their server"),
-                    "a wider range in `masquerade_ports`",
+                    "if that number grows, a wider range in `masquerade_ports`, such as 10000-29999",
                 )
             }
         });

@@ -19,7 +19,7 @@ pub(super) fn check(input: &CheckInput) -> Vec<Finding> {
         match path {
             Ok(()) => Finding::ok(CHECK, &about, "packets of tasks go without encapsulation"),
             Err(reason @ NotRouted::NoAnswer) => Finding::warn(CHECK, &about, format!("by VXLAN: {reason}"),
-                "turn off the source address check of the switch or cloud, and give both nodes the same MTU; if \
+                "see that node's doctor; turn off the source address check of the switch or cloud, and give both nodes the same MTU; if \
                  `netctl drop ls` there counts `spoofed-inner`, this node sends from several Ethernet addresses"),
             Err(reason) => Finding::ok(CHECK, &about, format!("by VXLAN: {reason}")),
         }

@@ -11,7 +11,7 @@ use super::{Dataplane, guard};
 use crate::backend_table;
 use crate::desired::Desired;
 use crate::kernel::bpf::{Maps, Pins};
-use crate::kernel::netlink::Netlink;
+use crate::kernel::netlink::{Netlink, has_outgoing_ipsec};
 use crate::kernel::{self, cookie, requirements};
 use crate::kernel_state::KernelState;
 use crate::lower::direct_return::{self, DirectReturn};
@@ -127,6 +127,7 @@ impl Audit {
             direct,
         };
         let mut facts = node.facts(names, &self.record, nodes)?;
+        facts.masquerade = self.facts.masquerade.filter(|_| !has_outgoing_ipsec());
         guard::complete(
             &netlink,
             &self.record,

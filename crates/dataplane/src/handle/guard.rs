@@ -1,9 +1,9 @@
-//! Decides who carries the packets of tasks to the outside, and restricts forwarding where netd enables it.
+//! Decides where netd enables forwarding, and restricts it.
 
 use super::problem;
 use crate::desired::Desired;
 use crate::host;
-use crate::kernel::netlink::{Netlink, has_outgoing_ipsec};
+use crate::kernel::netlink::Netlink;
 use crate::kernel::sysctl;
 use crate::kernel_state::Guard;
 use crate::lower::settings::{FORWARDING_V4, FORWARDING_V6, LOOPBACK_FORWARDING};
@@ -11,7 +11,7 @@ use crate::lower::{self, Facts, Forwarding};
 use crate::problem::Problem;
 use crate::record::Record;
 
-/// Sets `masquerade`, `forwarding` and `guard`.
+/// Sets `forwarding` and `guard`.
 pub(super) async fn complete(
     netlink: &Netlink,
     record: &Record,
@@ -19,7 +19,6 @@ pub(super) async fn complete(
     desired: &Desired,
     facts: &mut Facts,
 ) -> Result<(), Problem> {
-    facts.masquerade = desired.masquerade.filter(|_| !has_outgoing_ipsec());
     let has_set = |keys: [&str; 2]| keys.iter().any(|it| record.node().contains_key(*it));
     if facts.masquerade.is_some()
         && !forwards_for_others

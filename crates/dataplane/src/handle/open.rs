@@ -83,6 +83,7 @@ impl Dataplane {
             next_hops: NextHopCache::open().map_err(refused)?,
             direct: BTreeMap::new(),
             startup_finished: false,
+            has_seen_ipsec: false,
             is_growing: false,
             lacks_picks: false,
             growth_due: Instant::now(),

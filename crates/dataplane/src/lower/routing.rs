@@ -60,7 +60,8 @@ pub(crate) fn segment<'a>(
     node: IpAddr,
 ) -> Option<&'a LinkName> {
     let hop = native_next_hop(desired, facts, node).ok()?;
-    (hop.address == node).then_some(&hop.link)
+    // Connection tracking there would see one direction only, and take replies for invalid.
+    (hop.address == node && !facts.uplinks.get(&hop.link)?.has_netfilter).then_some(&hop.link)
 }
 
 fn subnets(desired: &Desired, hosts: &BTreeSet<IpAddr>) -> Routing {

@@ -21,18 +21,14 @@ pub(super) fn lower(desired: &Desired, facts: &Facts) -> BTreeMap<String, String
         RESERVED_PORTS.to_owned(),
         &merge_ports(&facts.reserved_ports, &reserved),
     );
-    if facts.forwarding != Forwarding::All {
-        let [v4, v6] = LOOPBACK_FORWARDING;
+    let all = (facts.forwarding != Forwarding::Loopback).then_some([FORWARDING_V4, FORWARDING_V6]);
+    let loopback = (facts.forwarding != Forwarding::All).then_some(LOOPBACK_FORWARDING);
+    for [v4, v6] in all.into_iter().chain(loopback) {
         for key in [v4].into_iter().chain(facts.forwarded_v6.map(|_| v6)) {
             set(key.to_owned(), "1");
         }
     }
-    if facts.forwarding == Forwarding::Loopback {
-        return sysctls;
-    }
-    set(FORWARDING_V4.to_owned(), "1");
     if let Some(forwarded) = facts.forwarded_v6 {
-        set(FORWARDING_V6.to_owned(), "1");
         // A forwarding node ignores router advertisements unless accept_ra is 2.
         for (name, uplink) in &facts.uplinks {
             if !forwarded && uplink.accepts_ra {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{Change, EndChange, EndRef, Observed, Side};
 use crate::kernel_state::{End, Hook, KernelState, Namespace, Pair, Route, Tunnel};
-use crate::lower::settings::FORWARDING_V6;
+use crate::lower::settings::{FORWARDING_V6, LOOPBACK_FORWARDING};
 use crate::names::LinkName;
 use crate::tables::LinkRef;
 
@@ -41,9 +41,9 @@ fn sysctls(wanted: &KernelState, present: &KernelState, steps: &mut Steps) {
         .iter()
         .filter(|(k, v)| present.sysctls.get(*k) != Some(v))
         .collect();
-    // Enabling IPv6 forwarding drops the routes learnt from router advertisements, unless accept_ra
+    // Enabling IPv6 forwarding anywhere drops the routes learnt from router advertisements, unless accept_ra
     // was set to 2 before (`addrconf_fixup_forwarding` in net/ipv6/addrconf.c).
-    changes.sort_by_key(|(key, _)| key.as_str() == FORWARDING_V6);
+    changes.sort_by_key(|(key, _)| [FORWARDING_V6, LOOPBACK_FORWARDING[1]].contains(&key.as_str()));
     steps
         .before
         .extend(changes.into_iter().map(|(k, v)| Change::SetSysctl {

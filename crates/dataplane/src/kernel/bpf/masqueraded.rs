@@ -27,24 +27,19 @@ impl Maps {
                 || !tasks.contains(&it.task)
                 || key.side == NatKey::NODE && !addresses.contains(&key.local)
         };
-        let is_garbage = |key: &NatKey, entry: Option<NatEntry>, twin: Option<NatEntry>| {
-            entry.is_some_and(|entry| {
-                if key.side != NatKey::TASK {
-                    return is_over(key, &entry);
-                }
-                let node = key.twin(&entry);
-                twin.is_none_or(|it| node.twin(&it) != *key || is_over(&node, &it))
-            })
+        let is_garbage = |key: &NatKey, entry: &NatEntry, twin: Option<NatEntry>| {
+            if key.side != NatKey::TASK {
+                return is_over(key, entry);
+            }
+            let node = key.twin(entry);
+            twin.is_none_or(|it| node.twin(&it) != *key || is_over(&node, &it))
         };
         for (key, entry) in &all {
             let twin = key.twin(entry);
             // Packets have gone on since the snapshot.
-            if is_garbage(key, Some(*entry), all.get(&twin).copied())
-                && is_garbage(
-                    key,
-                    table.get(key)?.filter(|it| it == entry),
-                    table.get(&twin)?,
-                )
+            if is_garbage(key, entry, all.get(&twin).copied())
+                && is_garbage(key, entry, table.get(&twin)?)
+                && table.get(key)? == Some(*entry)
             {
                 table.remove(key)?;
             }

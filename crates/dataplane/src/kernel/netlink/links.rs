@@ -23,6 +23,7 @@ pub(crate) struct Link {
     pub(crate) mtu: u32,
     pub(crate) up: bool,
     pub(crate) kind: Kind,
+    pub(crate) is_bridge: bool,
     /// For a veth, the peer's index in its own namespace.
     pub(crate) peer: Option<u32>,
     pub(crate) port: Port,
@@ -213,6 +214,7 @@ impl Netlink {
 
 fn read(message: LinkMessage) -> Option<Link> {
     let mut link = Link {
+        is_bridge: false,
         index: message.header.index,
         name: String::new(),
         mac: Mac::default(),
@@ -274,7 +276,8 @@ fn read_info(link: &mut Link, infos: &[LinkInfo]) {
         match info {
             LinkInfo::PortKind(InfoPortKind::Vrf) => link.port = Port::Vrf,
             LinkInfo::Kind(InfoKind::Veth) => link.kind = Kind::Veth,
-            LinkInfo::Kind(InfoKind::Bond | InfoKind::Vlan | InfoKind::Bridge) => {}
+            LinkInfo::Kind(InfoKind::Bond | InfoKind::Vlan) => {}
+            LinkInfo::Kind(InfoKind::Bridge) => link.is_bridge = true,
             LinkInfo::Kind(_) if link.kind == Kind::Ethernet => link.kind = Kind::Layered,
             // VXLAN-GPE devices carry bare IP packets.
             LinkInfo::Data(InfoData::Vxlan(settings)) if link.kind != Kind::RawIp => {

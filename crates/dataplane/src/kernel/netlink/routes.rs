@@ -9,8 +9,8 @@ use rtnetlink::packet_core::{
     NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
 };
 use rtnetlink::packet_route::route::{
-    RouteAddress, RouteAttribute, RouteHeader, RouteLwEnCapType, RouteMessage, RouteMetric,
-    RouteProtocol, RouteScope, RouteType, RouteVia,
+    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteLwEnCapType, RouteMessage,
+    RouteMetric, RouteProtocol, RouteScope, RouteType, RouteVia,
 };
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
@@ -83,7 +83,16 @@ impl Netlink {
         ] {
             let messages = collect("list routes", self.handle.route().get(query).execute()).await?;
             for message in &messages {
-                let RouteHeader { protocol, kind, .. } = message.header;
+                let RouteHeader {
+                    protocol,
+                    kind,
+                    flags,
+                    ..
+                } = message.header;
+                // A learnt path MTU is listed as a route, with the protocol of its parent.
+                if flags.contains(RouteFlags::Cloned) {
+                    continue;
+                }
                 if protocol == RouteProtocol::Other(PROTOCOL) && kind == RouteType::Unicast {
                     routes.own.extend(read_route(message));
                 } else if protocol == RouteProtocol::Kernel {

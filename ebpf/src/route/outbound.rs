@@ -1,0 +1,84 @@
+//! The route and the source address of a masqueraded connection.
+
+use abi::{Address, NatEntry, NatKey, iface};
+
+use super::{
+    AF_INET, DESTINATION, FOUND, FibLookup, INTERFACE, LOOPBACK, NO_NEIGHBOUR, SOURCE, TOO_BIG,
+    fill, is_link_local, submit,
+};
+use crate::{
+    flows,
+    global::global,
+    maps::{IFACES, ROUTE, slot},
+    skb::Skb,
+};
+
+/// `BPF_FIB_LOOKUP_SRC`, since Linux 6.7: the result has the source address that the node would select.
+const WITH_SOURCE: u32 = 1 << 4;
+/// `-EINVAL`.
+const UNKNOWN_FLAG: i64 = -22;
+
+global! {
+    /// Sets the route and the node's address in `entry`, for a task with this MTU; false without a route through an
+    /// interface on which the programs would see the replies.
+    pub(crate) fn find(skb: Skb, key: &NatKey, mtu: u16, entry: &mut NatEntry) -> bool = find_here as find_outbound_route;
+}
+
+#[inline(always)]
+fn find_here(skb: Skb, key: &NatKey, mtu: u16, entry: &mut NatEntry) -> bool {
+    let Ok(answer) = slot(&ROUTE) else {
+        return false;
+    };
+    let mut flags = WITH_SOURCE;
+    let mut code = look_up(skb, answer, key, mtu, flags);
+    if code == UNKNOWN_FLAG {
+        flags = 0;
+        code = look_up(skb, answer, key, mtu, flags);
+    }
+    entry.mtu = 0;
+    if code == TOO_BIG {
+        let [.., a, b] = answer[1].to_ne_bytes();
+        entry.mtu = u16::from_ne_bytes([a, b]);
+        code = look_up(skb, answer, key, entry.mtu, flags);
+    }
+    let (FOUND | NO_NEIGHBOUR, Some(uplink)) = (code, IFACES.get_ptr(answer[INTERFACE])) else {
+        return false;
+    };
+    // SAFETY: the pointer came from the map during this run.
+    let uplink = unsafe { &*uplink };
+    (entry.uplink, entry.routed_ticks) = (answer[INTERFACE], flows::ticks());
+    entry.next_hop = address::<DESTINATION>(answer, answer[0].to_ne_bytes()[0] == AF_INET);
+    entry.address = match (flags == WITH_SOURCE, key.remote.is_v4()) {
+        (true, is_v4) => address::<SOURCE>(answer, is_v4),
+        (false, true) => uplink.v4,
+        (false, false) => uplink.v6,
+    };
+    uplink.flags & iface::UPLINK != 0
+        && !entry.address.is_martian()
+        && !is_link_local(&entry.address)
+}
+
+/// With protocol and ports, on which routing rules may depend.
+#[inline(never)]
+fn look_up(skb: Skb, lookup: &mut FibLookup, key: &NatKey, length: u16, flags: u32) -> i64 {
+    fill(lookup, LOOPBACK, &key.remote, &key.local);
+    let ([a, b], [c, d], [e, f]) = (
+        key.local_port.to_be_bytes(),
+        key.remote_port.to_be_bytes(),
+        length.to_ne_bytes(),
+    );
+    lookup[0] |= u32::from_ne_bytes([0, key.protocol, a, b]);
+    lookup[1] = u32::from_ne_bytes([c, d, e, f]);
+    submit(skb, lookup, flags)
+}
+
+#[inline(always)]
+const fn address<const AT: usize>(answer: &FibLookup, is_v4: bool) -> Address {
+    if is_v4 {
+        Address::from_v4_word(answer[AT])
+    } else {
+        Address {
+            words: [answer[AT], answer[AT + 1], answer[AT + 2], answer[AT + 3]],
+        }
+    }
+}
