@@ -32,6 +32,8 @@ const CLIENT_PORTS: &str = "20000 24095";
 /// The nodes' carriers, in their order.
 const CARRIERS: [&str; 6] = ["native", "native", "device", "device", "routed", "routed"];
 
+const ROUTED: [&str; 2] = ["n5", "n6"];
+
 /// The problem of a node whose published ports ask for direct return in vain.
 const DIRECT_RETURN: &str = "direct-return";
 
@@ -160,7 +162,7 @@ impl Fabric {
         let nodes = document.nodes.iter().map(|node| &node.namespace);
         let tasks = document.tasks.iter().map(|task| &task.namespace);
         let mut pids = BTreeSet::new();
-        for namespace in nodes.chain(tasks) {
+        for namespace in nodes.chain(tasks).chain([&self.lab.namespace("client")]) {
             pids.extend(process::inside(namespace)?.iter().map(|each| each.pid));
         }
         pids.insert(i32::try_from(std::process::id()).context("a process number is positive")?);
@@ -187,9 +189,9 @@ impl Fabric {
         labs::retire(self.lab);
     }
 
-    /// Turns offloads of the nodes and the client off. Every NIC's driver merges packets again (GRO), which a veth does
-    /// only on request.
-    fn turn_off(&self, offloads: &str) -> Result<()> {
+    /// Has members cut packets to the MTU before the wire, as a NIC without offloads needs. Every NIC's driver merges them
+    /// again (GRO), which a veth does only on request.
+    fn segment_in_software(&self, is_meant: impl Fn(&str) -> bool) -> Result<()> {
         for member in self
             .lab
             .nodes()
@@ -202,19 +204,26 @@ impl Fabric {
             } else {
                 "eth0"
             };
-            // Without the second option a veth merges only what its peer could not have sent whole.
-            let args = format!("-K {card} gro on rx-udp-gro-forwarding on {offloads}");
+            let tso = if is_meant(member) { "off" } else { "on" };
+            let args = format!(
+                "-K {card} gro on tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off tso {tso}"
+            );
             command::run_inside(
                 &self.lab.namespace(member),
                 "ethtool",
                 &Vec::from_iter(args.split(' ')),
             )?;
+            // A veth merges only what its peer could not have sent whole.
+            command::run_inside(
+                &self.lab.namespace("wire"),
+                "ethtool",
+                &["-K", member, "tso", tso],
+            )?;
         }
         Ok(())
     }
 
-    /// Compares paths of this lab, and takes it down, whatever comes of it. Transfers are compared with cards that segment
-    /// everything, only TCP, and nothing.
+    /// Compares paths of this lab, and takes it down, whatever comes of it. Transfers are compared with and without offloads.
     pub(super) fn compare(self, contest: Contest<'_>, effort: &Effort) -> Result<Vec<Row>> {
         if contest.work != traffic::Work::Transfer {
             return compare_across(vec![self], contest, effort);
@@ -226,13 +235,28 @@ impl Fabric {
             }
         };
         let mut rows = rounds::compare(contest, &self.processes()?, effort)?;
-        self.turn_off("tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off")?;
-        rows.extend(
-            rounds::compare(contest, &self.processes()?, effort)?
-                .into_iter()
-                .map(renamed("tcp-offload")),
-        );
-        self.turn_off("tso off")?;
+        if let Some(routed) = contest.comparisons.iter().find(|it| it.variant == "routed") {
+            // To all other paths a card that segments only TCP is one without offloads.
+            self.segment_in_software(|it| !ROUTED.contains(&it))?;
+            let paths = Vec::from_iter(
+                contest
+                    .paths
+                    .iter()
+                    .filter(|it| [routed.ours, routed.peer].contains(&it.name))
+                    .cloned(),
+            );
+            let contest = Contest {
+                paths: &paths,
+                comparisons: std::slice::from_ref(routed),
+                ..contest
+            };
+            rows.extend(
+                rounds::compare(contest, &self.processes()?, effort)?
+                    .into_iter()
+                    .map(renamed("tcp-offload")),
+            );
+        }
+        self.segment_in_software(|_| true)?;
         rows.extend(
             compare_across(vec![self], contest, effort)?
                 .into_iter()

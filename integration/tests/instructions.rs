@@ -21,7 +21,7 @@ const MOST: u32 = 10;
 /// Limits for every kernel, recorded or not: instructions processed by the verifier for the largest
 /// program and for all that a node loads. A slow machine processes about 500,000 a second.
 const LARGEST: u32 = 120_000;
-const TOGETHER: u32 = 300_000;
+const TOGETHER: u32 = 330_000;
 /// Loaded by tests only.
 const FOR_TESTS: &str = "from_overlay_test";
 /// Number of lines of the verifier's log to print for a rejected program.

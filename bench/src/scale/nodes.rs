@@ -47,6 +47,8 @@ pub(crate) fn run(effort: &Effort) -> Result<Vec<Row>> {
     }
     rows.push(Row::absolute(NAME, "reached", reached as f64, "nodes"));
     drop(cluster.workers);
+    // A manager that does not keep up does not end in time either.
+    cluster.lab.kill("n1")?;
     labs::retire(cluster.lab);
     Ok(rows)
 }
