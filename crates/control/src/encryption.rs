@@ -16,6 +16,7 @@ use crate::state::State;
 /// The first format that passes encryption settings to nodes: older nodes would send packets of the
 /// network in plain text.
 pub const ENCRYPTION_SINCE: Format = Format::new(5);
+const NATIVE_SINCE: Format = Format::new(9);
 
 /// Encryption settings that a node needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +25,10 @@ pub struct Encryption {
     pub networks: BTreeSet<u32>,
     /// All nodes that can encrypt; none while no network needs them.
     pub nodes: Vec<EncryptingNode>,
+    /// Whether the eBPF programs may attach to the tunnel's device. That rules out a downgrade: there the program of 0.9.0
+    /// drops all packets.
+    #[serde(default)]
+    pub is_native: bool,
 }
 
 /// A node of the encrypted underlay.
@@ -113,7 +118,11 @@ impl State {
             }
         }
         let nodes = nodes.into_values().map(|(_, end)| end).collect();
-        Encryption { networks, nodes }
+        Encryption {
+            networks,
+            nodes,
+            is_native: self.format() >= NATIVE_SINCE,
+        }
     }
 }
 

@@ -19,7 +19,7 @@ use crate::host;
 use crate::kernel::bpf::{self, AttachMethod, LoadDrift, Maps, Programs};
 use crate::kernel::cookie;
 use crate::kernel::netlink::{Netlink, has_outgoing_ipsec};
-use crate::kernel_state::{KernelState, Program};
+use crate::kernel_state::KernelState;
 use crate::lock::Lock;
 use crate::lower::admission::Admission;
 use crate::lower::direct_return::DirectReturn;
@@ -408,18 +408,7 @@ impl Dataplane {
     }
 
     /// Releases the process's resources. Programs, maps and devices stay, and traffic continues.
-    pub fn close(self) {
-        // After a rollback the program of 0.9.0 would drop all packets there. Without any, the VXLAN device takes them.
-        if let Ok(Some(own)) = self.maps.vteps.get(&0)
-            && own.ifindex != 0
-            && let Err(error) = self
-                .programs
-                .pins()
-                .detach(Program::FromUplink, own.ifindex)
-        {
-            tracing::debug!(%error, "a program stays on the device of the encrypted underlay");
-        }
-    }
+    pub fn close(self) {}
 
     /// Completes, once, what an earlier process may have left unfinished.
     fn finish_startup(&mut self) -> Result<(), Problem> {

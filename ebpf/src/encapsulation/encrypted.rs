@@ -75,8 +75,9 @@ pub(crate) fn inside(number: u32) -> Option<&'static mut Vtep> {
     let inside = slot(&INSIDE).ok()?;
     inside.address = *address;
     inside.next_hop = *address;
-    inside.ifindex = node(0)?.ifindex;
-    inside.flags = vtep::NATIVE;
+    let own = node(0)?;
+    inside.ifindex = own.ifindex;
+    inside.flags = vtep::NATIVE | own.flags & vtep::LOOPBACK;
     Some(inside)
 }
 

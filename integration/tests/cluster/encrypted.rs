@@ -15,6 +15,9 @@ use integration::{binaries, can_make_labs, command, netns, probe, wait};
 
 use super::{PORT, REPLACED, all_answer, alone, busy};
 
+/// A host firewall that has no rule for VXLAN.
+const WITHOUT_VXLAN: &str = "table inet closed { chain input { type filter hook input priority 0; iifname != lo udp dport 4789 drop; }; }";
+
 mod matrix;
 mod paths;
 
@@ -141,10 +144,13 @@ fn encrypted_by_the_kernel_if_it_can() -> Result<()> {
         return Ok(());
     }
     let _alone = alone();
-    let lab = Lab::started(Spec {
+    let mut lab = Lab::started(Spec {
         mode: Mode::Cluster { managers: 1 },
         ..Spec::new(&Spec::unique_name("kernel"), 2)
     })?;
+    for node in lab.nodes() {
+        command::run_inside(&lab.namespace(&node), "nft", &[WITHOUT_VXLAN])?;
+    }
     let create = [
         "network",
         "create",
@@ -190,6 +196,9 @@ fn encrypted_by_the_kernel_if_it_can() -> Result<()> {
         probe::download(SocketAddr::new(v6, PORT), 1_000_000)
     })??;
     assert_eq!(by_device(&lab, "n1")?, before);
+    lab.stop("n1")?;
+    netns::inside(&client.namespace, || probe::download(target, 1_000_000))??;
+    lab.start("n1")?;
     serving.kill();
 
     let is_in_kernel = Path::new("/sys/module/wireguard").exists();
