@@ -147,6 +147,7 @@ impl Room {
             replace_layout: false,
             attach: None,
             forwards_for_others: false,
+            masquerades: false,
         }
     }
 

@@ -73,6 +73,7 @@ impl Room {
             replace_layout: false,
             attach: None,
             forwards_for_others: false,
+            masquerades: false,
         };
         let before = cpu_time();
         let dataplane = runtime.block_on(Dataplane::open(settings))?;

@@ -158,22 +158,22 @@ fn track_here(skb: Skb, header: &Header, entry: &mut NatEntry, is_reply: bool) -
         return false;
     }
     fragments::remember(NetId::GATEWAY, header);
+    let (now, mut is_waiting) = (now_ns(), !is_reply);
     let mut seen = if is_reply {
         NatEntry::REPLY
-    } else if entry.seen & NatEntry::REPLY != 0 {
-        NatEntry::STREAM
     } else {
-        0
+        entry.sent_datagram(now)
     };
     if header.protocol == protocol::TCP
         && header.has_transport()
-        && let Some([_, _, _, _, a, b, c, d, e, f, g, h]) = skb.load(header.l4.into())
+        && let Some([_, _, _, _, a, b, c, d, e, f, g, h, offset]) = skb.load(header.l4.into())
     {
         if is_reply {
             seen = entry.received(header.flags, u32::from_be_bytes([a, b, c, d]));
         } else {
             entry.acknowledged = u32::from_be_bytes([e, f, g, h]);
             seen = NatEntry::sent(header.flags);
+            is_waiting = seen != 0 || skb.len() > u32::from(header.l4) + 4 * u32::from(offset >> 4);
             if entry.seen & NatEntry::RESET != 0 {
                 entry.seen &= !NatEntry::RESET;
             }
@@ -183,7 +183,7 @@ fn track_here(skb: Skb, header: &Header, entry: &mut NatEntry, is_reply: bool) -
         // SAFETY: an aligned word of a map value.
         unsafe { atomic::set_u32(&raw mut entry.seen, seen) };
     }
-    let now = now_ns();
+    entry.is_waiting = is_waiting.into();
     if entry.last_ns != now {
         entry.last_ns = now;
     }

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use integration::lab::demo::{self, HTTP_PORT, PROBE};
@@ -180,6 +180,68 @@ fn masquerading_follows_routes_and_their_mtus() -> Result<()> {
         ip(&lab, "n1", &format!("route del unreachable {far}"))?;
         open.ask()?;
     }
+    lab.down()
+}
+
+#[test]
+fn masqueraded_connections_outlast_another_source_address_and_a_reloaded_firewall() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = up("natsource", &[EBPF])?;
+    let (server, node) = (lab.underlay().client()[0], lab.vtep("n1")?);
+    let mut open = connect(&lab, server)?;
+    open.ask()?;
+    let other = IpAddr::from([198, 18, 0, 1]);
+    ip(&lab, "client", &format!("route add {other} via {node}"))?;
+    run(
+        &lab,
+        "n1",
+        &format!(
+            "ip addr add {other} dev eth0; ip route add {server} dev eth0 src {other}; nft flush ruleset"
+        ),
+    )?;
+    wait::until(TIMEOUT, "new connections have the other address", || {
+        connect(&lab, server).is_ok_and(|mut it| it.ask().is_ok_and(|it| it.client.ip() == other))
+    })?;
+    // Longer than a connection keeps its route.
+    let start = Instant::now();
+    while start.elapsed() < Duration::from_millis(400) {
+        assert_eq!(open.ask()?.client.ip(), node);
+    }
+    lab.down()
+}
+
+#[test]
+fn unanswered_connections_make_room_in_a_crowded_map() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = up("natcrowd", &[EBPF])?;
+    let server = lab.underlay().client()[0];
+    let mut open = connect(&lab, server)?;
+    run(
+        &lab,
+        "client",
+        "nft 'table ip silent { chain in { type filter hook input priority 0; ip protocol udp drop; }; }'",
+    )?;
+    let socket = udp(&lab, PROBE)?;
+    for port in 1..=40_000 {
+        socket.send_to(b"?", (server, port))?;
+    }
+    // Without the crowd they would last 30 s.
+    let start = Instant::now();
+    let entries = || {
+        let text = lab.ask("n1", "doctor").ok()?.to_string();
+        let (before, _) = text.split_once(" of 524288 entries; when it is full, tasks")?;
+        before.rsplit('"').next()?.parse::<u32>().ok()
+    };
+    wait::until(TIMEOUT, "the crowd has gone", || {
+        std::thread::sleep(Duration::from_secs(1));
+        entries().is_some_and(|it| it <= 65_536)
+    })?;
+    assert!(start.elapsed() < Duration::from_secs(29));
+    open.ask()?;
     lab.down()
 }
 

@@ -93,8 +93,10 @@ pub struct NatEntry {
     pub seen: u32,
     /// The task's last acknowledgement number.
     pub acknowledged: u32,
-    /// Zero.
-    pub reserved: u32,
+    /// Time of the first packet: see [`Self::second`].
+    pub opened: u16,
+    /// Not zero if the last packet is the task's, and no bare acknowledgement.
+    pub is_waiting: u16,
 }
 
 const _: () = assert!(size_of::<NatEntry>() == 72);
@@ -110,11 +112,30 @@ impl NatEntry {
     pub const CLAIMED: u32 = 1 << 3;
     /// Either has sent RST, and the task nothing since: it ignores a wrong one.
     pub const RESET: u32 = 1 << 4;
-    /// The task has sent a datagram after a reply.
+    /// The task has sent a datagram after a reply, and not in the first seconds: resolvers ask for A and AAAA in turn.
     pub const STREAM: u32 = 1 << 5;
     /// Largest distance of a reset's sequence number from the expected one. Otherwise anyone who tries all ports could
     /// end a connection (RFC 5961 §3).
     const WINDOW: u32 = 1 << 16;
+
+    /// A time in units of 1.07 s, which wraps after 19 hours.
+    #[inline(always)]
+    #[must_use]
+    pub const fn second(now_ns: u64) -> u16 {
+        let [low, high, ..] = (now_ns >> 30).to_le_bytes();
+        u16::from_le_bytes([low, high])
+    }
+
+    /// The bits for a datagram of the task.
+    #[inline(always)]
+    #[must_use]
+    pub const fn sent_datagram(&self, now_ns: u64) -> u32 {
+        if self.seen & Self::REPLY != 0 && Self::second(now_ns).wrapping_sub(self.opened) >= 2 {
+            Self::STREAM
+        } else {
+            0
+        }
+    }
 
     /// The bits for a TCP segment of the task.
     #[inline(always)]
@@ -157,9 +178,16 @@ impl NatEntry {
     pub const fn may_yield(&self, protocol: u8, now_ns: u64) -> bool {
         let is_answered = protocol != protocol::TCP
             && self.seen == Self::REPLY
+            && self.is_waiting == 0
             && self.last_ns + 1_000_000_000 < now_ns;
         self.seen & Self::CLAIMED == 0
             && (self.is_closed() || is_answered || self.is_expired(protocol, now_ns))
+    }
+
+    /// Whether a new connection may have its entries when the map is crowded: the server has not answered for seconds.
+    #[must_use]
+    pub const fn is_unanswered(&self, now_ns: u64) -> bool {
+        self.seen & Self::REPLY == 0 && self.last_ns + 3_000_000_000 < now_ns
     }
 
     /// Whether it has been idle for too long. The times are about those of netfilter.
@@ -169,6 +197,8 @@ impl NatEntry {
         let seconds: u64 = match protocol {
             protocol::TCP if self.is_closed() => 10,
             protocol::TCP if self.seen & Self::REPLY == 0 => 120,
+            // Retransmissions are at most 120 s apart, and a sender that gives up sends no reset.
+            protocol::TCP if self.is_waiting != 0 => 300,
             protocol::TCP if self.seen & Self::TASK_END != 0 => 3600,
             protocol::TCP => 5 * 24 * 3600,
             protocol::UDP if self.seen & Self::STREAM != 0 => 120,
@@ -203,6 +233,36 @@ mod tests {
             protocol::TCP,
             100_000
         ));
+    }
+
+    #[test]
+    fn a_second_query_at_once_makes_no_stream() {
+        const SECOND: u64 = 1_000_000_000;
+        // The counter wraps in between.
+        let start = 65_535 << 30;
+        let entry = NatEntry {
+            seen: NatEntry::REPLY,
+            opened: NatEntry::second(start),
+            last_ns: start,
+            is_waiting: 1,
+            ..NatEntry::default()
+        };
+        assert_eq!(entry.sent_datagram(start + SECOND), 0);
+        assert_eq!(entry.sent_datagram(start + 3 * SECOND), NatEntry::STREAM);
+        assert!(!entry.may_yield(protocol::UDP, start + 2 * SECOND));
+    }
+
+    #[test]
+    fn a_connection_with_unacknowledged_data_expires_within_minutes() {
+        let is_expired = |is_waiting| {
+            let entry = NatEntry {
+                seen: NatEntry::REPLY,
+                is_waiting,
+                ..NatEntry::default()
+            };
+            entry.is_expired(protocol::TCP, 301_000_000_000)
+        };
+        assert!(is_expired(1) && !is_expired(0));
     }
 
     #[test]

@@ -157,6 +157,7 @@ impl Host {
             index,
             address: address.into(),
             global: true,
+            is_preferred: false,
         });
         Ok(())
     }

@@ -80,6 +80,8 @@ pub struct Settings {
     /// Whether the node forwards all traffic, even if forwarding was off before netd; otherwise
     /// only that of tasks.
     pub forwards_for_others: bool,
+    /// Whether the programs are going to masquerade. It only saves loading them again for a larger map.
+    pub masquerades: bool,
 }
 
 /// The data plane or a subscription cannot be opened; a running data plane is not affected.
@@ -149,6 +151,8 @@ pub struct Dataplane {
     startup_finished: bool,
     /// It stays set: policies come and go with their VPN, and each switch of masquerading resets connections.
     has_seen_ipsec: bool,
+    /// The last removal of expired masqueraded connections.
+    expiry: Option<tokio::task::JoinHandle<()>>,
     /// Whether a growth of the maps has begun and not ended.
     is_growing: bool,
     /// Whether a backend table has ever found no room. Only the planner knows: that depends on the gaps in the array.
@@ -448,7 +452,8 @@ impl Dataplane {
         let mut facts = node
             .facts(&self.names, &self.record, nodes)
             .map_err(problem)?;
-        self.has_seen_ipsec |= desired.masquerade.is_some() && has_outgoing_ipsec();
+        self.has_seen_ipsec |=
+            desired.masquerade.is_some() && has_outgoing_ipsec().map_err(problem)?;
         facts.masquerade = desired
             .masquerade
             .filter(|_| !self.has_seen_ipsec && self.maps.masqueraded.capacity() > 1);

@@ -137,17 +137,18 @@ impl Node {
             let is_port = link.port == Port::Yes;
             let counts = foreign && !(is_port && addresses.is_empty());
             let name = LinkName::new(&link.name).filter(|_| counts)?;
+            let mut sources = Vec::from_iter(
+                self.addresses
+                    .iter()
+                    .filter(|it| it.index == link.index && it.global),
+            );
+            sources.sort_by_key(|it| !it.is_preferred);
             Some((
                 name,
                 Uplink {
                     mtu: link.mtu,
                     addresses,
-                    sources: self
-                        .addresses
-                        .iter()
-                        .filter(|it| it.index == link.index && it.global)
-                        .map(|it| it.address.ip())
-                        .collect(),
+                    sources: sources.iter().map(|it| it.address.ip()).collect(),
                     medium: medium(link.kind),
                     is_up: link.up,
                     has_netfilter: link.is_bridge && bridges_call_netfilter(),

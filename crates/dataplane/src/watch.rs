@@ -38,7 +38,8 @@ struct Snapshot {
     loopback: Loopback,
     /// The index of the encrypted underlay's device.
     encrypted: Option<u32>,
-    has_ipsec: bool,
+    /// `None` if the policies cannot be read.
+    has_ipsec: Option<bool>,
     /// netd's interfaces.
     ours: BTreeSet<String>,
     /// The next hops to other nodes.
@@ -132,7 +133,7 @@ impl Events {
         };
         let snapshot = next_hops.map(|next_hops| Snapshot {
             next_hops,
-            has_ipsec: has_outgoing_ipsec(),
+            has_ipsec: has_outgoing_ipsec().ok(),
             ..last.clone()
         });
         log_error(snapshot)
@@ -145,7 +146,7 @@ impl Events {
         Ok(Snapshot {
             uplinks: node.uplinks(),
             loopback: node.loopback(),
-            has_ipsec: has_outgoing_ipsec(),
+            has_ipsec: has_outgoing_ipsec().ok(),
             encrypted: node.encrypted(&self.names).map(|it| it.index),
             ours: ours.cloned().collect(),
             next_hops: self.next_hops(&node.names()).await?,

@@ -383,7 +383,9 @@ impl NodeSession<'_> {
             return Ok(());
         }
         match &self.encryption {
-            Some((known, _)) if known.has_networks_of(&state) && known.format() == state.format() => {
+            Some((known, _))
+                if known.has_networks_of(&state) && known.format() == state.format() =>
+            {
                 if !known.has_nodes_of(&state) && self.keys_due.is_none() {
                     let nodes = u32::try_from(state.all::<Node>().count()).unwrap_or(u32::MAX);
                     self.keys_due = Some(Instant::now() + KEY_DELAY.saturating_mul(nodes));

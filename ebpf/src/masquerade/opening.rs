@@ -41,9 +41,15 @@ fn open_here(skb: Skb, header: &Header) -> Result<bool, DropReason> {
     if !route::outbound::find(skb, key, deliver::settings()?.overlay_mtu, new) {
         return Ok(false);
     }
-    let is_usable =
-        node.local == new.address && ports().is_some_and(|it| it.contains(node.local_port));
-    if let Some(present) = present.filter(|_| is_usable) {
+    let is_usable = |present: &NatEntry| {
+        // The node may have come to prefer another address, as temporary ones of IPv6 take turns.
+        let has_address = node.local == new.address
+            || !is_syn(header)
+                && present.uplink == new.uplink
+                && ADDRESSES.get_ptr(node.local).is_some();
+        has_address && ports().is_some_and(|it| it.contains(node.local_port))
+    };
+    if let Some(present) = present.filter(|it| is_usable(it)) {
         (present.uplink, present.mtu) = (new.uplink, new.mtu);
         (present.next_hop, present.routed_ticks) = (new.next_hop, new.routed_ticks);
         if !is_syn(header) {
@@ -166,6 +172,7 @@ fn claim(entry: &mut NatEntry) -> u32 {
 fn begin(skb: Skb, task: &NatKey, new: &mut NatEntry) {
     (new.address, new.port) = (task.local, task.local_port);
     (new.task, new.last_ns) = (skb.ifindex(), now_ns());
+    new.opened = NatEntry::second(new.last_ns);
 }
 
 #[inline(always)]

@@ -127,7 +127,10 @@ impl Audit {
             direct,
         };
         let mut facts = node.facts(names, &self.record, nodes)?;
-        facts.masquerade = self.facts.masquerade.filter(|_| !has_outgoing_ipsec());
+        facts.masquerade = self
+            .facts
+            .masquerade
+            .filter(|_| matches!(has_outgoing_ipsec(), Ok(false)));
         guard::complete(
             &netlink,
             &self.record,

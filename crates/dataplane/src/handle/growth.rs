@@ -72,6 +72,7 @@ impl Dataplane {
         let options = LoadOptions {
             flow_capacity: None,
             replace_layout: false,
+            masquerades: false,
             attach: Some(self.programs.attach_method()),
         };
         let (programs, maps, samples) = match self

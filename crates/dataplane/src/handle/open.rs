@@ -57,6 +57,7 @@ impl Dataplane {
             flow_capacity: settings.flow_capacity,
             replace_layout: settings.replace_layout,
             attach: settings.attach,
+            masquerades: settings.masquerades,
         };
         let (programs, maps, samples) = bpf::load(pins, loading).map_err(|error| OpenError {
             problems: vec![load_problem(&error)],
@@ -84,6 +85,7 @@ impl Dataplane {
             direct: BTreeMap::new(),
             startup_finished: false,
             has_seen_ipsec: false,
+            expiry: None,
             is_growing: false,
             lacks_picks: false,
             growth_due: Instant::now(),

@@ -41,6 +41,7 @@ pub(crate) fn settings(directory: &Path) -> Settings {
         replace_layout: false,
         attach: None,
         forwards_for_others: false,
+        masquerades: false,
     }
 }
 

@@ -83,7 +83,7 @@ impl Dataplane {
     pub fn collect_garbage(&mut self) -> Result<usize, ReadError> {
         self.consumed.take_samples();
         let removed = self.maps.collect_garbage(now_ns()).map_err(failure)?;
-        self.maps.expire_masqueraded(now_ns()).map_err(failure)?;
+        self.expire_masqueraded();
         let next = self.drift.next;
         let others = self
             .applied
@@ -97,5 +97,23 @@ impl Dataplane {
             tracing::debug!(backends = repaired, "counts of flows repaired");
         }
         Ok(removed)
+    }
+
+    /// On another thread: a full map takes seconds, for which no change may wait.
+    fn expire_masqueraded(&mut self) {
+        if self.maps.masqueraded.capacity() == 1
+            || self.expiry.as_ref().is_some_and(|it| !it.is_finished())
+        {
+            return;
+        }
+        let maps = self.maps.clone();
+        self.expiry = Some(tokio::task::spawn_blocking(move || {
+            if let Err(error) = maps.expire_masqueraded(now_ns()) {
+                tracing::warn!(
+                    error = model::chain(&error),
+                    "cannot remove expired masqueraded connections"
+                );
+            }
+        }));
     }
 }

@@ -102,6 +102,7 @@ impl NodeAgent {
             replace_layout: self.config.replace_layout,
             attach: self.config.attach,
             forwards_for_others: self.config.forwards_for_others,
+            masquerades: self.config.masquerade.is_some(),
         }
     }
 

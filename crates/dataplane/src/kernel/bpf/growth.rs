@@ -25,7 +25,7 @@ pub(super) const GROWING: [(&str, u32, u32); 9] = [
     // In one step and before its first entry: a copy would miss new connections.
     ("MASQUERADED", 1, MOST_MASQUERADED),
 ];
-const MOST_MASQUERADED: u32 = 1 << 19;
+pub(super) const MOST_MASQUERADED: u32 = 1 << 19;
 /// Largest array of backend tables: four times the budget of the hashing algorithms, for present, previous, new and
 /// quarantined tables.
 pub(crate) const MOST_PICKS: u32 = 1 << 21;

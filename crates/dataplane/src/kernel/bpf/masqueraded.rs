@@ -22,8 +22,11 @@ impl Maps {
             .into_iter()
             .map(|it| it.0)
             .collect();
+        // One task that dials dead addresses must not use up the map.
+        let is_crowded = all.len() > table.capacity() as usize / 8;
         let is_over = |key: &NatKey, it: &NatEntry| {
             it.is_expired(key.protocol, now_ns)
+                || is_crowded && it.is_unanswered(now_ns)
                 || !tasks.contains(&it.task)
                 || key.side == NatKey::NODE && !addresses.contains(&key.local)
         };
@@ -38,7 +41,7 @@ impl Maps {
             let twin = key.twin(entry);
             // Packets have gone on since the snapshot.
             if is_garbage(key, entry, all.get(&twin).copied())
-                && is_garbage(key, entry, table.get(&twin)?)
+                && (key.side != NatKey::TASK || is_garbage(key, entry, table.get(&twin)?))
                 && table.get(key)? == Some(*entry)
             {
                 table.remove(key)?;

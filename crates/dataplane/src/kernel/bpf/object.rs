@@ -12,7 +12,7 @@ use aya::{Ebpf, EbpfError, EbpfLoader, Pod};
 use super::attach::{AttachError, AttachMethod, PinnedLink};
 use super::cgroup::{self, CgroupError};
 use super::encapsulation;
-use super::growth::GROWING;
+use super::growth::{GROWING, MOST_MASQUERADED};
 use super::maps::{Maps, PINNED, open};
 use super::pins::{self, PinError, Pins};
 use super::program_cache::ProgramCache;
@@ -111,6 +111,8 @@ impl std::fmt::Debug for Samples {
 pub(crate) struct LoadOptions {
     /// Capacity of a new flow map.
     pub(crate) flow_capacity: Option<u32>,
+    /// Whether a new map of masqueraded connections has its full capacity.
+    pub(crate) masquerades: bool,
     /// Whether to replace maps of the same layout version but different entry sizes.
     pub(crate) replace_layout: bool,
     /// Method for attaching programs to interfaces; `None` for the best one that the kernel
@@ -123,8 +125,7 @@ pub(crate) fn load(
     pins: Pins,
     loading: LoadOptions,
 ) -> Result<(Programs, Maps, Samples), LoadError> {
-    let flow_capacity = loading.flow_capacity;
-    let (mut ebpf, mut verified) = load_object(&pins, flow_capacity)?;
+    let (mut ebpf, mut verified) = load_object(&pins, loading)?;
     let correct = load_program(&mut ebpf, &verified, CORRECT)?;
     let maps = match Maps::open(&pins, correct) {
         Err(TableError::Layout { .. }) if loading.replace_layout => {
@@ -132,7 +133,7 @@ pub(crate) fn load(
             for name in PINNED {
                 pins::remove(&pins.maps().join(name))?;
             }
-            (ebpf, verified) = load_object(&pins, flow_capacity)?;
+            (ebpf, verified) = load_object(&pins, loading)?;
             Maps::open(&pins, load_program(&mut ebpf, &verified, CORRECT)?)?
         }
         maps => maps?,
@@ -186,7 +187,7 @@ fn select_attach_method(
     }
 }
 
-fn load_object(pins: &Pins, flow_capacity: Option<u32>) -> Result<(Ebpf, ProgramCache), LoadError> {
+fn load_object(pins: &Pins, options: LoadOptions) -> Result<(Ebpf, ProgramCache), LoadError> {
     let mut loader = EbpfLoader::new();
     for name in PINNED {
         loader.map_pin_path(name, pins.maps().join(name));
@@ -194,8 +195,10 @@ fn load_object(pins: &Pins, flow_capacity: Option<u32>) -> Result<(Ebpf, Program
     for (name, first, _) in GROWING {
         loader.map_max_entries(name, first);
     }
-
-    if let Some(capacity) = flow_capacity {
+    if options.masquerades {
+        loader.map_max_entries("MASQUERADED", MOST_MASQUERADED);
+    }
+    if let Some(capacity) = options.flow_capacity {
         loader.map_max_entries("FLOWS", capacity);
     }
     // If the CPUs cannot be counted, loading fails as well, with a better error.

@@ -24,6 +24,8 @@ pub(crate) struct LinkAddress {
     pub(crate) address: IpNetwork,
     /// Whether its scope is global.
     pub(crate) global: bool,
+    /// Whether new connections may start from it: it is neither deprecated nor, as far as known, a duplicate.
+    pub(crate) is_preferred: bool,
 }
 
 /// A permanent neighbour of an interface.
@@ -218,6 +220,10 @@ fn read_address(message: &AddressMessage) -> Option<LinkAddress> {
         index: message.header.index,
         address: IpNetwork::new(ip, message.header.prefix_len).ok()?,
         global: message.header.scope == AddressScope::Universe,
+        is_preferred: !message
+            .header
+            .flags
+            .intersects(AddressHeaderFlags::Deprecated | AddressHeaderFlags::Tentative),
     })
 }
 

@@ -124,12 +124,14 @@ fn half(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_ne_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-/// Whether IPsec encrypts or blocks any packets from this node; assumed if the policies cannot be read.
-pub(crate) fn has_outgoing_ipsec() -> bool {
-    policies().ok().is_none_or(|all| {
-        all.iter()
-            .any(|it| it.direction == Direction::Out && !it.is_plain)
-    })
+/// Whether IPsec encrypts or blocks any packets from this node.
+///
+/// # Errors
+/// When the policies cannot be read.
+pub(crate) fn has_outgoing_ipsec() -> io::Result<bool> {
+    Ok(policies()?
+        .iter()
+        .any(|it| it.direction == Direction::Out && !it.is_plain))
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ fn lru_maps_have_room_for_every_cpu() {
             replace_layout: false,
             attach: None,
             forwards_for_others: false,
+            masquerades: false,
         });
         let maps = dataplane.await.unwrap().maps;
         let cpus = u32::try_from(aya::util::nr_cpus().unwrap()).unwrap();
