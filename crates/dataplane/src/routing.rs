@@ -27,8 +27,11 @@ use crate::lower::routing::Routing;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Probes without a pause: a socket has room for about 13 jumbo frames.
 const BURST: usize = 8;
-/// Time for which a path is probed after its last packet. Nodes without traffic are probed once in it, for the status.
+/// Time for which a path is probed after its last packet.
 const IDLE_NS: u64 = 10_000_000_000;
+/// Least number of rounds between two surveys, which probe the nodes without traffic, for the status. In a larger cluster
+/// it is the number of nodes, so that the idle cost stays the same.
+const SURVEY: usize = 20;
 /// Time for which packets of a subnet are taken after the last answer.
 const DRAIN: Duration = Duration::from_nanos(2 * Lease::DURATION_NS);
 
@@ -79,6 +82,7 @@ impl Router {
             draining: BTreeMap::new(),
             probed: BTreeMap::new(),
             answered: BTreeMap::new(),
+            since_survey: 0,
         };
         tokio::spawn(prober.run(inputs, results));
         Self { input, paths }
@@ -100,8 +104,10 @@ struct Prober {
     draining: BTreeMap<SubnetKey, Instant>,
     /// The probes of the last round, with their times.
     probed: BTreeMap<LeaseKey, u64>,
-    /// By node number: the time of the last probes, and whether all had a lease afterwards.
-    answered: BTreeMap<u32, (u64, bool)>,
+    /// By node number: whether all of its last probes had a lease afterwards.
+    answered: BTreeMap<u32, bool>,
+    /// Rounds since the last survey.
+    since_survey: usize,
 }
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -125,7 +131,9 @@ impl Prober {
                 }
                 has_failed = result.is_err();
                 written = (!has_failed && self.draining.is_empty()).then(|| input.clone());
-                paths.send_replace(self.paths(&input));
+                if !matches!(result, Ok(false)) {
+                    paths.send_replace(self.paths(&input));
+                }
                 if written.is_none() || !input.routing.subnets.is_empty() {
                     sleep(INTERVAL).await;
                     continue;
@@ -136,20 +144,38 @@ impl Prober {
         }
     }
 
-    async fn round(&mut self, input: &Input, is_new: bool) -> Result<(), Failure> {
+    /// Returns whether there was anything to do.
+    async fn round(&mut self, input: &Input, is_new: bool) -> Result<bool, Failure> {
         if is_new {
             self.write_subnets(&input.routing)?;
         }
         if input.routing.subnets.is_empty() {
             self.probed.clear();
             self.answered.clear();
-            return Ok(());
+            return Ok(true);
         }
         if is_new {
             self.remove_neighbours(input)?;
         }
+        let (is_survey, leases) = (self.is_survey_due(input), self.maps.leases.entries()?);
+        if !is_new && !is_survey && leases.is_empty() {
+            return Ok(false);
+        }
         let neighbours = self.resolve(input).await?;
-        self.probe(input, &neighbours).await
+        let mut leases = self.note_answers(leases.into_iter().collect())?;
+        self.add_leases(input, &neighbours, is_survey, &mut leases);
+        self.probe(input, &neighbours, leases).await.map(|()| true)
+    }
+
+    /// Counts a round.
+    fn is_survey_due(&mut self, input: &Input) -> bool {
+        let (rounds, nodes) = (self.since_survey + 1, input.neighbours.len());
+        let period = SURVEY.max(nodes);
+        // A failure is often that of a node which has the setting a moment later.
+        let has_failure = || self.answered.values().filter(|it| **it).count() < nodes;
+        let is_due = rounds >= period || rounds == period / 5 && has_failure();
+        self.since_survey = if is_due { 0 } else { rounds };
+        is_due
     }
 
     /// A subnet waits until those that overlap it have drained: their packets would be taken for its own.
@@ -244,42 +270,61 @@ impl Prober {
         Ok(all)
     }
 
-    /// Notes the answers to the last round, and sends the next.
+    /// Notes the answers to the last round; returns the leases that are still in use.
+    fn note_answers(
+        &mut self,
+        mut leases: BTreeMap<LeaseKey, Lease>,
+    ) -> Result<BTreeSet<LeaseKey>, TableError> {
+        let (mut answered, now) = (BTreeMap::new(), now_ns());
+        for (key, sent) in std::mem::take(&mut self.probed) {
+            *answered.entry(key.node).or_insert(true) &=
+                leases.get(&key).is_some_and(|it| it.until_ns > sent);
+        }
+        self.answered.extend(answered);
+        let idle = leases.extract_if(.., |_, it| it.used_ns + IDLE_NS < now);
+        self.maps
+            .leases
+            .remove_all(&Vec::from_iter(idle.map(|it| it.0)))?;
+        Ok(leases.into_keys().collect())
+    }
+
+    /// Adds a lease for one round to each new node, and in a survey to all.
+    fn add_leases(
+        &self,
+        input: &Input,
+        neighbours: &BTreeMap<u32, Neighbour>,
+        is_survey: bool,
+        leases: &mut BTreeSet<LeaseKey>,
+    ) {
+        let Some((subnet, &(net, _))) = input.routing.subnets.first_key_value() else {
+            return;
+        };
+        for &node in neighbours
+            .keys()
+            .filter(|it| is_survey || !self.answered.contains_key(it))
+        {
+            let key = LeaseKey {
+                node,
+                net,
+                is_v6: subnet.is_ipv6().into(),
+            };
+            if !leases.contains(&key) && self.maps.leases.put(&key, &Lease::default()).is_ok() {
+                leases.insert(key);
+            }
+        }
+    }
+
     async fn probe(
         &mut self,
         input: &Input,
         neighbours: &BTreeMap<u32, Neighbour>,
+        leases: BTreeSet<LeaseKey>,
     ) -> Result<(), Failure> {
-        let (table, now) = (&self.maps.leases, now_ns());
-        let mut leases = BTreeMap::from_iter(table.entries()?);
-        let mut answered = BTreeMap::new();
-        for (key, sent) in std::mem::take(&mut self.probed) {
-            answered.entry(key.node).or_insert((sent, true)).1 &=
-                leases.get(&key).is_some_and(|it| it.until_ns > sent);
-        }
-        self.answered.append(&mut answered);
-        let idle = leases.extract_if(.., |_, it| it.used_ns + IDLE_NS < now);
-        table.remove_all(&Vec::from_iter(idle.map(|it| it.0)))?;
-        let subnets = input.routing.subnets.iter();
+        let (subnets, now) = (input.routing.subnets.iter(), now_ns());
         let ends = BTreeMap::from_iter(subnets.map(|(it, (net, gateway))| {
             ((*net, u32::from(it.is_ipv6())), [*gateway, it.network()])
         }));
-        for (&node, &(net, is_v6)) in neighbours
-            .keys()
-            .filter_map(|it| Some((it, ends.keys().next()?)))
-        {
-            let key = LeaseKey { node, net, is_v6 };
-            // A failure is often that of a node which has the setting a moment later.
-            let is_due =
-                |&(sent, works): &(u64, bool)| sent + IDLE_NS / if works { 1 } else { 5 } < now;
-            if self.answered.get(&node).is_none_or(is_due)
-                && !leases.contains_key(&key)
-                && table.put(&key, &Lease::default()).is_ok()
-            {
-                leases.insert(key, Lease::default());
-            }
-        }
-        for key in leases.into_keys() {
+        for key in leases {
             let (Some(to), Some(ends)) =
                 (neighbours.get(&key.node), ends.get(&(key.net, key.is_v6)))
             else {
@@ -314,8 +359,8 @@ impl Prober {
         let near = input.neighbours.iter().map(|(number, (address, _))| {
             let path = match self.answered.get(number) {
                 _ if input.routing.subnets.is_empty() => Err(NotRouted::NoSubnet),
-                Some((_, true)) => Ok(()),
-                Some((_, false)) => Err(NotRouted::NoAnswer),
+                Some(true) => Ok(()),
+                Some(false) => Err(NotRouted::NoAnswer),
                 None => Err(NotRouted::Untried),
             };
             (*address, path)
