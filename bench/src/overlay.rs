@@ -16,6 +16,7 @@ const NETWORK: &str = "bench";
 const COMPARISONS: &[Comparison] = &[
     Comparison::new("native", "native", "bridge+vxlan"),
     Comparison::new("native-v6", "native v6", "bridge+vxlan v6"),
+    Comparison::new("native-bare", "native", "host to host"),
     Comparison::new("bridge", "bridge", "bridge+vxlan on a bridge"),
     Comparison::new("routed", "routed", "bridge+vxlan"),
     Comparison::new("device", "device", "bridge+vxlan"),
@@ -101,6 +102,14 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
         reference::connect(&fabric, pair)?;
         paths.push(theirs(name, pair, Family::V4)?);
     }
+    let [client, server] = REFERENCES[0].1.each_ref().map(|it| it.node);
+    fabric.ask_from(client)?;
+    fabric.serve(server)?;
+    paths.push(fabric.path(
+        "host to host",
+        client,
+        (fabric.address(server, Family::V4), work.port()),
+    )?);
     paths.push(ours("native v6", &PAIRS[0].1, Family::V6)?);
     paths.push(theirs("bridge+vxlan v6", &REFERENCES[0].1, Family::V6)?);
     paths.push(ours("device v6", &PAIRS[1].1, Family::V6)?);
