@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use integration::lab::demo::{self, HTTP_PORT, PROBE};
-use integration::lab::{Lab, Spec};
+use integration::lab::{Lab, Spec, Uplink};
 use integration::probe::{self, PersistentConnection, Transport};
 use integration::serve::PORT;
 use integration::{can_make_labs, command, netns, wait};
@@ -172,6 +172,12 @@ fn masquerading_follows_routes_and_their_mtus() -> Result<()> {
             probe::ask(Transport::Tcp, (far, PORT).into()).refused()
         })?;
         rule("del")?;
+        ip(
+            &lab,
+            "n1",
+            &format!("-{} rule add iif lo to {far} prohibit", [4, 6][family]),
+        )?;
+        connect(&lab, far).context("a rule for the host's own processes")?;
         let mut open = connect(&lab, far)?;
         ip(&lab, "n1", &format!("route add unreachable {far}"))?;
         in_task(&lab, || {
@@ -242,6 +248,45 @@ fn unanswered_connections_make_room_in_a_crowded_map() -> Result<()> {
     })?;
     assert!(start.elapsed() < Duration::from_secs(29));
     open.ask()?;
+    lab.down()
+}
+
+#[test]
+fn nftables_masquerades_while_the_uplink_is_a_bridge_that_calls_netfilter() -> Result<()> {
+    if !crate::routed::can_filter() {
+        return Ok(());
+    }
+    let mut lab = demo::prepare(Spec::new(&Spec::unique_name("natbridge"), 1))?;
+    lab.stack_uplink("n1", Uplink::Bridge)?;
+    lab.serve_in("client", "client", "elsewhere")?;
+    lab.set_args("n1", &[EBPF]);
+    let set = |value| {
+        format!(
+            "sysctl net.bridge.bridge-nf-call-iptables={value} net.bridge.bridge-nf-call-ip6tables=0"
+        )
+    };
+    run(&lab, "n1", &set(0))?;
+    run(
+        &lab,
+        "n1",
+        "nft 'table inet strict { chain in { type filter hook prerouting priority -150; ct state invalid drop; }; }'",
+    )?;
+    lab.start_all()?;
+    let own = |value| format!("ip link set eth0 type bridge nf_call_iptables {value}");
+    for (script, is_ebpf) in [
+        (set(1), false),
+        (set(0), true),
+        (own(1), false),
+        (own(0), true),
+    ] {
+        run(&lab, "n1", &script)?;
+        // Sooner than an audit.
+        wait::until(Duration::from_secs(10), &script, || {
+            let status = lab.ask("n1", "status");
+            status.is_ok_and(|it| it["Problems"].to_string().contains("br_netfilter") != is_ebpf)
+        })?;
+        connect(&lab, lab.underlay().client()[0])?.ask()?;
+    }
     lab.down()
 }
 

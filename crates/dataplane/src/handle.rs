@@ -454,9 +454,23 @@ impl Dataplane {
             .map_err(problem)?;
         self.has_seen_ipsec |=
             desired.masquerade.is_some() && has_outgoing_ipsec().map_err(problem)?;
-        facts.masquerade = desired
-            .masquerade
-            .filter(|_| !self.has_seen_ipsec && self.maps.masqueraded.capacity() > 1);
+        if desired.masquerade.is_some()
+            && !self.has_seen_ipsec
+            && self.maps.masqueraded.capacity() > 1
+        {
+            let underlay = lower::underlay(desired, &facts).ok().map(|it| it.interface);
+            let bridges = self
+                .netlink
+                .uplink_bridges(underlay.as_deref())
+                .await
+                .map_err(problem)?;
+            // Connection tracking there would see replies only, and take them for invalid.
+            let is_tracked = facts
+                .uplinks
+                .iter()
+                .any(|(name, it)| it.has_netfilter && bridges.contains(name.as_str()));
+            facts.masquerade = desired.masquerade.filter(|_| !is_tracked);
+        }
         guard::complete(
             &self.netlink,
             &self.record,

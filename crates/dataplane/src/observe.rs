@@ -151,7 +151,9 @@ impl Node {
                     sources: sources.iter().map(|it| it.address.ip()).collect(),
                     medium: medium(link.kind),
                     is_up: link.up,
-                    has_netfilter: link.is_bridge && bridges_call_netfilter(),
+                    has_netfilter: link
+                        .bridge_calls_netfilter
+                        .is_some_and(|own| bridges_call_netfilter().is_some_and(|all| own || all)),
                     is_port,
                     is_in_vrf: link.port == Port::Vrf,
                     accepts_ra: false,
@@ -174,14 +176,10 @@ impl Node {
     }
 }
 
-fn bridges_call_netfilter() -> bool {
-    let is_on = |it| {
-        sysctl::read(&format!("net/bridge/bridge-nf-call-{it}"))
-            .ok()
-            .flatten()
-            .is_some_and(|it| it != "0")
-    };
-    is_on("iptables") || is_on("ip6tables")
+/// Whether all bridges pass their frames to netfilter; `None` without the module `br_netfilter`.
+pub(crate) fn bridges_call_netfilter() -> Option<bool> {
+    let is_on = |it| Some(sysctl::read(&format!("net/bridge/bridge-nf-call-{it}")).ok()?? != "0");
+    Some(is_on("iptables")? || is_on("ip6tables")?)
 }
 
 /// Whether an address is only valid on one link or host.

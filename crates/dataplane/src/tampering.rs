@@ -18,6 +18,7 @@ use crate::kernel::notifications::Notifications;
 use crate::kernel::{iptables, nft, sysctl};
 use crate::kernel_state::{Firewall, Hook, KernelState, Program, SocketHook};
 use crate::names::{LinkName, LinkRole, Names};
+use crate::observe::bridges_call_netfilter;
 use crate::tables::LinkRef;
 use crate::watch::{link_index, link_name};
 
@@ -101,6 +102,8 @@ struct Baseline {
     expected: Arc<Expected>,
     /// Programs attached to the cgroup.
     sockets: BTreeSet<SocketHook>,
+    /// Not netd's setting, but the paths of packets depend on it, and no event tells of a change.
+    bridges_call_netfilter: Option<bool>,
     network: Network,
 }
 
@@ -168,9 +171,11 @@ impl Tampering {
             self.sockets(),
             self.read_network().await.unwrap_or_default(),
         );
+        let mut bridges_call_netfilter = bridges_call_netfilter();
         if let Some(last) = last.filter(|it| it.expected.pass == expected.pass) {
             // Edits change only the interfaces of tasks: other losses in the meantime still count.
             sockets.clone_from(&last.sockets);
+            bridges_call_netfilter = last.bridges_call_netfilter;
             let is_of_task = |it: &Link| {
                 matches!(
                     self.names.role(&it.name),
@@ -186,6 +191,7 @@ impl Tampering {
         let baseline = Arc::new(Baseline {
             expected,
             sockets,
+            bridges_call_netfilter,
             network,
         });
         self.baseline = Some(Arc::clone(&baseline));
@@ -219,6 +225,7 @@ impl Tampering {
                         .div_ceil(PROGRAMS_PER_INTERVAL)
                         .max(1);
                     baseline.expected.has_other_settings()
+                        || baseline.bridges_call_netfilter != bridges_call_netfilter()
                         || self.polls.is_multiple_of(rounds) && self.lacks_programs(baseline)
                 }
                 Cause::Table => {

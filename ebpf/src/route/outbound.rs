@@ -3,13 +3,13 @@
 use abi::{Address, NatEntry, NatKey, iface};
 
 use super::{
-    AF_INET, DESTINATION, FOUND, FibLookup, INTERFACE, LOOPBACK, NO_NEIGHBOUR, SOURCE, TOO_BIG,
-    fill, is_link_local, submit,
+    AF_INET, DESTINATION, FOUND, FibLookup, INTERFACE, NO_NEIGHBOUR, SOURCE, TOO_BIG, fill,
+    is_link_local, submit,
 };
 use crate::{
     flows,
     global::global,
-    maps::{IFACES, ROUTE, slot},
+    maps::{IFACES, ROUTE, SETTINGS, slot},
     skb::Skb,
 };
 
@@ -61,7 +61,9 @@ fn find_here(skb: Skb, key: &NatKey, mtu: u16, entry: &mut NatEntry) -> bool {
 /// With protocol and ports, on which routing rules may depend.
 #[inline(never)]
 fn look_up(skb: Skb, lookup: &mut FibLookup, key: &NatKey, length: u16, flags: u32) -> i64 {
-    fill(lookup, LOOPBACK, &key.remote, &key.local);
+    // Not loopback: routing rules for that interface are meant for the host's own processes.
+    let input = SETTINGS.get(0).map_or(0, |it| it.vxlan_ifindex);
+    fill(lookup, input, &key.remote, &key.local);
     let ([a, b], [c, d], [e, f]) = (
         key.local_port.to_be_bytes(),
         key.remote_port.to_be_bytes(),

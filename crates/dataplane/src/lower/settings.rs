@@ -23,7 +23,11 @@ pub(super) fn lower(desired: &Desired, facts: &Facts) -> BTreeMap<String, String
     );
     let all = (facts.forwarding != Forwarding::Loopback).then_some([FORWARDING_V4, FORWARDING_V6]);
     let loopback = (facts.forwarding != Forwarding::All).then_some(LOOPBACK_FORWARDING);
-    for [v4, v6] in all.into_iter().chain(loopback) {
+    // The programs look up the routes of tasks as if from the VXLAN device: rules for `iif lo` are the host's own.
+    let [v4, v6] =
+        ["ipv4", "ipv6"].map(|it| format!("net/{it}/conf/{}/forwarding", facts.names.tunnel()));
+    let tunnel = loopback.map(|_| [v4.as_str(), &v6]);
+    for [v4, v6] in all.into_iter().chain(loopback).chain(tunnel) {
         for key in [v4].into_iter().chain(facts.forwarded_v6.map(|_| v6)) {
             set(key.to_owned(), "1");
         }

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use super::{Change, EndChange, EndRef, Observed, Side};
 use crate::kernel_state::{End, Hook, KernelState, Namespace, Pair, Route, Tunnel};
-use crate::lower::settings::{FORWARDING_V6, LOOPBACK_FORWARDING};
 use crate::names::LinkName;
 use crate::tables::LinkRef;
 
@@ -23,8 +22,9 @@ pub(super) struct Steps {
 pub(super) fn plan(wanted: &KernelState, observed: &Observed) -> Steps {
     let mut steps = Steps::default();
     let present = &observed.kernel_state;
-    sysctls(wanted, present, &mut steps);
+    // One of the sysctls is the tunnel's.
     tunnel(wanted, present, &mut steps);
+    sysctls(wanted, present, &mut steps);
     pairs(wanted, observed, &mut steps);
     namespaces(wanted, observed, &mut steps);
     firewall(wanted, present, &mut steps);
@@ -43,7 +43,7 @@ fn sysctls(wanted: &KernelState, present: &KernelState, steps: &mut Steps) {
         .collect();
     // Enabling IPv6 forwarding anywhere drops the routes learnt from router advertisements, unless accept_ra
     // was set to 2 before (`addrconf_fixup_forwarding` in net/ipv6/addrconf.c).
-    changes.sort_by_key(|(key, _)| [FORWARDING_V6, LOOPBACK_FORWARDING[1]].contains(&key.as_str()));
+    changes.sort_by_key(|(key, _)| key.ends_with("/forwarding"));
     steps
         .before
         .extend(changes.into_iter().map(|(k, v)| Change::SetSysctl {

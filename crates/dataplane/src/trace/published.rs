@@ -97,7 +97,7 @@ impl Simulation<'_> {
             "masquerade",
             "",
             format!(
-                "it gets an address of the node, and a port from {} to {}",
+                "if the host has a route, it gets an address of the node and a port from {} to {}",
                 ports.first, ports.last
             ),
         );

@@ -4,8 +4,8 @@ use std::os::fd::{AsFd, AsRawFd};
 
 use abi::{Mac, vxlan};
 use rtnetlink::packet_route::link::{
-    InfoData, InfoKind, InfoPortKind, InfoVeth, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo,
-    LinkLayerType, LinkMessage,
+    InfoBridge, InfoData, InfoKind, InfoPortKind, InfoVeth, InfoVxlan, LinkAttribute, LinkFlags,
+    LinkInfo, LinkLayerType, LinkMessage,
 };
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan, LinkWireguard};
 
@@ -23,7 +23,8 @@ pub(crate) struct Link {
     pub(crate) mtu: u32,
     pub(crate) up: bool,
     pub(crate) kind: Kind,
-    pub(crate) is_bridge: bool,
+    /// For a bridge, whether its own options pass frames to netfilter.
+    pub(crate) bridge_calls_netfilter: Option<bool>,
     /// For a veth, the peer's index in its own namespace.
     pub(crate) peer: Option<u32>,
     pub(crate) port: Port,
@@ -214,7 +215,7 @@ impl Netlink {
 
 fn read(message: LinkMessage) -> Option<Link> {
     let mut link = Link {
-        is_bridge: false,
+        bridge_calls_netfilter: None,
         index: message.header.index,
         name: String::new(),
         mac: Mac::default(),
@@ -277,7 +278,16 @@ fn read_info(link: &mut Link, infos: &[LinkInfo]) {
             LinkInfo::PortKind(InfoPortKind::Vrf) => link.port = Port::Vrf,
             LinkInfo::Kind(InfoKind::Veth) => link.kind = Kind::Veth,
             LinkInfo::Kind(InfoKind::Bond | InfoKind::Vlan) => {}
-            LinkInfo::Kind(InfoKind::Bridge) => link.is_bridge = true,
+            LinkInfo::Kind(InfoKind::Bridge) => {}
+            LinkInfo::Data(InfoData::Bridge(options)) => {
+                let calls = |it| {
+                    matches!(
+                        it,
+                        &InfoBridge::NfCallIpTables(true) | &InfoBridge::NfCallIp6Tables(true)
+                    )
+                };
+                link.bridge_calls_netfilter = Some(options.iter().any(calls));
+            }
             LinkInfo::Kind(_) if link.kind == Kind::Ethernet => link.kind = Kind::Layered,
             // VXLAN-GPE devices carry bare IP packets.
             LinkInfo::Data(InfoData::Vxlan(settings)) if link.kind != Kind::RawIp => {
