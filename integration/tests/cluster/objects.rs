@@ -2,7 +2,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use integration::lab::{Family, Lab, Mode, Spec};
@@ -148,6 +148,14 @@ fn a_node_that_gossips_without_a_session_yields_the_port_of_a_removed_service() 
         lab.netctl("n1", &["port", "ls"])?.contains("pinned"),
         "it has no successor"
     );
+    // The manager forgets the tombstones that it has published, but not those that it has applied.
+    lab.stop("n1")?;
+    lab.start("n1")?;
+    let start = Instant::now();
+    while start.elapsed() < Duration::from_secs(4) {
+        let ports = lab.netctl("n1", &["port", "ls"]).unwrap_or_default();
+        assert!(!ports.contains("web"), "{ports}");
+    }
     lab.kill("n2")?;
     lab.netctl("n1", &["node", "rm", "--force", "n2"])?;
     wait::until(
@@ -158,6 +166,37 @@ fn a_node_that_gossips_without_a_session_yields_the_port_of_a_removed_service() 
                 .is_ok_and(|it| !it.contains("pinned"))
         },
     )?;
+    lab.down()
+}
+
+#[test]
+fn saved_records_from_before_a_restriction_do_not_keep_the_port_open() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("outdated"), 3)
+    })?;
+    lab.serve_web(1, &["--constraint=node.hostname==n2"])?;
+    let is_open = |lab: &Lab, node| {
+        target(lab, node, Family::V4)
+            .and_then(|it| connect(lab, it))
+            .is_ok()
+    };
+    wait::until(REPLACED, "n3 has the port", || is_open(&lab, "n3"))?;
+    lab.stop("n3")?;
+    let update = "service update --detach --publish-rm=8080 --publish-add=published=8080,target=8080,from=192.0.2.0/24 web";
+    lab.netctl("n1", &Vec::from_iter(update.split(' ')))?;
+    wait::until(REPLACED, "n1 has the restriction", || !is_open(&lab, "n1"))?;
+    lab.stop("n1")?;
+    lab.kill("n2")?;
+    lab.start("n1")?;
+    lab.start("n3")?;
+    assert!(is_open(&lab, "n3"));
+    wait::until(Duration::from_secs(40), "n3 refuses the client", || {
+        !is_open(&lab, "n3")
+    })?;
     lab.down()
 }
 

@@ -330,7 +330,8 @@ impl Peers {
         if self.joined.as_ref().is_none_or(|it| it.records != records) {
             self.feed.set_own(&records);
         }
-        self.memory.keep(&snapshot, &self.feed.owners, false);
+        self.memory
+            .keep(&snapshot, &self.feed.owners, &self.feed.tombstones, false);
         let cluster = self.store.update(&self.feed.owners).clone();
         let networks = &cluster.topology.networks;
         if self
@@ -470,7 +471,8 @@ impl Peers {
             self.cluster.leave().await;
         } else {
             let snapshot = self.receive();
-            self.memory.keep(&snapshot, &self.feed.owners, true);
+            self.memory
+                .keep(&snapshot, &self.feed.owners, &self.feed.tombstones, true);
             self.cluster.stop().await;
         }
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use gossip::{Body, Tables, limits};
 use model::{Id, NodeName};
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh64::xxh64;
 
 use super::own::text;
@@ -23,7 +24,7 @@ pub fn owners(tables: &Tables) -> impl Iterator<Item = NodeName> {
 }
 
 /// The void records of one node.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tombstones(BTreeSet<u64>);
 
 impl Tombstones {
@@ -36,6 +37,16 @@ impl Tombstones {
             .filter_map(|it| it.get(&key))
             .flat_map(|it| it.as_chunks().0);
         Self(hashes.copied().map(u64::from_le_bytes).collect())
+    }
+
+    /// Adds others of the same node.
+    pub fn merge(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Drops those whose records are gone. Adds the endpoints of ended tasks, and the services that have no other
@@ -105,6 +116,6 @@ impl Tombstones {
 }
 
 /// A body has its object's name.
-fn hash(body: &Body) -> u64 {
+pub(super) fn hash(body: &Body) -> u64 {
     xxh64(body, 0)
 }

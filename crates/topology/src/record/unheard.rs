@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossip::{Body, Table};
 use model::{Id, NodeName};
+use serde::{Deserialize, Serialize};
 
 use super::own::text;
-use super::tombstones::Tombstones;
-use super::{Record, RecordMap, read};
+use super::tombstones::{Tombstones, hash};
+use super::{Record, RecordMap, SERVICE, object, read};
 use crate::topology::naming::first_label;
 
-/// Key prefix of a question, before the node's name. Its body is empty.
+/// Key prefix of a question, before the node's name.
 pub const QUESTION: &str = "unheard/";
 /// Key prefix of an answer.
 pub const ANSWER: &str = "remaining/";
@@ -36,6 +37,63 @@ pub fn changes(
     changes.extend(records.map(|(name, body)| ([prefix, name.as_str()].concat(), Some(body))));
     changes.retain(|key, body| table.and_then(|it| it.get(key)) != body.as_ref());
     changes.into_iter().collect()
+}
+
+/// Describes the records that its writer has saved, so that other nodes can tell which of theirs are outdated.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Question {
+    /// The life of their owner, and the version of its table.
+    pub saved: (Option<u64>, u64),
+    /// A digest of each service.
+    services: BTreeSet<u64>,
+}
+
+impl Question {
+    #[must_use]
+    pub fn new(saved: (Option<u64>, u64), records: &BTreeMap<String, Body>) -> Self {
+        Self {
+            saved,
+            services: service_digests(records).into_values().collect(),
+        }
+    }
+
+    /// A table's question about a node.
+    #[must_use]
+    pub fn published(node: &NodeName, table: &Table) -> Option<Self> {
+        postcard::from_bytes(table.get(&[QUESTION, node.as_str()].concat())?).ok()
+    }
+
+    /// Empty if it exceeds a record.
+    #[must_use]
+    pub fn encode(&self) -> Body {
+        let bytes = postcard::to_allocvec(self).ok();
+        bytes
+            .filter(|it| it.len() <= gossip::limits::BODY)
+            .unwrap_or_default()
+            .into()
+    }
+
+    /// Removes the services that have changed since earlier records were saved: their ports may have got a list of clients.
+    pub fn remove_outdated(&self, earlier: &mut BTreeMap<String, Body>) {
+        let digests = service_digests(earlier);
+        earlier.retain(|key, _| {
+            digests
+                .get(&*object(key))
+                .is_none_or(|it| self.services.contains(it))
+        });
+    }
+}
+
+/// The digest of all records of each service.
+fn service_digests(records: &BTreeMap<String, Body>) -> BTreeMap<String, u64> {
+    let mut digests = BTreeMap::new();
+    for (key, body) in records
+        .iter()
+        .filter(|(key, _)| object(key).starts_with(SERVICE))
+    {
+        *digests.entry(object(key).into_owned()).or_default() ^= hash(body);
+    }
+    digests
 }
 
 /// The tasks of a node that have not ended.

@@ -28,8 +28,11 @@ pub(super) struct Feed {
     liveness: Arc<BTreeMap<NodeName, Liveness>>,
     /// The nodes whose saved records stand in for those that gossip has not brought yet, with their number.
     restored: BTreeMap<NodeName, usize>,
-    /// The other nodes about which there are tombstones. Their records are read whole at each of their changes.
+    /// The other nodes about which tombstones are published.
     with_tombstones: BTreeSet<NodeName>,
+    /// The tombstones in force. They last as long as their records, also when their writer restarts. The records of these
+    /// nodes are read whole at each of their changes.
+    pub(super) tombstones: BTreeMap<NodeName, Tombstones>,
     /// Whether nodes from before the restart were known at the last update: their liveness changes by time.
     had_memory: bool,
     /// The time at which the next dead node is lost.
@@ -39,7 +42,7 @@ pub(super) struct Feed {
 }
 
 impl Feed {
-    pub(super) fn new(node: NodeName) -> Self {
+    pub(super) fn new(node: NodeName, tombstones: BTreeMap<NodeName, Tombstones>) -> Self {
         let own = OwnerState {
             published: Some(RecordMap::new()),
             ..OwnerState::default()
@@ -51,6 +54,7 @@ impl Feed {
             liveness: Arc::default(),
             restored: BTreeMap::new(),
             with_tombstones: BTreeSet::new(),
+            tombstones,
             had_memory: false,
             next_loss: None,
             has_other_nodes: true,
@@ -95,18 +99,18 @@ impl Feed {
             }
         }
         self.has_other_nodes |= has_other_members;
-        let mut outdated = BTreeSet::from_iter(
-            changed_keys(&old, &snapshot.tables).filter(|it| self.with_tombstones.contains(it)),
-        );
+        let mut outdated =
+            BTreeSet::from_iter(changed_keys(&old, &snapshot.tables).filter(|it| {
+                self.with_tombstones.contains(it) || self.tombstones.contains_key(it)
+            }));
         if has_other_tombstones {
             let names = tombstones::owners(&snapshot.tables);
-            let with_tombstones = names.filter(|it| *it != self.node).collect();
-            outdated = &self.with_tombstones | &with_tombstones;
-            self.with_tombstones = with_tombstones;
+            self.with_tombstones = names.filter(|it| *it != self.node).collect();
+            outdated.extend(self.with_tombstones.iter().cloned());
         }
         for name in outdated {
-            if let Some(owner) = self.owners.get_mut(&name) {
-                owner.records = records(&name, snapshot, memory);
+            if self.owners.contains_key(&name) {
+                self.read(&name, snapshot, memory);
             }
         }
         let had_memory = std::mem::replace(&mut self.had_memory, memory.nodes().next().is_some());
@@ -127,10 +131,36 @@ impl Feed {
             others.filter_map(|it| Some((it.clone(), memory.of(it, snapshot)?.len()))),
         );
         let names = restored.keys().chain(self.restored.keys());
-        for name in names.filter(|it| restored.get(*it) != self.restored.get(*it)) {
-            self.owners.entry(name.clone()).or_default().records = records(name, snapshot, memory);
+        let outdated = BTreeSet::from_iter(
+            names
+                .filter(|it| restored.get(*it) != self.restored.get(*it))
+                .cloned(),
+        );
+        for name in outdated {
+            self.read(&name, snapshot, memory);
         }
         self.restored = restored;
+    }
+
+    /// Reads all records of another node that count.
+    fn read(&mut self, name: &NodeName, snapshot: &Snapshot, memory: &Memory) {
+        let saved = memory.of(name, snapshot);
+        let mut records = saved.cloned().unwrap_or_default();
+        records.extend(published(snapshot, name));
+        let records = records.into_iter().collect();
+        let mut known = self.tombstones.remove(name).unwrap_or_default();
+        known.merge(Tombstones::published(name, &snapshot.tables));
+        // An owner that returns drains its ended tasks, which gives their services new records.
+        let mut tombstones = known.clone();
+        tombstones.update(&records, |_| false, |_| false);
+        if saved.is_some() {
+            // Void records are not saved, and gossip may still bring them.
+            tombstones.merge(known);
+        }
+        self.owners.entry(name.clone()).or_default().records = tombstones.filter(&records);
+        if !tombstones.is_empty() {
+            self.tombstones.insert(name.clone(), tombstones);
+        }
     }
 
     fn update_liveness(&mut self, snapshot: &Snapshot, memory: &Memory, now: Instant) {
@@ -153,14 +183,9 @@ impl Feed {
                 .min();
             snapshot.tables.contains_key(name) || self.restored.contains_key(name)
         });
+        self.tombstones
+            .retain(|name, _| self.owners.contains_key(name));
     }
-}
-
-/// All records of another node that count.
-fn records(name: &NodeName, snapshot: &Snapshot, memory: &Memory) -> RecordMap {
-    let mut records = memory.of(name, snapshot).cloned().unwrap_or_default();
-    records.extend(published(snapshot, name));
-    Tombstones::published(name, &snapshot.tables).filter(&records.into_iter().collect())
 }
 
 /// The loads that some nodes have published.

@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
-use gossip::Body;
 use model::NodeName;
 use serde::{Deserialize, Serialize};
 use swim::{Change, Presence, Snapshot};
 use topology::cluster::Owners;
 use topology::record;
-use topology::record::unheard::{self, Remaining};
+use topology::record::tombstones::Tombstones;
+use topology::record::unheard::{self, Question, Remaining};
 use tracing::warn;
 
 use super::Records;
@@ -58,6 +58,9 @@ type Deaths = BTreeMap<String, SystemTime>;
 /// The lives that the versions of the tables belong to; after the [`Deaths`].
 type Lives = BTreeMap<String, u64>;
 
+/// All that follows the [`Contents`].
+type Appendix = (Deaths, Lives, BTreeMap<NodeName, Tombstones>);
+
 /// Saved records of peers.
 #[derive(Debug)]
 pub(super) struct Memory {
@@ -66,6 +69,8 @@ pub(super) struct Memory {
     /// Of the time before the start; empty once it no longer counts.
     before: BTreeMap<NodeName, (u64, Records)>,
     lives: Lives,
+    /// The tombstones that were in force.
+    pub(super) tombstones: BTreeMap<NodeName, Tombstones>,
     /// Times of death of the saved nodes that were dead before the start, or have not appeared since.
     dead: BTreeMap<NodeName, Instant>,
     /// Deadline for the other saved nodes to appear; `None` once it has passed.
@@ -88,7 +93,7 @@ impl Memory {
     /// before a reboot are dropped: its tasks have ended.
     pub(super) fn load(state_dir: &Path, node: &NodeName) -> Self {
         let file = state_dir.join(dataplane::DAEMON_STATE_DIR).join("peers");
-        let (contents, (deaths, lives)) = read(&file).unwrap_or_else(|error| {
+        let (contents, (deaths, lives, tombstones)) = read(&file).unwrap_or_else(|error| {
             warn!(file = %file.display(), %error, "cannot read the saved records of other nodes");
             Default::default()
         });
@@ -113,6 +118,7 @@ impl Memory {
             before,
             started,
             lives,
+            tombstones,
             has_managers: false,
             until: started + REDISCOVERY_TIMEOUT,
             written: None,
@@ -212,7 +218,8 @@ impl Memory {
         }
     }
 
-    /// Applies the leader's answers. A dead member's may be older than the saved records.
+    /// Applies the leader's answers, and the questions of nodes that have saved later records. A dead member's answer may be
+    /// older than the saved records.
     fn remove_ended_tasks(&mut self, snapshot: &Snapshot) {
         let is_alive = |name: &NodeName| {
             *name == self.node
@@ -221,7 +228,18 @@ impl Memory {
                     .get(name)
                     .is_some_and(|it| it.presence == Presence::Alive)
         };
-        self.before.retain(|name, (_, records)| {
+        self.before.retain(|name, (version, records)| {
+            let saved = (self.lives.get(name.as_str()).copied(), *version);
+            let questions = snapshot
+                .tables
+                .values()
+                .filter_map(|it| Question::published(name, it));
+            if let Some(latest) = questions
+                .max_by_key(|it| it.saved)
+                .filter(|it| it.saved > saved)
+            {
+                latest.remove_outdated(records);
+            }
             let mut tables = snapshot
                 .tables
                 .iter()
@@ -243,12 +261,22 @@ impl Memory {
         unheard::changes(
             own,
             unheard::QUESTION,
-            names.map(|it| (it.clone(), Body::default())),
+            names.map(|it| {
+                let (version, records) = &self.before[it];
+                let saved = (self.lives.get(it.as_str()).copied(), *version);
+                (it.clone(), Question::new(saved, records).encode())
+            }),
         )
     }
 
     /// Saves the received records if `owners` have changed; rate-limited and in the background unless `is_last`.
-    pub(super) fn keep(&mut self, snapshot: &Snapshot, owners: &Owners, is_last: bool) {
+    pub(super) fn keep(
+        &mut self,
+        snapshot: &Snapshot,
+        owners: &Owners,
+        tombstones: &BTreeMap<NodeName, Tombstones>,
+        is_last: bool,
+    ) {
         let is_outdated = self.written.as_ref().is_none_or(|(_, last)| last != owners);
         if let Some((last, _)) = &mut self.written
             && self.writer.as_ref().is_some_and(|it| !it.is_finished())
@@ -273,7 +301,11 @@ impl Memory {
             let (file, tables, appendix) = (
                 self.file.clone(),
                 snapshot.tables.clone(),
-                (self.deaths(snapshot), self.lives(snapshot)),
+                (
+                    self.deaths(snapshot),
+                    self.lives(snapshot),
+                    tombstones.clone(),
+                ),
             );
             let owners = owners.clone();
             let report = |error: io::Error| warn!(%error, "cannot save the records of other nodes");
@@ -322,10 +354,10 @@ fn write(
     tables: &gossip::Tables,
     owners: &Owners,
     unheard: &BTreeMap<NodeName, (u64, Records)>,
-    appendix: &(Deaths, Lives),
+    appendix: &Appendix,
 ) -> io::Result<()> {
     let heard = tables.iter().map(|(name, table)| {
-        // Tombstones are not saved, so neither are the records that they hide.
+        // Without the records that tombstones hide: 0.9.0 would use them.
         let counted = owners
             .get(name)
             .map(|it| it.published.as_ref().unwrap_or(&it.records));
@@ -356,7 +388,7 @@ fn write(
 }
 
 /// Ignores files of another version; gossip soon restores their contents.
-fn read(file: &Path) -> io::Result<(Contents, (Deaths, Lives))> {
+fn read(file: &Path) -> io::Result<(Contents, Appendix)> {
     let bytes = match fs::read(file) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
@@ -379,6 +411,7 @@ fn boot() -> String {
 mod tests {
     use std::sync::Arc;
 
+    use gossip::Body;
     use swim::Liveness;
 
     use super::*;
@@ -441,7 +474,7 @@ mod tests {
             memory.fade(&nothing_heard(), false, deadline);
             assert_eq!(memory.dead_since(&n2, &snapshot), Some(deadline));
 
-            memory.keep(&snapshot, &Owners::new(), true);
+            memory.keep(&snapshot, &Owners::new(), &BTreeMap::new(), true);
             let restarted = Memory::load(directory.path(), &memory.node);
             assert_eq!(nodes(&restarted), ["n2"]);
             assert!(restarted.dead_since(&n2, &snapshot).is_some());

@@ -105,7 +105,7 @@ impl Peers {
             cluster,
             own,
             place,
-            feed: Feed::new(config.node.clone()),
+            feed: Feed::new(config.node.clone(), std::mem::take(&mut memory.tombstones)),
             store: Store::new(gossip.data_path_port),
             taken: gateway::Taken::default(),
             mistakes: Vec::new(),
