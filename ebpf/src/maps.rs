@@ -78,7 +78,8 @@ pub(crate) static PUBLISHED: HashMap<PublishedKey, Service, 262_144, GROWS> = Ha
 pub(crate) static CURSORS: HashMap<u32, u32, 524_288, GROWS> = HashMap::new();
 
 #[btf_map]
-pub(crate) static PICKS: Array<u32, 1_048_576> = Array::new();
+pub(crate) static PICKS: Array<u32, 1_048_576, { aya_ebpf::bindings::BPF_F_MMAPABLE as usize }> =
+    Array::new();
 
 #[btf_map]
 pub(crate) static BACKENDS: HashMap<u32, Backend, 1_048_576, GROWS> = HashMap::new();

@@ -9,6 +9,7 @@ mod flows;
 mod growth;
 mod layout;
 mod loads;
+mod mapping;
 mod maps;
 mod masqueraded;
 mod object;

@@ -6,6 +6,7 @@ use abi::hash::murmur3_32;
 use abi::{Address, Algorithm, Flow, FlowKey, Service, Vtep, delivery};
 
 use super::flows::{clock_ns, source_node};
+use super::mapping::Ranges;
 use super::maps::Maps;
 use super::table::{Plain, Table, TableError};
 use crate::backend_table::BackendTable;
@@ -86,18 +87,22 @@ impl Maps {
     pub(super) fn frontends(&self) -> Result<(Frontends, TableLocations), TableError> {
         let inside = self.services.entries()?.into_iter();
         let outside = self.published.entries()?.into_iter();
-        let all = inside
-            .map(|(key, value)| (FrontendKey::Service(key), value))
-            .chain(outside.map(|(key, value)| (FrontendKey::Published(key), value)));
+        let all = Vec::from_iter(
+            inside
+                .map(|(key, value)| (FrontendKey::Service(key), value))
+                .chain(outside.map(|(key, value)| (FrontendKey::Published(key), value))),
+        );
+        let entries = all
+            .iter()
+            .map(|(_, it)| TableLocation::of(it).range().len());
+        let picks = Ranges::new(&self.backend_tables, entries.sum());
         let (mut frontends, mut table_locations) = (BTreeMap::new(), BTreeMap::new());
         let mut read = BTreeMap::new();
         for (key, value) in all {
             let place = TableLocation::of(&value);
             table_locations.insert(key, place);
-            frontends.extend(
-                self.balance(&value, &mut read)?
-                    .map(|balance| (key, balance)),
-            );
+            frontends
+                .extend(Self::balance(&picks, &value, &mut read)?.map(|balance| (key, balance)));
         }
         Ok((frontends, table_locations))
     }
@@ -105,7 +110,7 @@ impl Maps {
     /// `None` for a value that no build of this layout writes: it will be overwritten. `read` holds
     /// the tables read so far, by offset and length.
     fn balance(
-        &self,
+        picks: &Ranges<'_>,
         value: &Service,
         read: &mut BTreeMap<(u32, u32), BackendTable>,
     ) -> Result<Option<Balancer>, TableError> {
@@ -118,7 +123,7 @@ impl Maps {
         } else if let Some(table) = read.get(&(place.offset, place.length)) {
             table.clone()
         } else {
-            let table = BackendTable::from(self.backend_tables.range(place.range())?);
+            let table = BackendTable::from(picks.read(place.range())?);
             read.insert((place.offset, place.length), table.clone());
             table
         };
@@ -299,11 +304,13 @@ impl Maps {
     }
 
     fn write_backend_tables(&self, backend_table: &[(u32, Vec<u32>)]) -> Result<(), TableError> {
-        let entries: Vec<(u32, u32)> = backend_table
+        let picks = Ranges::new(
+            &self.backend_tables,
+            backend_table.iter().map(|it| it.1.len()).sum(),
+        );
+        backend_table
             .iter()
-            .flat_map(|(offset, ids)| (*offset..).zip(ids.iter().copied()))
-            .collect();
-        self.backend_tables.put_all(&entries)
+            .try_for_each(|(offset, ids)| picks.write(*offset, ids))
     }
 
     fn put_frontends(&self, frontends: &[(FrontendKey, Service)]) -> Result<(), TableError> {

@@ -6,11 +6,12 @@
 use std::fs;
 use std::path::PathBuf;
 
+use super::mapping::Ranges;
 use super::maps::{Maps, PINNED};
 use super::object::{LoadError, OBJECT, Programs};
 use super::pins::{self, PinError, Pins};
 use super::sys;
-use super::table::{Plain, Table};
+use super::table::{Plain, Table, TableError};
 
 /// The maps, with their first and their largest capacities.
 pub(super) const GROWING: [(&str, u32, u32); 9] = [
@@ -112,7 +113,10 @@ impl Maps {
         fill(pins, &self.identities)?;
         fill(pins, &self.cursors)?;
         fill(pins, &self.backends)?;
-        fill(pins, &self.backend_tables)?;
+        fill_by(pins, &self.backend_tables, |from, to| {
+            let [from_ranges, to] = [from, to].map(|it| Ranges::new(it, usize::MAX));
+            to.write(0, &from_ranges.read(0..from.capacity())?)
+        })?;
         fill(pins, &self.masqueraded)?;
         fill(pins, &self.loads)
     }
@@ -129,12 +133,20 @@ impl Programs {
     }
 }
 
-/// A copy takes the place of its map only when it is complete: netd may end at any time.
 fn fill<K: Plain, V: Plain>(pins: &Pins, map: &Table<K, V>) -> Result<(), LoadError> {
+    fill_by(pins, map, |from, to| to.put_all(&from.entries()?))
+}
+
+/// A copy takes the place of its map only when it is complete: netd may end at any time.
+fn fill_by<K: Plain, V: Plain>(
+    pins: &Pins,
+    map: &Table<K, V>,
+    copy_entries: impl FnOnce(&Table<K, V>, &Table<K, V>) -> Result<(), TableError>,
+) -> Result<(), LoadError> {
     let path = staged(pins, map.name());
     if path.exists() {
         let copy = sys::object_get(&path).map_err(|it| PinError::new("open", &path, it))?;
-        Table::new(map.name(), copy)?.put_all(&map.entries()?)?;
+        copy_entries(map, &Table::new(map.name(), copy)?)?;
         fs::rename(&path, pins.maps().join(map.name()))
             .map_err(|it| PinError::new("rename", &path, it))?;
     }

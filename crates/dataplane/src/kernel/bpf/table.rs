@@ -85,6 +85,10 @@ impl<K: Plain, V: Plain> Table<K, V> {
         self.name
     }
 
+    pub(super) const fn fd(&self) -> &OwnedFd {
+        &self.fd
+    }
+
     /// Maximum number of elements.
     pub(crate) const fn capacity(&self) -> u32 {
         self.capacity
