@@ -123,6 +123,34 @@ fn routing_falls_back_while_the_segment_drops_its_packets() -> Result<()> {
 }
 
 #[test]
+fn routing_ends_without_loss_for_a_subnet_that_another_network_gets() -> Result<()> {
+    if !can_filter() {
+        return Ok(());
+    }
+    let mut lab = up("overlap", Family::V4, &["routed"; 2])?;
+    let running = load(&lab)?;
+    wait_routed(&lab, || transfer(&lab))?;
+    let mut topology = demo::topology(&lab);
+    topology.add_network("twin", 99);
+    let subnets = topology.network[0].subnets.clone();
+    topology.network.last_mut().context("a network")?.subnets = subnets;
+    lab.apply_topology(&topology)?;
+    assert!(
+        lab.ask("n1", "doctor")?
+            .to_string()
+            .contains("overlaps another network")
+    );
+    wait::until(TIMEOUT, "all traffic is in VXLAN", || {
+        let rules = filter(&lab, "ip saddr 10.0.0.0/8 counter")
+            .and_then(|_| running.wait_for_more(20))
+            .and_then(|_| command::run_inside(&lab.namespace("wire"), "nft", &["list ruleset"]));
+        rules.is_ok_and(|it| it.contains("counter packets 0 "))
+    })?;
+    running.stop_without_errors()?;
+    lab.down()
+}
+
+#[test]
 fn routing_takes_packets_only_from_the_node_of_their_source() -> Result<()> {
     if !can_filter() {
         return Ok(());

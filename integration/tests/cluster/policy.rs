@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
 use integration::lab::{Lab, Mode, Spec};
+use integration::load::{self, Plan};
 use integration::probe::{self, Transport};
 use integration::{can_make_labs, image, netns, wait};
 
@@ -141,6 +142,9 @@ fn policy_holds_in_a_routed_cluster() -> Result<()> {
         ask(&other.namespace)?.refused().map(drop)
     };
     wait::until(super::REPLACED, "the policy holds", || judged().is_ok())?;
+    let running = netns::inside(&friend.namespace, || {
+        load::start(&Plan::background(load::Mode::Crr, target))
+    })?;
     lab.netctl("n1", &["cluster", "update", "--routed"])?;
     crate::routed::wait_routed(&lab, judged)?;
     let is_routed = || {
@@ -151,5 +155,48 @@ fn policy_holds_in_a_routed_cluster() -> Result<()> {
     lab.netctl("n1", &["cluster", "update", "--routed=false"])?;
     wait::until(super::REPLACED, "the setting is off", || !is_routed())?;
     judged()?;
+    running.wait_for_more(20)?;
+    running.stop_without_errors()?;
+    lab.down()
+}
+
+#[test]
+fn policy_holds_for_connections_that_ebpf_masquerades() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = Lab::up(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("natpolicy"), 1)
+    })?;
+    lab.set_args("n1", &["--masquerade=ebpf"]);
+    lab.start_all()?;
+    lab.form(1)?;
+    lab.serve_in("client", "client", "elsewhere")?;
+    let server = SocketAddr::new(lab.underlay().client()[0], 8080);
+    lab.netctl("n1", &["network", "create", "plain"])?;
+    lab.serve_web(1, &["--network=plain", "--allow-to=none"])?;
+    let tasks = netns::all()?.into_iter();
+    let task = tasks
+        .into_iter()
+        .find(|it| it.starts_with(&lab.namespace("n1-")))
+        .context("a task")?;
+    let ask = || netns::inside(&task, || probe::ask(Transport::Tcp, server));
+    ask()?.refused()?;
+    lab.netctl(
+        "n1",
+        &[
+            "service",
+            "update",
+            "--allow-to-rm=none",
+            &format!("--allow-to-add={server}"),
+            "web",
+        ],
+    )?;
+    wait::until(super::REPLACED, "the server sees the node's port", || {
+        ask()
+            .and_then(probe::Outcome::answered)
+            .is_ok_and(|(it, _)| it.client.port() > 61_000)
+    })?;
     lab.down()
 }
