@@ -103,6 +103,11 @@ impl Applied {
         };
         observed.expired_tables = expired_tables;
         let mut drift = drift.unwrap_or_default();
+        // A setting disappears together with its interface, which may happen during this pass.
+        let settings = &observed.kernel_state.sysctls;
+        drift.retain(
+            |it| !matches!(it, Change::SetSysctl { key, .. } if !settings.contains_key(key)),
+        );
         // A pair disappears together with its task's namespace, without another program's doing.
         // Until the kernel has cleaned up, the node's end still exists and must be replaced.
         // The far end of a pair that is not wanted any more is not observed, and only looks missing.
