@@ -28,6 +28,7 @@ pub use cluster::{create_cluster, replace_ca, rotate_secret, rotate_unlock_key, 
 pub use data::{
     create_config, create_secret, remove_config, remove_secret, update_config, update_secret,
 };
+pub use disruptions::disruption_warnings;
 pub use edge::{BadEdge, block, create_address, move_address, remove_address, unblock};
 pub use error::{CommandError, CommandErrorKind};
 pub(crate) use keys::revoke_keys;
@@ -64,8 +65,7 @@ use crate::draft::Draft;
 use crate::object::{Node, Stored};
 use crate::state::{Refusal, State};
 
-/// Warnings for the labels of a service that have no effect yet, for the ports that it takes from containers,
-/// and for a change that nodes cannot apply smoothly.
+/// Warnings for the labels of a service that have no effect yet, and for the ports that it takes from containers.
 /// The services that are `coming` count as present.
 #[must_use]
 pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
@@ -74,7 +74,6 @@ pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec
         steering::warnings(state, spec),
         labels::warnings(spec),
         standalone::warnings(state, spec),
-        disruptions::warnings(state, spec),
     ]
     .concat()
 }

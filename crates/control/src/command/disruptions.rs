@@ -5,8 +5,9 @@ use model::spec::ServiceSpec;
 use crate::object::{Node, NodeState, Service, Task, TaskState};
 use crate::state::State;
 
-/// `state` has the service as it was.
-pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
+/// Warnings for an update. `state` has the service as it was, and `spec` the identifiers of that state.
+#[must_use]
+pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let (name, mut warnings) = (&spec.name, Vec::new());
     let Some(old) = state.named::<Service>(name.as_str()) else {
         return warnings;

@@ -228,6 +228,9 @@ pub(crate) async fn update(
     accepted
         .warnings
         .extend(command::service_warnings(&state, &wanted, &[]));
+    accepted
+        .warnings
+        .extend(command::disruption_warnings(&state, &wanted));
     // It may be a `docker stack deploy`, which replaces all labels.
     if change.spec.docker.is_some() && control::stack_of(&wanted.labels).is_some() {
         accepted

@@ -9,7 +9,9 @@ use model::{Id, Port, Protocol};
 
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
 use crate::command::volume::has_tasks;
-use crate::command::{CommandError, Rollback, create_service, service_warnings, update_service};
+use crate::command::{
+    CommandError, Rollback, create_service, disruption_warnings, service_warnings, update_service,
+};
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes, is_placed};
 use crate::state::State;
 use crate::volumes::{VOLUMES_SINCE, claim};
@@ -164,7 +166,12 @@ impl<'a> Transition<'a> {
                 self.prune_services(Vec::from_iter(later));
                 Ok(())
             }
-            now => self.put(now.as_deref(), spec),
+            now => {
+                for warning in disruption_warnings(&self.draft, &spec) {
+                    self.warn(warning);
+                }
+                self.put(now.as_deref(), spec)
+            }
         };
         outcome.map_err(about_name(Kind::Service, name))
     }
