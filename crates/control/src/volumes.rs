@@ -294,7 +294,8 @@ impl State {
     }
 
     /// Whether a node is down or removed.
-    pub(crate) fn is_down(&self, node: Id) -> bool {
+    #[must_use]
+    pub fn is_down(&self, node: Id) -> bool {
         let node = self.get::<Node>(node);
         node.is_none_or(|it| it.status.state == NodeState::Down)
     }

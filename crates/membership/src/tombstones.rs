@@ -79,9 +79,13 @@ async fn publish(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> a
         tombstones.update(
             &records,
             |task| state.is_some_and(|it| has_ended(it, task, now)),
-            |service| {
-                state.is_some_and(|it| {
-                    matches!(it.find::<Service>(service), Err(FindError::NotFound { .. }))
+            |service, generation| {
+                state.is_some_and(|state| match state.find::<Service>(service) {
+                    Ok(service) => {
+                        !reached.contains(name.as_str())
+                            && is_superseded(state, &service, generation)
+                    }
+                    Err(error) => matches!(error, FindError::NotFound { .. }),
                 })
             },
         );
@@ -133,6 +137,17 @@ async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> an
 
 fn is_lost(node: &Node, now: Time) -> bool {
     node.status.state == NodeState::Down && now.since(node.status.since) >= GRACE
+}
+
+/// Whether a service has changed since a lost node's record of it, and runs elsewhere. That node's tasks have the policy of
+/// before, and its record would open the ports of before once no other node describes the service.
+fn is_superseded(state: &State, service: &Service, generation: u64) -> bool {
+    let serves = |task: &Task| {
+        task.is_wanted()
+            && task.status.state == TaskState::Running
+            && task.node.is_some_and(|it| !state.is_down(it))
+    };
+    generation < service.meta.version && state.tasks_of(service.id).any(|it| serves(it))
 }
 
 /// Whether a task gets a tombstone. One that waits for its successor does not: it may be the last backend.

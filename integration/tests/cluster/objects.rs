@@ -170,6 +170,41 @@ fn a_node_that_gossips_without_a_session_yields_the_port_of_a_removed_service() 
 }
 
 #[test]
+fn a_restriction_outlasts_the_last_task_on_a_ready_node() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("reverted"), 2)
+    })?;
+    let run = |lab: &Lab, line: &str| super::run_script(lab, "n1", &format!("netctl {line} 2>&1"));
+    run(
+        &lab,
+        "service create --name=db --mode=global --publish=8080:8080 sleep 600",
+    )?;
+    let has = |lab: &Lab, list, text| run(lab, list).is_ok_and(|it| it.contains(text));
+    wait::until(REPLACED, "n1 knows both tasks", || {
+        has(&lab, "endpoint ls", "n2")
+    })?;
+    lab.kill("n2")?;
+    wait::until(REPLACED, "n2 is down", || has(&lab, "node ls", "down"))?;
+    let update = "service update --detach --allow-from-add=none --publish-rm=8080 --publish-add=8081:8080 db";
+    let warnings = run(&lab, update)?;
+    assert!(warnings.contains("keep their network policy"), "{warnings}");
+    wait::until(REPLACED, "the port has changed", || {
+        has(&lab, "port ls", "8081")
+    })?;
+    // Until n2 is lost.
+    std::thread::sleep(Duration::from_secs(12));
+    run(&lab, "node update --availability=drain n1")?;
+    wait::until(REPLACED, "no port is left", || {
+        run(&lab, "port ls").is_ok_and(|it| !it.contains("808"))
+    })?;
+    lab.down()
+}
+
+#[test]
 fn saved_records_from_before_a_restriction_do_not_keep_the_port_open() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
@@ -192,9 +227,9 @@ fn saved_records_from_before_a_restriction_do_not_keep_the_port_open() -> Result
     lab.stop("n1")?;
     lab.kill("n2")?;
     lab.start("n1")?;
-    lab.start("n3")?;
     assert!(is_open(&lab, "n3"));
-    wait::until(Duration::from_secs(40), "n3 refuses the client", || {
+    lab.start("n3")?;
+    wait::until(Duration::from_secs(10), "n3 refuses the client", || {
         !is_open(&lab, "n3")
     })?;
     lab.down()

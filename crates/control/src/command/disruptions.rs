@@ -1,8 +1,9 @@
 //! Warnings for changes of a service that nodes apply late, or at the cost of connections.
 
-use model::spec::ServiceSpec;
+use model::spec::policy::Policy;
+use model::spec::{Mode, ServiceSpec};
 
-use crate::object::{Node, NodeState, Service, Task, TaskState};
+use crate::object::{Service, TaskState};
 use crate::state::State;
 
 /// Warnings for an update. `state` has the service as it was, and `spec` the identifiers of that state.
@@ -21,16 +22,20 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         return warnings;
     }
     // Only the nodes with its tasks describe a service to the others.
-    let is_down = |task: &Task| {
-        task.node
-            .and_then(|it| state.get::<Node>(it))
-            .is_some_and(|it| it.status.state == NodeState::Down)
-    };
-    if old.spec != *spec && running.iter().all(|it| is_down(it)) {
+    let down = running
+        .iter()
+        .filter_map(|it| it.node)
+        .filter(|it| state.is_down(*it))
+        .count();
+    if old.spec != *spec && down == running.len() && spec.mode != (Mode::Replicated { replicas: 0 })
+    {
         warnings.push(format!(
             "all tasks of service {name} are on nodes that are down: its ports and their restrictions stay as they were \
              until a task runs on a ready node; to close them now, remove the service"
         ));
+    }
+    if down > 0 && Policy::of_service(&old.spec).ok() != Policy::of_service(spec).ok() {
+        warnings.push(format!("tasks of service {name} on nodes that are down keep their network policy until those return"));
     }
     // The numbers of backends derive from that network, alike in all releases.
     let first = |it: &ServiceSpec| it.task.networks.first().map(|it| it.network);

@@ -50,12 +50,12 @@ impl Tombstones {
     }
 
     /// Drops those whose records are gone. Adds the endpoints of ended tasks, and the services that have no other
-    /// backends or are removed.
+    /// backends or are obsolete by their name and generation.
     pub fn update(
         &mut self,
         records: &RecordMap,
         has_ended: impl Fn(Id) -> bool,
-        is_removed: impl Fn(&str) -> bool,
+        is_obsolete: impl Fn(&str, u64) -> bool,
     ) {
         let earlier = std::mem::take(&mut self.0);
         let decoded = read(records.iter().map(|(key, body)| (&**key, body)));
@@ -83,9 +83,14 @@ impl Tombstones {
                 && backends
                     .iter()
                     .all(|it| ended.contains(text(&it.value.endpoint)));
+            let generation = it
+                .value
+                .generation
+                .given()
+                .map_or(0, |it| it.value.unsigned_abs());
             if has_no_other
                 || earlier.contains(&hash)
-                || is_removed(naming::first_label(text(&it.value.name)))
+                || is_obsolete(naming::first_label(text(&it.value.name)), generation)
             {
                 self.0.insert(hash);
             }

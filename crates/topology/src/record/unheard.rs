@@ -137,7 +137,7 @@ impl Remaining {
         tombstones.update(
             records,
             |task| !self.0.contains(&task),
-            |service| !served.contains(service),
+            |service, _| !served.contains(service),
         );
         tombstones.filter(records)
     }

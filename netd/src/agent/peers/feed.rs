@@ -152,7 +152,7 @@ impl Feed {
         known.merge(Tombstones::published(name, &snapshot.tables));
         // An owner that returns drains its ended tasks, which gives their services new records.
         let mut tombstones = known.clone();
-        tombstones.update(&records, |_| false, |_| false);
+        tombstones.update(&records, |_| false, |_, _| false);
         if saved.is_some() {
             // Void records are not saved, and gossip may still bring them.
             tombstones.merge(known);

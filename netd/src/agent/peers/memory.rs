@@ -198,6 +198,9 @@ impl Memory {
                 self.dead.entry(name.clone()).or_insert(now);
             }
         }
+        if now < self.started + REDISCOVERY_TIMEOUT || now >= self.until {
+            self.remove_outdated_services(snapshot);
+        }
         if now < self.until {
             return;
         }
@@ -218,17 +221,13 @@ impl Memory {
         }
     }
 
-    /// Applies the leader's answers, and the questions of nodes that have saved later records. A dead member's answer may be
-    /// older than the saved records.
-    fn remove_ended_tasks(&mut self, snapshot: &Snapshot) {
-        let is_alive = |name: &NodeName| {
-            *name == self.node
-                || snapshot
-                    .liveness
-                    .get(name)
-                    .is_some_and(|it| it.presence == Presence::Alive)
-        };
-        self.before.retain(|name, (version, records)| {
+    /// Applies the questions of nodes that have saved later records.
+    fn remove_outdated_services(&mut self, snapshot: &Snapshot) {
+        for (name, (version, records)) in self
+            .before
+            .iter_mut()
+            .filter(|(name, _)| self.dead.contains_key(*name))
+        {
             let saved = (self.lives.get(name.as_str()).copied(), *version);
             let questions = snapshot
                 .tables
@@ -240,6 +239,19 @@ impl Memory {
             {
                 latest.remove_outdated(records);
             }
+        }
+    }
+
+    /// Applies the leader's answers. A dead member's may be older than the saved records.
+    fn remove_ended_tasks(&mut self, snapshot: &Snapshot) {
+        let is_alive = |name: &NodeName| {
+            *name == self.node
+                || snapshot
+                    .liveness
+                    .get(name)
+                    .is_some_and(|it| it.presence == Presence::Alive)
+        };
+        self.before.retain(|name, (_, records)| {
             let mut tables = snapshot
                 .tables
                 .iter()
