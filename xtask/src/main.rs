@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod binaries;
+mod figures;
 mod mutants;
 mod object;
 mod package;
@@ -92,6 +93,8 @@ enum Task {
     /// Names select measurements (default: all); `--json` prints one object per line. `--vm encrypted`
     /// measures on Debian's kernel in an emulated machine, with its WireGuard and IPsec.
     Bench(Passed),
+    /// Writes the results in docs/benchmarks.jsonl into the table and the chart of docs/benchmarks.md.
+    Figures,
 }
 
 /// Arguments for the lab program, which parses them.
@@ -145,6 +148,7 @@ fn execute(task: Task) -> Result<ExitCode> {
         Task::Test { filter, long, .. } => {
             return testing::execute(&workspace, &testing::Request { filter, long });
         }
+        Task::Figures => figures::execute(&workspace)?,
         Task::Verify => return verify::execute(&workspace),
         Task::Fix => verify::fix(&workspace)?,
         Task::Demo(passed) => {

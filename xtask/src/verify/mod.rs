@@ -17,7 +17,7 @@ use anyhow::{Context, Result};
 use crate::process::{cargo, print, run, run_cargo};
 use crate::setup::{self, Toolchain};
 use crate::workspace::Workspace;
-use crate::{mutants, object};
+use crate::{figures, mutants, object};
 
 /// Result of a check.
 #[derive(Debug, Default)]
@@ -41,6 +41,7 @@ const TEXTS: &[(&str, Check)] = &[
     ("dialect", dialect::check),
     ("links", links::check),
     ("seeded faults", faults),
+    ("figures", results),
 ];
 
 /// Runs all checks and prints the problems.
@@ -98,6 +99,14 @@ pub(crate) fn execute(workspace: &Workspace) -> Result<ExitCode> {
 fn faults(workspace: &Workspace) -> Result<Findings> {
     Ok(Findings {
         wrong: mutants::outdated(workspace)?,
+        noted: Vec::new(),
+    })
+}
+
+/// Checks that the page of the benchmarks shows their data.
+fn results(workspace: &Workspace) -> Result<Findings> {
+    Ok(Findings {
+        wrong: figures::outdated(workspace)?,
         noted: Vec::new(),
     })
 }
