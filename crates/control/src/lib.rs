@@ -24,6 +24,7 @@ mod enforcer;
 mod hosts;
 mod keys;
 mod leader;
+pub mod lost;
 mod new_tasks;
 mod nodes;
 mod object;

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::{FindError, Node, NodeState, Service, Slot, State, Task, TaskState, Time};
-use model::Id;
+use control::lost::{ServedVersions, has_ended, is_lost};
+use control::{FindError, Node, NodeState, Service, TaskState};
 use raft::Manager;
 use swim::{Cluster, Snapshot};
 use tokio::sync::watch;
@@ -15,14 +15,13 @@ use topology::record::tombstones::{PREFIX, Tombstones, owners};
 use topology::record::unheard::{self, ANSWER, QUESTION, Remaining};
 use tracing::debug;
 
-/// A node that returns within this time drains its tasks itself, which resets no connection.
-const GRACE: Duration = Duration::from_secs(10);
 /// Minimum time between two rounds.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped.
 pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Cluster>>) {
     let mut leadership = manager.leadership();
+    let mut served = ServedVersions::default();
     loop {
         sleep(PAUSE).await;
         leadership.mark_unchanged();
@@ -31,8 +30,9 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Clu
         };
         let (mut snapshots, index, now) = (cluster.snapshots(), manager.index(), manager.now());
         let snapshot = snapshots.borrow_and_update().clone();
-        let published = publish(&manager, &cluster, &snapshot).await;
-        if let Err(error) = published.and(answer(&manager, &cluster, &snapshot).await) {
+        served.update(&manager.state());
+        let published = publish(&manager, &cluster, &snapshot, &served).await;
+        if let Err(error) = published.and(answer(&manager, &cluster, &snapshot, &served).await) {
             debug!(%error, "tombstones are not published yet");
             continue;
         }
@@ -51,7 +51,12 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Clu
     }
 }
 
-async fn publish(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> anyhow::Result<()> {
+async fn publish(
+    manager: &Manager,
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    served: &ServedVersions,
+) -> anyhow::Result<()> {
     let (state, now, tables) = (manager.state(), manager.now(), &snapshot.tables);
     let reached = state.all::<Node>().filter(|it| !is_lost(it, now));
     let reached = BTreeSet::from_iter(reached.map(|it| it.description.hostname.as_str()));
@@ -82,8 +87,7 @@ async fn publish(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> a
             |service, generation| {
                 state.is_some_and(|state| match state.find::<Service>(service) {
                     Ok(service) => {
-                        !reached.contains(name.as_str())
-                            && is_superseded(state, &service, generation)
+                        !reached.contains(name.as_str()) && generation < served.of(service.id)
                     }
                     Err(error) => matches!(error, FindError::NotFound { .. }),
                 })
@@ -95,7 +99,12 @@ async fn publish(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> a
 }
 
 /// Answers the questions about [`unheard`] nodes while this manager leads.
-async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> anyhow::Result<()> {
+async fn answer(
+    manager: &Manager,
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    served: &ServedVersions,
+) -> anyhow::Result<()> {
     let asked = snapshot
         .tables
         .values()
@@ -112,17 +121,21 @@ async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> an
         let nodes = state
             .all::<Node>()
             .filter(|it| it.description.hostname == name.as_str());
-        let tasks = nodes
-            .flat_map(|it| state.tasks_on(it.id))
-            .filter(|it| it.status.state <= TaskState::Running)
-            .map(|it| it.id);
-        let body = Remaining(
-            tasks
-                .filter(|it| !has_ended(&state, *it, manager.now()))
-                .collect(),
-        )
-        .encode()?;
-        Some((name, body))
+        let (mut remaining, now) = (Remaining::default(), manager.now());
+        for node in nodes {
+            for task in state.tasks_on(node.id).filter(|it| {
+                it.status.state <= TaskState::Running && !has_ended(&state, it.id, now)
+            }) {
+                remaining.tasks.insert(task.id);
+                let service = state
+                    .get::<Service>(task.service)
+                    .filter(|_| is_lost(node, now));
+                remaining
+                    .generations
+                    .extend(service.map(|it| (it.spec.name.to_string(), served.of(it.id))));
+            }
+        }
+        Some((name, remaining.encode()?))
     });
     let changes = unheard::changes(
         snapshot.tables.get(cluster.node()).map(|it| &**it),
@@ -133,44 +146,4 @@ async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> an
         cluster.write(changes).await?;
     }
     Ok(())
-}
-
-fn is_lost(node: &Node, now: Time) -> bool {
-    node.status.state == NodeState::Down && now.since(node.status.since) >= GRACE
-}
-
-/// Whether a service has changed since a lost node's record of it, and runs elsewhere. That node's tasks have the policy of
-/// before, and its record would open the ports of before once no other node describes the service.
-fn is_superseded(state: &State, service: &Service, generation: u64) -> bool {
-    let serves = |task: &Task| {
-        task.is_wanted()
-            && task.status.state == TaskState::Running
-            && task.node.is_some_and(|it| !state.is_down(it))
-    };
-    generation < service.meta.version && state.tasks_of(service.id).any(|it| serves(it))
-}
-
-/// Whether a task gets a tombstone. One that waits for its successor does not: it may be the last backend.
-fn has_ended(state: &State, task: Id, now: Time) -> bool {
-    let task = state.get::<Task>(task);
-    let Some((task, node)) = task.and_then(|it| Some((it, state.get::<Node>(it.node?)?))) else {
-        return true;
-    };
-    let is_replaced = || {
-        let mut others = state
-            .tasks_of(task.service)
-            .filter(|it| it.slot == task.slot);
-        !task.is_wanted()
-            && others.any(|it| {
-                it.is_wanted() && it.status.state == TaskState::Running && !state.is_stranded(it)
-            })
-    };
-    is_lost(node, now)
-        && match task.slot {
-            Slot::Number(_) => task.desired == TaskState::Remove || is_replaced(),
-            Slot::Node(_) => {
-                task.desired == TaskState::Remove || state.get::<Service>(task.service).is_none()
-            }
-            Slot::Attachment | Slot::Container => false,
-        }
 }

@@ -20,8 +20,11 @@ fn two(prefix: &str, options: &[&str]) -> Result<Lab> {
     Ok(lab)
 }
 
+/// Time limit for a node to count as lost, also without gossip's verdict.
+const LOST: Duration = Duration::from_secs(40);
+
 fn connect(lab: &Lab, address: SocketAddr) -> Result<TcpStream> {
-    let connect = || TcpStream::connect_timeout(&address, Duration::from_secs(1));
+    let connect = || TcpStream::connect_timeout(&address, wait::scaled(Duration::from_secs(1)));
     Ok(netns::inside(&lab.namespace("client"), connect)??)
 }
 
@@ -171,12 +174,26 @@ fn a_node_that_gossips_without_a_session_yields_the_port_of_a_removed_service() 
 
 #[test]
 fn a_restriction_outlasts_the_last_task_on_a_ready_node() -> Result<()> {
+    restrict_and_drain("reverted", |_| Ok(()))
+}
+
+#[test]
+fn a_restriction_outlasts_that_task_if_the_lost_node_is_known_from_saved_records() -> Result<()> {
+    restrict_and_drain("resaved", |lab| {
+        lab.stop("n1")?;
+        lab.start("n1")?;
+        lab.wait_managers(1)?;
+        Ok(())
+    })
+}
+
+fn restrict_and_drain(name: &str, after_loss: fn(&mut Lab) -> Result<()>) -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
     let mut lab = Lab::started(Spec {
         mode: Mode::Cluster { managers: 1 },
-        ..Spec::new(&Spec::unique_name("reverted"), 2)
+        ..Spec::new(&Spec::unique_name(name), 2)
     })?;
     let run = |lab: &Lab, line: &str| super::run_script(lab, "n1", &format!("netctl {line} 2>&1"));
     run(
@@ -188,17 +205,18 @@ fn a_restriction_outlasts_the_last_task_on_a_ready_node() -> Result<()> {
         has(&lab, "endpoint ls", "n2")
     })?;
     lab.kill("n2")?;
-    wait::until(REPLACED, "n2 is down", || has(&lab, "node ls", "down"))?;
+    after_loss(&mut lab)?;
+    wait::until(LOST, "n2 is down", || has(&lab, "node ls", "down"))?;
     let update = "service update --detach --allow-from-add=none --publish-rm=8080 --publish-add=8081:8080 db";
     let warnings = run(&lab, update)?;
     assert!(warnings.contains("keep their network policy"), "{warnings}");
     wait::until(REPLACED, "the port has changed", || {
         has(&lab, "port ls", "8081")
     })?;
-    // Until n2 is lost.
-    std::thread::sleep(Duration::from_secs(12));
+    // Managers note the versions that run once a second.
+    std::thread::sleep(wait::scaled(Duration::from_secs(3)));
     run(&lab, "node update --availability=drain n1")?;
-    wait::until(REPLACED, "no port is left", || {
+    wait::until(LOST, "no port is left", || {
         run(&lab, "port ls").is_ok_and(|it| !it.contains("808"))
     })?;
     lab.down()
@@ -229,9 +247,7 @@ fn saved_records_from_before_a_restriction_do_not_keep_the_port_open() -> Result
     lab.start("n1")?;
     assert!(is_open(&lab, "n3"));
     lab.start("n3")?;
-    wait::until(Duration::from_secs(10), "n3 refuses the client", || {
-        !is_open(&lab, "n3")
-    })?;
+    wait::until(LOST, "n3 refuses the client", || !is_open(&lab, "n3"))?;
     lab.down()
 }
 
@@ -291,7 +307,7 @@ fn tasks_of_a_node_that_misses_the_restart_of_all_serve_until_they_are_removed()
         )?;
     }
     // Nodes save the records of others once a second.
-    std::thread::sleep(Duration::from_secs(3));
+    std::thread::sleep(wait::scaled(Duration::from_secs(3)));
     for node in ["n3", "n1", "n2"] {
         lab.kill(node)?;
     }
@@ -305,11 +321,9 @@ fn tasks_of_a_node_that_misses_the_restart_of_all_serve_until_they_are_removed()
     assert!(!lacks("old"));
     // Saved records do not outlast their owner's, whose versions have begun anew.
     lab.netctl("n1", &["service", "rm", "near"])?;
-    wait::until(
-        Duration::from_secs(8),
-        "the removed service is forgotten",
-        || lacks("near"),
-    )?;
+    wait::until(REPLACED, "the removed service is forgotten", || {
+        lacks("near")
+    })?;
     lab.netctl(
         "n1",
         &[

@@ -96,23 +96,26 @@ fn service_digests(records: &BTreeMap<String, Body>) -> BTreeMap<String, u64> {
     digests
 }
 
-/// The tasks of a node that have not ended.
-#[derive(Debug)]
-pub struct Remaining(pub BTreeSet<Id>);
+/// The part of a node's records that still counts.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Remaining {
+    /// Its tasks that have not ended.
+    pub tasks: BTreeSet<Id>,
+    /// By name, the generation below which a service's record is void.
+    pub generations: BTreeMap<String, u64>,
+}
 
 impl Remaining {
     /// A table's answer about a node.
     #[must_use]
     pub fn published(node: &NodeName, table: &Table) -> Option<Self> {
-        postcard::from_bytes(table.get(&[ANSWER, node.as_str()].concat())?)
-            .ok()
-            .map(Self)
+        postcard::from_bytes(table.get(&[ANSWER, node.as_str()].concat())?).ok()
     }
 
     /// `None` if they exceed a record: without an answer nodes keep all.
     #[must_use]
     pub fn encode(&self) -> Option<Body> {
-        postcard::to_allocvec(&self.0)
+        postcard::to_allocvec(self)
             .ok()
             .filter(|it| it.len() <= gossip::limits::BODY)
             .map(Body::from)
@@ -121,7 +124,7 @@ impl Remaining {
     /// The node's records without those of other tasks; none if it has no task.
     #[must_use]
     pub fn filter(&self, records: &RecordMap) -> RecordMap {
-        if self.0.is_empty() {
+        if self.tasks.is_empty() {
             return RecordMap::new();
         }
         // A service without backends may have been removed, and is of no use otherwise.
@@ -136,8 +139,14 @@ impl Remaining {
         let mut tombstones = Tombstones::default();
         tombstones.update(
             records,
-            |task| !self.0.contains(&task),
-            |service, _| !served.contains(service),
+            |task| !self.tasks.contains(&task),
+            |service, generation| {
+                !served.contains(service)
+                    || self
+                        .generations
+                        .get(service)
+                        .is_some_and(|it| generation < *it)
+            },
         );
         tombstones.filter(records)
     }
