@@ -39,7 +39,7 @@ use crate::resolver;
 use crate::routing::{self, Router};
 use crate::status::{Status, Warnings, open_firewalls, port_warnings};
 use crate::tables::{MapUsage, PreviousTables};
-use crate::tampering::{Expected, Tampering, Watched};
+use crate::tampering::{Expected, Host, Tampering, Watched};
 use crate::watch::Events;
 
 mod audit;
@@ -224,6 +224,7 @@ impl Dataplane {
         self.audit_log = None;
         self.status.full_passes += 1;
         self.watched.send_replace(None);
+        let bridges_call_netfilter = observe::bridges_call_netfilter();
         let mut repaired = self.programs.restore_pins().map_err(ApplyError::refused)?;
         let (prepared, changes, truncated) = self
             .plan_with_room(whole, applied.as_ref())
@@ -271,6 +272,10 @@ impl Dataplane {
             self.watched.send_replace(Some(Arc::new(Expected::of(
                 &wanted,
                 self.status.full_passes,
+                Host {
+                    bridges_call_netfilter,
+                    forwards_tasks: facts.masquerade.is_none(),
+                },
             ))));
             let applied = self
                 .applied

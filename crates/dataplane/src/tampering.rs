@@ -42,12 +42,23 @@ pub(crate) struct Expected {
     /// Programs on interfaces, from the desired state: also detects programs that are detached
     /// during the pass.
     programs: BTreeSet<(Program, LinkName)>,
+    host: Host,
+}
+
+/// Properties of the host at the last full pass.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Host {
+    /// The paths of packets depend on it, and no event tells of a change. Read before the pass, which may miss a later one.
+    pub(crate) bridges_call_netfilter: Option<bool>,
+    /// Whether the forward rules see the packets of tasks.
+    pub(crate) forwards_tasks: bool,
 }
 
 impl Expected {
-    pub(crate) fn of(kernel_state: &KernelState, pass: u64) -> Self {
+    pub(crate) fn of(kernel_state: &KernelState, pass: u64, host: Host) -> Self {
         Self {
             pass,
+            host,
             sysctls: kernel_state.sysctls.clone(),
             firewall: kernel_state.firewall.clone(),
             programs: kernel_state.hooks.iter().filter_map(on_link).collect(),
@@ -56,7 +67,7 @@ impl Expected {
 
     /// Takes the change of a slice, which has all sysctls and the firewall.
     pub(crate) fn splice(&mut self, old: &KernelState, new: &KernelState) {
-        let (old, new) = (Self::of(old, self.pass), Self::of(new, self.pass));
+        let [old, new] = [old, new].map(|it| Self::of(it, self.pass, self.host.clone()));
         crate::slice::splice(&mut self.programs, &old.programs, &new.programs);
         (self.sysctls, self.firewall) = (new.sysctls, new.firewall);
     }
@@ -67,6 +78,7 @@ impl Expected {
             present.is_some_and(|present| present != *value)
         };
         self.sysctls.iter().any(differs)
+            || self.host.bridges_call_netfilter != bridges_call_netfilter()
     }
 }
 
@@ -102,8 +114,6 @@ struct Baseline {
     expected: Arc<Expected>,
     /// Programs attached to the cgroup.
     sockets: BTreeSet<SocketHook>,
-    /// Not netd's setting, but the paths of packets depend on it, and no event tells of a change.
-    bridges_call_netfilter: Option<bool>,
     network: Network,
 }
 
@@ -171,11 +181,9 @@ impl Tampering {
             self.sockets(),
             self.read_network().await.unwrap_or_default(),
         );
-        let mut bridges_call_netfilter = bridges_call_netfilter();
         if let Some(last) = last.filter(|it| it.expected.pass == expected.pass) {
             // Edits change only the interfaces of tasks: other losses in the meantime still count.
             sockets.clone_from(&last.sockets);
-            bridges_call_netfilter = last.bridges_call_netfilter;
             let is_of_task = |it: &Link| {
                 matches!(
                     self.names.role(&it.name),
@@ -191,7 +199,6 @@ impl Tampering {
         let baseline = Arc::new(Baseline {
             expected,
             sockets,
-            bridges_call_netfilter,
             network,
         });
         self.baseline = Some(Arc::clone(&baseline));
@@ -225,13 +232,13 @@ impl Tampering {
                         .div_ceil(PROGRAMS_PER_INTERVAL)
                         .max(1);
                     baseline.expected.has_other_settings()
-                        || baseline.bridges_call_netfilter != bridges_call_netfilter()
                         || self.polls.is_multiple_of(rounds) && self.lacks_programs(baseline)
                 }
                 Cause::Table => {
                     sleep(SETTLE).await;
                     self.has_other_table(&baseline.expected).await
                 }
+                Cause::Filter if !baseline.expected.host.forwards_tasks => false,
                 Cause::Filter => {
                     sleep(SETTLE).await;
                     let gateways = self.names.gateway_prefix();
