@@ -73,10 +73,7 @@ pub(super) fn transfer(lab: &Lab) -> Result<()> {
 }
 
 pub(super) fn load(lab: &Lab) -> Result<Running> {
-    let plan = Plan {
-        connections: 2,
-        ..Plan::new(Mode::Crr, far(lab, Family::V4)?)
-    };
+    let plan = Plan::background(Mode::Crr, far(lab, Family::V4)?);
     let running = netns::inside(&lab.namespace(PROBE), || load::start(&plan))?;
     running.wait_for_more(20)?;
     Ok(running)

@@ -242,11 +242,17 @@ fn unanswered_connections_make_room_in_a_crowded_map() -> Result<()> {
         let (before, _) = text.split_once(" of 524288 entries; when it is full, tasks")?;
         before.rsplit('"').next()?.parse::<u32>().ok()
     };
+    let mut crowded_for = Duration::ZERO;
     wait::until(TIMEOUT, "the crowd has gone", || {
         std::thread::sleep(Duration::from_secs(1));
-        entries().is_some_and(|it| it <= 65_536)
+        let asked = start.elapsed();
+        let has_gone = entries().is_some_and(|it| it <= 65_536);
+        if !has_gone {
+            crowded_for = asked;
+        }
+        has_gone
     })?;
-    assert!(start.elapsed() < Duration::from_secs(29));
+    assert!(crowded_for < Duration::from_secs(26), "{crowded_for:?}");
     open.ask()?;
     lab.down()
 }

@@ -7,6 +7,8 @@ use integration::lab::demo::{self, HTTP_PORT, PROBE, UDP_PORT};
 use integration::lab::{Family, Lab, Spec};
 use integration::{can_make_labs, command, netns, probe};
 
+use crate::routed;
+
 /// The offloads disabled in each round on every device, and enabled again afterwards.
 const ROUNDS: &[&[&str]] = &[
     &[],
@@ -69,6 +71,9 @@ fn offloads_work_between_native_and_device_over_ipv6() -> Result<()> {
 
 #[test]
 fn offloads_work_without_encapsulation() -> Result<()> {
+    if !routed::can_filter() {
+        return Ok(());
+    }
     try_rounds("offrouted", Family::V4, &["routed"; 3])
 }
 
@@ -97,7 +102,12 @@ fn try_rounds(name: &str, vtep: Family, carriers: &[&str]) -> Result<()> {
     for (round, whose) in rounds.chain(NODES_ROUNDS.iter().map(|round| (round, &nodes))) {
         switch(whose, round, "off")?;
         let before = checksum_errors(&lab)?;
-        if let Err(error) = transfers(&lab) {
+        let result = if carriers.contains(&"routed") {
+            routed::wait_partly_routed(&lab, || transfers(&lab))
+        } else {
+            transfers(&lab)
+        };
+        if let Err(error) = result {
             failures.push(format!("{round:?} off in {whose:?}: {error:#}"));
         }
         let after = checksum_errors(&lab)?;

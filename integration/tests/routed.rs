@@ -47,10 +47,25 @@ pub(super) fn wait_routed(lab: &Lab, traffic: impl Fn() -> Result<()>) -> Result
     result.map(drop)
 }
 
+/// Repeats `traffic` until the switch has seen TCP of tasks without VXLAN.
+pub(super) fn wait_partly_routed(lab: &Lab, traffic: impl Fn() -> Result<()>) -> Result<()> {
+    filter(lab, "ip saddr 10.0.0.0/8 ip protocol tcp counter")?;
+    wait::some(TIMEOUT, "routed traffic", || {
+        match traffic()
+            .and_then(|()| command::run_inside(&lab.namespace("wire"), "nft", &["list ruleset"]))
+        {
+            Ok(rules) if rules.contains("counter packets 0 ") => None,
+            result => Some(result.map(drop)),
+        }
+    })?
+}
+
+fn has_no_answer(lab: &Lab) -> bool {
+    way(lab, "n1").is_ok_and(|it| it["RoutedReason"].to_string().contains("no answer"))
+}
+
 fn wait_no_answer(lab: &Lab) -> Result<()> {
-    wait::until(TIMEOUT, "n1 reports lost probes", || {
-        way(lab, "n1").is_ok_and(|it| it["RoutedReason"].to_string().contains("no answer"))
-    })
+    wait::until(TIMEOUT, "n1 reports lost probes", || has_no_answer(lab))
 }
 
 fn set_carrier(lab: &mut Lab, carrier: &str) -> Result<()> {
@@ -175,8 +190,45 @@ fn routing_takes_packets_only_from_the_node_of_their_source() -> Result<()> {
             lab.drops("n2", "spoofed-inner").is_ok_and(|it| it == count)
         })?;
     }
-    wait_no_answer(&lab)?;
+    // The first refusal is short, and may fall between two probes.
+    wait::until(TIMEOUT, "n2 refuses probes", || {
+        let sent = netns::inside(&lab.namespace("client"), || {
+            probe::send(Some(task), target, b"who")
+        });
+        matches!(sent, Ok(Ok(()))) && has_no_answer(&lab)
+    })?;
     transfer(&lab)?;
+    lab.down()
+}
+
+#[test]
+fn doctor_suggests_routing_which_loses_nothing_on_a_segment_that_never_passes_it() -> Result<()> {
+    if !can_filter() {
+        return Ok(());
+    }
+    let mut lab = up("suggest", Family::V4, &["routed", "auto"])?;
+    let suggests = || {
+        anyhow::Ok(
+            lab.ask("n2", "doctor")?
+                .to_string()
+                .contains("cluster update --routed"),
+        )
+    };
+    assert!(!suggests()?);
+    command::run_inside(
+        &lab.namespace("n2"),
+        "ethtool",
+        &["-K", "eth0", "tx-udp_tnl-segmentation", "off"],
+    )?;
+    assert!(suggests()?);
+    filter(&lab, "ip saddr 10.0.0.0/8 drop; ip6 nexthdr != icmpv6 drop")?;
+    let running = load(&lab)?;
+    set_carrier(&mut lab, "routed")?;
+    wait::until(TIMEOUT, "n2 has probed", || {
+        way(&lab, "n2").is_ok_and(|it| it["RoutedReason"].to_string().contains("no answer"))
+    })?;
+    transfer(&lab)?;
+    running.stop_without_errors()?;
     lab.down()
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct Up {
     /// Additional argument for a node's netd, such as n2=--log=debug; may be repeated.
     #[arg(long, value_name = "NODE=ARG", value_parser = node_arg)]
     node_arg: Vec<(String, String)>,
-    /// Encapsulation of a node (its setting `carrier`): auto, native or device; may be repeated.
+    /// Encapsulation of a node (its setting `carrier`): auto, native, routed or device; may be repeated.
     #[arg(long, value_name = "NODE=CARRIER", value_parser = node_arg)]
     carrier: Vec<(String, String)>,
     /// Address family of the nodes' VTEPs: 4 or 6.

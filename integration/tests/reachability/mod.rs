@@ -140,6 +140,9 @@ fn reachability_from_native_to_device_with_direct_return() -> Result<()> {
 
 #[test]
 fn reachability_without_encapsulation() -> Result<()> {
+    if !crate::routed::can_filter() {
+        return Ok(());
+    }
     try_everything(Setup {
         name: "reachrouted",
         vtep: Family::V4,
@@ -154,6 +157,14 @@ fn try_everything(setup: Setup) -> Result<()> {
         return Ok(());
     }
     let bench = TestLab::up(setup)?;
+    if setup.carriers.contains(&"routed") {
+        crate::routed::wait_partly_routed(&bench.lab, || try_cases(&bench))?;
+    }
+    try_cases(&bench)?;
+    bench.lab.down()
+}
+
+fn try_cases(bench: &TestLab) -> Result<()> {
     let cases: Vec<Case> = cases::cases().collect();
     let failures: Vec<String> = cases
         .iter()
@@ -171,5 +182,5 @@ fn try_everything(setup: Setup) -> Result<()> {
         "{failed} of {all} failed:\n{}",
         failures.join("\n")
     );
-    bench.lab.down()
+    Ok(())
 }

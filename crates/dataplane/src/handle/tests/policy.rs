@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use abi::hash::murmur3_words;
 use abi::protocol::{TCP, UDP};
-use abi::{Algorithm, DropReason, Identity, NetId};
+use abi::{Algorithm, DropReason, Identity, Lease, LeaseKey, NetId};
 use model::persistent::Persistent as _;
 use tokio::runtime::Builder;
 
@@ -196,11 +196,45 @@ fn apply_in(node: &Namespace, directory: &Path, desired: &Desired) -> u64 {
         runtime.unwrap().block_on(async {
             let mut dataplane = Dataplane::open(settings).await.unwrap();
             dataplane.apply(desired).await.unwrap();
+            grant_leases(&dataplane, desired).await;
             let refusals = refusals(&mut dataplane);
             dataplane.close();
             refusals
         })
     })
+}
+
+/// Gives a routing node leases without an end: its prober does not run while the test sends.
+async fn grant_leases(dataplane: &Dataplane, desired: &Desired) {
+    if desired.encapsulation != Encapsulation::Routed {
+        return;
+    }
+    let maps = &dataplane.maps.routing;
+    let resolved = async {
+        loop {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            let mut all = maps.neighbours.entries().unwrap().into_iter();
+            if let Some((node, _)) = all.find(|(node, it)| *node != 0 && it.ifindex != 0) {
+                break node;
+            }
+        }
+    };
+    let node = tokio::time::timeout(WAIT, resolved).await.unwrap();
+    for is_v6 in [0, 1] {
+        maps.leases
+            .put(
+                &LeaseKey {
+                    node,
+                    net: NET,
+                    is_v6,
+                },
+                &Lease {
+                    until_ns: u64::MAX,
+                    used_ns: 0,
+                },
+            )
+            .unwrap();
+    }
 }
 
 /// The packets that policies have refused, on which both counters agree.
@@ -241,15 +275,19 @@ fn random_policies_allow_what_the_oracle_allows_on_every_path() {
         let mut desired = services(&tasks.each_ref());
         tasks.iter().for_each(echo);
         let mut refused = 0;
-        for round in 0..8 {
+        for round in 0..12 {
             let (rules, open) = (random_rules(round), u8::try_from(round % 4).unwrap());
             desired.networks.get_mut(&NET).unwrap().socket_lb = round % 2 == 0;
-            desired.encapsulation =
-                [Encapsulation::Auto, Encapsulation::Device][usize::from(round > 3)];
+            desired.encapsulation = [
+                Encapsulation::Auto,
+                Encapsulation::Device,
+                Encapsulation::Routed,
+            ][round as usize / 4];
             desired.policy = policy(&rules, open);
             let own = part(&desired, 0);
             dataplane.apply(&own).await.unwrap();
             assert_eq!(dataplane.apply(&own).await.unwrap().changes, 0);
+            grant_leases(&dataplane, &own).await;
             apply_in(&other, &directory, &part(&desired, 1));
             for (client, server) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
                 for (protocol, port) in [(TCP, 80), (TCP, 81), (UDP, 80), (UDP, 81)] {
@@ -282,7 +320,16 @@ fn random_policies_allow_what_the_oracle_allows_on_every_path() {
                 }
             }
         }
-        assert!((100..500).contains(&refused), "{refused} of 576");
+        let leases = dataplane.maps.routing.leases.entries().unwrap();
+        assert_eq!(
+            leases
+                .iter()
+                .filter(|(_, it)| it.used_ns > 0 && it.until_ns == u64::MAX)
+                .count(),
+            2,
+            "routed: {leases:?}"
+        );
+        assert!((150..750).contains(&refused), "{refused} of 864");
         let counted = refusals(&mut dataplane) + apply_in(&other, &directory, &part(&desired, 1));
         assert!(counted >= refused, "{counted} of {refused}");
     });
