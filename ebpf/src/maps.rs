@@ -222,7 +222,7 @@ pub(crate) static INSIDE: PerCpuArray<Vtep, 1> = PerCpuArray::new();
 pub(crate) static NOTE: PerCpuArray<PacketReason, 1> = PerCpuArray::new();
 
 #[btf_map]
-pub(crate) static ANSWERED: PerCpuArray<[u32; 12], 1> = PerCpuArray::new();
+pub(crate) static ANSWERED: PerCpuArray<[u32; 14], 1> = PerCpuArray::new();
 
 /// This CPU's slot of a map with one entry.
 #[inline(always)]

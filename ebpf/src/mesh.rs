@@ -388,6 +388,12 @@ fn reject(
         },
     };
     if reason == DropReason::TooBig {
+        // Another node would lower its path MTU to this one, for VXLAN too.
+        if encapsulation::address(0) == Some(header.destination)
+            && encapsulation::is_node(&header.source)
+        {
+            return Err(reason);
+        }
         answer::too_big(skb, header, &header.destination, back)
     } else {
         answer::reject(skb, header, reason, back)

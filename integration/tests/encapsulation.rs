@@ -372,3 +372,30 @@ fn underlay_address_can_move_to_another_uplink() -> Result<()> {
     ip(&lab, "n1", "link delete eth1")?;
     lab.down()
 }
+
+#[test]
+fn the_mesh_tells_its_mtu_to_senders_of_fragments_but_not_to_other_nodes() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = up("meshmtu", Family::V4, &[])?;
+    // This node has no backend.
+    let [v4, v6] = lab.underlay().node(2);
+    let learns = |member: &str, node: IpAddr| {
+        netns::inside(&lab.namespace(member), || {
+            probe::send(None, (node, demo::UDP_PORT).into(), &[0; 2000])
+        })??;
+        anyhow::Ok(ip(&lab, member, &format!("route get {node}"))?.contains("mtu 1450"))
+    };
+    learns("n2", v4)?;
+    wait::until(TIMEOUT, "the drop is counted", || {
+        lab.drops("n3", "too-big").is_ok_and(|it| it > 0)
+    })?;
+    assert!(!learns("n2", v4)?);
+    for node in [v4, v6] {
+        wait::until(TIMEOUT, "the client knows the MTU", || {
+            learns("client", node).unwrap_or_default()
+        })?;
+    }
+    lab.down()
+}

@@ -1,6 +1,6 @@
 //! Fragmentation needed (RFC 1191 §4) and packet too big (RFC 4443 §3.2).
 
-use abi::{Address, Bytes, DropReason, Family, Header, checksum, icmp, protocol};
+use abi::{Address, Bytes, DropReason, Family, Fragment, Header, checksum, icmp, protocol};
 
 use super::quoted;
 use crate::{
@@ -15,20 +15,22 @@ const V6_ICMP: u32 = 54;
 /// Quoted words: the IP header and eight octets of the transport header.
 const V4_QUOTE: usize = 7;
 const V6_QUOTE: usize = 12;
+/// The same with a fragment header.
+const V6_FRAGMENT_QUOTE: usize = 14;
 /// Octets of the ICMP message: its header and the quote.
 const V4_LENGTH: u16 = 8 + 7 * 4;
-const V6_LENGTH: u16 = 8 + 12 * 4;
 /// Octets of padding behind the IP packet; see [`pad`].
 const PADDING: u32 = 2;
 
 /// Whether the packet may be answered: TCP or UDP, at most the first fragment, without IP options
-/// or extension headers. IPv4 packets without DF are answered as well, because the programs do not
+/// or other extension headers. IPv4 packets without DF are answered as well, because the programs do not
 /// fragment.
 #[inline(always)]
 pub(super) fn is_due(header: &Header) -> bool {
     let is_known = header.protocol == protocol::TCP || header.protocol == protocol::UDP;
     let l4 = match header.family {
         Family::V4 => V4_ICMP,
+        Family::V6 if header.fragment == Fragment::First => V6_ICMP + 8,
         Family::V6 => V6_ICMP,
     };
     is_known && header.has_transport() && u32::from(header.l4) == l4
@@ -44,6 +46,9 @@ pub(super) fn write(
 ) -> Result<(), DropReason> {
     match header.family {
         Family::V4 => write_v4(skb, header, source, mtu),
+        Family::V6 if header.fragment == Fragment::First => {
+            write_v6_fragment(skb, header, source, mtu)
+        }
         Family::V6 => write_v6(skb, header, source, mtu),
     }
 }
@@ -53,7 +58,10 @@ global! {
         = write_v4_here as write_too_big_v4;
 
     fn write_v6(skb: Skb, header: &Header, source: &Address, mtu: u16) -> Result<(), DropReason>
-        = write_v6_here as write_too_big_v6;
+        = write_v6_here::<V6_QUOTE> as write_too_big_v6;
+
+    fn write_v6_fragment(skb: Skb, header: &Header, source: &Address, mtu: u16) -> Result<(), DropReason>
+        = write_v6_here::<V6_FRAGMENT_QUOTE> as write_too_big_v6_fragment;
 }
 
 #[inline(always)]
@@ -85,13 +93,20 @@ fn write_v4_here(skb: Skb, header: &Header, source: &Address, mtu: u16) -> Resul
 }
 
 #[inline(always)]
-fn write_v6_here(skb: Skb, header: &Header, source: &Address, mtu: u16) -> Result<(), DropReason> {
-    let quote: &[u32; V6_QUOTE] = quoted(skb)?;
-    skb.reallocate(V6_ICMP + u32::from(V6_LENGTH) + PADDING)?;
+#[expect(clippy::cast_possible_truncation, reason = "a few words")]
+fn write_v6_here<const QUOTE: usize>(
+    skb: Skb,
+    header: &Header,
+    source: &Address,
+    mtu: u16,
+) -> Result<(), DropReason> {
+    let quote: &[u32; QUOTE] = quoted(skb)?;
+    let length = 8 + 4 * QUOTE as u16;
+    skb.reallocate(V6_ICMP + u32::from(length) + PADDING)?;
     let pseudo = checksum::pseudo_header(
         &source.words,
         &header.source.words,
-        V6_LENGTH,
+        length,
         protocol::ICMPV6,
     );
     let mut head = [
@@ -101,13 +116,13 @@ fn write_v6_here(skb: Skb, header: &Header, source: &Address, mtu: u16) -> Resul
     let sum = checksum::add(checksum::sum_words(&head), checksum::sum_words(quote));
     let [high, low] = (!checksum::fold(checksum::add(pseudo, sum))).to_ne_bytes();
     head[0] = u32::from_ne_bytes([icmp::V6_TOO_BIG, 0, high, low]);
-    let [high, low] = V6_LENGTH.to_be_bytes();
+    let [high, low] = length.to_be_bytes();
     skb.store(IP, &[0x60u8, 0, 0, 0, high, low, protocol::ICMPV6, TTL])?;
     skb.store(IP + 8, source)?;
     skb.store(IP + 24, &header.source)?;
     skb.store(V6_ICMP, &head)?;
     skb.store(V6_ICMP + 8, quote)?;
-    pad(skb, header, V6_ICMP + u32::from(V6_LENGTH), pseudo)
+    pad(skb, header, V6_ICMP + u32::from(length), pseudo)
 }
 
 /// Appends two octets of padding after the IP packet, which receivers discard.

@@ -163,6 +163,10 @@ fn quoted(quote: &Quote, before: &[u8], after: &[u8]) -> Result<()> {
 /// intact.
 fn padding(packet: &Packet, there: &[u8]) -> Result<()> {
     let reading = Reading::of(&packet.frame).ok().context("unreadable")?;
+    // No device completes the checksum of a fragment, which has a longer header.
+    if reading.v6 && reading.l4 > 54 {
+        return Ok(());
+    }
     let at = reading.l4 + place(reading.protocol);
     let completed = Sum16BitWords::new().add_slice(&there[reading.l4..]);
     let would = completed.ones_complement().to_ne_bytes();

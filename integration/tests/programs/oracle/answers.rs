@@ -191,7 +191,7 @@ pub(super) fn too_big(packet: &Packet, reading: &Reading, from: Address, mtu: u1
         let (from, to) = (from.octets(), to.octets());
         let head = Icmpv6Header::with_checksum(kind, from, to, quote).unwrap();
         let ip = Ipv6Header {
-            payload_length: 56,
+            payload_length: u16::try_from(8 + quote.len()).unwrap(),
             next_header: IpNumber::IPV6_ICMP,
             hop_limit: 64,
             source: from,

@@ -79,6 +79,11 @@ impl Oracle {
         let mesh = onwards(&flow);
         let sent = if flow.delivery.kind == flows::MESH {
             if !self.fits(packet, &reading)? {
+                let is_node = self.contents.vtep_ids.contains_key(&reading.source)
+                    || self.node(0) == Some(reading.source);
+                if is_node && self.node(0) == Some(reading.destination) {
+                    return Err(DropReason::TooBig);
+                }
                 let answer = self.too_big(packet, &reading, reading.destination)?;
                 return Ok(Action::Sent(match task {
                     Some(iface) => to_mac(answer, iface.mac),

@@ -3,7 +3,7 @@
 use abi::{Address, DropReason};
 use integration::testrun::Packet;
 
-use super::read::{Reading, TCP};
+use super::read::{Piece, Reading, TCP};
 use super::{Oracle, Sent, Sum, answers};
 
 impl Oracle {
@@ -29,7 +29,12 @@ impl Oracle {
         reading: &Reading,
         source: Address,
     ) -> Result<Sent, DropReason> {
-        let plain = reading.l4 == if reading.v6 { 54 } else { 34 };
+        let v6 = if reading.piece == Piece::First {
+            62
+        } else {
+            54
+        };
+        let plain = reading.l4 == if reading.v6 { v6 } else { 34 };
         if !reading.has_ports() || !reading.has_upper() || !plain {
             return Err(DropReason::TooBig);
         }
