@@ -115,7 +115,7 @@ fn routing_falls_back_while_the_segment_drops_its_packets() -> Result<()> {
         PersistentConnection::connect(target)
     })??;
     for rule in [
-        "ip saddr 10.0.0.0/8 drop",
+        "ip saddr 10.0.1.8-10.0.1.255 drop",
         "ip saddr 10.0.0.0/8 ip length > 1400 drop",
     ] {
         wait_routed(&lab, || transfer(&lab))?;
@@ -244,6 +244,11 @@ fn routing_avoids_a_bridge_that_calls_netfilter() -> Result<()> {
     wait::until(TIMEOUT, "n1 names the reason", || {
         way(&lab, "n1").is_ok_and(|it| it["RoutedReason"].to_string().contains("br_netfilter"))
     })?;
+    assert!(
+        lab.ask("n1", "doctor")?
+            .to_string()
+            .contains("reassembles fragments")
+    );
     let off = ["iptables", "ip6tables"].map(|it| format!("net.bridge.bridge-nf-call-{it}=0"));
     command::run_inside(&lab.namespace("n1"), "sysctl", &off)?;
     lab.reload("n1")?;

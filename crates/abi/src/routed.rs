@@ -91,7 +91,7 @@ impl Lease {
 }
 
 /// Payload of a probe: a UDP datagram of the overlay's MTU from a subnet's gateway address, which no task can send from, to
-/// the subnet's own. The answer has addresses and ports swapped.
+/// its last one, so that a filter which passes only a part of the subnet drops it. The answer has addresses and ports swapped.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PathProbe {

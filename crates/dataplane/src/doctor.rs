@@ -76,6 +76,8 @@ pub struct CheckInput {
     /// The uplinks with other nodes on their segments.
     pub(crate) segments: BTreeSet<String>,
     pub(crate) routing: Routing,
+    /// The bridges with addresses that pass their frames to netfilter.
+    pub(crate) netfilter_bridges: Vec<String>,
     /// The ports with which the programs masquerade, and the number of packets that have found none.
     pub(crate) masquerade: Option<(abi::PortRange, u64)>,
     pub(crate) paths: Paths,
@@ -88,7 +90,7 @@ pub struct CheckInput {
 type Check = fn(&CheckInput) -> Vec<Finding>;
 
 /// The checks, in the order of their output.
-const CHECKS: [Check; 17] = [
+const CHECKS: [Check; 18] = [
     host::kernel,
     host::mounts,
     host::jit,
@@ -97,6 +99,7 @@ const CHECKS: [Check; 17] = [
     host::reserved_ports,
     host::conntrack,
     host::masquerade,
+    host::bridges,
     host::neighbours,
     network::mtu,
     network::offloads,
@@ -144,6 +147,11 @@ impl CheckInput {
                 .as_ref()
                 .map(|it| OverlayMtu::of(desired, it).plain),
             underlay,
+            netfilter_bridges: used
+                .clone()
+                .filter(|(_, it)| it.has_netfilter)
+                .map(|(name, _)| name.to_string())
+                .collect(),
             uplinks: used
                 .map(|(name, uplink)| (name.to_string(), uplink.mtu))
                 .collect(),

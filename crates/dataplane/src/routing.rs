@@ -322,7 +322,7 @@ impl Prober {
     ) -> Result<(), Failure> {
         let (subnets, now) = (input.routing.subnets.iter(), now_ns());
         let ends = BTreeMap::from_iter(subnets.map(|(it, (net, gateway))| {
-            ((*net, u32::from(it.is_ipv6())), [*gateway, it.network()])
+            ((*net, u32::from(it.is_ipv6())), [*gateway, it.broadcast()])
         }));
         for key in leases {
             let (Some(to), Some(ends)) =

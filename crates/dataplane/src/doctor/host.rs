@@ -212,6 +212,30 @@ pub(super) fn masquerade(input: &CheckInput) -> Vec<Finding> {
     Vec::from_iter(finding)
 }
 
+/// Bridges on which connection tracking comes before the programs.
+pub(super) fn bridges(input: &CheckInput) -> Vec<Finding> {
+    let finding = |name: &String| {
+        let is_underlay = input
+            .underlay
+            .as_ref()
+            .is_some_and(|it| it.interface == *name);
+        let message = if input.masquerade.is_some() {
+            "it calls netfilter, which takes replies to tasks for invalid: a firewall may drop them"
+        } else if is_underlay && input.publishes && !input.peers.is_empty() {
+            "it calls netfilter, which reassembles fragments: such datagrams to published ports reach no other node"
+        } else {
+            return None;
+        };
+        Some(Finding::warn(
+            "bridge",
+            name,
+            message,
+            "if no firewall needs them, set net.bridge.bridge-nf-call-iptables and -ip6tables to 0",
+        ))
+    };
+    input.netfilter_bridges.iter().filter_map(finding).collect()
+}
+
 /// The connection tracking table, used for masquerading.
 pub(super) fn conntrack(input: &CheckInput) -> Vec<Finding> {
     let read = |name: &str| -> Option<u64> {
