@@ -126,7 +126,12 @@ impl Draft {
             let before = self.base.object(kind, id);
             match (before, after) {
                 (before, after) if before == after => None,
-                (_, Some(object)) => Some(Change::Put(object)),
+                (_, Some(mut object)) => {
+                    if let Object::Service(service) = &mut object {
+                        crate::lost::note_restriction(&self.base, service);
+                    }
+                    Some(Change::Put(object))
+                }
                 (Some(object), None) => Some(Change::Remove(kind, id, object.meta().version)),
                 (None, None) => None,
             }

@@ -1,16 +1,21 @@
 //! Decides which records of lost nodes are void. Only a node itself can withdraw its records from gossip.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use model::Id;
+use formats::Format;
+use model::policy::TaskPolicy;
+use model::spec::{Availability, PublishSpec, ServiceSpec};
+use model::{Id, PublishMode, Sources};
 
-use crate::object::{Node, NodeState, Service, Slot, Task, TaskState};
+use crate::object::{Network, Node, NodeState, Service, Slot, Task, TaskState};
 use crate::state::State;
 use crate::time::Time;
 
 /// A node that returns within this time drains its tasks itself, which resets no connection.
 const GRACE: Duration = Duration::from_secs(10);
+pub(crate) const RESTRICTIONS_SINCE: Format = Format::new(9);
 
 /// Whether a node has been down for too long to wait for it.
 #[must_use]
@@ -38,53 +43,87 @@ pub fn has_ended(state: &State, task: Id, now: Time) -> bool {
         && match task.slot {
             Slot::Number(_) => task.desired == TaskState::Remove || is_replaced(),
             Slot::Node(_) => {
-                task.desired == TaskState::Remove || state.get::<Service>(task.service).is_none()
+                task.desired == TaskState::Remove
+                    || state.get::<Service>(task.service).is_none()
+                    || !task.is_wanted() && node.spec.availability == Availability::Drain
             }
             Slot::Attachment | Slot::Container => false,
         }
 }
 
-/// For each service with a task on a node that is down, the last version that has run elsewhere.
+/// Sets [`Service::restricted_after`] for a change that takes access away.
+pub(crate) fn note_restriction(base: &State, service: &mut Arc<Service>) {
+    let old = base
+        .get::<Service>(service.id)
+        .filter(|_| base.format() >= RESTRICTIONS_SINCE);
+    if let Some(old) = old.filter(|it| restricts(base, it, &service.spec)) {
+        Arc::make_mut(service).restricted_after = old.meta.version;
+    }
+}
+
+/// Whether a change removes a port of the mesh, or clients of a port or of the policy.
 ///
-/// A lost node's record of an earlier version is void: its tasks have the policy of before, and it would open the ports of
-/// before once no other node describes the service. The state cannot tell that later, since ended tasks are removed.
-#[derive(Debug, Default)]
-pub struct ServedVersions(BTreeMap<Id, u64>);
-
-impl ServedVersions {
-    /// Notes the versions that run now.
-    pub fn update(&mut self, state: &State) {
-        let down = state
-            .all::<Node>()
-            .filter(|it| it.status.state == NodeState::Down);
-        let services = BTreeSet::from_iter(
-            down.flat_map(|it| state.tasks_on(it.id))
-                .map(|it| it.service),
-        );
-        self.0.retain(|it, _| services.contains(it));
-        let serves = |task: &Task| {
-            task.is_wanted()
-                && task.status.state == TaskState::Running
-                && task.node.is_some_and(|it| !state.is_down(it))
-        };
-        let served = services
+/// The ports are those of `old`'s endpoint, which follows the spec in a later transaction: that one counts again.
+pub(crate) fn restricts(state: &State, old: &Service, new: &ServiceSpec) -> bool {
+    let key = |number, it: &PublishSpec| (number, it.protocol, it.target, it.mode);
+    let ports = BTreeMap::from_iter(
+        new.endpoint
+            .ports
+            .iter()
+            .map(|it| (key(it.published, it), &it.from)),
+    );
+    let mut meshed = old
+        .endpoint
+        .ports
+        .iter()
+        .filter(|it| it.spec.mode == PublishMode::Ingress);
+    meshed.any(|it| {
+        let kept = [Some(it.port), it.spec.published]
             .into_iter()
-            .filter(|it| state.tasks_of(*it).any(|task| serves(task)));
-        self.0
-            .extend(served.filter_map(|it| Some((it, state.get::<Service>(it)?.meta.version))));
-    }
+            .find_map(|number| ports.get(&key(number, &it.spec)));
+        kept.is_none_or(|from| !covers(from, &it.spec.from))
+    }) || old.spec.labels != new.labels && loses_clients(state, &old.spec, new)
+}
 
-    /// 0 if none is known.
-    #[must_use]
-    pub fn of(&self, service: Id) -> u64 {
-        self.0.get(&service).copied().unwrap_or_default()
-    }
+fn loses_clients(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let networks = Vec::from_iter(
+        old.task
+            .networks
+            .iter()
+            .filter_map(|it| Some(&state.get::<Network>(it.network)?.spec)),
+    );
+    let [old, new] = [old, new].map(|spec| {
+        let policy = TaskPolicy::new(String::new(), Some(spec), &networks);
+        policy
+            .filter(|it| !it.is_audit)
+            .map(|it| it.from)
+            .unwrap_or_default()
+    });
+    new.iter().any(|(network, kept)| {
+        old.get(network).is_none_or(|all| {
+            all.iter()
+                .any(|rule| !kept.iter().any(|it| it.covers(rule)))
+        })
+    })
+}
+
+/// An empty list allows all clients.
+fn covers(new: &Sources, old: &Sources) -> bool {
+    new.is_empty()
+        || !old.is_empty()
+            && old.iter().all(|old| {
+                new.iter()
+                    .any(|it| it.prefix() <= old.prefix() && it.contains(old.network()))
+            })
 }
 
 #[cfg(test)]
 mod tests {
+    use model::spec::{Labels, NetworkSpec, NetworkUse};
+
     use super::*;
-    use crate::testing::{World, node, service, task};
+    use crate::object::Published;
+    use crate::testing::{World, port, service, task};
 
     /// The task `10 + node`, in the first slot.
     fn running(node: u128) -> Task {
@@ -95,9 +134,12 @@ mod tests {
 
     /// A service whose task is on node 1, which has just gone down.
     fn world() -> World {
-        let (mut world, mut down) = (World::with_nodes(2), node(1));
-        down.status.state = NodeState::Down;
-        world.put(down);
+        let mut world = World::with_nodes(2);
+        world.decide(|draft| {
+            draft.change(Id::new(1), |it: &mut Node| {
+                it.status.state = NodeState::Down
+            })
+        });
         world.put(service(9, "web", 1));
         world.put(Task {
             desired: TaskState::Shutdown,
@@ -117,23 +159,83 @@ mod tests {
     }
 
     #[test]
-    fn a_served_version_outlasts_its_task_until_the_node_returns() {
-        let (mut world, mut served, id) = (world(), ServedVersions::default(), Id::new(9));
-        let version = world.state.get::<Service>(id).unwrap().meta.version;
-        let mut noted = |world: &World| {
-            served.update(&world.state);
-            served.of(id)
-        };
-        assert_eq!(noted(&world), 0);
-        world.put(running(2));
-        assert_eq!(noted(&world), version);
-        world.put(Task {
-            desired: TaskState::Remove,
-            ..running(2)
+    fn a_global_task_ends_with_the_drain_of_its_lost_node() {
+        let (mut world, task, node) = (world(), running(1).id, Id::new(1));
+        let later = world.time.after(GRACE);
+        world.decide(|draft| draft.change(task, |it: &mut Task| it.slot = Slot::Node(node)));
+        assert!(!has_ended(&world.state, task, later));
+        world.decide(|draft| {
+            draft.change(node, |it: &mut Node| {
+                it.spec.availability = Availability::Drain
+            })
         });
-        world.put(service(9, "web", 2));
-        assert_eq!(noted(&world), version);
-        world.put(node(1));
-        assert_eq!(noted(&world), 0);
+        assert!(has_ended(&world.state, task, later));
+    }
+
+    #[test]
+    fn only_changes_that_take_access_away_are_noted() {
+        let (mut world, id) = (world(), Id::new(9));
+        world.decide(|draft| draft.raise(RESTRICTIONS_SINCE));
+        let spec = NetworkSpec {
+            name: "app".parse().unwrap(),
+            labels: Labels::new(),
+            subnets: Vec::new(),
+            ipv6: false,
+            internal: false,
+            attachable: false,
+            ingress: false,
+            mtu: None,
+            vni: None,
+            driver_options: Labels::new(),
+        };
+        let network = world
+            .ask(|draft| crate::command::create_network(draft, spec))
+            .unwrap();
+        let mut is_noted = |change: &dyn Fn(&mut ServiceSpec)| {
+            let version = world.state.get::<Service>(id).unwrap().meta.version;
+            world.decide(|draft| draft.change(id, |it: &mut Service| change(&mut it.spec)));
+            world.decide(|draft| {
+                draft.change(id, |it: &mut Service| {
+                    let allocate = |spec: &PublishSpec| Published {
+                        port: spec.target,
+                        spec: spec.clone(),
+                    };
+                    it.endpoint.ports = it.spec.endpoint.ports.iter().map(allocate).collect();
+                })
+            });
+            world.state.get::<Service>(id).unwrap().restricted_after >= version
+        };
+        assert!(!is_noted(&|it| it.endpoint.ports.push(port(80))));
+        for (from, expected) in [
+            ("10.0.0.0/24", true),
+            ("10.0.0.0/8", false),
+            ("10.1.0.0/16", true),
+        ] {
+            assert_eq!(
+                is_noted(&|it| it.endpoint.ports[0].from = from.parse().unwrap()),
+                expected,
+                "{from}"
+            );
+        }
+        assert!(!is_noted(&|it| it.task.networks.push(NetworkUse {
+            network,
+            aliases: Vec::new()
+        })));
+        let policy = model::spec::policy::FROM;
+        for (key, value, expected) in [
+            ("team", "a", false),
+            (policy, "a", true),
+            (policy, "a, b", false),
+            (policy, "b", true),
+            (policy, "b:80", true),
+            (policy, "*", false),
+        ] {
+            assert_eq!(
+                is_noted(&|it| drop(it.labels.insert(key.to_owned(), value.to_owned()))),
+                expected,
+                "{key}={value}"
+            );
+        }
+        assert!(is_noted(&|it| it.endpoint.ports.clear()));
     }
 }

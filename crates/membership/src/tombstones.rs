@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::lost::{ServedVersions, has_ended, is_lost};
+use control::lost::{has_ended, is_lost};
 use control::{FindError, Node, NodeState, Service, TaskState};
 use raft::Manager;
 use swim::{Cluster, Snapshot};
@@ -21,7 +21,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Runs until it is dropped.
 pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Cluster>>) {
     let mut leadership = manager.leadership();
-    let mut served = ServedVersions::default();
     loop {
         sleep(PAUSE).await;
         leadership.mark_unchanged();
@@ -30,9 +29,8 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Clu
         };
         let (mut snapshots, index, now) = (cluster.snapshots(), manager.index(), manager.now());
         let snapshot = snapshots.borrow_and_update().clone();
-        served.update(&manager.state());
-        let published = publish(&manager, &cluster, &snapshot, &served).await;
-        if let Err(error) = published.and(answer(&manager, &cluster, &snapshot, &served).await) {
+        let published = publish(&manager, &cluster, &snapshot).await;
+        if let Err(error) = published.and(answer(&manager, &cluster, &snapshot).await) {
             debug!(%error, "tombstones are not published yet");
             continue;
         }
@@ -51,12 +49,7 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Clu
     }
 }
 
-async fn publish(
-    manager: &Manager,
-    cluster: &Cluster,
-    snapshot: &Snapshot,
-    served: &ServedVersions,
-) -> anyhow::Result<()> {
+async fn publish(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> anyhow::Result<()> {
     let (state, now, tables) = (manager.state(), manager.now(), &snapshot.tables);
     let reached = state.all::<Node>().filter(|it| !is_lost(it, now));
     let reached = BTreeSet::from_iter(reached.map(|it| it.description.hostname.as_str()));
@@ -87,7 +80,8 @@ async fn publish(
             |service, generation| {
                 state.is_some_and(|state| match state.find::<Service>(service) {
                     Ok(service) => {
-                        !reached.contains(name.as_str()) && generation < served.of(service.id)
+                        !reached.contains(name.as_str())
+                            && (1..=service.restricted_after).contains(&generation)
                     }
                     Err(error) => matches!(error, FindError::NotFound { .. }),
                 })
@@ -99,12 +93,7 @@ async fn publish(
 }
 
 /// Answers the questions about [`unheard`] nodes while this manager leads.
-async fn answer(
-    manager: &Manager,
-    cluster: &Cluster,
-    snapshot: &Snapshot,
-    served: &ServedVersions,
-) -> anyhow::Result<()> {
+async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> anyhow::Result<()> {
     let asked = snapshot
         .tables
         .values()
@@ -132,7 +121,7 @@ async fn answer(
                     .filter(|_| is_lost(node, now));
                 remaining
                     .generations
-                    .extend(service.map(|it| (it.spec.name.to_string(), served.of(it.id))));
+                    .extend(service.map(|it| (it.spec.name.to_string(), it.restricted_after)));
             }
         }
         Some((name, remaining.encode()?))

@@ -88,6 +88,17 @@ pub enum BadRule {
 }
 
 impl Rule<Clients> {
+    /// Whether it allows all that `other` does.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        other.peer.0.iter().all(|it| self.peer.matches(it))
+            && self.ports.is_none_or(|own| {
+                other.ports.is_some_and(|it| {
+                    it.protocol == own.protocol && own.first <= it.first && it.last <= own.last
+                })
+            })
+    }
+
     /// Reads a rule of `netd.allow.from`. In a stack, a name is that of one of its services, or with `_` also a
     /// full name. The meaning thus does not depend on the services that exist.
     pub(crate) fn clients(text: &str, stack: Option<&str>) -> Result<Self, BadRule> {

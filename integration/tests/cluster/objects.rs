@@ -213,8 +213,6 @@ fn restrict_and_drain(name: &str, after_loss: fn(&mut Lab) -> Result<()>) -> Res
     wait::until(REPLACED, "the port has changed", || {
         has(&lab, "port ls", "8081")
     })?;
-    // Managers note the versions that run once a second.
-    std::thread::sleep(wait::scaled(Duration::from_secs(3)));
     run(&lab, "node update --availability=drain n1")?;
     wait::until(LOST, "no port is left", || {
         run(&lab, "port ls").is_ok_and(|it| !it.contains("808"))

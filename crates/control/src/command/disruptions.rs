@@ -3,6 +3,7 @@
 use model::spec::policy::Policy;
 use model::spec::{Mode, ServiceSpec};
 
+use crate::lost::{RESTRICTIONS_SINCE, restricts};
 use crate::object::{Service, TaskState};
 use crate::state::State;
 
@@ -29,10 +30,12 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         .count();
     if old.spec != *spec && down == running.len() && spec.mode != (Mode::Replicated { replicas: 0 })
     {
-        warnings.push(format!(
-            "all tasks of service {name} are on nodes that are down: its ports and their restrictions stay as they were \
-             until a task runs on a ready node; to close them now, remove the service"
-        ));
+        let effect = if state.format() >= RESTRICTIONS_SINCE && restricts(state, old, spec) {
+            "the other nodes close its ports and VIPs"
+        } else {
+            "this change does not reach its ports and VIPs"
+        };
+        warnings.push(format!("all tasks of service {name} are on nodes that are down: {effect} until a task runs on a ready node"));
     }
     if down > 0 && Policy::of_service(&old.spec).ok() != Policy::of_service(spec).ok() {
         warnings.push(format!("tasks of service {name} on nodes that are down keep their network policy until those return"));

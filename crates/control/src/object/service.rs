@@ -37,6 +37,10 @@ pub struct Service {
     /// The directories to which it is tied, once a task has run with them. Nodes do not create them again.
     #[serde(default)]
     pub data_dirs: Vec<String>,
+    /// The version before the last change that took access away. A lost node's records up to it are void: they would open the
+    /// ports of before, and lead to tasks with the policy of before.
+    #[serde(default)]
+    pub restricted_after: u64,
 }
 
 impl Service {
@@ -56,6 +60,7 @@ impl Service {
             predecessor: None,
             passed_until: 0,
             data_dirs: Vec::new(),
+            restricted_after: 0,
         }
     }
 

@@ -101,7 +101,7 @@ fn service_digests(records: &BTreeMap<String, Body>) -> BTreeMap<String, u64> {
 pub struct Remaining {
     /// Its tasks that have not ended.
     pub tasks: BTreeSet<Id>,
-    /// By name, the generation below which a service's record is void.
+    /// By name, the generation up to which a service's record is void.
     pub generations: BTreeMap<String, u64>,
 }
 
@@ -145,7 +145,7 @@ impl Remaining {
                     || self
                         .generations
                         .get(service)
-                        .is_some_and(|it| generation < *it)
+                        .is_some_and(|it| (1..=*it).contains(&generation))
             },
         );
         tombstones.filter(records)
