@@ -122,16 +122,12 @@ impl Draft {
     #[must_use]
     pub fn finish(mut self) -> Option<Transaction> {
         let id = self.new_id();
+        crate::lost::note_restrictions(&self.base, &mut self.changes);
         let change = |((kind, id), after): ((Kind, Id), Option<Object>)| {
             let before = self.base.object(kind, id);
             match (before, after) {
                 (before, after) if before == after => None,
-                (_, Some(mut object)) => {
-                    if let Object::Service(service) = &mut object {
-                        crate::lost::note_restriction(&self.base, service);
-                    }
-                    Some(Change::Put(object))
-                }
+                (_, Some(object)) => Some(Change::Put(object)),
                 (Some(object), None) => Some(Change::Remove(kind, id, object.meta().version)),
                 (None, None) => None,
             }

@@ -1,15 +1,14 @@
 //! Decides which records of lost nodes are void. Only a node itself can withdraw its records from gossip.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use formats::Format;
 use model::policy::TaskPolicy;
-use model::spec::{Availability, PublishSpec, ServiceSpec};
+use model::spec::{Availability, NetworkSpec, PublishSpec, ServiceSpec};
 use model::{Id, PublishMode, Sources};
 
-use crate::object::{Network, Node, NodeState, Service, Slot, Task, TaskState};
+use crate::object::{Kind, Network, Node, NodeState, Object, Service, Slot, Task, TaskState};
 use crate::state::State;
 use crate::time::Time;
 
@@ -39,32 +38,72 @@ pub fn has_ended(state: &State, task: Id, now: Time) -> bool {
                 it.is_wanted() && it.status.state == TaskState::Running && !state.is_stranded(it)
             })
     };
+    let is_drained = !task.is_wanted() && node.spec.availability == Availability::Drain;
     is_lost(node, now)
         && match task.slot {
+            Slot::Number(_) | Slot::Node(_) if is_drained => true,
             Slot::Number(_) => task.desired == TaskState::Remove || is_replaced(),
             Slot::Node(_) => {
-                task.desired == TaskState::Remove
-                    || state.get::<Service>(task.service).is_none()
-                    || !task.is_wanted() && node.spec.availability == Availability::Drain
+                task.desired == TaskState::Remove || state.get::<Service>(task.service).is_none()
             }
             Slot::Attachment | Slot::Container => false,
         }
 }
 
-/// Sets [`Service::restricted_after`] for a change that takes access away.
-pub(crate) fn note_restriction(base: &State, service: &mut Arc<Service>) {
-    let old = base
-        .get::<Service>(service.id)
-        .filter(|_| base.format() >= RESTRICTIONS_SINCE);
-    if let Some(old) = old.filter(|it| restricts(base, it, &service.spec)) {
-        Arc::make_mut(service).restricted_after = old.meta.version;
+/// The new version of each object that a decision changes; `None` if it is removed.
+type Changes = BTreeMap<(Kind, Id), Option<Object>>;
+
+/// Sets [`Service::restricted_after`] where a decision takes access away.
+pub(crate) fn note_restrictions(base: &State, changes: &mut Changes) {
+    if base.format() < RESTRICTIONS_SINCE {
+        return;
+    }
+    let changed = |kind| changes.keys().filter(move |it| it.0 == kind).map(|it| it.1);
+    let has_other_spec = |id| {
+        base.get::<Network>(id)
+            .is_some_and(|it| network(base, changes, id) != Some(&it.spec))
+    };
+    let services: Vec<_> = if changed(Kind::Network).any(has_other_spec) {
+        base.all::<Service>().collect()
+    } else {
+        changed(Kind::Service)
+            .filter_map(|it| base.get::<Service>(it))
+            .collect()
+    };
+    for old in services {
+        let key = (Kind::Service, old.id);
+        let new = match changes.get(&key) {
+            None => old,
+            Some(Some(Object::Service(new))) => new,
+            Some(_) => continue,
+        };
+        // Ports follow the spec in a later transaction, which counts again.
+        if new != old && loses_ports(old, &new.spec)
+            || loses_clients(base, changes, &old.spec, &new.spec)
+        {
+            let noted = Service {
+                restricted_after: old.meta.version,
+                ..Service::clone(new)
+            };
+            changes.insert(key, Some(Object::Service(noted.into())));
+        }
     }
 }
 
-/// Whether a change removes a port of the mesh, or clients of a port or of the policy.
-///
-/// The ports are those of `old`'s endpoint, which follows the spec in a later transaction: that one counts again.
+fn network<'a>(base: &'a State, changes: &'a Changes, id: Id) -> Option<&'a NetworkSpec> {
+    if let Some(Some(Object::Network(it))) = changes.get(&(Kind::Network, id)) {
+        return Some(&it.spec);
+    }
+    Some(&base.get::<Network>(id)?.spec)
+}
+
+/// Whether another spec takes access away.
 pub(crate) fn restricts(state: &State, old: &Service, new: &ServiceSpec) -> bool {
+    loses_ports(old, new) || loses_clients(state, &Changes::new(), &old.spec, new)
+}
+
+/// Whether a spec lacks an allocated port of the mesh, or some of its clients.
+fn loses_ports(old: &Service, new: &ServiceSpec) -> bool {
     let key = |number, it: &PublishSpec| (number, it.protocol, it.target, it.mode);
     let ports = BTreeMap::from_iter(
         new.endpoint
@@ -82,17 +121,24 @@ pub(crate) fn restricts(state: &State, old: &Service, new: &ServiceSpec) -> bool
             .into_iter()
             .find_map(|number| ports.get(&key(number, &it.spec)));
         kept.is_none_or(|from| !covers(from, &it.spec.from))
-    }) || old.spec.labels != new.labels && loses_clients(state, &old.spec, new)
+    })
 }
 
-fn loses_clients(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let networks = Vec::from_iter(
-        old.task
-            .networks
-            .iter()
-            .filter_map(|it| Some(&state.get::<Network>(it.network)?.spec)),
-    );
-    let [old, new] = [old, new].map(|spec| {
+/// Whether a service leaves a network, or allows fewer clients on one.
+fn loses_clients(base: &State, changes: &Changes, old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let (joined, kept) = (&old.task.networks, &new.task.networks);
+    if joined
+        .iter()
+        .any(|old| kept.iter().all(|it| it.network != old.network))
+    {
+        return true;
+    }
+    let [old, new] = [(&Changes::new(), old), (changes, new)].map(|(changes, spec)| {
+        let networks = Vec::from_iter(
+            joined
+                .iter()
+                .filter_map(|it| network(base, changes, it.network)),
+        );
         let policy = TaskPolicy::new(String::new(), Some(spec), &networks);
         policy
             .filter(|it| !it.is_audit)
@@ -119,7 +165,7 @@ fn covers(new: &Sources, old: &Sources) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use model::spec::{Labels, NetworkSpec, NetworkUse};
+    use model::spec::{Labels, NetworkUse};
 
     use super::*;
     use crate::object::Published;
@@ -237,5 +283,23 @@ mod tests {
             );
         }
         assert!(is_noted(&|it| it.endpoint.ports.clear()));
+        let joined = NetworkUse {
+            network,
+            aliases: Vec::new(),
+        };
+        assert!(is_noted(&|it| it.task.networks.clear()));
+        assert!(!is_noted(&|it| it.labels.clear()));
+        assert!(!is_noted(&|it| it.task.networks.push(joined.clone())));
+
+        let version = world.state.get::<Service>(id).unwrap().meta.version;
+        world.decide(|draft| {
+            draft.change(network, |it: &mut Network| {
+                it.spec.labels.insert(policy.to_owned(), "none".to_owned());
+            })
+        });
+        assert_eq!(
+            world.state.get::<Service>(id).unwrap().restricted_after,
+            version
+        );
     }
 }

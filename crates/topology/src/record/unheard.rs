@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::own::text;
 use super::tombstones::{Tombstones, hash};
-use super::{Record, RecordMap, SERVICE, object, read};
+use super::{Record, RecordMap, cut_service, object, read};
+use crate::raw::Service;
 use crate::topology::naming::first_label;
 
 /// Key prefix of a question, before the node's name.
@@ -73,7 +74,7 @@ impl Question {
             .into()
     }
 
-    /// Removes the services that have changed since earlier records were saved: their ports may have got a list of clients.
+    /// Removes the services whose ports have changed since earlier records were saved: they may have got a list of clients.
     pub fn remove_outdated(&self, earlier: &mut BTreeMap<String, Body>) {
         let digests = service_digests(earlier);
         earlier.retain(|key, _| {
@@ -84,16 +85,26 @@ impl Question {
     }
 }
 
-/// The digest of all records of each service.
+/// The digest of each service's name and published ports, with their clients.
 fn service_digests(records: &BTreeMap<String, Body>) -> BTreeMap<String, u64> {
-    let mut digests = BTreeMap::new();
-    for (key, body) in records
-        .iter()
-        .filter(|(key, _)| object(key).starts_with(SERVICE))
-    {
-        *digests.entry(object(key).into_owned()).or_default() ^= hash(body);
-    }
-    digests
+    let decoded = read(records.iter().map(|(key, body)| (key.as_str(), body)));
+    let digests = decoded.into_iter().filter_map(|(key, record)| {
+        let Ok(Record::Service(mut service)) = record else {
+            return None;
+        };
+        service.value = Service {
+            name: service.value.name,
+            publish: service.value.publish,
+            ..Service::default()
+        };
+        Some((
+            key.to_owned(),
+            cut_service(service)
+                .iter()
+                .fold(0, |sum, (_, body)| sum ^ hash(body)),
+        ))
+    });
+    digests.collect()
 }
 
 /// The part of a node's records that still counts.
@@ -149,5 +160,36 @@ impl Remaining {
             },
         );
         tombstones.filter(records)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raw::{Port, Publish};
+
+    #[test]
+    fn only_other_ports_outdate_a_saved_service() {
+        let records = |generation: i64, port: i64| {
+            let publish = Publish {
+                port: Port {
+                    port: port.into(),
+                    ..Port::default()
+                },
+                ..Publish::default()
+            };
+            let service = Service {
+                name: "web".to_owned().into(),
+                generation: generation.into(),
+                publish: vec![publish.into()],
+                ..Service::default()
+            };
+            BTreeMap::from_iter(cut_service(service.into()))
+        };
+        for (port, kept) in [(80, 1), (81, 0)] {
+            let mut saved = records(1, 80);
+            Question::new((None, 2), &records(2, port)).remove_outdated(&mut saved);
+            assert_eq!(saved.len(), kept);
+        }
     }
 }
