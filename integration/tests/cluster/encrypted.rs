@@ -281,7 +281,19 @@ fn encrypted_cluster_survives_restarts_and_new_keys() -> Result<()> {
     ensure!(frames.all > 0 && frames.marked == 0, "{frames:?}");
     clients.stop_without_errors()?;
 
-    lab.netctl("n1", &["cluster", "update", "--encrypted=false"])?;
+    lab.kill("n2")?;
+    let is_down = || {
+        lab.netctl("n1", &["node", "ls"])
+            .is_ok_and(|it| it.contains("down"))
+    };
+    wait::until(Duration::from_secs(40), "n2 is down", is_down)?;
+    let decrypt = |lab: &Lab| lab.netctl("n1", &["cluster", "update", "--encrypted=false"]);
+    let refusal = format!("{:#}", decrypt(&lab).unwrap_err());
+    ensure!(refusal.contains("node n2 is down"), "{refusal}");
+    lab.start("n2")?;
+    wait::until(Duration::from_secs(40), "n2 is back", || {
+        decrypt(&lab).is_ok()
+    })?;
     wait::until(SWITCHED, "the process has ended", || {
         tunnels(&lab).is_ok_and(|it| it.is_empty())
     })?;

@@ -7,6 +7,7 @@ use model::NetworkName;
 use model::spec::{ClusterSpec, Labels, NetworkSpec, Role, parse_name};
 
 use super::edge::set_routed;
+use super::network::check_decryption;
 use super::{CommandError, check_version, create_network};
 use crate::allocator::Allocator;
 use crate::ca::{JoinSecret, Signer};
@@ -73,6 +74,9 @@ pub fn update_cluster(
         return Err(CommandError::Fixed);
     }
     check_version(&*cluster, version)?;
+    if cluster.spec.encrypted && !spec.encrypted {
+        check_decryption(draft)?;
+    }
     set_routed(draft, spec.routed)?;
     let key = draft.new_unlock_key();
     draft.change(cluster.id, |cluster: &mut Cluster| {

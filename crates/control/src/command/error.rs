@@ -178,6 +178,11 @@ pub enum CommandError {
         "network {name} is encrypted cluster-wide: run `netctl cluster update --encrypted=false` first"
     )]
     ClusterEncrypts { name: String },
+    /// The node would go on encrypting, and drop plain packets.
+    #[error(
+        "node {node} is down, and the end of encryption would cut off its tasks: wait for it, or remove it"
+    )]
+    NodeEncrypts { node: String },
     /// The node would lose the network.
     #[error("node {node} runs netd 0.1, which cannot change subnets: upgrade it first")]
     FirstRelease { node: String },
@@ -280,6 +285,7 @@ impl CommandError {
             | Self::PoolsUsed { .. }
             | Self::FixedVni { .. }
             | Self::ClusterEncrypts { .. }
+            | Self::NodeEncrypts { .. }
             | Self::FirstRelease { .. }
             | Self::LastManager
             | Self::Volume(_)

@@ -98,7 +98,8 @@ pub fn renumber_network(
 /// Switches the encryption of a network in use.
 ///
 /// # Errors
-/// When the network does not exist, a node runs an earlier release, or the cluster encrypts all networks.
+/// When the network does not exist, a node runs an earlier release, or encryption is to end while the cluster encrypts all
+/// networks or a node is down.
 pub fn encrypt_network(draft: &mut Draft, id: Id, is_encrypted: bool) -> Result<(), CommandError> {
     let network = draft.existing::<Network>(id)?;
     check_encryption(draft, is_encrypted)?;
@@ -106,10 +107,23 @@ pub fn encrypt_network(draft: &mut Draft, id: Id, is_encrypted: bool) -> Result<
         let name = network.spec.name.to_string();
         return Err(CommandError::ClusterEncrypts { name });
     }
+    if !is_encrypted && network.spec.is_encrypted() {
+        check_decryption(draft)?;
+    }
     draft.change(id, |network: &mut Network| {
         network.spec.encrypt(is_encrypted);
     });
     Ok(())
+}
+
+/// Makes sure that all nodes learn of the end of encryption.
+pub(super) fn check_decryption(draft: &Draft) -> Result<(), CommandError> {
+    let silent = draft.all::<Node>().find(|it| it.is_silent());
+    silent.map_or(Ok(()), |it| {
+        Err(CommandError::NodeEncrypts {
+            node: it.description.hostname.clone(),
+        })
+    })
 }
 
 /// Makes sure that all nodes know of encryption, if it is wanted.
