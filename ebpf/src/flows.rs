@@ -116,6 +116,7 @@ fn try_forward(skb: Skb, net: NetId, header: &Header, translation: &mut Translat
         }
         // `opposite` returns a shared slot, which the next call would overwrite.
         key = keep(*key).ok()?;
+        translation.via = owner.flow().via;
     }
     let now = now_ns();
     if !owner.accepts(header, now) {
@@ -250,12 +251,20 @@ pub(crate) fn evict_unless_live(key: &FlowKey, header: &Header) -> Result<(), Dr
     Err(DropReason::Collision)
 }
 
-/// Changes the flow's ingress node to `vtep`, and the delivery of its replies to `reply`: the
+/// Changes the flow's ingress node to `vtep` (0 for this one), and the delivery of its replies to `reply`: the
 /// client's packets arrive through another node, or the routes have changed.
 #[inline(never)]
 pub(crate) fn set_ingress(key: &FlowKey, vtep: u32, reply: &Delivery) {
-    if let Some(entry) = find(key) {
-        entry.set_ingress(vtep, reply);
+    let Some(entry) = find(key) else {
+        return;
+    };
+    entry.set_ingress(vtep, reply);
+    // Only the slow path notices that the client's packets enter here again.
+    if entry.flow().seen & Seen::SINGLE == 0
+        && let Some(key) = opposite(key, entry.flow())
+        && let Some(forward) = find(key)
+    {
+        forward.invalidate(key.tag());
     }
 }
 

@@ -23,7 +23,7 @@ use crate::{
     fragments,
     global::global,
     icmp,
-    maps::{ADDRESSES, PUBLISHED},
+    maps::{ADDRESSES, ARRIVED, PUBLISHED, slot},
     node, recent, rewrite, route, size,
     skb::Skb,
     vip,
@@ -105,7 +105,7 @@ pub(crate) fn from_client(
     let found = flows::forward(skb, net, header).filter(|flow| {
         // Otherwise the flow entered through another node, whose address has moved here. Its
         // replies would go to that node.
-        flow.delivery.kind == delivery::MESH || flow.via == 0
+        flow.seen & Seen::VIA_MESH == 0
     });
     let translation = match found {
         Some(translation) => translation,
@@ -132,6 +132,9 @@ pub(crate) fn from_client(
     };
     fragments::remember(net, header);
     if translation.delivery.kind != delivery::MESH {
+        if translation.via != 0 {
+            reclaim(skb, net, header, client)?;
+        }
         vip::apply_forward(skb, header, translation)?;
     } else if size::fits(skb, header)? {
         size::clamp(skb, header)?;
@@ -350,6 +353,16 @@ fn open(
     }
     flows::open_pair(skb, header, opening)?;
     opening.set_translation()
+}
+
+/// Makes this node the ingress node of the current flow again: the address has moved away, and has returned.
+#[inline(never)]
+fn reclaim(skb: Skb, net: NetId, header: &Header, client: Client<'_>) -> Result<(), DropReason> {
+    let (flow, key) = (flows::translation()?, slot(&ARRIVED)?);
+    *key = flows::reverse_key_of(net, header, &flow.peer, flow.peer_port);
+    (key.client, key.client_port) = (flow.client, flow.client_port);
+    flows::set_ingress(key, 0, &reply_delivery(skb, client));
+    Ok(())
 }
 
 #[inline(always)]

@@ -167,5 +167,10 @@ fn connections_survive_address_failover_and_backend_changes() -> Result<()> {
     go_on(&mut connections).context("at a node that knows some, after a change")?;
     bench.move_to("n3", Some("n2"))?;
     go_on(&mut connections).context("at the new backend's node, after a change")?;
+    bench.move_to("n2", Some("n3"))?;
+    // Replies must not need the former holder any more.
+    let former = bench.lab.namespace("n3");
+    command::run_inside(&former, "ip", &["link", "set", "eth0", "down"])?;
+    go_on(&mut connections).context("back at the backend's node")?;
     bench.lab.down()
 }

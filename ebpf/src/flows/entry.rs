@@ -146,6 +146,15 @@ impl Entry {
         }
     }
 
+    /// Undoes [`Self::confirm`].
+    #[inline(always)]
+    pub(super) fn invalidate(&self, tag: u64) {
+        // SAFETY: as in `confirm`.
+        unsafe {
+            (*self.flow).confirmed = tag;
+        }
+    }
+
     /// Whether the next packet of a live flow needs another backend: UDP flows leave a draining
     /// one.
     #[inline(always)]

@@ -92,6 +92,14 @@ impl Oracle {
             }
             self.clamp(Sent::unchanged(packet), &reading)
         } else {
+            let owner = flows::other(&flows::client_key(net, &reading), &flow);
+            if self
+                .flows
+                .find(&owner)
+                .is_some_and(|(_, it)| it.flow.via != 0)
+            {
+                self.came_from(&owner, 0, way_back(packet, task));
+            }
             Sent::forward(packet, &reading, &flow)
         };
         self.hand_on(packet, sent, &flow.delivery, mesh)
