@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use topology::record::tombstones::{PREFIX, Tombstones, owners};
 use topology::record::unheard::{self, ANSWER, QUESTION, Remaining};
-use tracing::debug;
+use tracing::{debug, warn};
 
 /// Minimum time between two rounds.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -118,13 +118,15 @@ async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> an
                 remaining.tasks.insert(task.id);
                 let service = state
                     .get::<Service>(task.service)
-                    .filter(|_| is_lost(node, now));
+                    .filter(|it| it.restricted_after != 0 && is_lost(node, now));
                 remaining
                     .generations
                     .extend(service.map(|it| (it.spec.name.to_string(), it.restricted_after)));
             }
         }
-        Some((name, remaining.encode()?))
+        let body = remaining.encode();
+if body.is_none() { warn!(node = %name, "an absent node has too many tasks for a record: other nodes keep its ended ones until it returns or is removed"); }
+Some((name, body?))
     });
     let changes = unheard::changes(
         snapshot.tables.get(cluster.node()).map(|it| &**it),

@@ -31,11 +31,13 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     if old.spec != *spec && down == running.len() && spec.mode != (Mode::Replicated { replicas: 0 })
     {
         let effect = if state.format() >= RESTRICTIONS_SINCE && restricts(state, old, spec) {
-            "the other nodes close its ports and VIPs"
+            "the other nodes close its ports and VIPs until a task runs on a ready node"
         } else {
-            "this change does not reach its ports and VIPs"
+            "this change does not reach its ports and VIPs until a task runs on a ready node; to close them now, remove the service"
         };
-        warnings.push(format!("all tasks of service {name} are on nodes that are down: {effect} until a task runs on a ready node"));
+        warnings.push(format!(
+            "all tasks of service {name} are on nodes that are down: {effect}"
+        ));
     }
     if down > 0 && Policy::of_service(&old.spec).ok() != Policy::of_service(spec).ok() {
         warnings.push(format!("tasks of service {name} on nodes that are down keep their network policy until those return"));
