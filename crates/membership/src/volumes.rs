@@ -181,18 +181,19 @@ impl Keeper {
         loop {
             let is_idle = self.found.1 == 0 && self.known.as_ref().is_some_and(Vec::is_empty);
             let accepted = async { self.listener.as_ref()?.accept().await.ok() };
-            let is_due = tokio::select! {
-                changed = assignments.changed() => match changed {
-                    Ok(()) => false,
-                    Err(_) => return,
+            let (mut is_due, mut is_removed) = (false, false);
+            tokio::select! {
+                changed = assignments.changed() => if changed.is_err() {
+                    return;
                 },
-                _ = repeat.tick(), if !is_idle => true,
+                _ = repeat.tick(), if !is_idle => is_due = true,
+                () = self.context.containers.volume_removed() => is_removed = true,
                 Some((tcp, _)) = accepted => {
                     self.transfers.spawn(source::serve(self.context.clone(), tcp));
                     continue;
                 }
                 Some(_) = self.transfers.join_next() => continue,
-            };
+            }
             if is_due && let (copies, rounds @ 1..) = &mut self.found {
                 *rounds -= 1;
                 copies.iter().for_each(|(name, it)| {
@@ -203,7 +204,7 @@ impl Keeper {
             let assignment = assignments.borrow_and_update().clone();
             let volumes: Vec<_> = assignment.all::<Volume>().cloned().collect();
             let is_new = self.known.as_ref() != Some(&volumes);
-            if is_new || is_due && !volumes.is_empty() {
+            if is_new || (is_due || is_removed) && !volumes.is_empty() {
                 self.follow_moves(&volumes).await;
                 // Without managers nothing is known about the copies.
                 if assignment.all::<Node>().next().is_some() {

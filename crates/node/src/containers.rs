@@ -42,7 +42,7 @@ use control::command::ContainerAttachment;
 use images::{Image, Name};
 use model::Id;
 use runtime::{Executor, NodeSettings, Running, Volumes};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use topology::LocalPart;
@@ -99,6 +99,7 @@ struct Shared {
     paused: Mutex<Vec<Weak<archive::Paused>>>,
     /// The end of the wait for the first assignment.
     managers_due: OnceLock<std::time::Instant>,
+    volume_removed: Notify,
 }
 
 impl Containers {
@@ -149,6 +150,7 @@ impl Containers {
             agent: OnceLock::new(),
             paused: Mutex::default(),
             managers_due: OnceLock::new(),
+            volume_removed: Notify::new(),
         }));
         for container in containers.list() {
             let record = container.record();

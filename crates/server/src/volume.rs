@@ -13,7 +13,7 @@ use control::{ScopeLabel, State, VolumeUsers};
 use http_body_util::BodyExt as _;
 use model::Id;
 use runtime::{CopyState, Volume, VolumeError, VolumeSettings, size_bytes};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::refusal::Refusal;
 use crate::{Handle, ThisNode};
@@ -23,6 +23,8 @@ use node::images::blocking;
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for managers to answer. Volumes are listed and containers created without them, too.
 const CLAIMS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for managers to learn of a removal.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Parts of an export that may wait for the client.
 const QUEUE: usize = 4;
 
@@ -275,6 +277,11 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<api::Volume, 
         removed => describe((removed?, Vec::new())),
     };
     let ownership = ownership.filter(|it| it.services != [UNKNOWN]);
+    // The next command must not take a new volume of this name for the removed copy.
+    let end = Instant::now() + REPORT_TIMEOUT;
+    while ownership.is_some() && agent.containers.is_removal_pending(name) && Instant::now() < end {
+        sleep(Duration::from_millis(10)).await;
+    }
     if let Some(ownership) = ownership.as_ref().filter(|it| !it.services.is_empty()) {
         tracing::warn!(
             volume = name,

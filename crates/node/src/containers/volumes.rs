@@ -10,7 +10,7 @@ use control::ScopeLabel;
 use control::command::has_many_writers;
 use images::ProcessDefaults;
 use model::spec::{Process, Resources};
-use runtime::{Volume, VolumeError, VolumeSettings, Volumes};
+use runtime::{CopyState, Volume, VolumeError, VolumeSettings, Volumes};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
@@ -143,9 +143,24 @@ impl Containers {
             let volume = it.0.volumes.find(&name)?;
             let users = || Ok(it.users()?.remove(&name).unwrap_or_default());
             it.0.volumes.remove(&name, users)?;
+            it.0.volume_removed.notify_one();
             Ok(volume)
         })
         .await
+    }
+
+    /// Returns when a volume has been removed since the last call. For a single caller.
+    pub async fn volume_removed(&self) {
+        self.0.volume_removed.notified().await;
+    }
+
+    /// Whether managers still take a removed volume for the valid copy.
+    #[must_use]
+    pub fn is_removal_pending(&self, name: &str) -> bool {
+        let both = self.0.volumes.marker(name).zip(self.owned_volume(name));
+        both.is_some_and(|(marker, owned)| {
+            marker.state == CopyState::Removed && marker.copy == owned.copy
+        })
     }
 
     /// The record of a volume that this node owns.

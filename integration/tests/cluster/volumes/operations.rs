@@ -28,7 +28,7 @@ fn last_good_copy_stays_through_moves_archives_and_recovery() -> Result<()> {
     move_keeps_attributes_and_silent_changes(&lab).context("move")?;
     task_thaws_when_netd_dies_during_an_export(&mut lab).context("killed export")?;
     bad_archives_change_nothing(&lab).context("bad archives")?;
-    import_is_refused_after_a_move(&lab).context("import and move")?;
+    import_is_refused_after_a_move_but_not_a_removal(&lab).context("import and move")?;
     containers_beside_a_task_do_no_harm(&lab).context("containers")?;
     import_outlasts_slow_stops_and_netd(&mut lab).context("slow import")?;
     wiped_volume_is_restored_from_an_archive(&lab).context("wiped volume")?;
@@ -176,7 +176,7 @@ fn bad_archives_change_nothing(lab: &Lab) -> Result<()> {
     has_tree(lab, ("n3", "data"), &expected)
 }
 
-fn import_is_refused_after_a_move(lab: &Lab) -> Result<()> {
+fn import_is_refused_after_a_move_but_not_a_removal(lab: &Lab) -> Result<()> {
     let script = "netctl volume create late
         netctl service create --name late --replicas 0 --mount src=late,dst=/data --image web:1
         mkfifo slow; $netctl volume import late <slow >import.log 2>&1 & importing=$!
@@ -188,7 +188,12 @@ fn import_is_refused_after_a_move(lab: &Lab) -> Result<()> {
         not netctl volume move late n3 2>move.log; grep -q 'of its own' move.log
         docker run -d --rm --name once -v own:/own web:1 sleep 1d
         not netctl volume import own -i good.tar; docker kill once
-        netctl service rm late";
+        netctl service rm late
+        netctl service create --name anew --replicas 0 --mount src=anew,dst=/data --image web:1
+        netctl volume import anew -i good.tar; soon test -e n1/volumes/anew/copy.json
+        docker volume rm anew
+        { head -c 1000000 good.tar; soon not test -e n1/volumes/anew/copy.json; tail -c +1000001 good.tar; } | netctl volume import anew
+        netctl service rm anew; netctl volume rm anew";
     run_in(lab, script).map(drop)
 }
 
@@ -212,7 +217,7 @@ fn containers_beside_a_task_do_no_harm(lab: &Lab) -> Result<()> {
         netctl service rm new; soon netctl volume rm kept
         docker run --rm -v kept:/kept db:1 mkdir /kept/sub
         netctl run -d --name part --mount src=kept,dst=/kept,volume-subpath=sub db:1 sleep 1d
-        not netctl volume import kept -i good.tar 2>part.log; grep -q 'lacks sub' part.log; docker rm -f part
+        not netctl volume import kept -i good.tar 2>part.log; cat part.log >&2; grep -q 'lacks sub' part.log; docker rm -f part
         docker run -d --name bound --stop-signal KILL -v $(docker volume inspect -f '{{.Mountpoint}}' kept):/kept db:1 sleep 1d
         not netctl volume rm kept; docker rm -f bound
         docker run -d --rm --name first --stop-signal KILL db:1 sh -c 'touch /db/first; exec sleep 1d'; docker run --name second db:1 touch /db/second
