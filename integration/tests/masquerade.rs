@@ -328,6 +328,18 @@ fn masquerading_spares_ports_of_the_host_and_reports_when_none_is_left() -> Resu
             .to_string()
             .contains("masquerade_ports")
     );
+    for (ports, warns) in [
+        ("", true),
+        ("to :1024-65535", true),
+        ("to :1024-2000", false),
+    ] {
+        let rules = format!(
+            "add table ip other; add chain ip other out; flush table ip other; add rule ip other out ip protocol tcp masquerade {ports}"
+        );
+        command::run_inside(&lab.namespace("n1"), "nft", &[&rules])?;
+        let findings = lab.ask("n1", "doctor")?.to_string();
+        assert_eq!(findings.contains("ip other out"), warns, "{ports}");
+    }
     drop(first);
     connect(&lab, server)?.ask()?;
     wait::until(TIMEOUT, "closed connections expire", || {

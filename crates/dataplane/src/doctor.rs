@@ -90,7 +90,7 @@ pub struct CheckInput {
 type Check = fn(&CheckInput) -> Vec<Finding>;
 
 /// The checks, in the order of their output.
-const CHECKS: [Check; 18] = [
+const CHECKS: [Check; 19] = [
     host::kernel,
     host::mounts,
     host::jit,
@@ -108,6 +108,7 @@ const CHECKS: [Check; 18] = [
     routing::check,
     network::direct_return,
     firewall::foreign,
+    firewall::source_nat,
     firewall::ports,
 ];
 

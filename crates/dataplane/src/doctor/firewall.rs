@@ -44,6 +44,23 @@ pub(super) fn foreign(input: &CheckInput) -> Vec<Finding> {
     findings
 }
 
+/// Whether the host's own NAT may select the ports with which the programs masquerade.
+pub(super) fn source_nat(input: &CheckInput) -> Vec<Finding> {
+    // `foreign` reports rules that cannot be read.
+    let chains = input
+        .masquerade
+        .and_then(|(ports, _)| nft::source_nat_into(ports).ok());
+    let finding = |chain: String| {
+        Finding::warn(
+            "masquerade",
+            &chain,
+            "its source NAT may select the port of a task's connection to the same server, and lose the replies",
+            "limit it to ports outside of `masquerade_ports`, as with `masquerade to :1024-61000`",
+        )
+    };
+    chains.into_iter().flatten().map(finding).collect()
+}
+
 /// Sample packets to evaluate, each with a description and a remedy.
 fn packets(input: &CheckInput) -> Vec<(Packet, String, String)> {
     let mut packets = Vec::new();

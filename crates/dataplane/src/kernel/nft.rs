@@ -3,6 +3,7 @@
 mod evaluate;
 mod guard;
 mod rejected_ports;
+mod source_nat;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 pub(crate) use self::evaluate::{Packet, PacketVerdict, evaluate, forwards};
 pub(crate) use self::guard::dropped;
 pub(crate) use self::rejected_ports::rejected_ports;
+pub(crate) use self::source_nat::source_nat_into;
 use crate::kernel_state::{Firewall, Masquerade};
 
 /// nft(8) cannot be run or reports an error; the ruleset is unchanged.
