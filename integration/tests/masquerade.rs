@@ -156,6 +156,16 @@ fn masquerading_follows_routes_and_their_mtus() -> Result<()> {
         )?;
         exchange(&lab, near, node)?;
         assert!(ip(&lab, PROBE, &format!("route get {near}"))?.contains("mtu 1290"));
+        ip(
+            &lab,
+            "n1",
+            &format!("route change {near} dev eth0 mtu 1284"),
+        )?;
+        wait::until(TIMEOUT, "an MTU holds without a lock", || {
+            in_task(&lab, || probe::upload((near, PORT).into(), 10_000)).is_ok()
+                && ip(&lab, PROBE, &format!("route get {near}"))
+                    .is_ok_and(|it| it.contains("mtu 1284"))
+        })?;
 
         let rule = |verb: &str| {
             ip(

@@ -146,6 +146,8 @@ pub struct Dataplane {
     forwards_for_others: bool,
     next_hops: NextHopCache,
     router: Router,
+    /// Has [`crate::route_mtus::run`] once the programs masquerade.
+    route_mtus: tokio::task::JoinSet<()>,
     /// Results of the direct return test by node.
     direct: BTreeMap<IpAddr, DirectReturn>,
     startup_finished: bool,
@@ -475,6 +477,10 @@ impl Dataplane {
                 .iter()
                 .any(|(name, it)| it.has_netfilter && bridges.contains(name.as_str()));
             facts.masquerade = desired.masquerade.filter(|_| !is_tracked);
+            if self.route_mtus.is_empty() {
+                self.route_mtus
+                    .spawn(crate::route_mtus::run(self.maps.routing.clone()));
+            }
         }
         guard::complete(
             &self.netlink,

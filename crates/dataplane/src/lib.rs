@@ -38,6 +38,7 @@ mod record;
 mod rejection;
 mod repair;
 mod resolver;
+mod route_mtus;
 mod routing;
 mod slice;
 mod stale_sockets;

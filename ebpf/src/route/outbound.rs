@@ -1,6 +1,10 @@
 //! The route and the source address of a masqueraded connection.
 
 use abi::{Address, NatEntry, NatKey, iface};
+use aya_ebpf::{
+    btf_maps::{LpmTrie, lpm_trie::Key},
+    macros::btf_map,
+};
 
 use super::{
     AF_INET, DESTINATION, FOUND, FibLookup, INTERFACE, NO_NEIGHBOUR, SOURCE, TOO_BIG, fill,
@@ -17,6 +21,10 @@ use crate::{
 const WITH_SOURCE: u32 = 1 << 4;
 /// `-EINVAL`.
 const UNKNOWN_FLAG: i64 = -22;
+
+/// The MTUs of routes, by interface index × 2 (+ 1 for IPv4) and destination. The route lookup respects only locked ones.
+#[btf_map]
+static ROUTE_MTUS: LpmTrie<[u32; 5], u32, 16_384> = LpmTrie::new();
 
 global! {
     /// Sets the route and the node's address in `entry`, for a task with this MTU; false without a route through an
@@ -47,6 +55,7 @@ fn find_here(skb: Skb, key: &NatKey, mtu: u16, entry: &mut NatEntry) -> bool {
     // SAFETY: the pointer came from the map during this run.
     let uplink = unsafe { &*uplink };
     (entry.uplink, entry.routed_ticks) = (answer[INTERFACE], flows::ticks());
+    limit_mtu(entry, &key.remote, mtu);
     entry.next_hop = address::<DESTINATION>(answer, answer[0].to_ne_bytes()[0] == AF_INET);
     entry.address = match (flags == WITH_SOURCE, key.remote.is_v4()) {
         (true, is_v4) => address::<SOURCE>(answer, is_v4),
@@ -56,6 +65,21 @@ fn find_here(skb: Skb, key: &NatKey, mtu: u16, entry: &mut NatEntry) -> bool {
     uplink.flags & iface::UPLINK != 0
         && !entry.address.is_martian()
         && !is_link_local(&entry.address)
+}
+
+#[inline(never)]
+fn limit_mtu(entry: &mut NatEntry, remote: &Address, task_mtu: u16) {
+    let [a, b, c, d] = remote.words;
+    let key = Key::new(
+        160,
+        [entry.uplink << 1 | u32::from(remote.is_v4()), a, b, c, d],
+    );
+    let present = if entry.mtu == 0 { task_mtu } else { entry.mtu };
+    if let Some(Ok(mtu)) = ROUTE_MTUS.get(&key).map(|it| u16::try_from(*it))
+        && mtu < present
+    {
+        entry.mtu = mtu;
+    }
 }
 
 /// With protocol and ports, on which routing rules may depend.

@@ -77,6 +77,7 @@ impl Dataplane {
             netlink: Netlink::open().map_err(refused)?,
             programs,
             router: Router::start(maps.routing.clone(), Netlink::open().map_err(refused)?),
+            route_mtus: tokio::task::JoinSet::new(),
             maps: Arc::new(maps),
             consumed: Arc::new(Consumed::new(samples)),
             record,

@@ -10,7 +10,7 @@ use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
 /// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 43] = [
+pub(super) const PINNED: [&str; 44] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -43,6 +43,7 @@ pub(super) const PINNED: [&str; 43] = [
     "PUBLISHED",
     "RATES",
     "REPLIES",
+    "ROUTE_MTUS",
     "RULES",
     "SAMPLES",
     "SERVICES",
@@ -107,12 +108,14 @@ pub(crate) struct Maps {
     pub(super) correct: OwnedFd,
 }
 
-/// The maps for routing without encapsulation.
+/// The maps that follow the host's neighbours and routes, outside of any pass.
 #[derive(Debug)]
 pub(crate) struct RoutingMaps {
     pub(crate) neighbours: Table<u32, abi::Neighbour>,
     pub(crate) subnets: Table<abi::SubnetKey, abi::Subnet>,
     pub(crate) leases: Table<abi::LeaseKey, abi::Lease>,
+    /// By prefix length, interface index × 2 (+ 1 for IPv4) and destination.
+    pub(crate) route_mtus: Table<[u32; 6], u32>,
 }
 
 impl Maps {
@@ -152,6 +155,7 @@ impl Maps {
                 neighbours: table(pins, "NEIGHBOURS")?,
                 subnets: table(pins, "SUBNETS")?,
                 leases: table(pins, "LEASES")?,
+                route_mtus: table(pins, "ROUTE_MTUS")?,
             }),
             masquerade: table(pins, "MASQUERADE")?,
             masqueraded: table(pins, "MASQUERADED")?,

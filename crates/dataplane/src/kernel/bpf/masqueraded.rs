@@ -8,7 +8,8 @@ use super::maps::Maps;
 use super::table::TableError;
 
 impl Maps {
-    /// Removes the connections that are idle, whose task has ended, or whose address the node has lost.
+    /// Removes the connections that are idle, or whose task has ended. Those whose address the node has lost stay while
+    /// there is room: it may return.
     pub(crate) fn expire_masqueraded(&self, now_ns: u64) -> Result<(), TableError> {
         let table = &self.masqueraded;
         let all: HashMap<NatKey, NatEntry> = table.entries()?.into_iter().collect();
@@ -28,7 +29,7 @@ impl Maps {
             it.is_expired(key.protocol, now_ns)
                 || is_crowded && it.is_unanswered(now_ns)
                 || !tasks.contains(&it.task)
-                || key.side == NatKey::NODE && !addresses.contains(&key.local)
+                || is_crowded && key.side == NatKey::NODE && !addresses.contains(&key.local)
         };
         let is_garbage = |key: &NatKey, entry: &NatEntry, twin: Option<NatEntry>| {
             if key.side != NatKey::TASK {

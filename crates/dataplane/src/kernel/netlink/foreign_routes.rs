@@ -5,10 +5,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::IpNetwork;
 use rtnetlink::RouteMessageBuilder;
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::route::{
-    RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType,
+    RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteProtocol, RouteType,
 };
 
+use super::routes::{read_ip, read_mtu};
 use super::{Netlink, NetlinkError, PROTOCOL, collect};
 
 impl Netlink {
@@ -18,16 +20,56 @@ impl Netlink {
         &self,
         links: &BTreeSet<u32>,
     ) -> Result<Vec<IpNetwork>, NetlinkError> {
-        let mut destinations = Vec::new();
+        self.map_routes(|it| destination(it, links)).await
+    }
+
+    /// Interface index, destination and MTU of the routes that have one, in all tables.
+    pub(crate) async fn route_mtus(&self) -> Result<Vec<(u32, IpNetwork, u32)>, NetlinkError> {
+        self.map_routes(|it| mtus(it).unwrap_or_default()).await
+    }
+
+    async fn map_routes<I: IntoIterator>(
+        &self,
+        read: impl Fn(&RouteMessage) -> I,
+    ) -> Result<Vec<I::Item>, NetlinkError> {
+        let mut all = Vec::new();
         for query in [
             RouteMessageBuilder::<Ipv4Addr>::new().build(),
             RouteMessageBuilder::<Ipv6Addr>::new().build(),
         ] {
             let routes = collect("list routes", self.handle.route().get(query).execute()).await?;
-            destinations.extend(routes.iter().filter_map(|it| destination(it, links)));
+            all.extend(routes.iter().flat_map(&read));
         }
-        Ok(destinations)
+        Ok(all)
     }
+}
+
+fn mtus(route: &RouteMessage) -> Option<Vec<(u32, IpNetwork, u32)>> {
+    let mut address = if route.header.address_family == AddressFamily::Inet {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
+    let (mut links, mut mtu) = (Vec::new(), None);
+    for attribute in &route.attributes {
+        #[expect(
+            clippy::wildcard_enum_match_arm,
+            reason = "dozens of attributes, four of use"
+        )]
+        match attribute {
+            RouteAttribute::Oif(index) => links.push(*index),
+            RouteAttribute::MultiPath(hops) => {
+                links.extend(hops.iter().map(|it| it.interface_index))
+            }
+            RouteAttribute::Destination(it) => address = read_ip(it)?,
+            RouteAttribute::Metrics(metrics) => mtu = read_mtu(metrics),
+            _ => {}
+        }
+    }
+    // A learnt path MTU expires without a notification.
+    let mtu = mtu.filter(|_| !route.header.flags.contains(RouteFlags::Cloned))?;
+    let destination = IpNetwork::new(address, route.header.destination_prefix_length).ok()?;
+    Some(links.into_iter().map(|it| (it, destination, mtu)).collect())
 }
 
 fn destination(route: &RouteMessage, ours: &BTreeSet<u32>) -> Option<IpNetwork> {

@@ -226,12 +226,7 @@ fn read_hop(message: &RouteMessage, destination: IpAddr) -> Option<Hop> {
             RouteAttribute::Gateway(address) => hop.address = read_ip(address)?,
             RouteAttribute::Via(RouteVia::Inet(v4)) => hop.address = IpAddr::V4(*v4),
             RouteAttribute::Via(RouteVia::Inet6(v6)) => hop.address = IpAddr::V6(*v6),
-            RouteAttribute::Metrics(metrics) => {
-                hop.mtu = metrics.iter().find_map(|metric| match metric {
-                    RouteMetric::Mtu(mtu) => Some(*mtu),
-                    _ => None,
-                });
-            }
+            RouteAttribute::Metrics(metrics) => hop.mtu = read_mtu(metrics),
             _ => {}
         }
     }
@@ -346,7 +341,17 @@ fn read_route(message: &RouteMessage) -> Option<(u32, Route)> {
     ))
 }
 
-fn read_ip(address: &RouteAddress) -> Option<IpAddr> {
+pub(super) fn read_mtu(metrics: &[RouteMetric]) -> Option<u32> {
+    metrics.iter().find_map(|it| {
+        if let RouteMetric::Mtu(mtu) = it {
+            Some(*mtu)
+        } else {
+            None
+        }
+    })
+}
+
+pub(super) fn read_ip(address: &RouteAddress) -> Option<IpAddr> {
     match address {
         RouteAddress::Inet(v4) => Some(IpAddr::V4(*v4)),
         RouteAddress::Inet6(v6) => Some(IpAddr::V6(*v6)),
