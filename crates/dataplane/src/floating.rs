@@ -206,7 +206,8 @@ impl Interface {
     }
 
     /// Index and address, if the interface has neighbours.
-    const fn ethernet(&self) -> Option<(u32, Mac)> {
+    #[must_use]
+    pub const fn ethernet(&self) -> Option<(u32, Mac)> {
         match self.0.kind {
             Kind::Veth | Kind::Ethernet | Kind::Layered | Kind::Vxlan { .. } => {
                 Some((self.0.index, self.0.mac))

@@ -241,3 +241,29 @@ fn connections_through_bird_survive_a_pulled_cable() -> Result<()> {
     }
     lab.down()
 }
+
+#[test]
+fn an_address_is_announced_again_with_another_ethernet_address() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mode = Mode::Cluster { managers: 1 };
+    let lab = Lab::started(Spec {
+        mode,
+        ..Spec::new(&Spec::unique_name("floatmac"), 1)
+    })?;
+    let [address, _] = lab.underlay().host(50);
+    // The second change comes after the announcements of the first, and the client never asks.
+    run_in(
+        &lab,
+        &format!(
+            "netctl address create {address}
+        ip -n $CLIENT neighbour replace {address} dev eth0 lladdr 02:00:00:00:01:10 nud stale
+        knows() {{ ip -n $CLIENT neighbour show {address} | grep -q $1; }}
+        change() {{ ip -n {} link set eth0 address $1; soon knows $1; }}
+        change 02:00:00:00:01:11; sleep 5; change 02:00:00:00:01:12",
+            lab.namespace("n1")
+        ),
+    )?;
+    lab.down()
+}

@@ -60,6 +60,8 @@ pub(super) struct Address {
     setback: Option<Stance>,
     /// The live nodes with a claim, and whether each is a holder. A change calls for announcements.
     company: Vec<(NodeName, bool)>,
+    /// Index and Ethernet address of the interface, likewise.
+    ethernet: Option<(u32, [u8; 6])>,
     announcements: u32,
     announced: Instant,
     hook: Option<Hook>,
@@ -87,6 +89,7 @@ impl Address {
             due: now,
             setback: None,
             company: Vec::new(),
+            ethernet: None,
             announcements: 0,
             announced: now,
             hook,
@@ -275,7 +278,9 @@ impl Address {
         let company = alive()
             .map(|it| (it.name.clone(), it.claim.is_holder()))
             .collect();
-        let has_changed = is_new | (std::mem::replace(&mut self.company, company) != self.company);
+        let has_changed = is_new
+            | (std::mem::replace(&mut self.company, company) != self.company)
+            | (std::mem::replace(&mut self.ethernet, interface.ethernet()) != self.ethernet);
         if has_changed || now - self.announced >= REMINDER {
             (self.announcements, self.announced) = (ANNOUNCEMENTS, now);
         }
