@@ -168,7 +168,8 @@ fn connections_survive_address_failover_and_backend_changes() -> Result<()> {
     bench.move_to("n3", Some("n2"))?;
     go_on(&mut connections).context("at the new backend's node, after a change")?;
     bench.move_to("n2", Some("n3"))?;
-    // Replies must not need the former holder any more.
+    // Replies must not need the former holder any more. It still relays to other backends.
+    connections.retain(|(.., task)| task == "two");
     let former = bench.lab.namespace("n3");
     command::run_inside(&former, "ip", &["link", "set", "eth0", "down"])?;
     go_on(&mut connections).context("back at the backend's node")?;

@@ -225,6 +225,17 @@ fn masqueraded_connections_outlast_another_source_address_and_a_reloaded_firewal
     while start.elapsed() < Duration::from_millis(400) {
         assert_eq!(open.ask()?.client.ip(), node);
     }
+    let mut idle = connect(&lab, server)?;
+    idle.ask()?;
+    ip(&lab, "n1", &format!("addr del {other}/32 dev eth0"))?;
+    // Longer than between two sweeps.
+    std::thread::sleep(Duration::from_secs(12));
+    run(
+        &lab,
+        "n1",
+        &format!("ip addr add {other} dev eth0; ip route replace {server} dev eth0 src {other}"),
+    )?;
+    assert_eq!(idle.ask()?.client.ip(), other);
     lab.down()
 }
 
