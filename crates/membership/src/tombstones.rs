@@ -125,8 +125,10 @@ async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> an
             }
         }
         let body = remaining.encode();
-if body.is_none() { warn!(node = %name, "an absent node has too many tasks for a record: other nodes keep its ended ones until it returns or is removed"); }
-Some((name, body?))
+        if body.is_none() {
+            warn!(node = %name, "an absent node has too many tasks to void its ended ones");
+        }
+        Some((name, body?))
     });
     let changes = unheard::changes(
         snapshot.tables.get(cluster.node()).map(|it| &**it),

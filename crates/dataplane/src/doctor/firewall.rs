@@ -55,7 +55,7 @@ pub(super) fn source_nat(input: &CheckInput) -> Vec<Finding> {
             "masquerade",
             &chain,
             "its source NAT may select the port of a task's connection to the same server, and lose the replies",
-            "limit it to ports outside of `masquerade_ports`, as with `masquerade to :1024-61000`",
+            "give TCP and UDP ports outside of `masquerade_ports`; netd cannot read those of iptables",
         )
     };
     chains.into_iter().flatten().map(finding).collect()
