@@ -159,11 +159,7 @@ fn track_here(skb: Skb, header: &Header, entry: &mut NatEntry, is_reply: bool) -
     }
     fragments::remember(NetId::GATEWAY, header);
     let (now, mut is_waiting) = (now_ns(), !is_reply);
-    let mut seen = if is_reply {
-        NatEntry::REPLY
-    } else {
-        entry.sent_datagram(now)
-    };
+    let mut seen = entry.datagram(now) | if is_reply { NatEntry::REPLY } else { 0 };
     if header.protocol == protocol::TCP
         && header.has_transport()
         && let Some([_, _, _, _, a, b, c, d, e, f, g, h, offset]) = skb.load(header.l4.into())

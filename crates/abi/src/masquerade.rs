@@ -112,7 +112,7 @@ impl NatEntry {
     pub const CLAIMED: u32 = 1 << 3;
     /// Either has sent RST, and the task nothing since: it ignores a wrong one.
     pub const RESET: u32 = 1 << 4;
-    /// The task has sent a datagram after a reply, and not in the first seconds: resolvers ask for A and AAAA in turn.
+    /// Either has sent a datagram after a reply, and not in the first seconds: resolvers ask for A and AAAA in turn.
     pub const STREAM: u32 = 1 << 5;
     /// Largest distance of a reset's sequence number from the expected one. Otherwise anyone who tries all ports could
     /// end a connection (RFC 5961 §3).
@@ -126,10 +126,10 @@ impl NatEntry {
         u16::from_le_bytes([low, high])
     }
 
-    /// The bits for a datagram of the task.
+    /// The bits for a datagram in either direction.
     #[inline(always)]
     #[must_use]
-    pub const fn sent_datagram(&self, now_ns: u64) -> u32 {
+    pub const fn datagram(&self, now_ns: u64) -> u32 {
         if self.seen & Self::REPLY != 0 && Self::second(now_ns).wrapping_sub(self.opened) >= 2 {
             Self::STREAM
         } else {
@@ -172,19 +172,24 @@ impl NatEntry {
             || self.seen & Self::TASK_END != 0 && self.seen & Self::SERVER_END != 0
     }
 
-    /// Whether a new connection may have its port when ports are scarce. Resolvers take one for each query.
+    /// Whether a new connection may have its port when ports are scarce. A repeated SYN takes another, and resolvers
+    /// take one for each query. Other UDP keeps it: a late datagram would reach the wrong socket.
     #[inline(always)]
     #[must_use]
-    pub const fn may_yield(&self, protocol: u8, now_ns: u64) -> bool {
+    pub const fn may_yield(&self, protocol: u8, remote_port: u16, now_ns: u64) -> bool {
+        const DNS: u16 = 53;
         let is_answered = protocol != protocol::TCP
             && self.seen == Self::REPLY
             && self.is_waiting == 0
             && self.last_ns + 1_000_000_000 < now_ns;
+        let is_spare = (protocol != protocol::UDP || remote_port == DNS)
+            && (is_answered || self.is_unanswered(now_ns));
         self.seen & Self::CLAIMED == 0
-            && (self.is_closed() || is_answered || self.is_expired(protocol, now_ns))
+            && (self.is_closed() || is_spare || self.is_expired(protocol, now_ns))
     }
 
     /// Whether a new connection may have its entries when the map is crowded: the server has not answered for seconds.
+    #[inline(always)]
     #[must_use]
     pub const fn is_unanswered(&self, now_ns: u64) -> bool {
         self.seen & Self::REPLY == 0 && self.last_ns + 3_000_000_000 < now_ns
@@ -219,10 +224,11 @@ mod tests {
                 seen,
                 ..NatEntry::default()
             }
-            .may_yield(protocol, seconds * 1_000_000_000)
+            .may_yield(protocol, 53, seconds * 1_000_000_000)
         };
         assert!(yields(NatEntry::REPLY, protocol::UDP, 2));
-        assert!(!yields(0, protocol::UDP, 2) && yields(0, protocol::UDP, 31));
+        assert!(!yields(0, protocol::UDP, 2) && yields(0, protocol::UDP, 4));
+        assert!(!yields(0, protocol::TCP, 2) && yields(0, protocol::TCP, 4));
         assert!(!yields(
             NatEntry::REPLY | NatEntry::STREAM,
             protocol::UDP,
@@ -233,6 +239,19 @@ mod tests {
             protocol::TCP,
             100_000
         ));
+    }
+
+    #[test]
+    fn udp_other_than_dns_keeps_its_port_until_it_expires() {
+        for seen in [0, NatEntry::REPLY] {
+            let entry = NatEntry {
+                seen,
+                ..NatEntry::default()
+            };
+            let yields =
+                |seconds: u64| entry.may_yield(protocol::UDP, 5683, seconds * 1_000_000_000);
+            assert!(!yields(29) && yields(31));
+        }
     }
 
     #[test]
@@ -247,9 +266,9 @@ mod tests {
             is_waiting: 1,
             ..NatEntry::default()
         };
-        assert_eq!(entry.sent_datagram(start + SECOND), 0);
-        assert_eq!(entry.sent_datagram(start + 3 * SECOND), NatEntry::STREAM);
-        assert!(!entry.may_yield(protocol::UDP, start + 2 * SECOND));
+        assert_eq!(entry.datagram(start + SECOND), 0);
+        assert_eq!(entry.datagram(start + 3 * SECOND), NatEntry::STREAM);
+        assert!(!entry.may_yield(protocol::UDP, 53, start + 2 * SECOND));
     }
 
     #[test]

@@ -117,7 +117,7 @@ fn take_port_here(skb: Skb, may_reuse: bool) -> Result<bool, DropReason> {
     let seen = former.as_ref().map_or(0, |it| it.seen);
     if former
         .as_ref()
-        .is_some_and(|it| !may_reuse || !it.may_yield(node.protocol, new.last_ns))
+        .is_some_and(|it| !may_reuse || !it.may_yield(node.protocol, node.remote_port, new.last_ns))
         || is_the_hosts(skb, node)
     {
         return Ok(false);
