@@ -162,8 +162,7 @@ pub(crate) fn lower(desired: &Desired, facts: &Facts) -> Result<KernelState, Vec
             OverlayMtu::LEAST
         }
     };
-    let least = desired.encryption.networks.keys().next();
-    let least = least.map_or(mtu.plain, |_| mtu.plain.min(mtu.encrypted));
+    let least = mtu.plain;
     if least < LEAST_MTU {
         problems.push(Problem::new(
             ProblemCode::Underlay,

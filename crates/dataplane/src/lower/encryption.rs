@@ -30,11 +30,10 @@ impl OverlayMtu {
         let mtu = underlay.mtu.min(u32::from(u16::MAX));
         let encrypted = encrypted_mtu(mtu, underlay.address).saturating_sub(70);
         let is_encrypted = |net: &NetId| desired.encryption.networks.contains_key(net);
-        let plain = if desired.ingress.as_ref().is_some_and(is_encrypted) {
-            encrypted
-        } else {
-            mtu.saturating_sub(overhead)
-        };
+        let mut plain = mtu.saturating_sub(overhead);
+        if desired.ingress.as_ref().is_some_and(is_encrypted) {
+            plain = plain.min(encrypted);
+        }
         Self { plain, encrypted }
     }
 
@@ -49,10 +48,11 @@ impl OverlayMtu {
 }
 
 /// MTU of the encrypted underlay, given that of the interface with the node's address. WireGuard adds
-/// 40 octets besides the IP header, and pads packets to multiples of 16.
+/// 40 octets besides the IP header, and pads packets to multiples of 16. If that leaves tasks less than IPv6 needs, the
+/// node fragments WireGuard's largest packets.
 pub(crate) fn encrypted_mtu(underlay: u32, address: IpAddr) -> u32 {
     let header = if address.is_ipv4() { 20 } else { 40 };
-    underlay.saturating_sub(header + 40) / 16 * 16
+    (underlay.saturating_sub(header + 40) / 16 * 16).max(LEAST_MTU + 70)
 }
 
 pub(super) fn networks(desired: &Desired, mtu: OverlayMtu) -> BTreeMap<NetId, EncryptedNetwork> {

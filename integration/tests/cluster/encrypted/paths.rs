@@ -64,6 +64,33 @@ fn encrypted_cluster_works_through_nat() -> Result<()> {
 }
 
 #[test]
+fn encrypted_network_works_on_an_underlay_with_a_small_mtu() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        underlay_mtu: 1400,
+        ..Spec::new(&Spec::unique_name("narrow"), 2)
+    })?;
+    run_in(
+        &lab,
+        "netctl network create --attachable --ipv6 --encrypted app",
+    )?;
+    lab.serve_web(1, &["--network=app", "--constraint=node.hostname==n2"])?;
+    let inside = lab.attach("n1", "app", "debug")?.namespace;
+    run_in(
+        &lab,
+        &format!("soon ip netns exec {inside} ping -qc1 -W1 -s3000 tasks.web"),
+    )?;
+    let clients = clients(&inside)?;
+    wait_unreadable(&lab)?;
+    drop(clients);
+    lab.down()
+}
+
+#[test]
 fn encrypted_network_fails_closed_says_why_and_recovers() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
