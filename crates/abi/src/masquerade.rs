@@ -184,8 +184,11 @@ impl NatEntry {
             && self.last_ns + 1_000_000_000 < now_ns;
         let is_spare = (protocol != protocol::UDP || remote_port == DNS)
             && (is_answered || self.is_unanswered(now_ns));
+        // The task's kernel forgets a closed socket after a minute, without a packet. netfilter does after two.
+        let is_abandoned =
+            self.seen & Self::TASK_END != 0 && self.last_ns + 120_000_000_000 < now_ns;
         self.seen & Self::CLAIMED == 0
-            && (self.is_closed() || is_spare || self.is_expired(protocol, now_ns))
+            && (self.is_closed() || is_spare || is_abandoned || self.is_expired(protocol, now_ns))
     }
 
     /// Whether a new connection may have its entries when the map is crowded: the server has not answered for seconds.
@@ -229,6 +232,8 @@ mod tests {
         assert!(yields(NatEntry::REPLY, protocol::UDP, 2));
         assert!(!yields(0, protocol::UDP, 2) && yields(0, protocol::UDP, 4));
         assert!(!yields(0, protocol::TCP, 2) && yields(0, protocol::TCP, 4));
+        let ended = NatEntry::REPLY | NatEntry::TASK_END;
+        assert!(!yields(ended, protocol::TCP, 119) && yields(ended, protocol::TCP, 121));
         assert!(!yields(
             NatEntry::REPLY | NatEntry::STREAM,
             protocol::UDP,
