@@ -23,7 +23,7 @@ use crate::{
     balance,
     drops::now_ns,
     global::global,
-    maps::{KEY, PASSED_KEY, TRANSLATION, slot},
+    maps::{KEY, KEYS, TRANSLATION, slot},
     skb::Skb,
 };
 
@@ -228,7 +228,7 @@ pub(crate) fn keep_reverse(net: NetId, header: &Header) -> Result<&'static FlowK
 /// Copies a key passed to a global function: Linux 6.1 does not accept the original as a map key.
 #[inline(always)]
 pub(crate) fn passed(key: &FlowKey) -> Result<&'static FlowKey, DropReason> {
-    let copy = slot(&PASSED_KEY)?;
+    let copy = &mut slot(&KEYS)?.passed;
     *copy = *key;
     Ok(copy)
 }

@@ -4,7 +4,7 @@
 //! an insertion in the packet path cannot fail for lack of memory. The sizes suit a small node;
 //! netd changes them when it loads the object.
 //!
-//! A program may use 64 maps, and `from_uplink` does: a new per-CPU value has to share a slot.
+//! On Linux 6.1 a program may use 64 maps, and two nearly do: a new per-CPU value has to share a slot.
 
 use abi::{
     Address, Affinity, AffinityKey, Backend, DropCounter, DropReason, EncryptedNetwork, Endpoint,
@@ -165,23 +165,23 @@ pub(crate) static SETTLED: PerCpuArray<Flow, 1> = PerCpuArray::new();
 #[btf_map]
 pub(crate) static KEY: PerCpuArray<FlowKey, 1> = PerCpuArray::new();
 
+/// Further keys, which may be in use at the same time.
+#[repr(C)]
+pub(crate) struct Keys {
+    pub(crate) passed: FlowKey,
+    pub(crate) opposite: FlowKey,
+    pub(crate) opened: FlowKey,
+    pub(crate) arrived: FlowKey,
+}
+
 #[btf_map]
-pub(crate) static PASSED_KEY: PerCpuArray<FlowKey, 1> = PerCpuArray::new();
+pub(crate) static KEYS: PerCpuArray<Keys, 1> = PerCpuArray::new();
 
 #[btf_map]
 pub(crate) static PIECE: PerCpuArray<FragmentKey, 1> = PerCpuArray::new();
 
 #[btf_map]
-pub(crate) static TWIN: PerCpuArray<FlowKey, 1> = PerCpuArray::new();
-
-#[btf_map]
 pub(crate) static NEW_FLOW: PerCpuArray<Flow, 1> = PerCpuArray::new();
-
-#[btf_map]
-pub(crate) static OPENED: PerCpuArray<FlowKey, 1> = PerCpuArray::new();
-
-#[btf_map]
-pub(crate) static ARRIVED: PerCpuArray<FlowKey, 1> = PerCpuArray::new();
 
 #[btf_map]
 pub(crate) static QUOTE: PerCpuArray<Quote, 1> = PerCpuArray::new();

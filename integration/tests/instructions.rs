@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use aya::programs::{CgroupSock, CgroupSockAddr, Program, SchedClassifier, SockOps};
 use aya::{Ebpf, EbpfLoader};
 use integration::{can_make_labs, testrun};
@@ -22,6 +22,8 @@ const MOST: u32 = 10;
 /// program and for all that a node loads. A slow machine processes about 500,000 a second.
 const LARGEST: u32 = 120_000;
 const TOGETHER: u32 = 330_000;
+/// Maps of one program that Linux 6.1 accepts. Later kernels take more.
+const MOST_MAPS: usize = 64;
 /// Loaded by tests only.
 const FOR_TESTS: &str = "from_overlay_test";
 /// Number of lines of the verifier's log to print for a rejected program.
@@ -114,6 +116,11 @@ fn measure() -> Result<BTreeMap<String, Figures>> {
             continue;
         }
         let info = program.info()?;
+        let maps = info
+            .map_ids()?
+            .context("the kernel does not tell a program's maps")?
+            .len();
+        ensure!(maps <= MOST_MAPS, "{name} uses {maps} maps");
         let verified = info.verified_instruction_count();
         let size = info.size_translated();
         let figures = Figures {

@@ -11,7 +11,7 @@ use crate::{
     answer::{self, ReplyPath},
     balance, deliver, flows,
     flows::{FastPath, Opening, Translation},
-    maps::{ARRIVED, BACKENDS, slot},
+    maps::{BACKENDS, KEYS, slot},
     recent, rewrite, route,
     skb::Skb,
     vip,
@@ -49,7 +49,7 @@ pub(super) fn forward(
     } else {
         backend.port
     };
-    let key = slot(&ARRIVED)?;
+    let key = &mut slot(&KEYS)?.arrived;
     // Field by field, to save stack.
     key.net = net;
     key.client = header.source;

@@ -31,7 +31,7 @@ cluster_is_created() {
 }
 
 memory_of_tasks_is_limited() {
-    netctl service create --name limited --limit-memory 32m --limit-cpu 0.5 sleep infinity
+    timeout 300 netctl service create --name limited --limit-memory 32m --limit-cpu 0.5 sleep infinity
     limits_hold_for 1
     netctl service create --name greedy --limit-memory 32m --restart-condition none --detach \
         tail /dev/zero
