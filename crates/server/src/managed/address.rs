@@ -189,9 +189,12 @@ impl Claims {
     }
 
     fn is_hopeless(&self) -> bool {
-        self.alive
-            .iter()
-            .all(|it| matches!(it.1.stance, Stance::Unfit(_)))
+        // A node that has published nothing yet has no table.
+        !self.alive.is_empty()
+            && self
+                .alive
+                .iter()
+                .all(|it| matches!(it.1.stance, Stance::Unfit(_)))
     }
 
     fn conflict(&self) -> Option<&str> {
