@@ -35,6 +35,8 @@ pub struct Events {
 struct Snapshot {
     /// The host's own interfaces, as the planner sees them.
     uplinks: BTreeMap<LinkName, Uplink>,
+    /// Bridges that call netfilter by their own option. In `uplinks` a sysctl may hide that, whose changes are no events.
+    netfilter_bridges: BTreeSet<u32>,
     loopback: Loopback,
     /// The index of the encrypted underlay's device.
     encrypted: Option<u32>,
@@ -51,6 +53,7 @@ impl Snapshot {
     /// are its own doing; missing ones may be due to the end of a namespace.
     fn requires_apply(&self, last: &Self, is_wanted: impl Fn(&String) -> bool) -> bool {
         self.uplinks != last.uplinks
+            || self.netfilter_bridges != last.netfilter_bridges
             || self.loopback != last.loopback
             || self.has_ipsec != last.has_ipsec
             || self.encrypted != last.encrypted
@@ -145,6 +148,12 @@ impl Events {
         let ours = names.filter(|name| self.names.role(name).is_some());
         Ok(Snapshot {
             uplinks: node.uplinks(),
+            netfilter_bridges: node
+                .links
+                .iter()
+                .filter(|it| it.bridge_calls_netfilter == Some(true))
+                .map(|it| it.index)
+                .collect(),
             loopback: node.loopback(),
             has_ipsec: has_outgoing_ipsec().ok(),
             encrypted: node.encrypted(&self.names).map(|it| it.index),
