@@ -189,8 +189,8 @@ fn import_is_refused_after_a_move_but_not_a_removal(lab: &Lab) -> Result<()> {
         docker run -d --rm --name once -v own:/own web:1 sleep 1d
         not netctl volume import own -i good.tar; docker kill once
         netctl service rm late
-        netctl service create --name anew --replicas 0 --mount src=anew,dst=/data --image web:1
-        netctl volume import anew -i good.tar; soon test -e n1/volumes/anew/copy.json
+        netctl volume create anew; netctl service create --name anew --replicas 0 --mount src=anew,dst=/data --image web:1
+        soon test -e n1/volumes/anew/copy.json
         docker volume rm anew
         { head -c 1000000 good.tar; soon not test -e n1/volumes/anew/copy.json; tail -c +1000001 good.tar; } | netctl volume import anew
         netctl service rm anew; netctl volume rm anew";
