@@ -48,7 +48,7 @@ impl OverlayMtu {
 }
 
 /// MTU of the encrypted underlay, given that of the interface with the node's address. WireGuard adds
-/// 40 octets besides the IP header, and pads packets to multiples of 16. If that leaves tasks less than IPv6 needs, the
+/// 40 bytes besides the IP header, and pads packets to multiples of 16. If that leaves tasks less than IPv6 needs, the
 /// node fragments WireGuard's largest packets.
 pub(crate) fn encrypted_mtu(underlay: u32, address: IpAddr) -> u32 {
     let header = if address.is_ipv4() { 20 } else { 40 };
