@@ -23,7 +23,7 @@ use crate::{
     balance,
     drops::now_ns,
     global::global,
-    maps::{KEY, KEYS, TRANSLATION, slot},
+    maps::{KEY, KeySlot, TRANSLATION, slot},
     skb::Skb,
 };
 
@@ -228,7 +228,7 @@ pub(crate) fn keep_reverse(net: NetId, header: &Header) -> Result<&'static FlowK
 /// Copies a key passed to a global function: Linux 6.1 does not accept the original as a map key.
 #[inline(always)]
 pub(crate) fn passed(key: &FlowKey) -> Result<&'static FlowKey, DropReason> {
-    let copy = &mut slot(&KEYS)?.passed;
+    let copy = KeySlot::Passed.get()?;
     *copy = *key;
     Ok(copy)
 }

@@ -166,16 +166,24 @@ pub(crate) static SETTLED: PerCpuArray<Flow, 1> = PerCpuArray::new();
 pub(crate) static KEY: PerCpuArray<FlowKey, 1> = PerCpuArray::new();
 
 /// Further keys, which may be in use at the same time.
-#[repr(C)]
-pub(crate) struct Keys {
-    pub(crate) passed: FlowKey,
-    pub(crate) opposite: FlowKey,
-    pub(crate) opened: FlowKey,
-    pub(crate) arrived: FlowKey,
+#[derive(Clone, Copy)]
+pub(crate) enum KeySlot {
+    Passed,
+    Opposite,
+    Opened,
+    Arrived,
 }
 
+/// One map for all of them: Linux 6.1 allows a program 64.
 #[btf_map]
-pub(crate) static KEYS: PerCpuArray<Keys, 1> = PerCpuArray::new();
+static KEYS: PerCpuArray<FlowKey, 4> = PerCpuArray::new();
+
+impl KeySlot {
+    #[inline(always)]
+    pub(crate) fn get(self) -> Result<&'static mut FlowKey, DropReason> {
+        slot_at(&KEYS, self as u32)
+    }
+}
 
 #[btf_map]
 pub(crate) static PIECE: PerCpuArray<FragmentKey, 1> = PerCpuArray::new();
@@ -227,7 +235,15 @@ pub(crate) static ANSWERED: PerCpuArray<[u32; 14], 1> = PerCpuArray::new();
 /// This CPU's slot of a map with one entry.
 #[inline(always)]
 pub(crate) fn slot<T>(map: &PerCpuArray<T, 1>) -> Result<&'static mut T, DropReason> {
-    let slot = map.get_ptr_mut(0).ok_or(DropReason::NotReady)?;
+    slot_at(map, 0)
+}
+
+#[inline(always)]
+fn slot_at<T, const N: usize>(
+    map: &PerCpuArray<T, N>,
+    index: u32,
+) -> Result<&'static mut T, DropReason> {
+    let slot = map.get_ptr_mut(index).ok_or(DropReason::NotReady)?;
     // SAFETY: a per-CPU array's slot outlives the program, and no other program that uses it runs
     // on this CPU in between: packet programs run with softirqs disabled and do not interrupt each
     // other, and the socket hooks, which they may interrupt, use no slots. Each caller asks once

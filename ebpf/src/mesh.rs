@@ -23,7 +23,7 @@ use crate::{
     fragments,
     global::global,
     icmp,
-    maps::{ADDRESSES, KEYS, PUBLISHED, slot},
+    maps::{ADDRESSES, KeySlot, PUBLISHED},
     node, recent, rewrite, route, size,
     skb::Skb,
     vip,
@@ -358,7 +358,7 @@ fn open(
 /// Makes this node the ingress node of the current flow again: the address has moved away, and has returned.
 #[inline(never)]
 fn reclaim(skb: Skb, net: NetId, header: &Header, client: Client<'_>) -> Result<(), DropReason> {
-    let (flow, key) = (flows::translation()?, &mut slot(&KEYS)?.arrived);
+    let (flow, key) = (flows::translation()?, KeySlot::Arrived.get()?);
     *key = flows::reverse_key_of(net, header, &flow.peer, flow.peer_port);
     (key.client, key.client_port) = (flow.client, flow.client_port);
     flows::set_ingress(key, 0, &reply_delivery(skb, client));

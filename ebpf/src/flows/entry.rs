@@ -10,7 +10,7 @@ use crate::{
     atomic, balance,
     drops::now_ns,
     loads,
-    maps::{EMBRYOS, FLOWS, KEYS, slot},
+    maps::{EMBRYOS, FLOWS, KeySlot},
     skb::Skb,
 };
 
@@ -330,7 +330,7 @@ pub(crate) fn ticks() -> u64 {
 /// The key of a translated flow's other entry. Invalid for flows with a single entry.
 #[inline(always)]
 pub(super) fn opposite(key: &FlowKey, flow: &Flow) -> Option<&'static FlowKey> {
-    let opposite = &mut slot(&KEYS).ok()?.opposite;
+    let opposite = KeySlot::Opposite.get().ok()?;
     opposite.net = key.net;
     opposite.client = flow.client;
     opposite.server = flow.peer;

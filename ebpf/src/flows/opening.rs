@@ -12,7 +12,7 @@ use crate::{
     drops::now_ns,
     global::global,
     loads,
-    maps::{EMBRYOS, KEYS, NEW_FLOW, OPENING, TRANSLATION, slot},
+    maps::{EMBRYOS, KeySlot, NEW_FLOW, OPENING, TRANSLATION, slot},
     skb::Skb,
 };
 
@@ -171,7 +171,7 @@ fn alternate_port_here(header: &Header, attempt: u32) -> u16 {
 
 #[inline(always)]
 fn add_reverse_here(skb: Skb, header: &Header, opening: &Opening, port: u16) -> bool {
-    let Ok(key) = slot(&KEYS).map(|it| &mut it.opened) else {
+    let Ok(key) = KeySlot::Opened.get() else {
         return false;
     };
     key.net = opening.net;

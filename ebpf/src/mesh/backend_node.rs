@@ -11,7 +11,7 @@ use crate::{
     answer::{self, ReplyPath},
     balance, deliver, flows,
     flows::{FastPath, Opening, Translation},
-    maps::{BACKENDS, KEYS, slot},
+    maps::{BACKENDS, KeySlot},
     recent, rewrite, route,
     skb::Skb,
     vip,
@@ -49,7 +49,7 @@ pub(super) fn forward(
     } else {
         backend.port
     };
-    let key = &mut slot(&KEYS)?.arrived;
+    let key = KeySlot::Arrived.get()?;
     // Field by field, to save stack.
     key.net = net;
     key.client = header.source;
