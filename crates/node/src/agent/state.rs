@@ -42,6 +42,21 @@ pub struct State {
 }
 
 impl State {
+    /// Whether the first apply, which loads the programs, has neither succeeded nor failed.
+    pub fn is_starting(&self) -> bool {
+        self.applied.is_none() && self.problems.is_empty() && self.failure.is_empty()
+    }
+
+    /// Why a workload may still lack its network.
+    pub fn reason_for_delay(&self) -> &str {
+        match self.problems.first() {
+            Some(problem) => &problem.message,
+            None if self.is_starting() => "the data plane is still starting: see `netctl status`",
+            None if self.failure.is_empty() => "timed out: see the node's load and `netctl doctor`",
+            None => &self.failure,
+        }
+    }
+
     /// Whether everything that the file asks for is in place.
     pub fn is_ready(&self) -> bool {
         let is_in_place = self.applied.is_some() || self.is_idle;

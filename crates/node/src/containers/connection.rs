@@ -174,12 +174,8 @@ pub(super) async fn attached(
     if await_network(Some(agent.clone()), POLL, is_connected).await? {
         return Ok(());
     }
-    let state = agent.borrow();
-    let problem = state
-        .problems
-        .first()
-        .map_or(&state.failure, |it| &it.message);
-    Err(StartError::Unattached(problem.clone()))
+    let reason = agent.borrow().reason_for_delay().to_owned();
+    Err(StartError::Unattached(reason))
 }
 
 /// Waits until the networks of the node have a container's present name.

@@ -23,6 +23,8 @@ use crate::images::Reservation;
 
 /// Timeout for a workload's network.
 pub(crate) const ATTACH_TIMEOUT: Duration = Duration::from_secs(30);
+/// Further time while the data plane starts: the verifier can take long on a busy or emulated machine.
+const DATAPLANE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Polling interval while a user waits.
 pub(crate) const POLL: Duration = Duration::from_millis(5);
 
@@ -208,6 +210,13 @@ pub(crate) async fn await_network<E>(
     interval: Duration,
     is_done: impl Fn() -> Result<bool, E>,
 ) -> Result<bool, E> {
+    let starting = agent.clone();
+    let deadline = async move {
+        if let Some(mut agent) = starting {
+            drop(timeout(DATAPLANE_TIMEOUT, agent.wait_for(|it| !it.is_starting())).await);
+        }
+        sleep(ATTACH_TIMEOUT).await;
+    };
     let poll = async move {
         while !is_done()? {
             tokio::select! {
@@ -217,7 +226,11 @@ pub(crate) async fn await_network<E>(
         }
         Ok(true)
     };
-    timeout(ATTACH_TIMEOUT, poll).await.unwrap_or(Ok(false))
+    tokio::select! {
+        biased;
+        is_done = poll => is_done,
+        () = deadline => Ok(false),
+    }
 }
 
 fn process(steps: &impl Steps) -> Running {
