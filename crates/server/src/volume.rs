@@ -277,11 +277,6 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<api::Volume, 
         removed => describe((removed?, Vec::new())),
     };
     let ownership = ownership.filter(|it| it.services != [UNKNOWN]);
-    // The next command must not take a new volume of this name for the removed copy.
-    let end = Instant::now() + REPORT_TIMEOUT;
-    while ownership.is_some() && agent.containers.is_removal_pending(name) && Instant::now() < end {
-        sleep(Duration::from_millis(10)).await;
-    }
     if let Some(ownership) = ownership.as_ref().filter(|it| !it.services.is_empty()) {
         tracing::warn!(
             volume = name,
@@ -290,6 +285,11 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<api::Volume, 
         );
     }
     emit(agent, "destroy", &removed.name);
+    // The next command must not take a new volume of this name for the removed copy.
+    let end = Instant::now() + REPORT_TIMEOUT;
+    while ownership.is_some() && agent.containers.is_removal_pending(name) && Instant::now() < end {
+        sleep(Duration::from_millis(10)).await;
+    }
     Ok(api::Volume {
         ownership,
         ..removed
