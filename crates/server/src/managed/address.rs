@@ -152,8 +152,16 @@ impl Claims {
             snapshots.borrow().clone(),
             agent.state.borrow().node.clone(),
         );
+        let alive = snapshot
+            .liveness
+            .iter()
+            .filter(|(_, it)| it.presence == Presence::Alive);
         let mut claims = Self {
-            is_complete: true,
+            // A node that has published nothing yet has no table.
+            is_complete: alive
+                .map(|it| it.0)
+                .chain([&own])
+                .all(|it| snapshot.tables.contains_key(it)),
             ..Self::default()
         };
         for (name, table) in snapshot.tables.iter() {
@@ -189,12 +197,9 @@ impl Claims {
     }
 
     fn is_hopeless(&self) -> bool {
-        // A node that has published nothing yet has no table.
-        !self.alive.is_empty()
-            && self
-                .alive
-                .iter()
-                .all(|it| matches!(it.1.stance, Stance::Unfit(_)))
+        self.alive
+            .iter()
+            .all(|it| matches!(it.1.stance, Stance::Unfit(_)))
     }
 
     fn conflict(&self) -> Option<&str> {
