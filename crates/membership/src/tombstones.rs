@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use control::lost::{has_ended, is_lost};
 use control::{FindError, Node, NodeState, Service, TaskState};
+use model::NodeName;
 use raft::Manager;
 use swim::{Cluster, Snapshot};
 use tokio::sync::watch;
@@ -21,6 +22,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Runs until it is dropped.
 pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Cluster>>) {
     let mut leadership = manager.leadership();
+    let mut warned = BTreeSet::new();
     loop {
         sleep(PAUSE).await;
         leadership.mark_unchanged();
@@ -30,7 +32,8 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<Clu
         let (mut snapshots, index, now) = (cluster.snapshots(), manager.index(), manager.now());
         let snapshot = snapshots.borrow_and_update().clone();
         let published = publish(&manager, &cluster, &snapshot).await;
-        if let Err(error) = published.and(answer(&manager, &cluster, &snapshot).await) {
+        if let Err(error) = published.and(answer(&manager, &cluster, &snapshot, &mut warned).await)
+        {
             debug!(%error, "tombstones are not published yet");
             continue;
         }
@@ -93,7 +96,12 @@ async fn publish(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> a
 }
 
 /// Answers the questions about [`unheard`] nodes while this manager leads.
-async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> anyhow::Result<()> {
+async fn answer(
+    manager: &Manager,
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    warned: &mut BTreeSet<NodeName>,
+) -> anyhow::Result<()> {
     let asked = snapshot
         .tables
         .values()
@@ -101,6 +109,7 @@ async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> an
     let asked = BTreeSet::from_iter(
         asked.filter(|it| manager.leads() && !snapshot.tables.contains_key(it)),
     );
+    warned.retain(|it| asked.contains(it));
     let state = if asked.is_empty() {
         manager.state()
     } else {
@@ -125,7 +134,7 @@ async fn answer(manager: &Manager, cluster: &Cluster, snapshot: &Snapshot) -> an
             }
         }
         let body = remaining.encode();
-        if body.is_none() {
+        if body.is_none() && warned.insert(name.clone()) {
             warn!(node = %name, "an absent node has too many tasks to void its ended ones");
         }
         Some((name, body?))
