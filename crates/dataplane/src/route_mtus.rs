@@ -30,8 +30,7 @@ pub(crate) async fn run(maps: Arc<RoutingMaps>) {
 }
 
 async fn follow(maps: &RoutingMaps) -> Result<(), Box<dyn Error + Send + Sync>> {
-    // IPv4 routes go with their link or address, without a notification of their own.
-    let (mut changes, netlink) = (Watch::all()?, Netlink::open()?);
+    let (mut routes, mut links, netlink) = (Watch::routes()?, Watch::links()?, Netlink::open()?);
     let table = &maps.route_mtus;
     loop {
         let (start, mut wanted) = (Instant::now(), BTreeMap::new());
@@ -58,9 +57,11 @@ async fn follow(maps: &RoutingMaps) -> Result<(), Box<dyn Error + Send + Sync>> 
             .iter()
             .try_for_each(|(key, mtu)| table.put(key, mtu))?;
         sleep((start.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE)).await;
-        changes
-            .changed()
-            .await
-            .ok_or("netlink notifications have ended")?;
+        let change = tokio::select! {
+            change = routes.changed() => change,
+            // IPv4 routes go with their link or address, without a notification of their own.
+            change = links.changed(), if !wanted.is_empty() => change,
+        };
+        change.ok_or("netlink notifications have ended")?;
     }
 }
