@@ -25,7 +25,7 @@ pub(crate) fn bench(workspace: &Workspace, arguments: &[String]) -> Result<()> {
     setup::virtual_machine()?;
     let kernel = Kernel::ensure(workspace)?;
     binaries::build(workspace, &toolchain, Profile::Release)?;
-    let machine = Machine::new(workspace)?;
+    let machine = Machine::new(workspace, "bench")?;
     let bin = Profile::Release.directory(workspace);
     let mut image = Image::new(&kernel)?;
     for name in ["netd", "netctl", "netd-lab", "netd-bench"] {

@@ -40,9 +40,10 @@ pub(super) struct Boot<'a> {
 }
 
 impl Machine {
-    /// Creates the directory for temporary files, without those of a run that was killed.
-    pub(super) fn new(workspace: &Workspace) -> Result<Self> {
-        let directory = workspace.target().join("vm/run");
+    /// Creates the directory for temporary files, without those of a run that was killed. Machines with different
+    /// names can run at the same time.
+    pub(super) fn new(workspace: &Workspace, name: &str) -> Result<Self> {
+        let directory = workspace.target().join("vm/run").join(name);
         drop(fs::remove_dir_all(&directory));
         fs::create_dir_all(&directory).context("make a directory for the virtual machine")?;
         Ok(Self { directory })

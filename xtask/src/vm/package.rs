@@ -30,7 +30,7 @@ const PARAMETERS: &str = "root=/dev/vda rw net.ifnames=0 systemd.wants=package.s
 pub(super) fn run(workspace: &Workspace) -> Result<Tally> {
     let package = package::build(workspace)?.debian;
     let debian = Debian::ensure(workspace)?;
-    let machine = Machine::new(workspace)?;
+    let machine = Machine::new(workspace, "package")?;
     let later = machine.directory().join("later.deb");
     rebuild(&package, &later)?;
     let docker = find("docker").context("find Docker's client")?;

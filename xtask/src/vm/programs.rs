@@ -123,7 +123,7 @@ pub(super) fn run(workspace: &Workspace, toolchain: &Toolchain, filter: &str) ->
     let kernel = Kernel::ensure(workspace)?;
     object::ensure(workspace, toolchain)?;
     let calls = build(workspace, filter)?;
-    let machine = Machine::new(workspace)?;
+    let machine = Machine::new(workspace, "programs")?;
     let image = machine.directory().join("image");
     fill(workspace, &kernel, &machine, &calls)?.write(&image)?;
     say(&format!("vm: starting Linux {}", kernel.release));
