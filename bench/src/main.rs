@@ -114,10 +114,23 @@ fn run(arguments: &Arguments) -> Result<()> {
         names => names,
     };
     integration::wait::poll_closely();
+    let mut failed = Vec::new();
     for name in names {
         let rows = measurement::run(*name, &effort);
-        let printed = rows.and_then(|rows| print(&rows, arguments));
-        printed.and(labs::finish())?;
+        let finished = labs::finish();
+        match rows {
+            Ok(rows) => print(&rows, arguments)?,
+            // A whole run takes an hour: the other measurements are still wanted.
+            Err(error) => {
+                let name = name.to_possible_value().unwrap_or_default();
+                progress(&format!("{}: {error:#}", name.get_name()));
+                failed.push(name.get_name().to_owned());
+            }
+        }
+        finished?;
+    }
+    if !failed.is_empty() {
+        bail!("failed: {}", failed.join(", "));
     }
     Ok(())
 }
