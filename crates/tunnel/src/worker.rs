@@ -61,8 +61,6 @@ struct Buffers {
     merger: Merger,
     /// A packet of the device with its header, or one that is decrypted.
     plain: Vec<u8>,
-    /// A segment of it.
-    segment: Vec<u8>,
     received: Vec<Vec<u8>>,
 }
 
@@ -73,7 +71,6 @@ impl Worker {
             batch: Batch::new(),
             merger: Merger::new(),
             plain: vec![0; Header::LENGTH + LARGEST],
-            segment: vec![0; LARGEST],
             received: (0..RECEIVED).map(|_| vec![0; LARGEST]).collect(),
         };
         let is_set = |it: &AtomicBool| it.load(Ordering::Relaxed);
@@ -107,12 +104,7 @@ impl Worker {
 
     /// Sends what the kernel has routed to the device.
     fn encrypt(&self, peers: &PeerTable, buffers: &mut Buffers) {
-        let Buffers {
-            batch,
-            plain,
-            segment,
-            ..
-        } = buffers;
+        let Buffers { batch, plain, .. } = buffers;
         let mut done = 0;
         while done < TURN {
             let length = match (&self.device).read(plain) {
@@ -139,7 +131,7 @@ impl Worker {
                 continue;
             };
             let (mut tunnel, endpoint) = (session.tunnel(), peer.endpoint());
-            split(&Header::read(header), packet, segment, |packet| {
+            split(&Header::read(header), packet, |packet| {
                 let result = tunnel.encapsulate(packet, batch.room());
                 if let TunnResult::WriteToNetwork(packet) = result {
                     let length = packet.len();

@@ -1,15 +1,15 @@
 //! The Internet checksum (RFC 1071).
 
-/// Sum of 16-bit words in big-endian order, not folded.
+/// Sum of 16-bit words in big-endian order. Only the result is swapped (RFC 1071 §2 B), so the loop is plain vector additions.
 pub(super) fn sum(bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<4>();
     let whole: u64 = words
         .iter()
-        .map(|it| u64::from(u32::from_be_bytes(*it)))
+        .map(|it| u64::from(u32::from_ne_bytes(*it)))
         .sum();
     let mut last = [0; 4];
     last[..rest.len()].copy_from_slice(rest);
-    whole + u64::from(u32::from_be_bytes(last))
+    u16::from_be(fold(whole + u64::from(u32::from_ne_bytes(last)))).into()
 }
 
 pub(super) fn fold(sum: u64) -> u16 {

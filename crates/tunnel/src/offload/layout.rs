@@ -7,6 +7,8 @@ const IPV6: usize = 40;
 const UDP: usize = 8;
 /// VXLAN and the inner Ethernet header.
 const VXLAN: usize = 8 + 14;
+/// The largest offset of a payload: IPv6 in VXLAN, and TCP with all options.
+pub(super) const MAX_HEADERS: usize = IPV6 + UDP + VXLAN + IPV6 + 60;
 const TCP: u8 = 6;
 const UDP_PROTOCOL: u8 = 17;
 /// Offset of the checksum in a TCP header.

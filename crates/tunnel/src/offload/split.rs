@@ -2,19 +2,16 @@
 
 use super::checksum::{fold, sum};
 use super::header::Header;
-use super::layout::Layout;
+use super::layout::{Layout, MAX_HEADERS};
 
 /// TCP flags that only the last segment has, and that only the first has.
 const FIN_PSH: u8 = 0x09;
 const CWR: u8 = 0x80;
 
-/// Completes a packet and gives it to `send`, cut into segments if it is larger than the MTU. `room` is for one segment.
-pub(crate) fn split(
-    header: &Header,
-    packet: &mut [u8],
-    room: &mut [u8],
-    mut send: impl FnMut(&[u8]),
-) {
+/// Completes a packet and gives it to `send`, cut into segments if it is larger than the MTU.
+///
+/// The payload is not copied: the headers of each segment overwrite the end of the one before.
+pub(crate) fn split(header: &Header, packet: &mut [u8], mut send: impl FnMut(&[u8])) {
     let Some((size, _)) = header.segments else {
         complete(header, packet);
         return send(packet);
@@ -22,16 +19,19 @@ pub(crate) fn split(
     let (Some(layout), size) = (Layout::of(packet), usize::from(size)) else {
         return;
     };
-    if size == 0 || layout.payload + size > room.len() {
+    if size == 0 {
         return;
     }
-    let (headers, payload) = packet.split_at(layout.payload);
+    let mut headers = [0; MAX_HEADERS];
+    let headers = &mut headers[..layout.payload];
+    headers.copy_from_slice(&packet[..layout.payload]);
     let first = layout.sequence(headers);
-    let count = payload.len().div_ceil(size);
-    for ((number, part), position) in payload.chunks(size).enumerate().zip(0u16..) {
-        let segment = &mut room[..layout.payload + part.len()];
+    let count = (packet.len() - layout.payload).div_ceil(size);
+    for (number, position) in (0..count).zip(0u16..) {
+        let end = packet.len().min(layout.payload + (number + 1) * size);
+        let segment = &mut packet[number * size..end];
         segment[..layout.payload].copy_from_slice(headers);
-        segment[layout.payload..].copy_from_slice(part);
+
         let begin = u32::try_from(number * size).unwrap_or(0);
         layout.set_sequence(segment, first.wrapping_add(begin));
         let flags = layout.flags(segment);

@@ -65,9 +65,8 @@ fn merged(packets: &[Vec<u8>]) -> Vec<Vec<u8>> {
 fn parts(written: &[u8]) -> Vec<Vec<u8>> {
     let (header, packet) = written.split_first_chunk().unwrap();
     let mut all = Vec::new();
-    let mut room = vec![0; 2000];
     let mut packet = packet.to_vec();
-    split(&Header::read(header), &mut packet, &mut room, |it| {
+    split(&Header::read(header), &mut packet, |it| {
         all.push(it.to_vec())
     });
     all
@@ -166,11 +165,11 @@ fn impossible_packets_are_left_alone() {
             checksum: Some((random.u16(..300), random.u16(..300))),
             ..Header::default()
         };
-        split(&header, &mut packet, &mut [0; 100], |_| {});
+        split(&header, &mut packet, |_| {});
         let whole = Header {
             segments: None,
             ..header
         };
-        split(&whole, &mut packet, &mut [0; 100], |_| {});
+        split(&whole, &mut packet, |_| {});
     }
 }
