@@ -65,7 +65,7 @@ struct Arguments {
     /// Time per system and round in seconds, 0.1 to 600, divided into short turns.
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// Also print the CPU time per operation by function, for measurements of traffic and `dns`.
+    /// Also print the CPU time per operation by function, for measurements of traffic, `packet-ns` and `dns`.
     #[arg(long)]
     profile: bool,
     /// Run a benchmark's server.

@@ -12,7 +12,7 @@ mod empty;
 mod minimal;
 mod scene;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use integration::testrun::{Kernel, action};
@@ -22,23 +22,24 @@ use self::case::Case;
 use self::empty::Empty;
 use self::minimal::Minimal;
 use super::report::{Row, median};
-use super::{Effort, cpu, progress};
+use super::{Effort, cpu, profile, progress};
 
 /// Runs that are averaged.
 const BATCH: u32 = 2_000;
 /// Batches for each round that is asked for.
 const BATCHES_PER_ROUND: usize = 40;
 const WARM_UP: u32 = 10_000;
+/// Runs in a profile.
+const PROFILED: u32 = 500_000;
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     progress("packet-ns: the programs alone, packet by packet");
     let room = Room::new()?;
-    netns::inside(&room.namespace, || {
-        measure(effort.rounds * BATCHES_PER_ROUND)
-    })?
+    netns::inside(&room.namespace, || measure(effort))?
 }
 
-fn measure(batches: usize) -> Result<Vec<Row>> {
+fn measure(effort: &Effort) -> Result<Vec<Row>> {
+    let batches = effort.rounds * BATCHES_PER_ROUND;
     cpu::pin(cpu::CLIENT)?;
     let empty = Empty::load()?;
     let mut minimal = Minimal::load()?;
@@ -53,6 +54,16 @@ fn measure(batches: usize) -> Result<Vec<Row>> {
             None
         };
         rows.push(row((&kernel, &empty, peer), &case, batches)?);
+        if effort.profiles && peer.is_some() {
+            // With the system call, which the figure leaves out.
+            profile::show(&format!("packet-ns {}", case.variant), || {
+                let start = Instant::now();
+                for _ in 0..PROFILED {
+                    kernel.time(case.program, &case.packet)?;
+                }
+                Ok(start.elapsed().as_secs_f64() * 1e9 / f64::from(PROFILED))
+            })?;
+        }
     }
     Ok(rows)
 }
