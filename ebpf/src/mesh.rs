@@ -8,6 +8,8 @@
 mod backend_node;
 mod previous;
 
+use core::mem::swap;
+
 use abi::{
     Address, Delivery, Direction, DropReason, EndpointKind, FlowKey, Fragment, Header, Iface,
     MeshDirection, MeshHeader, NetId, PublishedKey, Seen, Service, Settings, Side, Verdict,
@@ -227,7 +229,10 @@ pub(crate) fn from_node(
     }
     fragments::resolve(settings.ingress_net, header)?;
     if is_reply {
-        return reply_from_node(skb, settings, vtep, header);
+        return match reply_from_node(skb, settings, vtep, header) {
+            Err(DropReason::BadReply) => inherited_reply(skb, settings, header),
+            verdict => verdict,
+        };
     }
     let verdict = backend_node::forward(skb, settings, &mesh, vtep, header)?;
     if verdict != Verdict::UNDECIDED {
@@ -263,6 +268,32 @@ fn reply_from_node(
     };
     let path = (delivery, via);
     to_client(skb, path, vtep, &header.destination, &header.source)
+}
+
+/// Forwards a reply without a flow if it is from a floating address: the flow was at the former holder, and a client
+/// that only listens sends nothing that would open it here.
+#[inline(never)]
+fn inherited_reply(
+    skb: Skb,
+    settings: &Settings,
+    header: &mut Header,
+) -> Result<Verdict, DropReason> {
+    // SAFETY: the pointer came from the map during this run; an aligned word.
+    let interface = ADDRESSES.get_ptr(header.source).map(|it| unsafe { *it });
+    if interface != Some(settings.vxlan_ifindex) {
+        return Err(DropReason::BadReply);
+    }
+    // As the client's packets are.
+    swap(&mut header.source, &mut header.destination);
+    swap(&mut header.source_port, &mut header.destination_port);
+    let service = published(settings, header).ok_or(DropReason::BadReply)?;
+    balance::check_listed(service, header)?;
+    Ok(route::redirect(
+        skb,
+        skb.ifindex(),
+        &header.source,
+        &header.destination,
+    ))
 }
 
 /// Forwards a reply from the node `vtep` to the client; `delivery` and `via` are the flow's.

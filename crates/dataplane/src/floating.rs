@@ -2,16 +2,20 @@
 //!
 //! An address is leased: the kernel removes it unless netd renews it, so that a node without netd lets go.
 
+mod replies;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 
 use abi::Mac;
 
-use crate::kernel::neighbours;
 use crate::kernel::netlink::{Kind, Link, LinkAddress, Netlink, NetlinkError};
+use crate::kernel::{neighbours, ping};
 use crate::names::{self, Names};
 use crate::watch::link_index;
+
+pub use replies::Holders;
 
 /// The addresses of the node as of the last [`Self::observe`].
 #[derive(Debug)]
@@ -108,6 +112,24 @@ impl Host {
         self.others.iter().any(|it| it.address.contains(address))
     }
 
+    /// The Ethernet addresses of the node's interfaces.
+    ///
+    /// # Errors
+    /// When the kernel does not list them.
+    pub async fn macs(&self) -> Result<Vec<Mac>, FloatingError> {
+        let links = self.netlink.links().await.map_err(refused)?;
+        Ok(links.iter().map(|it| it.mac).collect())
+    }
+
+    /// The index of the interface to which an address is leased.
+    #[must_use]
+    pub fn leased_to(&self, address: IpAddr) -> Option<u32> {
+        self.leased
+            .iter()
+            .find(|it| it.address.ip() == address)
+            .map(|it| it.index)
+    }
+
     /// Finds an interface.
     ///
     /// # Errors
@@ -186,6 +208,14 @@ impl Host {
     }
 }
 
+/// Whether one of these nodes answers a ping. Blocks for up to a second.
+///
+/// # Errors
+/// When the kernel refuses a raw socket.
+pub fn reaches_any(nodes: &[IpAddr]) -> io::Result<bool> {
+    Ok(ping::ping(nodes, 0)?.values().any(|it| it.small || it.full))
+}
+
 impl Interface {
     /// Tells the neighbours that the address is here.
     ///
@@ -196,13 +226,13 @@ impl Interface {
             .map_or(Ok(()), |it| neighbours::announce(it, address))
     }
 
-    /// The neighbour that answers for the address. Blocks for up to half a second.
+    /// The neighbour that answers for the address, other than those in `own`. Blocks for up to half a second.
     ///
     /// # Errors
     /// When the question cannot be sent.
-    pub fn probe(&self, address: IpAddr) -> io::Result<Option<Mac>> {
+    pub fn probe(&self, address: IpAddr, own: &[Mac]) -> io::Result<Option<Mac>> {
         self.ethernet()
-            .map_or(Ok(None), |it| neighbours::probe(it, address))
+            .map_or(Ok(None), |it| neighbours::probe(it, address, own))
     }
 
     /// Index and address, if the interface has neighbours.

@@ -2,7 +2,9 @@
 //!
 //! Each node publishes a [`Claim`] per address. Without a live holder, the live standby with the best rank takes the
 //! address with the next term. Of two holders, as after a partition, the higher term stays. A node that returns
-//! does not take the address back.
+//! does not take the address back. A node whose [`Offer`] exceeds that of another goes before it.
+
+mod offer;
 
 use std::net::IpAddr;
 
@@ -11,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh64::xxh64;
 
 use crate::{Body, Table};
+
+pub use offer::{Offer, Side};
 
 /// Prefix of the records' keys, followed by the address.
 const PREFIX: &str = "address/";
@@ -42,6 +46,7 @@ pub struct Peer<'a> {
     pub name: &'a NodeName,
     pub is_alive: bool,
     pub claim: Claim,
+    pub offer: Option<&'a Offer>,
 }
 
 /// The next step of a node that is fit for an address.
@@ -53,6 +58,8 @@ pub enum Step {
     Take(u64),
     /// Take it with this term unless a machine answers for it: it has never had a holder.
     Probe(u64),
+    /// Take it with this term from a live holder that lacks ports, unless that is over soon.
+    Relieve(u64),
     /// Leave it to another node.
     Wait,
 }
@@ -100,6 +107,7 @@ impl Claim {
     pub fn step(
         &self,
         (node, address): (&NodeName, IpAddr),
+        offer: Option<&Offer>,
         move_term: u64,
         peers: &[Peer<'_>],
     ) -> Step {
@@ -120,11 +128,26 @@ impl Claim {
                 holders.any(|it| (it.claim.term, rank(it.name)) > (self.term, rank(node)));
             return if is_beaten { Step::Wait } else { Step::Keep };
         }
-        let mut standbys = alive().filter(|it| it.claim.stance == Stance::Standby);
-        if holders.next().is_some() || standbys.any(|it| rank(it.name) > rank(node)) {
+        // A node without an offer elects by rank alone, so all have to.
+        let has_offers = offer.is_some() && alive().all(|it| it.offer.is_some());
+        let holders = Vec::from_iter(holders);
+        let standbys = alive().filter(|it| it.claim.stance == Stance::Standby);
+        let candidates = standbys
+            .map(|it| (it.name, it.offer))
+            .chain([(node, offer)]);
+        let best = candidates
+            .map(|(name, offer)| (name, offer.filter(|_| has_offers)))
+            .filter(|(_, offer)| {
+                holders
+                    .iter()
+                    .all(|it| offer.zip(it.offer).is_some_and(|(own, it)| own.exceeds(it)))
+            })
+            .max_by_key(|(name, offer)| (offer.map(|it| it.host_ports.len()), rank(name)));
+        if best.is_none_or(|(name, _)| name != node) {
             return Step::Wait;
         }
         match highest {
+            term if !holders.is_empty() => Step::Relieve(term.saturating_add(1)),
             0 => Step::Probe(1),
             term => Step::Take(term.saturating_add(1)),
         }
@@ -147,14 +170,17 @@ mod tests {
                 name,
                 is_alive: *other == side,
                 claim: claim.clone(),
+                offer: None,
             });
             let peers: Vec<_> = peers.collect();
-            let (term, stance) = match own.step((&node, [192, 0, 2, 50].into()), move_term, &peers)
-            {
-                Step::Keep => return,
-                Step::Take(term) | Step::Probe(term) => (term, Stance::Holder(String::new())),
-                Step::Wait => (own.highest_term(&peers), Stance::Standby),
-            };
+            let (term, stance) =
+                match own.step((&node, [192, 0, 2, 50].into()), None, move_term, &peers) {
+                    Step::Keep => return,
+                    Step::Take(term) | Step::Probe(term) | Step::Relieve(term) => {
+                        (term, Stance::Holder(String::new()))
+                    }
+                    Step::Wait => (own.highest_term(&peers), Stance::Standby),
+                };
             self.0[index].2 = Claim { term, stance };
         }
 
@@ -162,6 +188,40 @@ mod tests {
             (0..3 * self.0.len()).for_each(|it| self.step(it % self.0.len(), 0));
             let holders = self.0.iter().enumerate().filter(|it| it.1.2.is_holder());
             holders.map(|it| it.0).collect()
+        }
+    }
+
+    #[test]
+    fn an_address_goes_to_more_ports_but_never_trades_one_for_another() {
+        let offer = |ports: &str| Offer {
+            has_tasks: true,
+            host_ports: ports.split_whitespace().map(str::to_owned).collect(),
+        };
+        let claim = |stance| Claim { term: 1, stance };
+        let holder = || Stance::Holder(String::new());
+        for (own, other, stance, step) in [
+            ("80 443", Some("80"), holder(), Step::Relieve(2)),
+            ("80", Some("80"), holder(), Step::Wait),
+            ("53 5432", Some("80"), holder(), Step::Wait),
+            ("80", None, holder(), Step::Wait),
+            ("80", Some(""), Stance::Standby, Step::Take(2)),
+            ("", Some("80"), Stance::Standby, Step::Wait),
+        ] {
+            let ([node, name], other) =
+                (["n1", "n2"].map(|it| it.parse().unwrap()), other.map(offer));
+            let peers = [Peer {
+                name: &name,
+                is_alive: true,
+                claim: claim(stance),
+                offer: other.as_ref(),
+            }];
+            let taken = claim(Stance::Standby).step(
+                (&node, [192, 0, 2, 50].into()),
+                Some(&offer(own)),
+                0,
+                &peers,
+            );
+            assert_eq!(taken, step, "{own} against {other:?}");
         }
     }
 

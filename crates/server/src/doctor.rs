@@ -30,6 +30,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
         .chain([containers])
         .chain(stuck_volumes(agent))
         .chain(contested_volumes(agent))
+        .chain(floating_addresses(agent))
         .chain(carriers(&state))
         .chain(encryption::check(agent))
         .chain(found.into_iter().map(|it| finding(&names, it)));
@@ -40,6 +41,15 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
             ..finding
         });
     Ok(numbered.collect())
+}
+
+fn floating_addresses(agent: &Handle) -> impl Iterator<Item = Finding> {
+    crate::managed::address::faults(agent)
+        .into_iter()
+        .map(|(address, fault)| {
+            let advice = "see `netctl address ls --no-trunc` and `netctl member ls`".to_owned();
+            failed("floating-address", &address.to_string(), fault, advice)
+        })
 }
 
 /// On a manager, the volumes of which another node has shown a valid copy, as after a restore.

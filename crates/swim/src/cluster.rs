@@ -142,6 +142,28 @@ impl Cluster {
         alive.map(|it| it.address.ip()).collect()
     }
 
+    /// Whether one of the members that count as alive answers now, or there is none. A node that is cut off finds them
+    /// dead one after the other.
+    pub async fn is_heard(&self) -> bool {
+        const WITNESSES: usize = 8;
+        let (roster, mut pings) = (self.0.roster.borrow().clone(), tokio::task::JoinSet::new());
+        for (name, peer) in roster
+            .iter()
+            .filter(|(_, it)| it.presence == Presence::Alive)
+            .take(WITNESSES)
+        {
+            let (membership, name, address) =
+                (self.0.membership.clone(), name.to_string(), peer.address);
+            pings.spawn(async move { membership.answers(&name, address).await });
+        }
+        let mut is_heard = pings.is_empty();
+        while !is_heard && let Some(answer) = pings.join_next().await {
+            is_heard = answer.unwrap_or(false);
+        }
+        pings.detach_all();
+        is_heard
+    }
+
     /// All members, this node included, also those who have died or left within the last day.
     pub async fn members(&self) -> Vec<Member> {
         let details: BTreeMap<_, _> = self.0.membership.details().await.into_iter().collect();

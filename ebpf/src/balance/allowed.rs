@@ -31,13 +31,20 @@ const LISTS: u32 = service_flag::FILTERED | service_flag::NODE_FILTERED | servic
 /// Checks the client of a new flow to a published port. Ports without a list or a rate cost two comparisons.
 #[inline(always)]
 pub(crate) fn check(service: &Service, header: &Header) -> Result<(), DropReason> {
-    if service.flags & LISTS != 0 {
-        check_lists(service, header)?;
-    }
+    check_listed(service, header)?;
     if service.flags & service_flag::RATE == 0 {
         return Ok(());
     }
     check_rate(service.flags, header)
+}
+
+/// Checks the client against allow lists and blocks alone.
+#[inline(always)]
+pub(crate) fn check_listed(service: &Service, header: &Header) -> Result<(), DropReason> {
+    if service.flags & LISTS == 0 {
+        return Ok(());
+    }
+    check_lists(service, header)
 }
 
 global! {

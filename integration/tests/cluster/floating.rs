@@ -1,7 +1,8 @@
 //! Floating addresses: moves, drains, partitions and losses under established connections.
 
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
@@ -36,6 +37,12 @@ fn connect(lab: &Lab, address: IpAddr) -> Result<Running> {
     Ok(running)
 }
 
+/// Waits until `doctor` on a node has this text.
+fn wait_finding(lab: &Lab, node: &str, text: &str) -> Result<()> {
+    let findings = || format!("{:?}", lab.ask(node, "doctor"));
+    wait::until(TIMEOUT, text, || findings().contains(text)).with_context(findings)
+}
+
 /// Waits until, of the running nodes, these have the addresses on an interface.
 fn wait_holders(lab: &Lab, addresses: &[IpAddr], holders: &[&str]) -> Result<()> {
     let present = |address: &IpAddr| {
@@ -53,18 +60,6 @@ fn wait_holders(lab: &Lab, addresses: &[IpAddr], holders: &[&str]) -> Result<()>
         addresses.iter().all(|it| present(it) == holders)
     })
     .with_context(|| format!("{:?}", lab.netctl("n1", &["address", "ls", "--no-trunc"])))
-}
-
-/// Separates n2 from the holder n1 until each has declared the other dead.
-fn cut_off_for_a_while(lab: &Lab, addresses: &[IpAddr]) -> Result<()> {
-    lab.partition(Some("n2"), None)?;
-    wait_holders(lab, addresses, &["n1", "n2"])?;
-    // If n1 declared n2 dead only after the partition, it would take the addresses again.
-    run_in(
-        lab,
-        "soon sh -c '$netctl node ls | grep -w n2 | grep -w down'",
-    )?;
-    lab.clear_faults()
 }
 
 #[test]
@@ -91,6 +86,7 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
     let prelude = format!(
         r#"BOTH="{} {}"
         fails() {{ text=$1; shift; not "$@" 2>failure; cat failure >&2; grep -q "$text" failure; }}
+        listed() {{ netctl address ls | grep -c "$1  *$2" | grep 2; }}
         move() {{ for address in $BOTH; do netctl address move $address $1; done; }}
         "#,
         both[0], both[1]
@@ -140,16 +136,16 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
     lab.unplug("n1")?;
     go_on(&lab, &["n2"])?;
     lab.plug("n1")?;
-    run(
-        &lab,
-        r#"soon sh -c '$netctl address ls | grep -c "n2  *n1" | grep 2'; soon move n1"#,
-    )?;
+    run(&lab, "soon listed n2 n1; soon move n1")?;
     wait_holders(&lab, &both, &["n1"])?;
 
-    cut_off_for_a_while(&lab, &both)?;
-    go_on(&lab, &["n2"])?;
-
-    run(&lab, "soon move n1")?;
+    // A standby without tasks leaves the addresses alone, although no holder answers it.
+    lab.partition(Some("n2"), None)?;
+    wait_finding(&lab, "n2", "it reaches no node with tasks")?;
+    go_on(&lab, &["n1"])?;
+    last_call("release")?;
+    lab.clear_faults()?;
+    run(&lab, "soon listed n1 n2")?;
     go_on(&lab, &["n1"])?;
     lab.kill("n1")?;
     lab.unplug("n1")?;
@@ -265,5 +261,105 @@ fn an_address_is_announced_again_with_another_ethernet_address() -> Result<()> {
             lab.namespace("n1")
         ),
     )?;
+    lab.down()
+}
+
+#[test]
+fn a_client_that_only_listens_outlasts_two_holders() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mode = Mode::Cluster { managers: 1 };
+    let lab = Lab::started(Spec {
+        mode,
+        ..Spec::new(&Spec::unique_name("listen"), 3)
+    })?;
+    let (both, mut events) = (lab.underlay().host(50), tempfile::NamedTempFile::new()?);
+    writeln!(events, "first")?;
+    run_in(&lab, &format!(
+        "netctl service create --name feed --constraint node.hostname==n1 --publish {PORT}:{PORT} --stop-grace-period 1s -- \
+            busybox nc -ll -p {PORT} -e tail -f {}
+        for address in {} {}; do netctl address create $address; netctl address move $address n2; done",
+        events.path().display(), both[0], both[1]))?;
+    let mut clients = Vec::new();
+    for address in both {
+        let stream = netns::inside(&lab.namespace("client"), || {
+            TcpStream::connect_timeout(&(address, PORT).into(), TIMEOUT)
+        })??;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        clients.push(BufReader::new(stream).lines());
+    }
+    let mut receive = |text: &str| {
+        clients.iter_mut().try_for_each(|it| {
+            ensure!(
+                it.next()
+                    .transpose()
+                    .with_context(|| format!("read `{text}`"))?
+                    .as_deref()
+                    == Some(text)
+            );
+            Ok(())
+        })
+    };
+    receive("first")?;
+    // To another node, and then to that of the backend.
+    for (from, to) in [("n2", "n3"), ("n3", "n1")] {
+        for address in both {
+            lab.netctl("n1", &["address", "move", &address.to_string(), to])?;
+        }
+        lab.unplug(from)?;
+        writeln!(events, "{to}")?;
+        receive(to)?;
+    }
+    lab.down()
+}
+
+#[test]
+fn an_address_stays_with_the_stronger_side_and_follows_ports_in_host_mode() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mode = Mode::Cluster { managers: 1 };
+    let lab = Lab::started(Spec {
+        mode,
+        ..Spec::new(&Spec::unique_name("sides"), 3)
+    })?;
+    let both = lab.underlay().host(50);
+    let run = |script: &str| run_in(&lab, &format!("V4={} V6={}; {script}", both[0], both[1]));
+    run("netctl service create --name web --mode global --publish 8080:80 sleep 600
+        for address in $V4 $V6; do
+            netctl address create $address --constraint node.hostname!=n2; netctl address move $address n1
+        done")?;
+    // n3 hears no node, while they hear it, and ARP passes.
+    let nft = |rules: &str| command::run_inside(&lab.namespace("n3"), "nft", &[rules]);
+    let deafen = || {
+        nft(
+            "table inet deaf { chain in { type filter hook input priority 0; iifname eth0 meta l4proto { tcp, udp } drop; }; }",
+        )
+    };
+    let heal = || {
+        nft("delete table inet deaf")?;
+        run(
+            r#"soon sh -c '$netctl address ls | grep -c "n1  *n3" | grep 2'
+            soon sh -c '$netctl service ls | grep 3/3'"#,
+        )
+    };
+    deafen()?;
+    wait_finding(&lab, "n3", "in use by the machine")?;
+    wait_holders(&lab, &both, &["n1"])?;
+    heal()?;
+
+    run(
+        "netctl service create --name proxy --constraint node.hostname==n3 --publish published=81,target=80,mode=host sleep 600",
+    )?;
+    wait_holders(&lab, &both, &["n3"])?;
+    run("netctl address move $V4 n1 2>&1 | grep 'no task for 81/tcp'")?;
+
+    // A holder gives way to the majority.
+    deafen()?;
+    wait_holders(&lab, &both, &["n1"])?;
+    run("ip -n $CLIENT address add $V4/32 dev eth0
+        soon sh -c '$netctl address ls --no-trunc | grep \"second holder\"'")?;
+    wait_finding(&lab, "n1", "second holder")?;
     lab.down()
 }

@@ -5,22 +5,29 @@
 
 mod address;
 mod hook;
+mod nodes;
+mod probe;
+mod replies;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use dataplane::floating::{FloatingError, Host};
-use gossip::floating::Claim;
+use dataplane::floating::{FloatingError, Holders, Host};
+use gossip::floating::{Claim, Offer};
 use model::edge::Floating;
 use model::{NodeName, chain};
 use swim::{Cluster, Snapshot};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
+use topology::Topology;
 use tracing::{error, warn};
 
 use self::address::{Address, Round};
+use self::nodes::Nodes;
+use super::answer::DataplaneView;
 
 /// Interval at which interfaces are checked, and leases and announcements are repeated if due.
 const TICK: Duration = Duration::from_millis(500);
@@ -44,6 +51,7 @@ pub(super) async fn run(
     (instance, hook): (String, Option<PathBuf>),
     mut wanted: watch::Receiver<Wanted>,
     mut cluster: watch::Receiver<Option<Cluster>>,
+    view: watch::Receiver<Arc<DataplaneView>>,
 ) {
     let mut holder = match Host::open(&instance) {
         Ok(host) => Holder {
@@ -51,9 +59,13 @@ pub(super) async fn run(
             hook,
             addresses: BTreeMap::new(),
             tick: Instant::now(),
+            offer: None,
+            probed: Arc::default(),
+            holders: watch::Sender::default(),
         },
         Err(error) => return error!(error = chain(&error), "cannot hold floating addresses"),
     };
+    tokio::spawn(replies::run(holder.holders.subscribe(), view.clone()));
     loop {
         let (now, gossip) = (
             wanted.borrow_and_update().clone(),
@@ -61,13 +73,21 @@ pub(super) async fn run(
         );
         let mut snapshots = gossip.as_ref().map(Cluster::snapshots);
         let snapshot = snapshots.as_mut().map(|it| it.borrow_and_update().clone());
-        if let Err(error) = holder.round(&now, snapshot.as_deref()).await {
+        let topology = view.borrow().topology.clone();
+        if let Err(error) = holder
+            .round(
+                &now,
+                gossip.as_ref().zip(snapshot.as_deref()),
+                topology.as_deref(),
+            )
+            .await
+        {
             warn!(error = chain(&error), "cannot update floating addresses");
         }
         if let Some((gossip, snapshot)) = gossip.as_ref().zip(snapshot) {
             holder.publish(gossip, &snapshot, &now.node).await;
         }
-        drop(gossip);
+        drop((gossip, topology));
         sleep(PAUSE).await;
         let is_busy = !now.addresses.is_empty();
         let heard = async { snapshots.as_mut()?.changed().await.ok() };
@@ -75,6 +95,7 @@ pub(super) async fn run(
             changed = wanted.changed() => changed,
             changed = cluster.changed() => changed,
             Some(()) = heard, if is_busy => Ok(()),
+            () = holder.probed.notified() => Ok(()),
             () = sleep_until(holder.tick), if is_busy => Ok(()),
         };
         if changed.is_err() {
@@ -89,6 +110,11 @@ struct Holder {
     addresses: BTreeMap<IpAddr, Address>,
     /// The time of the next look at the host.
     tick: Instant,
+    /// This node's offer as of that look; none before its first topology.
+    offer: Option<Offer>,
+    /// Notified at the end of a probe.
+    probed: Arc<Notify>,
+    holders: watch::Sender<BTreeMap<IpAddr, Holders>>,
 }
 
 impl Holder {
@@ -96,12 +122,14 @@ impl Holder {
     async fn round(
         &mut self,
         wanted: &Wanted,
-        snapshot: Option<&Snapshot>,
+        gossip: Option<(&Cluster, &Snapshot)>,
+        topology: Option<&Topology>,
     ) -> Result<(), FloatingError> {
         let is_tick = Instant::now() >= self.tick;
         if is_tick {
             self.tick = Instant::now() + TICK;
             self.host.observe().await?;
+            self.offer = topology.map(|it| nodes::offer(it, &wanted.node));
         }
         let leased = self.host.leased();
         let removed = self
@@ -114,21 +142,36 @@ impl Holder {
         {
             self.host.release(*address).await?;
         }
-        let Some(snapshot) = snapshot else {
+        let Some((gossip, snapshot)) = gossip else {
             return Ok(());
         };
+        let nodes = Nodes::new((&wanted.node, self.offer.as_ref()), snapshot, topology);
         let mut round = Round {
             host: &mut self.host,
             wanted,
-            snapshot,
+            nodes: &nodes,
+            gossip,
             is_tick,
-            has_probed: false,
+            probed: &self.probed,
+            macs: None,
         };
+        let mut all = BTreeMap::new();
         for (address, spec) in &wanted.addresses {
             let new = || Address::new(*address, leased.contains(address), self.hook.clone());
             let state = self.addresses.entry(*address).or_insert_with(new);
-            state.step(spec, &mut round).await;
+            let peers = nodes.peers(*address);
+            let others = peers
+                .iter()
+                .filter(|it| it.is_alive && it.claim.is_holder());
+            let others = others
+                .map(|it| it.offer.and(nodes.underlay(it.name)))
+                .collect::<Option<_>>();
+            state.step(spec, &mut round, peers).await;
+            let here = round.host.leased_to(*address);
+            all.extend(others.map(|others| (*address, Holders { here, others })));
         }
+        self.holders
+            .send_if_modified(|now| std::mem::replace(now, all) != *now);
         Ok(())
     }
 
@@ -141,12 +184,19 @@ impl Holder {
         let gone = keys
             .filter(|key| Claim::address(key).is_some_and(|it| !self.addresses.contains_key(&it)));
         let mut changes: Vec<_> = gone.map(|key| (key.to_owned(), None)).collect();
-        for (address, state) in &self.addresses {
-            let (key, body) = (Claim::key(*address), state.claim().encode());
-            if table.and_then(|it| it.get(&key)) != Some(&body) {
-                changes.push((key, Some(body)));
-            }
-        }
+        let offer = self
+            .offer
+            .as_ref()
+            .filter(|_| !self.addresses.is_empty())
+            .map(Offer::encode);
+        let claims = self
+            .addresses
+            .iter()
+            .map(|(address, it)| (Claim::key(*address), Some(it.claim().encode())));
+        let records = claims.chain([(Offer::KEY.to_owned(), offer)]);
+        changes.extend(
+            records.filter(|(key, body)| table.and_then(|it| it.get(key)) != body.as_ref()),
+        );
         if !changes.is_empty()
             && let Err(error) = gossip.write(changes).await
         {

@@ -41,7 +41,12 @@ pub(crate) fn announce((index, mac): (u32, Mac), address: IpAddr) -> io::Result<
 }
 
 /// Asks who has an address, without a source that others would cache. Blocks for up to half a second.
-pub(crate) fn probe((index, mac): (u32, Mac), address: IpAddr) -> io::Result<Option<Mac>> {
+/// Answers from `own` do not count: each interface of a node answers ARP for all its addresses.
+pub(crate) fn probe(
+    (index, mac): (u32, Mac),
+    address: IpAddr,
+    own: &[Mac],
+) -> io::Result<Option<Mac>> {
     let (kind, frame) = match address {
         IpAddr::V4(address) => (ARP, arp(mac, Ipv4Addr::UNSPECIFIED, address)),
         IpAddr::V6(address) => {
@@ -59,7 +64,7 @@ pub(crate) fn probe((index, mac): (u32, Mac), address: IpAddr) -> io::Result<Opt
         let sent = Instant::now();
         while sent.elapsed() < PROBE_TIMEOUT {
             let length = recv(&socket, &mut answer, RecvFlags::empty()).map_or(0, |it| it.0);
-            if let Some(owner) = owner(&answer[..length], address) {
+            if let Some(owner) = owner(&answer[..length], address).filter(|it| !own.contains(it)) {
                 return Ok(Some(owner));
             }
         }

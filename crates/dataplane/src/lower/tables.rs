@@ -144,10 +144,7 @@ fn own_addresses(desired: &Desired, facts: &Facts) -> BTreeMap<Address, LinkRef>
     let mut addresses = BTreeMap::new();
     // Many interfaces have the gateway of the default network, and they come and go.
     let bridges = desired.gateways.values().filter_map(|it| it.bridge);
-    for address in bridges
-        .map(IpAddr::V4)
-        .chain(desired.floating.iter().copied())
-    {
+    for address in bridges.map(IpAddr::V4) {
         let link = LinkRef::Named(facts.names.tunnel());
         addresses.insert(Address::from(address), link);
     }
@@ -160,6 +157,13 @@ fn own_addresses(desired: &Desired, facts: &Facts) -> BTreeMap<Address, LinkRef>
         for address in &facts.loopback.addresses {
             addresses.insert(Address::from(*address), LinkRef::Named(name.clone()));
         }
+    }
+    // On their holder too: the programs know them by this interface.
+    for address in &desired.floating {
+        addresses.insert(
+            Address::from(*address),
+            LinkRef::Named(facts.names.tunnel()),
+        );
     }
     addresses
 }

@@ -1,17 +1,18 @@
 //! Floating addresses: managers keep the list, and gossip tells who holds them.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use api::cluster::Reference;
 use api::{AddressMode, AddressSpec, FloatingAddress};
 use control::{Edge, Node, command};
-use gossip::floating::{Claim, Stance};
+use gossip::floating::{Claim, Offer, Stance};
 use swim::Presence;
 use tokio::time::{Instant, sleep};
 
-use crate::ThisNode;
 use crate::refusal::Refusal;
+use crate::{Handle, ThisNode};
 
 /// Time for an address to get its holder.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -25,6 +26,29 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refus
     Ok(all
         .map(|(address, it)| wire(*address, it, &Claims::of(agent, *address)))
         .collect())
+}
+
+/// The addresses without a holder or with a faulty one, for `doctor`. Needs no manager.
+pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
+    let addresses = agent.containers.assigned().get().edge().addresses;
+    let faults = addresses.into_iter().flat_map(|(address, spec)| {
+        let claims = Claims::of(agent, address);
+        let vacancy = claims.holders().next().is_none().then(|| {
+            let notes = wire(address, &control::FloatingAddress::default(), &claims).notes;
+            [
+                vec!["no node that this one hears holds it".to_owned()],
+                notes,
+            ]
+            .concat()
+            .join("; ")
+        });
+        claims
+            .faults(spec.is_on_all)
+            .into_iter()
+            .chain(vacancy)
+            .map(move |it| (address, it))
+    });
+    faults.collect()
 }
 
 pub(crate) async fn create(
@@ -86,9 +110,15 @@ async fn hand_over(
     node: &str,
 ) -> Result<FloatingAddress, Refusal> {
     let manager = agent.manager()?;
-    let term = Claims::of(agent, address)
-        .highest_term
-        .saturating_add(MOVE_LEAD);
+    let before = Claims::of(agent, address);
+    if let Ok(target) = manager.state().find::<Node>(node)
+        && let Some(lack) = before.lack_against_candidates(&target.description.hostname)
+    {
+        return Err(Refusal::Busy(format!(
+            "address {address} would not stay on node {node}: {lack}"
+        )));
+    }
+    let term = before.highest_term.saturating_add(MOVE_LEAD);
     let moving = manager.command(|draft| {
         let node = draft.find::<Node>(node)?.id;
         command::move_address(draft, address, Some((node, term)))
@@ -133,13 +163,15 @@ fn read(text: &str) -> Result<IpAddr, Refusal> {
 struct Claims {
     /// Those of live nodes, by their names.
     alive: Vec<(String, Claim)>,
+    /// The offers of those nodes.
+    offers: BTreeMap<String, Offer>,
     /// Whether every live node has one.
     is_complete: bool,
     highest_term: u64,
 }
 
 impl Claims {
-    fn of(agent: &ThisNode, address: IpAddr) -> Self {
+    fn of(agent: &Handle, address: IpAddr) -> Self {
         let Some(snapshots) = agent
             .cluster
             .borrow()
@@ -172,6 +204,9 @@ impl Claims {
             let presence = snapshot.liveness.get(name).map(|it| it.presence);
             if *name == own || presence == Some(Presence::Alive) {
                 claims.is_complete &= claim.is_some();
+                claims
+                    .offers
+                    .extend(Offer::read(table).map(|it| (name.to_string(), it)));
                 claims.alive.extend(claim.map(|it| (name.to_string(), it)));
             }
         }
@@ -194,6 +229,38 @@ impl Claims {
             .iter()
             .map(|it| &it.1)
             .filter(|it| it.is_holder())
+    }
+
+    /// The ports for which another node would take the address from this one.
+    fn lack_against_candidates(&self, node: &str) -> Option<String> {
+        let has_offers = self
+            .alive
+            .iter()
+            .all(|(name, _)| self.offers.contains_key(name));
+        let own = self.offers.get(node).filter(|_| has_offers)?;
+        let fit = self
+            .alive
+            .iter()
+            .filter(|(_, it)| it.is_holder() || it.stance == Stance::Standby);
+        own.lack(
+            fit.filter_map(|(name, _)| self.offers.get(name))
+                .filter(|it| it.exceeds(own)),
+        )
+    }
+
+    /// Faults of the holders.
+    fn faults(&self, is_on_all: bool) -> Vec<String> {
+        let (mut faults, mut holders) = (Vec::new(), Vec::new());
+        for (node, claim) in &self.alive {
+            if let Stance::Holder(fault) = &claim.stance {
+                holders.push(node.as_str());
+                faults.extend((!fault.is_empty()).then(|| format!("{node}: {fault}")));
+            }
+        }
+        if holders.len() > 1 && !is_on_all {
+            faults.push(format!("several holders: {}", holders.join(", ")));
+        }
+        faults
     }
 
     fn is_hopeless(&self) -> bool {
@@ -224,14 +291,17 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         constraints: stored.constraints.iter().map(ToString::to_string).collect(),
         holders: Vec::new(),
         standbys: Vec::new(),
-        notes: Vec::new(),
+        notes: claims.faults(stored.is_on_all),
     };
     for (node, claim) in &claims.alive {
         match &claim.stance {
-            Stance::Holder(fault) => {
+            Stance::Holder(_) => {
                 wire.holders.push(node.clone());
-                wire.notes
-                    .extend((!fault.is_empty()).then(|| format!("{node}: {fault}")));
+                let lack = claims
+                    .offers
+                    .get(node)
+                    .and_then(|it| it.lack(claims.offers.values()));
+                wire.notes.extend(lack.map(|it| format!("{node}: {it}")));
             }
             Stance::Standby => wire.standbys.push(node.clone()),
             Stance::Unfit(reason) => wire.notes.push(format!("{node}: {reason}")),

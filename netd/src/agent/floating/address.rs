@@ -1,19 +1,25 @@
 //! One floating address on this node: fitness, takeover, lease and announcements.
 
+use std::hash::{BuildHasher as _, RandomState};
+
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dataplane::floating::{Choice, FloatingError, Host, Interface};
-use gossip::floating::{Claim, Peer, Stance, Step};
+use gossip::floating::{Claim, Offer, Peer, Side, Stance, Step};
 use model::edge::Floating;
 use model::{NodeName, chain};
-use swim::{Presence, Snapshot};
+use swim::{Cluster, Presence, Snapshot};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::Wanted;
 use super::hook::Hook;
+use super::nodes::Nodes;
+use super::probe::{self, Pending, Probe, Question};
+use super::{TICK, Wanted};
 
 /// Time in which a node hears of the others' claims before it takes an address that is new to it.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -30,15 +36,36 @@ const ANNOUNCEMENTS: u32 = 5;
 /// Interval of announcements, calls of the hook, and renewals of a long lease.
 const REMINDER: Duration = Duration::from_secs(60);
 
+/// Time for which a holder may lack all ports in host mode.
+const RELIEF: Duration = Duration::from_secs(2);
+/// Time for which it may lack some. It outlasts the restart of a task, since a move resets connections to the others.
+const LATE_RELIEF: Duration = Duration::from_secs(30);
+
 /// The surroundings of a step.
 pub(super) struct Round<'a> {
     pub(super) host: &'a mut Host,
     pub(super) wanted: &'a Wanted,
-    pub(super) snapshot: &'a Snapshot,
+    pub(super) nodes: &'a Nodes<'a>,
+    pub(super) gossip: &'a Cluster,
     /// Whether the host has just been observed.
     pub(super) is_tick: bool,
-    /// Whether a step has probed: that takes long, and delays the others.
-    pub(super) has_probed: bool,
+    /// Starts a round at the end of a probe.
+    pub(super) probed: &'a Arc<Notify>,
+    /// The node's Ethernet addresses, once a probe has needed them.
+    pub(super) macs: Option<Arc<[[u8; 6]]>>,
+}
+
+impl Round<'_> {
+    async fn link(&mut self, interface: &Interface) -> Result<Question, Stance> {
+        let macs = match self.macs.take() {
+            Some(macs) => macs,
+            None => self.host.macs().await.map_err(probe::failed)?.into(),
+        };
+        Ok(Question::Link(
+            interface.clone(),
+            self.macs.insert(macs).clone(),
+        ))
+    }
 }
 
 pub(super) struct Address {
@@ -46,7 +73,7 @@ pub(super) struct Address {
     claim: Claim,
     /// Since when the node knows the address, or has its interface again.
     known_since: Instant,
-    /// Whether it has been without that interface, and may not have heard of a holder since.
+    /// Whether it has been without that interface or a majority, and may not have heard of a holder since.
     was_cut_off: bool,
     /// The last live holder, and the time at which it was seen.
     holder: Option<(NodeName, Claim, Instant)>,
@@ -58,6 +85,16 @@ pub(super) struct Address {
     due: Instant,
     /// The last failure, which keeps the node from the address until `due`.
     setback: Option<Stance>,
+    /// The side on which the node was at the last step.
+    side: Side,
+    /// The probe that runs, and whether this step still wants its answer.
+    probe: Option<(Pending, bool)>,
+    /// The time of a holder's next probe.
+    probe_due: Instant,
+    /// The other machine that has answered the last one.
+    rival: Option<String>,
+    /// Since when the address is due to move because of ports in host mode.
+    relieves_since: Option<Instant>,
     /// The live nodes with a claim, and whether each is a holder. A change calls for announcements.
     company: Vec<(NodeName, bool)>,
     /// Index and Ethernet address of the interface, likewise.
@@ -88,6 +125,11 @@ impl Address {
             interface: None,
             due: now,
             setback: None,
+            side: Side::Stronger,
+            probe: None,
+            probe_due: now,
+            rival: None,
+            relieves_since: None,
             company: Vec::new(),
             ethernet: None,
             announcements: 0,
@@ -104,9 +146,24 @@ impl Address {
         self.hook.iter().for_each(Hook::release);
     }
 
-    pub(super) async fn step(&mut self, spec: &Floating, round: &mut Round<'_>) {
-        let mut peers = peers(round.snapshot, &round.wanted.node, self.address);
-        self.remember_holder(round.snapshot, &mut peers);
+    pub(super) async fn step<'a>(
+        &mut self,
+        spec: &Floating,
+        round: &mut Round<'a>,
+        mut peers: Vec<Peer<'a>>,
+    ) {
+        self.remember_holder(round.nodes.snapshot, &mut peers);
+        self.probe
+            .take_if(|(_, is_wanted)| !std::mem::take(is_wanted));
+        let before = std::mem::replace(&mut self.side, round.nodes.side);
+        if before != self.side {
+            (self.setback, self.probe) = (None, None);
+            // Nodes return one after the other, and the holder may be the last.
+            self.was_cut_off |= before != Side::Stronger && !self.claim.is_holder();
+            if before == Side::Idle {
+                self.known_since = Instant::now();
+            }
+        }
         let was_holder = self.claim.is_holder();
         let stance = match self.decide(spec, round, &peers).await {
             Ok((interface, term)) => self.hold((&interface, term), spec, round, &peers).await,
@@ -114,6 +171,7 @@ impl Address {
         };
         if !matches!(stance, Stance::Holder(_)) {
             self.claim.term = self.claim.highest_term(&peers);
+            self.rival = None;
             self.release_hook();
             if let Err(error) = round.host.release(self.address).await {
                 warn!(address = %self.address, error = chain(&error), "cannot release a floating address");
@@ -145,6 +203,7 @@ impl Address {
                 name,
                 is_alive: liveness.presence == Presence::Alive,
                 claim: claim.clone(),
+                offer: None,
             });
         }
     }
@@ -181,27 +240,153 @@ impl Address {
         }
         self.setback = None;
         if spec.is_on_all {
-            return Ok((interface, 1));
+            return self
+                .share(round.nodes.offer, peers)
+                .map(|()| (interface, 1));
         }
-        match self
+        let term = self.elect(spec, &interface, round, peers).await?;
+        Ok((interface, term))
+    }
+
+    /// The term with which a fit node holds the address, or else its stance.
+    async fn elect(
+        &mut self,
+        spec: &Floating,
+        interface: &Interface,
+        round: &mut Round<'_>,
+        peers: &[Peer<'_>],
+    ) -> Result<u64, Stance> {
+        let (node, nodes) = (&round.wanted.node, round.nodes);
+        let step = self
             .claim
-            .step((&round.wanted.node, self.address), spec.move_term, peers)
-        {
-            Step::Keep => Ok((interface, self.claim.term)),
-            Step::Take(term) if is_holder || (is_warm && !self.was_cut_off) => {
-                Ok((interface, term))
+            .step((node, self.address), nodes.offer, spec.move_term, peers);
+        let relieves_since = self.relieves_since.take();
+        match step {
+            Step::Keep => {
+                self.look_for_rival(interface, round, peers).await?;
+                Ok(self.claim.term)
             }
-            Step::Take(term) | Step::Probe(term)
-                if is_warm
-                    && !is_forgotten(round, peers)
-                    && !std::mem::replace(&mut round.has_probed, true) =>
-            {
-                self.probe(&interface).await?;
-                self.was_cut_off = false;
-                Ok((interface, term))
+            Step::Take(term) if self.claim.is_holder() => Ok(term),
+            _ if self.known_since.elapsed() < WARM_UP => Err(Stance::Standby),
+            Step::Relieve(term) => {
+                let since = self
+                    .relieves_since
+                    .insert(relieves_since.unwrap_or_else(Instant::now));
+                holders_offers(peers)
+                    .all(|it| since.elapsed() >= relief_delay(it))
+                    .then_some(term)
+                    .ok_or(Stance::Standby)
             }
-            Step::Take(_) | Step::Probe(_) | Step::Wait => Err(Stance::Standby),
+            Step::Take(term) if !self.was_cut_off && term == spec.move_term => Ok(term),
+            Step::Take(term) | Step::Probe(term) => {
+                let is_new = matches!(step, Step::Probe(_));
+                if (is_new || self.was_cut_off) && is_forgotten(round, peers) {
+                    return Err(Stance::Standby);
+                }
+                self.check_takeover(is_new, interface, round)
+                    .await
+                    .map(|()| term)
+            }
+            Step::Wait => Err(Stance::Standby),
         }
+    }
+
+    /// With `--mode all`, leaves the address if at least half of the nodes hold it with more ports.
+    fn share(&mut self, offer: Option<&Offer>, peers: &[Peer<'_>]) -> Result<(), Stance> {
+        let since = self.relieves_since.take().unwrap_or_else(Instant::now);
+        let Some(own) = offer else { return Ok(()) };
+        let (better, others): (Vec<_>, Vec<_>) =
+            holders_offers(peers).partition(|it| it.exceeds(own));
+        if better.len() <= others.len() {
+            return Ok(());
+        }
+        self.relieves_since = Some(since);
+        let lack = own
+            .lack(better)
+            .filter(|_| !self.claim.is_holder() || since.elapsed() >= relief_delay(own));
+        lack.map_or(Ok(()), |it| Err(Stance::Unfit(it)))
+    }
+
+    /// Succeeds once a probe has shown that the node may take an address without a live holder.
+    async fn check_takeover(
+        &mut self,
+        is_new: bool,
+        interface: &Interface,
+        round: &mut Round<'_>,
+    ) -> Result<(), Stance> {
+        if self.probe.is_none() {
+            let is_stronger = self.side == Side::Stronger;
+            let owner = match &self.hook {
+                Some(_) => (!is_stronger).then_some(Question::Ping),
+                None if is_stronger && !is_new && !self.was_cut_off => None,
+                None => Some(round.link(interface).await?),
+            };
+            // The kernel of a node without netd still serves its tasks.
+            let needed = (self.side == Side::Idle).then(|| round.nodes.with_tasks());
+            self.start(
+                Probe {
+                    witnesses: Some(round.gossip.clone()),
+                    needed,
+                    owner,
+                },
+                round,
+            );
+        }
+        // The last reason stands meanwhile, so that other standbys do not wait.
+        let answer = self.answer().ok_or_else(|| self.claim.stance.clone())?;
+        if let Err(stance) = &answer {
+            // The lease of a holder without netd ends at any moment.
+            (self.setback, self.due) = (
+                Some(stance.clone()),
+                Instant::now() + if is_new { RETRY } else { TICK },
+            );
+        }
+        self.was_cut_off &= answer.is_err();
+        answer
+    }
+
+    /// While a node is out of gossip's reach, a holder asks the link for a second one. Only the stronger side then stays.
+    async fn look_for_rival(
+        &mut self,
+        interface: &Interface,
+        round: &mut Round<'_>,
+        peers: &[Peer<'_>],
+    ) -> Result<(), Stance> {
+        if self.hook.is_some() || !round.nodes.has_lost() {
+            self.rival = None;
+            return Ok(());
+        }
+        if Instant::now() < self.probe_due {
+            return Ok(());
+        }
+        if self.probe.is_none() {
+            let owner = round.link(interface).await.ok();
+            self.start(
+                Probe {
+                    owner,
+                    ..Probe::default()
+                },
+                round,
+            );
+        }
+        let rival = match self.answer() {
+            None => return Ok(()),
+            Some(Err(Stance::Conflict(machine))) => Some(machine),
+            Some(_) => None,
+        };
+        self.probe_due = Instant::now() + RETRY;
+        let is_stronger = round.nodes.side == Side::Stronger;
+        // A node without an offer takes addresses without asking.
+        let yields = !is_stronger && peers.iter().all(|it| it.offer.is_some());
+        if let Some(machine) = rival.as_ref().filter(|_| yields) {
+            return Err(self.fail(Stance::Conflict(machine.clone())));
+        }
+        // Another holder may answer clients without being heard here.
+        if is_stronger || (self.rival.is_some() && rival.is_none()) {
+            self.announcements = self.announcements.max(1);
+        }
+        self.rival = rival;
+        Ok(())
     }
 
     async fn interface(&mut self, spec: &Floating, round: &Round<'_>) -> Result<Interface, String> {
@@ -225,27 +410,22 @@ impl Address {
             .clone()
     }
 
-    /// Refuses an address that another machine answers for. Not with a hook: clouds answer for all addresses.
-    async fn probe(&mut self, interface: &Interface) -> Result<(), Stance> {
-        if self.hook.is_some() {
-            return Ok(());
-        }
-        let (interface, address) = (interface.clone(), self.address);
-        let probed = tokio::task::spawn_blocking(move || interface.probe(address)).await;
-        Err(
-            self.fail(match probed.unwrap_or_else(|error| Err(error.into())) {
-                Ok(None) => return Ok(()),
-                Ok(Some(mac)) => Stance::Conflict(format!(
-                    "the machine with the MAC address {}",
-                    dataplane::mac_text(mac)
-                )),
-                Err(error) => Stance::Unfit(format!("ask the neighbours: {error}")),
-            }),
-        )
+    fn start(&mut self, probe: Probe, round: &Round<'_>) {
+        self.probe = Some((probe.start(self.address, round.probed.clone()), true));
+    }
+
+    /// The answer of the probe, once that is there.
+    fn answer(&mut self) -> Option<Result<(), Stance>> {
+        let (pending, is_wanted) = self.probe.as_mut()?;
+        let answer = pending.try_recv().ok();
+        *is_wanted = answer.is_none();
+        answer
     }
 
     fn fail(&mut self, stance: Stance) -> Stance {
-        self.due = Instant::now() + RETRY;
+        // Two nodes that gave way to each other must not return together.
+        let jitter = Duration::from_millis(RandomState::new().hash_one(self.address) % 1500);
+        self.due = Instant::now() + RETRY + jitter;
         self.setback.insert(stance).clone()
     }
 
@@ -275,13 +455,13 @@ impl Address {
             (self.lease, self.due) = (lease, now + renewal);
         }
         self.claim.term = term;
-        let company = alive()
-            .map(|it| (it.name.clone(), it.claim.is_holder()))
-            .collect();
+        let company = Vec::from_iter(alive().map(|it| (it.name.clone(), it.claim.is_holder())));
+        // The other side may have taken over.
+        let has_lost = self.side != Side::Stronger && company.len() < self.company.len();
         let has_changed = is_new
-            | (std::mem::replace(&mut self.company, company) != self.company)
+            | (std::mem::replace(&mut self.company, company) != self.company && !has_lost)
             | (std::mem::replace(&mut self.ethernet, interface.ethernet()) != self.ethernet);
-        if has_changed || now - self.announced >= REMINDER {
+        if has_changed || (now - self.announced >= REMINDER && self.side != Side::Idle) {
             (self.announcements, self.announced) = (ANNOUNCEMENTS, now);
         }
         // After a restart another node may have taken over.
@@ -302,13 +482,24 @@ impl Address {
                 return Stance::Holder(format!("announce the address: {error}"));
             }
         }
-        Stance::Holder(self.hook.as_ref().map(Hook::fault).unwrap_or_default())
+        let rival = self
+            .rival
+            .as_ref()
+            .map(|it| format!("second holder: {it} answers for the address too"));
+        Stance::Holder(
+            self.hook
+                .as_ref()
+                .map(Hook::fault)
+                .or(rival)
+                .unwrap_or_default(),
+        )
     }
 }
 
 /// Whether other nodes live and none knows the address: it may have been removed while this node was away.
 fn is_forgotten(round: &Round<'_>, peers: &[Peer<'_>]) -> bool {
     let mut others = round
+        .nodes
         .snapshot
         .liveness
         .iter()
@@ -316,18 +507,18 @@ fn is_forgotten(round: &Round<'_>, peers: &[Peer<'_>]) -> bool {
     others.any(|(_, it)| it.presence == Presence::Alive) && !peers.iter().any(|it| it.is_alive)
 }
 
-fn peers<'a>(snapshot: &'a Snapshot, node: &NodeName, address: IpAddr) -> Vec<Peer<'a>> {
-    let key = Claim::key(address);
-    let others = snapshot.tables.iter().filter(|(name, _)| *name != node);
-    let peers = others.filter_map(|(name, table)| {
-        Some(Peer {
-            name,
-            is_alive: snapshot
-                .liveness
-                .get(name)
-                .is_some_and(|it| it.presence == Presence::Alive),
-            claim: Claim::read(table, &key)?,
-        })
-    });
-    peers.collect()
+/// The time for which a holder with this offer may lack ports.
+fn relief_delay(offer: &Offer) -> Duration {
+    if offer.host_ports.is_empty() {
+        RELIEF
+    } else {
+        LATE_RELIEF
+    }
+}
+
+fn holders_offers<'a>(peers: &[Peer<'a>]) -> impl Iterator<Item = &'a Offer> {
+    peers
+        .iter()
+        .filter(|it| it.is_alive && it.claim.is_holder())
+        .filter_map(|it| it.offer)
 }

@@ -22,6 +22,7 @@ impl NodeAgent {
             settings,
             self.floating.subscribe(),
             self.cluster(),
+            self.views(),
         ));
     }
 

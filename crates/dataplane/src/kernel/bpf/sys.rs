@@ -113,9 +113,22 @@ pub(super) fn lookup(map: BorrowedFd<'_>, key: &[u8], value: &mut [u8]) -> io::R
     unsafe { call(Command::LookupElement, &mut attributes) }.map(drop)
 }
 
-/// Creates or overwrites one element.
-pub(super) fn update(map: BorrowedFd<'_>, key: &[u8], value: &[u8]) -> io::Result<()> {
+/// `BPF_ANY` and `BPF_EXIST`.
+#[derive(Clone, Copy)]
+pub(super) enum Update {
+    Any = 0,
+    Existing = 2,
+}
+
+/// Writes one element.
+pub(super) fn update(
+    map: BorrowedFd<'_>,
+    key: &[u8],
+    value: &[u8],
+    mode: Update,
+) -> io::Result<()> {
     let mut attributes = ElementAttributes {
+        flags: mode as u64,
         map_fd: number(map),
         key: address(key),
         value: address(value),

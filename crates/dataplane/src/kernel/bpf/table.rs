@@ -104,7 +104,22 @@ impl<K: Plain, V: Plain> Table<K, V> {
     }
 
     pub(crate) fn put(&self, key: &K, value: &V) -> Result<(), TableError> {
-        sys::update(self.fd.as_fd(), bytes(key), bytes(value)).map_err(|it| self.unwritten(it))
+        sys::update(self.fd.as_fd(), bytes(key), bytes(value), sys::Update::Any)
+            .map_err(|it| self.unwritten(it))
+    }
+
+    /// Overwrites one element; returns whether it existed.
+    pub(crate) fn replace(&self, key: &K, value: &V) -> Result<bool, TableError> {
+        match sys::update(
+            self.fd.as_fd(),
+            bytes(key),
+            bytes(value),
+            sys::Update::Existing,
+        ) {
+            Ok(()) => Ok(true),
+            Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok(false),
+            Err(source) => Err(self.unwritten(source)),
+        }
     }
 
     /// Removes one element; returns whether it existed.
