@@ -10,6 +10,7 @@
 mod archive;
 pub mod body;
 mod build;
+pub mod ignore;
 #[macro_use]
 pub mod cluster;
 mod access;

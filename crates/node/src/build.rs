@@ -1,7 +1,7 @@
 //! Builds of images, by buildah.
 //!
 //! buildah reaches no registry. netd finds or pulls the images that a Dockerfile names, copies them into buildah's storage, and
-//! replaces their names by IDs (`dockerfile`). The result is loaded into the node's store.
+//! translates the instructions (`dockerfile`). The result is loaded into the node's store.
 //!
 //! | in the state directory | content |
 //! |---|---|
@@ -11,16 +11,20 @@
 
 mod base;
 mod buildah;
+mod context;
 mod dockerfile;
+mod settings;
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use api::{Archive, BuildEvent, BuildSpec, Feeder};
 use http_body_util::BodyExt as _;
-use images::{Credentials, Image, Name, Platform, Tree};
+use images::{Credentials, Image, Name, Platform};
 use runtime::{NoRuntime, OciRuntime};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
@@ -29,7 +33,11 @@ use tracing::warn;
 use crate::host::random;
 use crate::images::Images;
 use buildah::Buildah;
-use dockerfile::Dockerfile;
+use context::Context;
+use dockerfile::{Base, Dockerfile, Translation, Translator};
+
+pub use buildah::{Version, installed};
+pub use dockerfile::BadDockerfile;
 
 const DIRECTORY: &str = "build";
 const CACHE: &str = "cache";
@@ -40,8 +48,9 @@ const DOCKERFILE: &str = "Dockerfile";
 const ARCHIVE: &str = "archive.tar";
 const BASE: &str = "base";
 const RESULT: &str = "id";
-/// Maximum length of a Dockerfile in bytes.
-const MAX_DOCKERFILE: u64 = 16 << 20;
+/// The cache may take this part of its file system, and at least [`MIN_CACHE_BYTES`].
+const CACHE_DIVISOR: u64 = 10;
+const MIN_CACHE_BYTES: u64 = 2 << 30;
 
 /// The reason why a build has no result. The node's images keep their names.
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +58,12 @@ pub enum BuildError {
     /// The program is not installed.
     #[error("this node has no buildah, which builds images: apt install buildah")]
     NoBuildah,
+    /// It has this version.
+    #[error("this node has buildah {0}, and builds need {oldest} or later", oldest = Version::OLDEST)]
+    OldBuildah(String),
+    /// An instruction is malformed, or cannot be built here.
+    #[error(transparent)]
+    Dockerfile(#[from] BadDockerfile),
     /// `RUN` needs one.
     #[error(transparent)]
     NoRuntime(#[from] NoRuntime),
@@ -106,6 +121,7 @@ pub struct Build {
     spec: BuildSpec,
     tags: Vec<Name>,
     dockerfile: Dockerfile,
+    context: Context,
     /// Options of `buildah build`.
     options: Vec<String>,
     buildah: Buildah,
@@ -117,7 +133,8 @@ pub struct Build {
 #[derive(Debug)]
 struct Work {
     path: PathBuf,
-    _lock: File,
+    parent: PathBuf,
+    lock: File,
 }
 
 impl Builder {
@@ -153,9 +170,11 @@ impl Builder {
                 .collect::<Result<_, _>>()?;
             spec.platform.as_deref().map_or(Ok(()), check_platform)?;
             work.extract().map_err(BuildError::Context)?;
-            let text = work.dockerfile(spec.dockerfile.as_deref())?;
+            let context = Context::open(&work.path)?;
+            let text = context.take_dockerfile(spec.dockerfile.as_deref())?;
             Ok(Build {
                 dockerfile: Dockerfile::parse(&text, &spec)?,
+                context,
                 spec,
                 tags,
                 options,
@@ -194,31 +213,50 @@ impl Build {
         self,
         output: &Feeder<BuildEvent>,
     ) -> Result<(Image, Vec<String>), BuildError> {
-        let built = self.build(output).await;
         let names = self.tags.iter().map(Name::short).collect();
-        spawn_blocking(move || drop(self))
-            .await
-            .map_err(io::Error::other)?;
+        let build = Arc::new(self);
+        let built = build.build(output).await;
+        let limited = blocking(move || {
+            let disk = rustix::fs::fstatvfs(&build.work.lock).map_err(io::Error::from)?;
+            Ok(build.work.limit_cache(
+                (disk.f_blocks * disk.f_frsize / CACHE_DIVISOR).max(MIN_CACHE_BYTES),
+            )?)
+        });
+        match limited.await {
+            Ok(true) => {
+                output.offer(BuildEvent::Output(
+                    "The build cache was over its limit, and is emptied\n".to_owned(),
+                ));
+            }
+            Ok(false) => {}
+            Err(error) => warn!(%error, "cannot limit the build cache"),
+        }
         Ok((built?, names))
     }
 
-    async fn build(&self, output: &Feeder<BuildEvent>) -> Result<Image, BuildError> {
-        let mut ids = Vec::new();
+    async fn build(self: &Arc<Self>, output: &Feeder<BuildEvent>) -> Result<Image, BuildError> {
+        let (mut ids, mut bases) = (Vec::new(), BTreeMap::new());
         for name in self.dockerfile.images() {
             let image = tokio::select! {
                 image = self.base(name, output) => image?,
                 () = output.closed() => return Err(BuildError::Cancelled),
             };
-            ids.push((name, self.copy(image).await?));
+            let (config, id) = (image.config.clone(), self.copy(image).await?);
+            ids.push((name, id.clone()));
+            bases.insert(name.to_owned(), Base { id, config });
         }
-        fs::write(self.work.path.join(DOCKERFILE), self.dockerfile.with(&ids))?;
-        self.buildah.build(&self.options, &ids, output).await?;
+        let build = self.clone();
+        let translation = blocking(move || build.translate(&bases)).await?;
+        self.buildah
+            .build(&self.options, &translation.arguments, &ids, output)
+            .await?;
 
         let id = fs::read_to_string(self.work.path.join(RESULT))?;
         let archive = self.work.path.join(ARCHIVE);
         self.buildah.export(id.trim(), self.tags.first()).await?;
         let (store, tags) = (self.images.store()?, self.tags.clone());
         blocking(move || {
+            translation.settings.amend(&archive)?;
             let loaded = store.load(File::open(archive)?)?.pop();
             let (_, image) = loaded.ok_or(images::Error::NotFound(id))?;
             for tag in tags.iter().skip(1) {
@@ -227,6 +265,20 @@ impl Build {
             Ok(image)
         })
         .await
+    }
+
+    /// Writes buildah's Dockerfile.
+    fn translate(&self, bases: &BTreeMap<String, Base>) -> Result<Translation, BuildError> {
+        let translator = Translator {
+            file: &self.dockerfile,
+            spec: &self.spec,
+            bases,
+            context: &self.context,
+            version: self.buildah.version,
+        };
+        let translation = translator.translate()?;
+        fs::write(self.work.path.join(DOCKERFILE), &translation.text)?;
+        Ok(translation)
     }
 
     /// Finds an image on the node or in the cluster, or pulls it.
@@ -273,7 +325,21 @@ impl Work {
         let path = parent.join(WORK).join(format!("{:032x}", random()));
         fs::create_dir_all(&path)?;
         fs::create_dir_all(parent.join(CACHE))?;
-        Ok(Self { path, _lock: lock })
+        Ok(Self {
+            path,
+            parent: parent.to_owned(),
+            lock,
+        })
+    }
+
+    /// Ends the use of the cache, and empties it if it is too large and no other build runs; returns whether it has.
+    fn limit_cache(&self, bytes: u64) -> io::Result<bool> {
+        let cache = self.parent.join(CACHE);
+        let is_over = size(&cache) > bytes && self.lock.try_lock().is_ok();
+        if is_over {
+            mounts::remove_tree(&cache)?;
+        }
+        Ok(is_over)
     }
 
     /// Extracts the context, with the limits that layers have.
@@ -282,25 +348,6 @@ impl Work {
         let extracted = images::extract_archive(File::open(&file)?, &self.path.join(CONTEXT));
         extracted.map_err(|error| io::Error::other(model::chain(&error)))?;
         fs::remove_file(file)
-    }
-
-    fn dockerfile(&self, path: Option<&str>) -> Result<String, BuildError> {
-        let context = Tree::open(&self.path.join(CONTEXT))?;
-        let file = match context.read(Path::new(path.unwrap_or(DOCKERFILE))) {
-            Err(error) if path.is_none_or(|it| it == DOCKERFILE) => {
-                context.read(Path::new("dockerfile")).map_err(|_| error)
-            }
-            file => file,
-        };
-        let missing =
-            |error| BuildError::NoDockerfile(path.unwrap_or(DOCKERFILE).to_owned(), error);
-        let file = file.map_err(missing)?;
-        if file.metadata()?.len() > MAX_DOCKERFILE {
-            return Err(BuildError::Context(ErrorKind::FileTooLarge.into()));
-        }
-        let mut text = Vec::new();
-        (&file).read_to_end(&mut text)?;
-        Ok(String::from_utf8_lossy(&text).into_owned())
     }
 }
 
@@ -368,4 +415,21 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BuildError> + Send + 'static,
 ) -> Result<T, BuildError> {
     spawn_blocking(work).await.map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_build_empties_a_cache_that_is_too_large() {
+        let directory = tempfile::tempdir().unwrap();
+        let [first, last] = [(); 2].map(|()| Work::create(directory.path()).unwrap());
+        let layer = directory.path().join(CACHE).join("layer");
+        fs::write(&layer, [1; 8192]).unwrap();
+        assert!(!first.limit_cache(100).unwrap());
+        drop(first);
+        assert!(!last.limit_cache(1 << 20).unwrap() && layer.exists());
+        assert!(last.limit_cache(100).unwrap() && !layer.exists());
+    }
 }

@@ -54,10 +54,12 @@ fn refusal(error: BuildError) -> Refusal {
         BuildError::Busy => Refusal::InUse(text),
         BuildError::Context(_)
         | BuildError::NoDockerfile(..)
+        | BuildError::Dockerfile(_)
         | BuildError::Invalid { .. }
         | BuildError::Platform { .. } => Refusal::Unusable(text),
         BuildError::Image(error) => error.into(),
         BuildError::NoBuildah
+        | BuildError::OldBuildah(_)
         | BuildError::NoRuntime(_)
         | BuildError::Buildah(_)
         | BuildError::Cancelled

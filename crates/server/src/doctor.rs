@@ -14,9 +14,15 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
     let subject = agent.live.subject().await?;
     let checks = tokio::task::spawn_blocking({
         let agent = agent.clone();
-        move || (dataplane::run_checks(&subject), containers(&agent))
+        move || {
+            (
+                dataplane::run_checks(&subject),
+                containers(&agent),
+                builds(),
+            )
+        }
     });
-    let (found, containers) = checks.await.map_err(|_| Unanswered::Stopping)?;
+    let (found, containers, builds) = checks.await.map_err(|_| Unanswered::Stopping)?;
     let names = Names::new(state.topology.as_deref());
     let membership = status::membership(agent);
     let store = status::store(agent).map(|it| Finding {
@@ -28,6 +34,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
         .chain(membership.map(|it| failed(&it.code, "", it.message, it.needed)))
         .chain(store)
         .chain([containers])
+        .chain(builds)
         .chain(stuck_volumes(agent))
         .chain(contested_volumes(agent))
         .chain(floating_addresses(agent))
@@ -185,6 +192,18 @@ fn own(state: &agent::State) -> Vec<Finding> {
         });
     }
     findings
+}
+
+/// A node needs no buildah, but one that it has should work.
+fn builds() -> Option<Finding> {
+    let error = node::build::installed()
+        .err()
+        .filter(|it| !matches!(it, node::build::BuildError::NoBuildah))?;
+    let advice = "upgrade it, or build with `docker buildx build --load`".to_owned();
+    Some(Finding {
+        verdict: Verdict::Warn,
+        ..failed("builds", "", error.to_string(), advice)
+    })
 }
 
 /// Which program starts containers.

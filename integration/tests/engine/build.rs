@@ -44,3 +44,92 @@ fn images_are_built_from_those_of_the_node() -> Result<()> {
     ensure!(output == expected, "{output}");
     lab.down()
 }
+
+#[test]
+fn todays_dockerfiles_give_dockers_image_after_each_change() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    if command::run("buildah", &["--version"]).is_err() {
+        report_skip("needs buildah");
+        return Ok(());
+    }
+    let lab = nodes("rebuild", 1)?;
+    std::fs::write(lab.file("base"), include_str!("build/base.Dockerfile"))?;
+    std::fs::write(lab.file("app"), include_str!("build/app.Dockerfile"))?;
+    run(
+        &lab,
+        r"docker load -q -i web.tar; mkdir -p context/docs; touch context/docs/needed context/docs/other
+        printf 'docs\n! docs/needed\n' >context/.dockerignore
+        DOCKER_BUILDKIT=0 docker build -t base - <base >&2",
+    )?;
+    let build = |word: &str| {
+        run(
+            &lab,
+            &format!(
+                r#"echo {word} >context/main
+        DOCKER_BUILDKIT=0 docker build -q -t app -f app --build-arg VERSION=x{word} --build-arg "LINES=$(seq 2)" --label 'a=$PATH' context"#
+            ),
+        )
+    };
+    let mut id = String::new();
+    for word in ["old", "new"] {
+        id = build(word)?;
+        let output = run(
+            &lab,
+            r#"
+            docker run --rm app sh -c 'cd /out; cat mounted written copied staged plain quoted script input /data/seed /inherited/seed
+                printf "%s\n" "$TEXT" "$LINES"; stat -c "%n %u %a" copied plain /data "/my work" /tmp; find /src -type f | sort'
+            docker inspect -f '{{.Config.Labels.a}} {{json .Config.Volumes}} {{len .Config.OnBuild}}' app
+            curl -s --unix-socket n1.sock http://localhost/images/app/json | grep -o -m1 '"StartInterval":[0-9]*' | head -1"#,
+        )?;
+        let expected = format!(
+            r#"{word}
+{word}
+{word}
+{word}
+"v {word}"
+$VERSION
+/my work
+v {word}
+yes
+yes
+$a "b" \
+1
+2
+copied 1000 640
+plain 0 644
+/data 1000 755
+/my work 1000 755
+/tmp 0 1777
+/src/docs/needed
+/src/main
+$PATH {{"/data":{{}},"/inherited":{{}}}} 0
+"StartInterval":1000000000
+"#
+        );
+        ensure!(output == expected, "{output}");
+    }
+    ensure!(build("new")? == id, "the cache was not used");
+    for (line, refusal) in [
+        (
+            "RUN --security=insecure true",
+            "RUN: --security=insecure needs BuildKit",
+        ),
+        ("COPY --lnk a b", "COPY: unknown flag --lnk"),
+        ("ECHO a", "ECHO: unknown instruction"),
+        ("RUN <<END", "RUN: expected the end of the here-document"),
+    ] {
+        let output = run(
+            &lab,
+            &format!(
+                r"! printf 'FROM web:1\nRUN true\n{line}\n' | DOCKER_BUILDKIT=0 docker build - 2>&1"
+            ),
+        )?;
+        ensure!(
+            output.contains(&format!("line 3: {refusal}")) && !output.contains("STEP"),
+            "{output}"
+        );
+    }
+    lab.down()
+}

@@ -7,6 +7,8 @@ use std::{fs, io};
 use images::{Digest, Image, Store};
 use serde_json::{Value, json};
 
+use super::settings::Settings;
+
 /// buildah keeps `HEALTHCHECK`, `ONBUILD` and `SHELL` of a base image only if that has Docker's media types.
 const MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
 const CONFIG: &str = "application/vnd.docker.container.image.v1+json";
@@ -18,12 +20,18 @@ pub(super) fn describe(store: &Store, image: &Image, directory: &Path) -> io::Re
     mounts::remove_tree(directory)?;
     fs::create_dir(directory)?;
     let mut config = fs::read(store.blob(&image.id))?;
+    let original: serde_json::Map<String, Value> = serde_json::from_slice(&config)?;
+    let mut fields = original.clone();
+    if let Some(Value::Object(settings)) = fields.get_mut("config") {
+        settings.retain(|name, it| it.is_null() || !Settings::WITHHELD.contains(&name.as_str()));
+    }
     // buildah refuses a history without one step for each layer.
     if image.history.iter().filter(|it| !it.empty_layer).count() != image.layers.len() {
-        let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(&config)?;
         // Without a time in each step, it never finds the steps of a build in its cache.
         let steps = vec![json!({"created": "1970-01-01T00:00:00Z"}); image.layers.len()];
         fields.insert("history".to_owned(), steps.into());
+    }
+    if fields != original {
         config = serde_json::to_vec(&fields)?;
     }
     let id = Digest::of(&config);

@@ -1,25 +1,29 @@
 //! The command line of buildah, 1.28 or later. A value of a client is always the rest of an argument `--option=`.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
-use std::{env, mem};
+use std::{env, fmt, mem};
 
 use api::{BuildEvent, BuildSpec, Feeder};
 use images::Name;
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process_group};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::unix::pipe;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::context::{GENERATED, IGNORED};
 use super::{ARCHIVE, BASE, BuildError, CONTEXT, DOCKERFILE, RESULT, invalid};
 
 /// Programs of util-linux that start buildah. It dies with netd and does not inherit its protection from the OOM killer. In
 /// PID and mount namespaces of its own, its processes and mounts end with it.
 const LAUNCHER: &str = "--pdeathsig=KILL choom -n 0 -- unshare --pid --kill-child --mount-proc";
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// Of netd and of an image, if they have none.
+pub(super) const DEFAULT_PATH: &str =
+    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Time for a cancelled buildah to remove its container and control groups.
 const GRACE: Duration = Duration::from_secs(3);
 /// Maximum bytes of output in one event.
@@ -29,22 +33,71 @@ const MAX_LINE: u64 = 64 << 10;
 #[derive(Debug)]
 pub(super) struct Buildah {
     program: PathBuf,
+    pub(super) version: Version,
     cache: PathBuf,
     work: PathBuf,
 }
 
+/// Major and minor number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version(pub(super) u32, pub(super) u32);
+
+impl Version {
+    /// That of Debian 12.
+    pub(super) const OLDEST: Self = Self(1, 28);
+
+    /// Reads `buildah version 1.28.2 (…)`.
+    fn supported(text: &str) -> Result<Self, BuildError> {
+        let word = text
+            .split_whitespace()
+            .nth(2)
+            .unwrap_or("of an unknown version");
+        let mut numbers = word.split('.').map_while(|it| it.parse().ok());
+        let version = numbers
+            .next()
+            .zip(numbers.next())
+            .map(|it| Self(it.0, it.1));
+        version
+            .filter(|it| *it >= Self::OLDEST)
+            .ok_or_else(|| BuildError::OldBuildah(word.to_owned()))
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.0, self.1)
+    }
+}
+
+/// The installed buildah. Blocks.
+///
+/// # Errors
+/// When there is none, or it is too old.
+pub fn installed() -> Result<(PathBuf, Version), BuildError> {
+    let path = search_path();
+    let mut programs = env::split_paths(&path).map(|it| it.join("buildah"));
+    let program = programs
+        .find(|it| it.is_file())
+        .ok_or(BuildError::NoBuildah)?;
+    let output = std::process::Command::new(&program)
+        .arg("--version")
+        .output()?;
+    Ok((
+        program,
+        Version::supported(&String::from_utf8_lossy(&output.stdout))?,
+    ))
+}
+
 fn search_path() -> std::ffi::OsString {
-    env::var_os("PATH").unwrap_or_else(|| PATH.into())
+    env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into())
 }
 
 impl Buildah {
     pub(super) fn find(cache: &Path, work: &Path) -> Result<Self, BuildError> {
-        let path = search_path();
-        let mut programs = env::split_paths(&path).map(|it| it.join("buildah"));
+        let (program, version) = installed()?;
         Ok(Self {
-            program: programs
-                .find(|it| it.is_file())
-                .ok_or(BuildError::NoBuildah)?,
+            program,
+            version,
             cache: cache.to_owned(),
             work: work.to_owned(),
         })
@@ -72,12 +125,23 @@ impl Buildah {
     pub(super) async fn build(
         &self,
         options: &[String],
+        arguments: &BTreeMap<String, String>,
         ids: &[(&str, String)],
         output: &Feeder<BuildEvent>,
     ) -> Result<(), BuildError> {
         let (reader, writer) = io::pipe()?;
         let mut command = self.command();
         command.arg("build").args(options);
+        command.args(
+            arguments
+                .iter()
+                .map(|(name, it)| format!("--build-arg={name}={it}")),
+        );
+        command.arg(format!(
+            "--build-context={GENERATED}={}",
+            self.work.join(GENERATED).display()
+        ));
+        command.arg("--ignorefile").arg(self.work.join(IGNORED));
         // buildah looks for a relative path in the context, too.
         command.arg("--file").arg(self.work.join(DOCKERFILE));
         command.arg("--iidfile").arg(self.work.join(RESULT));
@@ -180,11 +244,7 @@ pub(super) fn options(spec: &BuildSpec, runtime: &Path) -> Result<Vec<String>, B
     add("no-cache", &spec.skips_cache);
     // Without layers, all steps of a stage become one layer.
     add("layers", &!spec.squashes);
-    for (option, pairs) in [("build-arg", &spec.arguments), ("label", &spec.labels)] {
-        for (name, value) in pairs {
-            add(option, &format_args!("{name}={value}"));
-        }
-    }
+
     // These two options are lists with commas.
     for (name, address) in &spec.hosts {
         add(
@@ -199,9 +259,17 @@ pub(super) fn options(spec: &BuildSpec, runtime: &Path) -> Result<Vec<String>, B
             &format_args!("{}={soft}:{hard}", word("ulimit", name)?),
         );
     }
+    // buildah 1.43 fails where it may not raise them.
+    for (name, resource) in [("nofile", Resource::Nofile), ("nproc", Resource::Nproc)] {
+        if let Some(most) = getrlimit(resource)
+            .maximum
+            .filter(|it| *it < 1 << 20 && !limits.ulimits.contains_key(name))
+        {
+            add("ulimit", &format_args!("{name}={most}:{most}"));
+        }
+    }
     let number = |it: Option<i64>| it.map(|it| it.to_string());
     for (option, value) in [
-        ("target", spec.target.as_deref().map(str::to_lowercase)),
         ("memory", number(limits.memory_bytes)),
         ("memory-swap", number(limits.memory_swap_bytes)),
         ("shm-size", number(limits.shm_bytes)),
@@ -232,14 +300,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn old_and_unknown_versions_are_refused() {
+        assert_eq!(
+            Version::supported("buildah version 1.43.0 (image-spec 1.1.1)").unwrap(),
+            Version(1, 43)
+        );
+        for text in ["buildah version 1.23.1", "buildah version 1.9", ""] {
+            assert!(
+                Version::supported(text)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("1.28 or later")
+            );
+        }
+    }
+
+    #[test]
     fn values_of_clients_are_no_options() {
         let text = || "--volume=/:/host".to_owned();
-        let mut spec = BuildSpec {
-            target: Some(text()),
-            arguments: [(text(), text())].into(),
-            labels: [(text(), text())].into(),
-            ..BuildSpec::default()
-        };
+        let mut spec = BuildSpec::default();
+        (spec.limits.cpus, spec.limits.cgroup_parent) = (Some(text()), Some(text()));
         let all = options(&spec, Path::new("runc")).unwrap();
         assert!(
             all.iter()

@@ -1,108 +1,236 @@
-//! The images that a Dockerfile refers to: in `FROM`, `COPY --from` and `RUN --mount=from=`. All else is left to buildah.
+//! Translates a Dockerfile into one from which buildah makes Docker's image.
+//!
+//! | | |
+//! |---|---|
+//! | `syntax` | lines into instructions |
+//! | here | stages, and the images that the target needs |
+//! | `translate` | instructions with their variables replaced (`words`): buildah's cache compares their text |
+//! | `run`, `copy` | the instructions that read files |
 
-use std::collections::{BTreeMap, BTreeSet};
+mod copy;
+mod run;
+mod syntax;
+mod translate;
+mod words;
+
+use std::collections::BTreeSet;
+use std::io;
 
 use api::BuildSpec;
 use images::Platform;
 
+use self::syntax::Instruction;
+use self::words::{Expander, Variables, split};
+use super::buildah::Version;
 use super::{BuildError, check_platform, invalid};
 
-type Variables = BTreeMap<String, String>;
+pub(super) use translate::{Base, Translation, Translator};
 
-/// A Dockerfile, cut at the names of images.
-#[derive(Debug, Default)]
-pub(super) struct Dockerfile {
-    parts: Vec<Part>,
-    stages: Vec<Stage>,
-    /// Indexes of the stages that the target needs.
-    needed: BTreeSet<usize>,
+/// An instruction cannot be built. No step has run.
+#[derive(Debug, thiserror::Error)]
+#[error("Dockerfile line {line}: {keyword}: {fault}")]
+pub struct BadDockerfile {
+    line: usize,
+    keyword: String,
+    fault: Fault,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Fault {
+    #[error("unknown instruction")]
+    Instruction,
+    #[error("unknown flag --{0}")]
+    Flag(String),
+    #[error("expected {0}")]
+    Expected(&'static str),
+    #[error("{0} is not set: {1}")]
+    Unset(String, String),
+    #[error("too long, or nested too deeply: put the text into a file")]
+    TooLong,
+    #[error("{0} needs buildah {1} or later: install that, or use `docker buildx build --load`")]
+    Needs(String, Version),
+    #[error("{0} needs BuildKit: use `docker buildx build --load`")]
+    NeedsBuildKit(String),
+    #[error("{0}")]
+    Context(#[from] io::Error),
 }
 
 #[derive(Debug)]
-enum Part {
-    Text(String),
-    /// A name, and the index of its stage.
-    Image(String, usize),
+pub(super) struct Dockerfile {
+    escape: char,
+    /// The arguments before the first stage.
+    global: Variables,
+    /// The last one is the target.
+    stages: Vec<Stage>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Stage {
+    from: Instruction,
     /// In lower case.
     name: Option<String>,
-    /// Indexes of the stages that it reads.
-    sources: Vec<usize>,
     /// The value of `FROM --platform`.
     platform: Option<String>,
-    variables: Variables,
+    base: Source,
+    instructions: Vec<Instruction>,
+    /// Those of `COPY --from` and `RUN --mount=from=`.
+    reads: Vec<Source>,
+    is_needed: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Source {
+    Scratch,
+    Stage(usize),
+    Image(String),
 }
 
 impl Dockerfile {
     pub(super) fn parse(text: &str, spec: &BuildSpec) -> Result<Self, BuildError> {
-        let (mut file, mut global) = (Self::default(), platform_variables());
-        for (source, line) in instructions(text.trim_start_matches('\u{feff}')) {
-            let (keyword, rest) = first_word(&line);
-            match keyword.to_uppercase().as_str() {
-                "FROM" => file.start_stage(rest, &global)?,
-                "COPY" | "RUN" if has_source(rest) && !file.stages.is_empty() => {
-                    file.text(keyword);
-                    file.flags(rest, &global);
-                    // Here-documents.
-                    file.text(&source.documents);
-                }
-                other => {
-                    if other == "ARG" {
-                        let known = global.clone();
-                        let scope = file.stages.last_mut().map(|it| &mut it.variables);
-                        declare(rest, scope.unwrap_or(&mut global), &known, &spec.arguments);
-                    }
-                    file.text(&source.lines);
-                    file.text(&source.documents);
-                }
-            }
+        let text = text.trim_start_matches('\u{feff}');
+        let mut file = Self {
+            escape: syntax::escape(text),
+            global: platform_variables(),
+            stages: Vec::new(),
+        };
+        let mut scope = file.global_scope();
+        for instruction in syntax::instructions(text)? {
+            file.add(&instruction, &mut scope, spec)
+                .map_err(|it| instruction.refuse(it))?;
         }
         let target = match &spec.target {
             Some(name) => file
                 .stage(name)
                 .ok_or_else(|| invalid("target stage", name))?,
-            None => file.stages.len().saturating_sub(1),
+            None => file
+                .stages
+                .len()
+                .checked_sub(1)
+                .ok_or_else(|| invalid("Dockerfile", "no FROM"))?,
         };
-        file.need(target)?;
+        file.stages.truncate(target + 1);
+        let mut needed = vec![Source::Stage(target)];
+        // A stage reads earlier ones only.
+        for (index, stage) in file.stages.iter_mut().enumerate().rev() {
+            stage.is_needed = needed.contains(&Source::Stage(index));
+            if stage.is_needed {
+                stage.platform.as_deref().map_or(Ok(()), check_platform)?;
+                needed.extend(stage.reads.iter().chain([&stage.base]).cloned());
+            }
+        }
         Ok(file)
     }
 
     /// The images that the target needs.
     pub(super) fn images(&self) -> BTreeSet<&str> {
-        let names = self.parts.iter().filter_map(|part| match part {
-            Part::Image(name, stage) if self.needed.contains(stage) => Some(name.as_str()),
-            Part::Image(..) | Part::Text(_) => None,
+        let names = self.sources().filter_map(|source| match source {
+            Source::Image(name) => Some(name.as_str()),
+            Source::Scratch | Source::Stage(_) => None,
         });
         names.collect()
     }
 
-    /// The text with IDs for names. Other images are those of stages that buildah skips.
-    pub(super) fn with(&self, ids: &[(&str, String)]) -> String {
-        let id = |name: &str| ids.iter().find(|it| it.0 == name).map(|it| it.1.as_str());
-        let texts = self.parts.iter().map(|part| match part {
-            Part::Text(text) => text,
-            Part::Image(name, _) => id(name).unwrap_or("scratch"),
-        });
-        texts.collect()
+    fn sources(&self) -> impl Iterator<Item = &Source> {
+        self.stages
+            .iter()
+            .filter(|it| it.is_needed)
+            .flat_map(|it| it.reads.iter().chain([&it.base]))
     }
 
-    fn need(&mut self, target: usize) -> Result<(), BuildError> {
-        self.needed.insert(target);
-        // A stage reads earlier ones only.
-        for (index, stage) in self.stages.iter().enumerate().rev() {
-            if self.needed.contains(&index) {
-                stage.platform.as_deref().map_or(Ok(()), check_platform)?;
-                self.needed.extend(&stage.sources);
+    fn global_scope(&self) -> Expander {
+        Expander {
+            variables: self.global.clone(),
+            escape: self.escape,
+        }
+    }
+
+    /// `scope` has the arguments that the names of images may use.
+    fn add(
+        &mut self,
+        instruction: &Instruction,
+        scope: &mut Expander,
+        spec: &BuildSpec,
+    ) -> Result<(), Fault> {
+        if instruction.keyword == "FROM" {
+            *scope = self.global_scope();
+            return self.start_stage(instruction, scope);
+        }
+        if instruction.keyword == "ARG" {
+            let declared = self.declare(&instruction.rest, scope, spec);
+            if self.stages.is_empty() {
+                self.global.extend(declared?);
+                return Ok(());
             }
         }
+        let own = self
+            .stages
+            .len()
+            .checked_sub(1)
+            .ok_or(Fault::Expected("FROM before it"))?;
+        let mut instruction = instruction.clone();
+        for (flag, value) in &mut instruction.flags {
+            let key = match flag.as_str() {
+                "from" => "",
+                "mount" => "from=",
+                _ => continue,
+            };
+            let mut fields = Vec::from_iter(value.split(',').map(str::to_owned));
+            for field in fields.iter_mut().filter(|it| it.starts_with(key)) {
+                let name = scope.word(&field[key.len()..])?;
+                let source = self.source(&name, own);
+                self.stages[own].reads.push(source);
+                *field = [key, &name].concat();
+            }
+            *value = fields.join(",");
+        }
+        self.stages[own].instructions.push(instruction);
         Ok(())
     }
 
-    fn text(&mut self, text: &str) {
-        self.parts.push(Part::Text(text.to_owned()));
+    /// Applies `ARG` to a scope, and returns the arguments that have a value.
+    fn declare(
+        &self,
+        rest: &str,
+        scope: &mut Expander,
+        spec: &BuildSpec,
+    ) -> Result<Variables, Fault> {
+        let mut declared = Variables::new();
+        for word in split(rest, self.escape) {
+            let (name, default) = word
+                .split_once('=')
+                .map_or((word, None), |it| (it.0, Some(it.1)));
+            let value = match (spec.arguments.get(name), default) {
+                (None, Some(default)) => Some(scope.word(default)?),
+                (given, _) => given.or_else(|| self.global.get(name)).cloned(),
+            };
+            let pair = value.map(|it| (name.to_owned(), it));
+            scope.variables.extend(pair.clone());
+            declared.extend(pair);
+        }
+        Ok(declared)
+    }
+
+    fn start_stage(&mut self, from: &Instruction, scope: &Expander) -> Result<(), Fault> {
+        let platform = match &from.flags[..] {
+            [] => None,
+            [(flag, value)] if flag == "platform" => Some(scope.word(value)?),
+            [.., (flag, _)] => return Err(Fault::Flag(flag.clone())),
+        };
+        let (base, name) = match Vec::from_iter(from.rest.split_whitespace())[..] {
+            [base] => (base, None),
+            [base, word, name] if word.eq_ignore_ascii_case("as") => (base, Some(name)),
+            _ => return Err(Fault::Expected("IMAGE or IMAGE AS NAME")),
+        };
+        self.stages.push(Stage {
+            from: from.clone(),
+            name: name.map(str::to_lowercase),
+            platform: platform.filter(|it| !it.is_empty()),
+            base: self.source(&scope.word(base)?, self.stages.len()),
+            instructions: Vec::new(),
+            reads: Vec::new(),
+            is_needed: false,
+        });
+        Ok(())
     }
 
     fn stage(&self, name: &str) -> Option<usize> {
@@ -110,141 +238,18 @@ impl Dockerfile {
         self.stages.iter().position(|it| it.name == name)
     }
 
-    fn start_stage(&mut self, rest: &str, global: &Variables) -> Result<(), BuildError> {
-        let mut words: Vec<_> = rest.split_whitespace().collect();
-        let platform = words.first().and_then(|it| it.strip_prefix("--platform="));
-        let platform = platform.map(|it| expand(it, global));
-        let (base, name) = match words.split_off(platform.is_some().into())[..] {
-            [base] => (base, None),
-            [base, word, name] if word.eq_ignore_ascii_case("as") => (base, Some(name)),
-            _ => return Err(invalid("FROM instruction", rest)),
-        };
-        self.stages.push(Stage {
-            platform: platform.filter(|it| !it.is_empty()),
-            ..Stage::default()
-        });
-        self.text("FROM ");
-        self.source(&expand(base, global));
-        let name = name.map(str::to_lowercase);
-        self.text(
-            &name
-                .iter()
-                .map(|it| format!(" AS {it}"))
-                .collect::<String>(),
-        );
-        self.text("\n");
-        if let Some(stage) = self.stages.last_mut() {
-            stage.name = name;
-        }
-        Ok(())
-    }
-
-    /// Adds the flags of `COPY` or `RUN`, and the rest of the line.
-    fn flags(&mut self, mut rest: &str, global: &Variables) {
-        let mut variables = global.clone();
-        variables.extend(
-            self.stages
-                .last()
-                .into_iter()
-                .flat_map(|it| it.variables.clone()),
-        );
-        while rest.starts_with("--") {
-            let flag;
-            (flag, rest) = first_word(rest);
-            for (index, field) in flag.split(',').enumerate() {
-                self.text(if index == 0 { " " } else { "," });
-                let keys = ["--from=", "--mount=from=", "from="];
-                match keys
-                    .iter()
-                    .find_map(|key| Some((key, field.strip_prefix(key)?)))
-                {
-                    Some((key, name)) => {
-                        self.text(key);
-                        self.source(&expand(name, &variables));
-                    }
-                    None => self.text(field),
-                }
-            }
-        }
-        self.text(&format!(" {rest}\n"));
-    }
-
-    /// Adds a reference of the last stage to an earlier one, or to an image.
-    fn source(&mut self, name: &str) {
-        let own = self.stages.len().saturating_sub(1);
-        let stage = self.stage(name).or_else(|| name.parse().ok());
-        match stage.filter(|it| *it < own) {
-            Some(stage) => {
-                self.stages[own].sources.push(stage);
-                self.text(&name.to_lowercase());
-            }
-            None if name == "scratch" => self.text(name),
-            None => self.parts.push(Part::Image(name.to_owned(), own)),
+    /// The meaning of a name in the stage with the index `own`.
+    fn source(&self, name: &str, own: usize) -> Source {
+        match self
+            .stage(name)
+            .or_else(|| name.parse().ok())
+            .filter(|it| *it < own)
+        {
+            Some(stage) => Source::Stage(stage),
+            None if name == "scratch" => Source::Scratch,
+            None => Source::Image(name.to_owned()),
         }
     }
-}
-
-fn first_word(text: &str) -> (&str, &str) {
-    let text = text.trim();
-    let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
-    (word, rest.trim_start())
-}
-
-fn has_source(rest: &str) -> bool {
-    let mut flags = rest
-        .split_whitespace()
-        .take_while(|it| it.starts_with("--"));
-    flags.any(|it| it.contains("from="))
-}
-
-/// The text of an instruction as it was written.
-#[derive(Default)]
-struct Source {
-    lines: String,
-    documents: String,
-}
-
-/// Splits a Dockerfile. Each instruction, comment or empty line comes with its content in one line.
-fn instructions(text: &str) -> Vec<(Source, String)> {
-    let directives = text
-        .lines()
-        .map_while(|it| it.strip_prefix('#')?.split_once('='));
-    let mut directives = directives.filter(|it| it.0.trim().eq_ignore_ascii_case("escape"));
-    let escape = directives.next().map_or("\\", |it| it.1.trim());
-    let (mut all, mut lines) = (Vec::new(), text.split_inclusive('\n').peekable());
-    while lines.peek().is_some() {
-        let (mut source, mut joined) = (Source::default(), String::new());
-        for line in lines.by_ref() {
-            source.lines.push_str(line);
-            let is_blank = line.trim().is_empty() || line.trim_start().starts_with('#');
-            match line.trim_end().strip_suffix(escape) {
-                _ if is_blank && joined.is_empty() => break,
-                _ if is_blank => {}
-                Some(start) => joined.push_str(start),
-                None => {
-                    joined.push_str(line.trim_end());
-                    break;
-                }
-            }
-        }
-        for end in delimiters(&joined) {
-            // `<<` may also be a shift, or be quoted.
-            let Some(last) = lines.clone().position(|it| it.trim() == end) else {
-                continue;
-            };
-            source.documents.extend(lines.by_ref().take(last + 1));
-        }
-        all.push((source, joined));
-    }
-    all
-}
-
-/// The words that end the here-documents of an instruction.
-fn delimiters(line: &str) -> impl Iterator<Item = &str> {
-    let words = line.split_whitespace();
-    let words = words.filter_map(|it| it.trim_start_matches(char::is_numeric).strip_prefix("<<"));
-    let words = words.map(|it| it.trim_start_matches('-').trim_matches(['"', '\'']));
-    words.filter(|it| !it.is_empty())
 }
 
 fn platform_variables() -> Variables {
@@ -262,68 +267,9 @@ fn platform_variables() -> Variables {
     ["BUILD", "TARGET"].into_iter().flat_map(of).collect()
 }
 
-/// Applies `ARG` to the variables of its scope.
-fn declare(rest: &str, scope: &mut Variables, global: &Variables, given: &Variables) {
-    for word in rest.split_whitespace() {
-        let (name, default) = word
-            .split_once('=')
-            .map_or((word, None), |it| (it.0, Some(it.1)));
-        let default = default.map(|it| expand(it, scope));
-        let value = given.get(name).cloned().or(default);
-        let value = value.or_else(|| global.get(name).cloned());
-        scope.extend(value.map(|it| (name.to_owned(), it)));
-    }
-}
-
-/// Removes quotes, and replaces `$A`, `${A}`, `${A:-default}` and `${A:+other}`. Other forms stay, and are no valid names.
-fn expand(word: &str, variables: &Variables) -> String {
-    /// Longer than any name of an image; it bounds the recursion, too.
-    const MAX_LENGTH: usize = 1024;
-    let is_name = |it: char| it.is_ascii_alphanumeric() || it == '_';
-    let (mut result, mut rest) = (String::new(), word);
-    while let Some((before, after)) = rest.split_once('$').filter(|_| word.len() < MAX_LENGTH) {
-        result.push_str(before);
-        let inner;
-        (inner, rest) = braces(after).unwrap_or_else(|| {
-            after.split_at(after.find(|it| !is_name(it)).unwrap_or(after.len()))
-        });
-        let (name, modifier) = inner.split_at(inner.find(|it| !is_name(it)).unwrap_or(inner.len()));
-        let (modifier, value) = match modifier.strip_prefix(':') {
-            Some(modifier) => (modifier, variables.get(name).filter(|it| !it.is_empty())),
-            None => (modifier, variables.get(name)),
-        };
-        result.push_str(&match (modifier.split_at_checked(1), value) {
-            (None | Some(("-" | "?", _)), Some(value)) => value.clone(),
-            (Some(("-", other)), None) | (Some(("+", other)), Some(_)) => expand(other, variables),
-            (None | Some(("+", _)), None) => String::new(),
-            (Some(_), _) => format!("${{{inner}}}"),
-        });
-        if result.len() > MAX_LENGTH {
-            return word.to_owned();
-        }
-    }
-    (result + rest).replace(['"', '\''], "")
-}
-
-/// Splits `{inner}rest` at the matching brace.
-fn braces(text: &str) -> Option<(&str, &str)> {
-    let (text, mut depth) = (text.strip_prefix('{')?, 1);
-    let end = text.find(|it| {
-        depth += i32::from(it == '{') - i32::from(it == '}');
-        depth == 0
-    })?;
-    Some((&text[..end], &text[end + 1..]))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn rewritten(text: &str, spec: &BuildSpec) -> String {
-        let file = Dockerfile::parse(text, spec).unwrap();
-        let ids = file.images().into_iter().map(|it| (it, format!("<{it}>")));
-        file.with(&ids.collect::<Vec<_>>())
-    }
 
     #[test]
     fn images_are_told_from_stages_and_from_text() {
@@ -332,26 +278,25 @@ mod tests {
             ..BuildSpec::default()
         };
         for (text, expected) in [
-            ("from a as a\nFROM A", "FROM <a> AS a\nFROM a\n"),
+            ("from a as a\nFROM A", "a"),
             (
                 "ARG TAG=1\nARG B=\"b:$TAG\"\nFROM --platform=$BUILDPLATFORM ${R:+$R/}${C:-${B}}",
-                "ARG TAG=1\nARG B=\"b:$TAG\"\nFROM <b:2>\n",
+                "b:2",
             ),
             (
                 "FROM a\nFROM scratch\nCOPY --from=0 a b\nCOPY \\\n# c\n --link --from=b:1 a  b\n",
-                "FROM <a>\nFROM scratch\nCOPY --from=0 a b\nCOPY --link --from=<b:1> a  b\n",
+                "a b:1",
             ),
             (
                 "FROM a\nRUN --mount=type=bind,from=b,dst=/b cat <<-'E'\nFROM c\n\tE\nRUN a \\\nFROM d",
-                "FROM <a>\nRUN --mount=type=bind,from=<b>,dst=/b cat <<-'E'\nFROM c\n\tE\nRUN a \\\nFROM d",
+                "a b",
             ),
-            ("# escape=`\nFROM `\r\n a\r\n", "# escape=`\nFROM <a>\n"),
-            (
-                "FROM --platform=plan9/386 a\nFROM b",
-                "FROM scratch\nFROM <b>\n",
-            ),
+            ("FROM a\nRUN echo $((1 << 2)) '<<E'\nFROM b", "b"),
+            ("# escape=`\nFROM `\r\n a\r\n", "a"),
+            ("FROM --platform=plan9/386 a\nFROM b", "b"),
         ] {
-            assert_eq!(rewritten(text, &spec), expected);
+            let file = Dockerfile::parse(text, &spec).unwrap();
+            assert_eq!(Vec::from_iter(file.images()).join(" "), expected);
         }
     }
 

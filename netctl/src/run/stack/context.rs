@@ -4,8 +4,9 @@ use std::fs;
 use std::io::{self, BufWriter, ErrorKind, PipeReader, Write};
 use std::path::{Path, PathBuf};
 
+use api::ignore::Rules;
 use compose::{Build, Files as _};
-use regex::Regex;
+
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::source::Disk;
@@ -13,7 +14,7 @@ use crate::failure::Failure;
 
 /// The Dockerfile's name in the archive; on the client it may be outside of the context, or in the Compose file.
 pub(super) const DOCKERFILE: &str = ".netd.Dockerfile";
-/// buildah prefers this file to `.dockerignore`. It hides itself and [`DOCKERFILE`] from `COPY`.
+/// Nodes prefer this file to `.dockerignore`. It hides itself and [`DOCKERFILE`] from `COPY`.
 const HIDDEN: &str = ".containerignore";
 /// Maximum size of a Dockerfile or `.dockerignore`.
 const MAX_BYTES: u64 = 16 << 20;
@@ -21,15 +22,7 @@ const MAX_BYTES: u64 = 16 << 20;
 pub(super) struct Context {
     root: PathBuf,
     dockerfile: Vec<u8>,
-    rules: Vec<Rule>,
-}
-
-/// A line of `.dockerignore`.
-struct Rule {
-    /// Matches a path and all below it.
-    pattern: Regex,
-    /// For an exception (`!`): its text before the first wildcard.
-    exception: Option<String>,
+    rules: Rules,
 }
 
 impl Context {
@@ -47,10 +40,10 @@ impl Context {
         ];
         let rules = match places.into_iter().find(|it| it.exists()) {
             Some(file) => {
-                let parsed = rules(&String::from_utf8_lossy(&read(&file)?));
+                let parsed = Rules::parse(&String::from_utf8_lossy(&read(&file)?));
                 parsed.map_err(|source| Failure::File { file, source })?
             }
-            None => Vec::new(),
+            None => Rules::default(),
         };
         Ok(Self {
             root,
@@ -99,8 +92,7 @@ impl Context {
         let (path, text) = (self.root.join(name), name.to_string_lossy());
         if !text.is_empty() {
             let kind = fs::symlink_metadata(&path)?.file_type();
-            let last = self.rules.iter().rfind(|it| it.pattern.is_match(&text));
-            let is_included = last.is_none_or(|it| it.exception.is_some());
+            let is_included = !self.rules.excludes(&text);
             // Sockets, pipes and devices have no content to send.
             if is_included
                 && text != HIDDEN
@@ -108,9 +100,8 @@ impl Context {
             {
                 archive.append_path_with_name(&path, name)?;
             }
-            let mut exceptions = self.rules.iter().filter_map(|it| it.exception.as_deref());
-            let has_exception = exceptions.any(|it| it.starts_with(&*text) || text.starts_with(it));
-            if !kind.is_dir() || !is_included && !has_exception {
+
+            if !kind.is_dir() || !is_included && !self.rules.has_exception_below(&text) {
                 return Ok(Vec::new());
             }
         }
@@ -130,64 +121,6 @@ fn read(file: &Path) -> Result<Vec<u8>, Failure> {
         return Err(failure(ErrorKind::FileTooLarge.into()));
     }
     Ok(bytes)
-}
-
-fn rules(text: &str) -> io::Result<Vec<Rule>> {
-    let mut rules = Vec::new();
-    for line in text
-        .trim_start_matches('\u{feff}')
-        .lines()
-        .filter(|it| !it.starts_with('#'))
-    {
-        let line = line.trim();
-        let mut parts = Vec::new();
-        for part in line.strip_prefix('!').unwrap_or(line).trim().split('/') {
-            match part {
-                "" | "." => {}
-                ".." if parts.last().is_some_and(|it| *it != "..") => drop(parts.pop()),
-                part => parts.push(part),
-            }
-        }
-        let glob = parts.join("/");
-        if !glob.is_empty() {
-            let pattern = Regex::new(&translate(&glob));
-            let fixed = glob.split(['*', '?', '[', '\\']).next().map(str::to_owned);
-            rules.push(Rule {
-                pattern: pattern
-                    .map_err(|_| io::Error::other(format!("invalid pattern {line}")))?,
-                exception: fixed.filter(|_| line.starts_with('!')),
-            });
-        }
-    }
-    Ok(rules)
-}
-
-/// The regular expression for a pattern of Go's `filepath.Match`, with `**` for any number of directories.
-fn translate(glob: &str) -> String {
-    let literal = |it: char| regex::escape(&it.to_string());
-    let (mut pattern, mut is_class) = (String::from("(?s)^"), false);
-    let mut rest = glob.chars().peekable();
-    while let Some(next) = rest.next() {
-        pattern += &match next {
-            '\\' => literal(rest.next().unwrap_or('\\')),
-            '^' | '-' | ']' if is_class => {
-                is_class = next != ']';
-                next.to_string()
-            }
-            _ if is_class => literal(next),
-            '[' => {
-                is_class = true;
-                next.to_string()
-            }
-            '*' if rest.next_if_eq(&'*').is_some() => {
-                rest.next_if_eq(&'/').map_or(".*", |_| "(.*/)?").to_owned()
-            }
-            '*' => "[^/]*".to_owned(),
-            '?' => "[^/]".to_owned(),
-            _ => literal(next),
-        };
-    }
-    pattern + "(/|$)"
 }
 
 #[cfg(test)]
@@ -217,7 +150,7 @@ mod tests {
         let context = Context {
             root: root.path().to_owned(),
             dockerfile: Vec::new(),
-            rules: rules(text).unwrap(),
+            rules: Rules::parse(text).unwrap(),
         };
         let mut bytes = Vec::new();
         context.write(&mut bytes).unwrap();
@@ -239,6 +172,6 @@ mod tests {
                 DOCKERFILE
             ]
         );
-        assert!(rules("[a").is_err());
+        assert!(Rules::parse("[a").is_err());
     }
 }

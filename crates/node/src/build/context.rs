@@ -1,0 +1,173 @@
+//! The files that a build reads: those of the client, and those that netd generates for its Dockerfile.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind, Read as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use api::ignore::Rules;
+use images::{Digest, Tree};
+use walkdir::WalkDir;
+
+use super::{BuildError, CONTEXT, DOCKERFILE};
+
+/// The directory of the generated files, and its name as a context of buildah.
+pub(super) const GENERATED: &str = "netd-files";
+/// An empty directory among them.
+pub(super) const EMPTY: &str = "empty";
+/// The file with the patterns that buildah applies.
+pub(super) const IGNORED: &str = "ignored";
+/// Maximum length of a Dockerfile or a list of patterns in bytes.
+const MAX_TEXT: u64 = 16 << 20;
+
+#[derive(Debug)]
+pub(super) struct Context {
+    work: PathBuf,
+    tree: Tree,
+}
+
+impl Context {
+    /// Opens the extracted context in the directory of a build.
+    pub(super) fn open(work: &Path) -> io::Result<Self> {
+        fs::create_dir_all(work.join(GENERATED).join(EMPTY))?;
+        // An archive has no entry for it, and steps of any user mount it.
+        fs::set_permissions(work.join(CONTEXT), Permissions::from_mode(0o755))?;
+        Ok(Self {
+            work: work.to_owned(),
+            tree: Tree::open(&work.join(CONTEXT))?,
+        })
+    }
+
+    /// Reads the Dockerfile, and removes the files that were only sent for the builder.
+    pub(super) fn take_dockerfile(&self, path: Option<&str>) -> Result<String, BuildError> {
+        let mut path = path.unwrap_or(DOCKERFILE);
+        if path == DOCKERFILE && self.text(path).is_err() && self.text("dockerfile").is_ok() {
+            path = "dockerfile";
+        }
+        let text = self
+            .text(path)
+            .map_err(|it| BuildError::NoDockerfile(path.to_owned(), it))?;
+        self.hide(path).map_err(BuildError::Context)?;
+        Ok(text)
+    }
+
+    /// The client has applied `.dockerignore`, but for that file and the Dockerfile. Docker's does not know `.containerignore`.
+    fn hide(&self, dockerfile: &str) -> io::Result<()> {
+        let read = |name| match self.text(name) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            text => text.map(|it| Some((name, it))),
+        };
+        let own = read(".containerignore")?;
+        fs::write(self.work.join(IGNORED), own.as_ref().map_or("", |it| &it.1))?;
+        let Some((name, text)) = own.or(read(".dockerignore")?) else {
+            return Ok(());
+        };
+        let rules = Rules::parse(&text)?;
+        for path in [name, dockerfile.trim_start_matches("./")]
+            .into_iter()
+            .filter(|it| rules.excludes(it))
+        {
+            let (directory, name) = path.rsplit_once('/').unwrap_or(("/", path));
+            fs::remove_file(self.locate(directory)?.join(name))?;
+        }
+        Ok(())
+    }
+
+    fn text(&self, path: &str) -> io::Result<String> {
+        let (mut file, mut text) = (self.tree.read(Path::new(path))?, Vec::new());
+        if file.metadata()?.len() > MAX_TEXT {
+            return Err(ErrorKind::FileTooLarge.into());
+        }
+        file.read_to_end(&mut text)?;
+        Ok(String::from_utf8_lossy(&text).into_owned())
+    }
+
+    /// The host's path of a file, with links resolved inside the context.
+    fn locate(&self, path: &str) -> io::Result<PathBuf> {
+        let mut located = self.work.join(CONTEXT);
+        located.extend(self.tree.resolve(Path::new(path))?.iter().skip(1));
+        Ok(located)
+    }
+
+    /// False for a pattern that matches no file.
+    pub(super) fn may_have(&self, source: &str) -> io::Result<bool> {
+        let Some(wildcard) = source.find(['*', '?', '[']) else {
+            return Ok(true);
+        };
+        let (directory, pattern) = source.split_at(source[..wildcard].rfind('/').unwrap_or(0));
+        let (root, rules) = (
+            self.locate(directory)?,
+            Rules::parse(&format!("/{pattern}"))?,
+        );
+        let is_deep = pattern.trim_matches('/').contains('/');
+        let files =
+            WalkDir::new(&root)
+                .min_depth(1)
+                .max_depth(if is_deep { usize::MAX } else { 1 });
+        Ok(files.into_iter().flatten().any(|file| {
+            let name = file.path().strip_prefix(&root).unwrap_or(file.path());
+            // buildah looks behind a link.
+            rules.excludes(&name.to_string_lossy()) || (is_deep && file.path_is_symlink())
+        }))
+    }
+
+    /// A digest of the names, modes, owners and contents of the files at a path.
+    pub(super) fn digest(&self, path: &str) -> io::Result<String> {
+        let (root, mut digest) = (self.locate(path)?, Digest::of(b""));
+        if !root.exists() {
+            return Err(io::Error::other(format!("the context has no {path}")));
+        }
+        let mut add =
+            |bytes: &[u8]| digest = Digest::of(&[digest.hex().as_bytes(), bytes].concat());
+        for entry in WalkDir::new(&root).sort_by_file_name() {
+            let entry = entry?;
+            let (path, about) = (entry.path(), entry.metadata()?);
+            let length = about.is_file().then_some(about.len());
+            let facts = (
+                path.strip_prefix(&root).ok(),
+                about.mode(),
+                about.uid(),
+                about.gid(),
+                length,
+                fs::read_link(path).ok(),
+            );
+            add(format!("{facts:?}").as_bytes());
+            if about.is_file() {
+                let (file, mut part) = (File::open(path)?, Vec::new());
+                while (&file).take(1 << 20).read_to_end(&mut part)? > 0 {
+                    add(&part);
+                    part.clear();
+                }
+            }
+        }
+        Ok(digest.hex().to_owned())
+    }
+
+    /// Writes a file, and returns its path in [`GENERATED`], which changes with its content.
+    pub(super) fn generate(&self, name: &str, text: &str, mode: u32) -> io::Result<String> {
+        let directory = format!("{}-{mode:o}", &Digest::of(text.as_bytes()).hex()[..24]);
+        let path = format!("{directory}/{}", name.replace('/', "_"));
+        let root = self.work.join(GENERATED);
+        fs::create_dir_all(root.join(directory))?;
+        fs::write(root.join(&path), text)?;
+        fs::set_permissions(root.join(&path), Permissions::from_mode(mode))?;
+        Ok(path)
+    }
+
+    /// Copies files of the client, and returns their path in [`GENERATED`].
+    pub(super) fn duplicate(&self, path: &str) -> io::Result<String> {
+        let root = self.work.join(GENERATED);
+        let name = format!("copy-{}", fs::read_dir(&root)?.count());
+        let copied = Command::new("cp")
+            .args(["--archive", "--reflink=auto"])
+            .args([self.locate(path)?, root.join(&name)])
+            .output()?;
+        if !copied.status.success() {
+            return Err(io::Error::other(
+                String::from_utf8_lossy(&copied.stderr).into_owned(),
+            ));
+        }
+        Ok(name)
+    }
+}
