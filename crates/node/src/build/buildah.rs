@@ -215,6 +215,11 @@ async fn forward(
     {
         let mut line = String::from_utf8_lossy(&mem::take(&mut bytes)).into_owned();
         if line.contains("STEP ") {
+            // Values may have secrets from `--build-arg`.
+            let start = line.split_once('=').map(|it| it.0);
+            if let Some(start) = start.filter(|it| it.contains(": ENV ") || it.contains(": ARG ")) {
+                line = format!("{start}=…\n");
+            }
             line = ids
                 .iter()
                 .fold(line, |line, (name, id)| line.replace(id, name));
@@ -237,8 +242,7 @@ pub(super) fn options(spec: &BuildSpec, runtime: &Path) -> Result<Vec<String>, B
     // Only Docker's format has HEALTHCHECK, ONBUILD and SHELL. Raw sockets would see the host's traffic.
     let fixed = "--format=docker --pull=never --force-rm --identity-label=false --http-proxy=false --cap-drop=NET_RAW";
     let mut all: Vec<_> = fixed.split(' ').map(str::to_owned).collect();
-    let mut add =
-        |option: &str, value: &dyn std::fmt::Display| all.push(format!("--{option}={value}"));
+    let mut add = |option: &str, value: &dyn fmt::Display| all.push(format!("--{option}={value}"));
     add("runtime", &runtime.display());
     add("network", &if spec.is_offline { "none" } else { "host" });
     add("no-cache", &spec.skips_cache);

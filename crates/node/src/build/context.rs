@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -16,6 +16,8 @@ use super::{BuildError, CONTEXT, DOCKERFILE};
 pub(super) const GENERATED: &str = "netd-files";
 /// An empty directory among them.
 pub(super) const EMPTY: &str = "empty";
+/// A directory among them with `root`, a link to `/`.
+pub(super) const DETOUR: &str = "detour";
 /// The file with the patterns that buildah applies.
 pub(super) const IGNORED: &str = "ignored";
 /// Maximum length of a Dockerfile or a list of patterns in bytes.
@@ -31,6 +33,9 @@ impl Context {
     /// Opens the extracted context in the directory of a build.
     pub(super) fn open(work: &Path) -> io::Result<Self> {
         fs::create_dir_all(work.join(GENERATED).join(EMPTY))?;
+        let detour = work.join(GENERATED).join(DETOUR);
+        fs::create_dir(&detour)?;
+        symlink("/", detour.join("root"))?;
         // An archive has no entry for it, and steps of any user mount it.
         fs::set_permissions(work.join(CONTEXT), Permissions::from_mode(0o755))?;
         Ok(Self {
@@ -88,6 +93,15 @@ impl Context {
         let mut located = self.work.join(CONTEXT);
         located.extend(self.tree.resolve(Path::new(path))?.iter().skip(1));
         Ok(located)
+    }
+
+    /// A path without links, which buildah would follow on the host.
+    pub(super) fn resolve(&self, path: &str) -> io::Result<String> {
+        Ok(self.tree.resolve(Path::new(path))?.display().to_string())
+    }
+
+    pub(super) fn is_file(&self, path: &str) -> bool {
+        self.locate(path).is_ok_and(|it| it.is_file())
     }
 
     /// False for a pattern that matches no file.

@@ -98,6 +98,7 @@ impl Dockerfile {
             file.add(&instruction, &mut scope, spec)
                 .map_err(|it| instruction.refuse(it))?;
         }
+        file.check_order()?;
         let target = match &spec.target {
             Some(name) => file
                 .stage(name)
@@ -119,6 +120,22 @@ impl Dockerfile {
             }
         }
         Ok(file)
+    }
+
+    /// A later stage's name would be taken for that of an image.
+    fn check_order(&self) -> Result<(), BadDockerfile> {
+        for (index, stage) in self.stages.iter().enumerate() {
+            if stage
+                .reads
+                .iter()
+                .any(|it| matches!(it, Source::Image(name) if self.stage(name) > Some(index)))
+            {
+                return Err(stage
+                    .from
+                    .refuse(Fault::Expected("the stages that this one reads before it")));
+            }
+        }
+        Ok(())
     }
 
     /// The images that the target needs.
@@ -257,6 +274,7 @@ fn platform_variables() -> Variables {
     let values = [
         ("PLATFORM", format!("{}/{}", own.os, own.architecture)),
         ("OS", own.os),
+        ("VARIANT", String::new()),
         ("ARCH", own.architecture),
     ];
     let of = |side| {
@@ -291,7 +309,10 @@ mod tests {
                 "FROM a\nRUN --mount=type=bind,from=b,dst=/b cat <<-'E'\nFROM c\n\tE\nRUN a \\\nFROM d",
                 "a b",
             ),
-            ("FROM a\nRUN echo $((1 << 2)) '<<E'\nFROM b", "b"),
+            (
+                "FROM a\nRUN echo $((1 << 2)) $(( 1 << n )) '<<E'\nFROM b",
+                "b",
+            ),
             ("# escape=`\nFROM `\r\n a\r\n", "a"),
             ("FROM --platform=plan9/386 a\nFROM b", "b"),
         ] {

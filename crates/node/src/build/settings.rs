@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 pub(super) struct Settings {
     /// buildah discards what `RUN` writes to them.
     pub(super) volumes: BTreeSet<String>,
+    /// buildah knows no ranges, and one protocol for each number.
+    pub(super) ports: BTreeSet<String>,
     /// The instructions of `ONBUILD`, which need translating like all others.
     pub(super) triggers: Vec<String>,
     /// Of the health check; buildah 1.28 does not know it.
@@ -57,6 +59,9 @@ impl Settings {
     fn apply(&self, config: &mut Value) {
         for path in &self.volumes {
             config["Volumes"][path] = json!({});
+        }
+        for port in &self.ports {
+            config["ExposedPorts"][port] = json!({});
         }
         for (name, value) in &self.labels {
             config["Labels"][name] = json!(value);

@@ -12,13 +12,14 @@ FROM common AS written
 RUN --mount=target=.,rw cp main /out/written && touch stray
 
 FROM common AS copied
-COPY --link --chown=app --chmod=640 main /out/copied
+COPY --link --chown=app --chmod=640 main /out/first
+RUN mv /out/first /out/copied
 
 FROM common AS staged
 RUN --network=default --mount=from=copied,src=/out,dst=in cp in/copied /out/staged
 
 FROM common AS versioned
-ARG VERSION LINES
+ARG VERSION LINES TARGETPLATFORM
 ENV VERSION="${UNSET-v} ${VERSION#x}" TEXT='$a "b" \' LINES=$LINES
 
 FROM versioned
@@ -28,6 +29,8 @@ COPY --from=copied /out /out
 COPY --from=staged /out /out
 COPY . .
 COPY .npmrc* ./
+RUN --mount=target=. --mount=type=cache,target=/a,sharing=locked --mount=type=cache,target=/tmp,sharing=locked true
+RUN --mount=type=cache,target=/a,sharing=locked true
 COPY <<plain <<-'quoted' /out/
 "$VERSION"
 plain

@@ -25,6 +25,7 @@ impl Writer<'_> {
             .filter(|_| !sources.is_empty())
             .ok_or(Fault::Expected("sources and a destination"))?;
         sources.retain(|it| !it.starts_with("<<"));
+        self.state.has_copied = true;
         let mut has_files = false;
         for source in &sources {
             let is_remote =

@@ -3,26 +3,27 @@
 use std::collections::BTreeMap;
 
 use images::Digest;
-use serde_json::json;
 
 use super::syntax::Instruction;
 use super::translate::{Writer, flag};
 use super::words::Expander;
 use super::{Fault, Source};
 use crate::build::buildah::Version;
-use crate::build::context::GENERATED;
+use crate::build::context::{DETOUR, GENERATED};
+
+const DETOUR_TARGET: &str = "/dev/.netd";
 
 /// The fields of `--mount`.
 type Mount = BTreeMap<String, String>;
 
 impl Writer<'_> {
     pub(super) fn run(&mut self, instruction: &Instruction, scope: &Expander) -> Result<(), Fault> {
-        let (mut flags, mut read) = (String::new(), String::new());
+        let (mut flags, mut mounts, mut read) = (String::new(), Vec::new(), String::new());
         for (name, value) in &instruction.flags {
             let value = scope.word(value)?;
             let form = format!("--{name}={value}");
             match (name.as_str(), value.as_str(), self.build.spec.is_offline) {
-                ("mount", ..) => flags += &flag("mount", &self.mount(&value, &mut read)?),
+                ("mount", ..) => mounts.push(self.mount(&value, &mut read)?),
                 ("network", "default", _)
                 | ("network", "none", true)
                 | ("network", "host", false)
@@ -35,6 +36,7 @@ impl Writer<'_> {
                 _ => return Err(Fault::Flag(name.clone())),
             }
         }
+        flags += &self.mount_flags(mounts);
         if !read.is_empty() {
             // buildah's cache ignores the files of mounts, but not their names. This one leaves nothing in the image.
             flags += &format!(
@@ -63,35 +65,86 @@ impl Writer<'_> {
             [only] if is_alone => only.text.clone(),
             _ => instruction.script(),
         };
-        let mut words = self.state.shell.clone();
-        if words.is_empty() {
-            words = vec!["/bin/sh".to_owned(), "-c".to_owned()];
-        }
-        words.push(script);
-        Ok(json!(words).to_string())
+        Ok(self.state.with_shell(&script))
     }
 
-    /// The value of `--mount` for buildah. Adds the state of its files to `read`.
-    fn mount(&self, value: &str, read: &mut String) -> Result<String, Fault> {
+    /// A mount for buildah. Adds the state of its files to `read`.
+    fn mount(&self, value: &str, read: &mut String) -> Result<Mount, Fault> {
         let mut mount = Mount::from_iter(value.split(',').map(field));
-        let kind = mount.remove("type").unwrap_or_else(|| "bind".to_owned());
-        if let Some(target) = mount.get_mut("target") {
-            *target = self.state.absolute(target);
+        let kind = mount
+            .entry("type".to_owned())
+            .or_insert_with(|| "bind".to_owned())
+            .clone();
+        if mount.contains_key("env") {
+            return Err(Fault::NeedsBuildKit("a secret".to_owned()));
+        }
+        if mount
+            .get("id")
+            .is_some_and(|it| it.split('/').any(|it| it == ".."))
+        {
+            return Err(Fault::Expected("an id without `..`"));
         }
         let source = mount
             .get("from")
             .map(|it| self.build.file.source(it, self.index));
+        let is_new_file = source.is_none()
+            && !self.state.has_copied
+            && mount
+                .get("source")
+                .is_some_and(|it| self.build.context.is_file(it));
+        if let Some(target) = mount.get_mut("target") {
+            // Older ones delete the image's files at a target afterwards, unless they cannot find it.
+            let is_safe =
+                self.build.version >= Version(1, 41) || (is_new_file && !target.starts_with('/'));
+            let detour = if is_safe {
+                String::new()
+            } else {
+                format!("{DETOUR_TARGET}/root")
+            };
+            *target = detour + &self.state.absolute(target);
+        }
         if let Some(source) = &source {
             mount.insert("from".to_owned(), self.build.name(source)?);
         }
         if kind == "bind" {
             *read += &self.bind(&mut mount, source.as_ref())?;
         }
-        let fields = mount.iter().map(|(key, value)| match key.as_str() {
-            "access" => format!(",{value}"),
-            _ => format!(",{key}={value}"),
-        });
-        Ok(format!("type={kind}{}", String::from_iter(fields)))
+        Ok(mount)
+    }
+
+    /// The flags for the mounts of one step.
+    fn mount_flags(&self, mut mounts: Vec<Mount>) -> String {
+        if self.build.version < Version(1, 29) {
+            // It releases only the lock of the last cache.
+            mounts.sort_by_key(|it| it.get("sharing").is_some_and(|it| it == "locked"));
+            mounts
+                .iter_mut()
+                .rev()
+                .skip(1)
+                .for_each(|it| drop(it.remove("sharing")));
+        }
+        let mut flags = String::new();
+        if mounts
+            .iter()
+            .filter_map(|it| it.get("target"))
+            .any(|it| it.starts_with(DETOUR_TARGET))
+        {
+            flags = format!(
+                " --mount=type=bind,from={GENERATED},source={DETOUR},target={DETOUR_TARGET}"
+            );
+        }
+        for mount in mounts {
+            let fields = mount.iter().map(|(key, value)| match key.as_str() {
+                "type" => String::new(),
+                "access" | "z" | "u" => format!(",{value}"),
+                _ => format!(",{key}={value}"),
+            });
+            flags += &flag(
+                "mount",
+                &format!("type={}{}", mount["type"], String::from_iter(fields)),
+            );
+        }
+        flags
     }
 
     /// Keeps the writes to a bind mount from later steps, and returns a text that changes with its files.
@@ -101,7 +154,8 @@ impl Writer<'_> {
             mount.get("access").is_some_and(|it| it == "rw"),
         );
         let Some(source) = source else {
-            let path = mount.get("source").map_or("/", String::as_str);
+            let path = &context.resolve(mount.get("source").map_or("/", String::as_str))?;
+            mount.insert("source".to_owned(), path.clone());
             let digest = context.digest(path)?;
             if is_writable {
                 let copy = context.duplicate(path)?;
@@ -141,6 +195,7 @@ fn field(text: &str) -> (String, String) {
     let (key, value) = text.split_once('=').unwrap_or((text, "true"));
     let (key, is_set) = (key.to_lowercase(), !["false", "0"].contains(&value));
     let (key, value) = match (key.as_str(), is_set) {
+        ("z" | "u", _) => (key.as_str(), text),
         ("src", _) => ("source", value),
         ("dst" | "destination", _) => ("target", value),
         ("rw" | "readwrite", true) | ("ro" | "readonly", false) => ("access", "rw"),

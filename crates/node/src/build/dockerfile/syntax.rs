@@ -103,12 +103,14 @@ fn parse(text: &str, line: usize, escape: char) -> Instruction {
 }
 
 /// Reads the here-documents that an instruction announces.
-fn documents<'a>(
-    rest: &str,
-    lines: &mut impl Iterator<Item = &'a str>,
-) -> Result<Vec<Document>, Fault> {
+fn documents(rest: &str, lines: &mut dyn Iterator<Item = &str>) -> Result<Vec<Document>, Fault> {
     let (mut all, mut words) = (Vec::new(), split(rest, '\\').into_iter());
+    let mut is_arithmetic = false;
     while let Some(word) = words.next() {
+        is_arithmetic = (is_arithmetic || word.contains("((")) && !word.contains("))");
+        if is_arithmetic {
+            continue;
+        }
         let Some(word) = word.trim_start_matches(char::is_numeric).strip_prefix("<<") else {
             continue;
         };

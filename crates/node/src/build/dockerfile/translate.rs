@@ -49,7 +49,9 @@ pub(super) struct State {
     arguments: Variables,
     directory: String,
     user: String,
-    pub(super) shell: Vec<String>,
+    shell: Vec<String>,
+    /// Whether `COPY` or `ADD` has been used.
+    pub(super) has_copied: bool,
     settings: Settings,
 }
 
@@ -136,6 +138,7 @@ impl State {
             directory: text(&config["WorkingDir"]),
             user: text(&config["User"]),
             shell: list("Shell"),
+            has_copied: false,
             settings: Settings {
                 volumes: config["Volumes"]
                     .as_object()
@@ -144,9 +147,19 @@ impl State {
                     .collect(),
                 triggers: list("OnBuild"),
                 start_interval_ns: config["Healthcheck"]["StartInterval"].as_u64(),
-                labels: Variables::new(),
+                ..Settings::default()
             },
         }
+    }
+
+    /// The command that runs a script, in JSON.
+    pub(super) fn with_shell(&self, script: &str) -> String {
+        let mut words = Vec::from_iter(self.shell.iter().map(String::as_str));
+        if words.is_empty() {
+            words = vec!["/bin/sh", "-c"];
+        }
+        words.push(script);
+        Value::from(words).to_string()
     }
 
     /// A path as seen from the working directory.
@@ -172,7 +185,19 @@ impl Writer<'_> {
         triggers
             .iter()
             .chain(&stage.instructions)
-            .try_for_each(|it| self.instruction(it).map_err(|fault| it.refuse(fault)))
+            .try_for_each(|it| self.instruction(it).map_err(|fault| it.refuse(fault)))?;
+        let is_read = self
+            .build
+            .file
+            .stages
+            .iter()
+            .any(|it| it.reads.contains(&Source::Stage(self.index)));
+        if is_read && self.build.version < Version(1, 29) {
+            // A mount of a stage lacks its last step if that has come from the cache.
+            self.line(&format!("WORKDIR {}", literal(&self.state.absolute(""))))
+                .map_err(|it| stage.from.refuse(it))?;
+        }
+        Ok(())
     }
 
     fn start(&mut self, stage: &Stage) -> Result<(), Fault> {
@@ -216,9 +241,8 @@ impl Writer<'_> {
                 self.state.user = scope.word(rest)?;
                 self.line(&format!("USER {}", literal(&self.state.user)))?;
             }
-            ("EXPOSE" | "STOPSIGNAL", _) => {
-                self.line(&format!("{keyword} {}", scope.word(rest)?))?
-            }
+            ("EXPOSE", _) => self.expose(&scope.word(rest)?)?,
+            ("STOPSIGNAL", _) => self.line(&format!("{keyword} {}", scope.word(rest)?))?,
             ("VOLUME", _) => {
                 let paths = scope.list(rest)?;
                 if paths.is_empty() || paths.iter().any(String::is_empty) {
@@ -232,6 +256,12 @@ impl Writer<'_> {
                     serde_json::from_str(rest).map_err(|_| Fault::Expected("a list in JSON"))?;
                 self.line(&format!("SHELL {rest}"))?;
             }
+            ("CMD" | "ENTRYPOINT", _)
+                if !self.state.shell.is_empty()
+                    && serde_json::from_str::<Vec<String>>(rest).is_err() =>
+            {
+                self.line(&format!("{keyword} {}", self.state.with_shell(rest)))?;
+            }
             ("CMD" | "ENTRYPOINT" | "MAINTAINER", _) => self.line(&format!("{keyword} {rest}"))?,
             _ => return Err(Fault::Instruction),
         }
@@ -240,9 +270,11 @@ impl Writer<'_> {
 
     fn arguments(&mut self, declared: Variables) -> Result<(), Fault> {
         for (name, value) in declared {
-            // The output of a build does not show a client's values.
             if self.build.spec.arguments.contains_key(&name) {
                 self.out.arguments.insert(name.clone(), value.clone());
+                self.line(&format!("ARG {name}"))?;
+            } else if ["BUILDPLATFORM", "TARGETPLATFORM"].contains(&name.as_str()) {
+                // buildah 1.37 refuses a value, and has its own.
                 self.line(&format!("ARG {name}"))?;
             } else {
                 let value = self.value(&value)?;
@@ -276,6 +308,24 @@ impl Writer<'_> {
         }
         self.line(&format!("WORKDIR {}", literal(&directory)))?;
         self.state.directory = directory;
+        Ok(())
+    }
+
+    fn expose(&mut self, ports: &str) -> Result<(), Fault> {
+        let mut image = images::ProcessDefaults::default();
+        // Docker ignores the host's part of `8080:80`.
+        for port in ports
+            .split_whitespace()
+            .filter_map(|it| it.rsplit(':').next())
+        {
+            image
+                .follow(&format!("EXPOSE {port}"))
+                .map_err(|_| Fault::Expected("ports such as 80 or 53/udp"))?;
+        }
+        self.state
+            .settings
+            .ports
+            .extend(image.exposed_ports.unwrap_or_default().into_keys());
         Ok(())
     }
 

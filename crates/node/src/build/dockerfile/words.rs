@@ -25,6 +25,8 @@ enum Within {
     Word,
     DoubleQuotes,
     Braces,
+    /// Between the slashes of `${NAME/old/new}`.
+    Pattern,
     /// Quotes are text there.
     Document,
 }
@@ -72,12 +74,13 @@ impl Expander {
     ) -> Result<String, Fault> {
         let (mut text, is_bare) = (
             String::new(),
-            matches!(within, Within::Word | Within::Braces),
+            matches!(within, Within::Word | Within::Braces | Within::Pattern),
         );
         while let Some(next) = rest.next() {
             match next {
                 '"' if within == Within::DoubleQuotes => return Ok(text),
                 '}' if within == Within::Braces => return Ok(text),
+                '/' if within == Within::Pattern => return Ok(text),
                 '"' if is_bare => text += &self.expand(rest, Within::DoubleQuotes, depth)?,
                 '\'' if is_bare => {
                     text.extend(std::iter::from_fn(|| rest.next_if(|it| *it != '\'')));
@@ -99,6 +102,7 @@ impl Expander {
             Within::Word | Within::Document => Ok(text),
             Within::DoubleQuotes => Err(Fault::Expected("a closing quote")),
             Within::Braces => Err(Fault::Expected("a closing brace")),
+            Within::Pattern => Err(Fault::Expected("${NAME/OLD/NEW}")),
         }
     }
 
@@ -122,14 +126,20 @@ impl Expander {
         let value = value.filter(|it| !needs_text || !it.is_empty()).cloned();
         let operator = rest.next().ok_or(Fault::Expected("a closing brace"))?;
         let is_doubled = "#%/".contains(operator) && rest.next_if_eq(&operator).is_some();
+        let old = (operator == '/')
+            .then(|| self.expand(rest, Within::Pattern, depth + 1))
+            .transpose()?;
         let word = self.expand(rest, Within::Braces, depth + 1)?;
         match operator {
             '-' => Ok(value.unwrap_or(word)),
             '+' => Ok(value.map(|_| word).unwrap_or_default()),
             '?' => value.ok_or(Fault::Unset(name, word)),
-            '#' | '%' | '/' if !needs_text => {
-                edit(&value.unwrap_or_default(), (operator, is_doubled), &word)
-            }
+            '#' | '%' | '/' if !needs_text => edit(
+                &value.unwrap_or_default(),
+                (operator, is_doubled),
+                old.as_ref().unwrap_or(&word),
+                &word,
+            ),
             _ => Err(Fault::Expected(
                 "one of - + ? # % / after the name of a variable",
             )),
@@ -138,11 +148,12 @@ impl Expander {
 }
 
 /// `${VALUE#word}`, `${VALUE%word}`, `${VALUE/word}`, or one with its operator doubled.
-fn edit(value: &str, (operator, is_doubled): (char, bool), word: &str) -> Result<String, Fault> {
-    let (glob, new) = word
-        .split_once('/')
-        .filter(|_| operator == '/')
-        .unwrap_or((word, ""));
+fn edit(
+    value: &str,
+    (operator, is_doubled): (char, bool),
+    glob: &str,
+    new: &str,
+) -> Result<String, Fault> {
     let any = if operator == '#' && !is_doubled {
         ".*?"
     } else {
@@ -208,6 +219,7 @@ mod tests {
         };
         for (word, expected) in [
             (r#"$V-"${V}\"\a"'$V'\$V $"#, r#"v1.2.3-v1.2.3"\a$V$V $"#),
+            (r"${V//\//-}", "v1.2.3"),
             ("${E-a} ${E:-b} ${U-${V}} ${E+c} ${E:+d}", " b v1.2.3 c "),
             (
                 "${V#*.} ${V##*.} ${V%.*} ${V%%.*} ${V/./_} ${V//./_}",
