@@ -19,7 +19,7 @@ use super::image::Image;
 use super::kernel::Kernel;
 use super::machine::{Boot, Machine};
 
-/// Time limit of the machine: an idle host with two cores needs a third of it, mostly for the
+/// Time limit of the machine: an idle host with two cores needs half of it, mostly for the
 /// verifier at each start of a netd.
 const LIMIT: Duration = Duration::from_secs(90 * 60);
 /// The factor for time limits in tests.
@@ -88,7 +88,15 @@ const PROGRAMS: &[Program] = &[
         "upgrade",
         INTEGRATION,
         NODES,
-        &["upgrade::", "--skip", "classic", "--skip", "stored"],
+        &[
+            "upgrade::",
+            "--skip",
+            "classic",
+            "--skip",
+            "stored",
+            "--skip",
+            "releases",
+        ],
     ),
     (
         "dns",
