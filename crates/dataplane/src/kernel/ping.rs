@@ -6,6 +6,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
@@ -76,17 +77,9 @@ pub(super) struct IcmpSocket {
 }
 
 impl IcmpSocket {
-    /// A socket with another identifier, so that it ignores the answers to sockets from
-    /// [`Self::open`].
-    pub(super) fn open_distinct(is_v4: bool) -> io::Result<Self> {
-        let probe = Self::open(is_v4)?;
-        Ok(Self {
-            identifier: !probe.identifier,
-            ..probe
-        })
-    }
-
+    /// Each socket has its own identifier, since it receives the answers to all.
     pub(super) fn open(is_v4: bool) -> io::Result<Self> {
+        static OPENED: AtomicU16 = AtomicU16::new(0);
         let (family, protocol) = if is_v4 {
             (AddressFamily::INET, ipproto::ICMP)
         } else {
@@ -98,7 +91,8 @@ impl IcmpSocket {
         Ok(Self {
             socket,
             is_v4,
-            identifier: u16::from_ne_bytes([low, high]),
+            identifier: u16::from_ne_bytes([low, high])
+                .wrapping_add(OPENED.fetch_add(1, Ordering::Relaxed)),
         })
     }
 

@@ -68,7 +68,7 @@ fn exchange(
     tunnel: &UdpSocket,
     node: SocketAddr,
 ) -> io::Result<TunnelReplies> {
-    let probe = IcmpSocket::open_distinct(target.source.is_ipv4())?;
+    let probe = IcmpSocket::open(target.source.is_ipv4())?;
     let full = (target.mtu as usize).saturating_sub(probe.ip_header() + ICMP);
     let mut answers = TunnelReplies::default();
     for _ in 0..ROUNDS {
