@@ -345,6 +345,7 @@ impl Work {
     /// Extracts the context, with the limits that layers have.
     fn extract(&self) -> io::Result<()> {
         let file = self.path.join(ARCHIVE);
+        pad(&File::options().read(true).write(true).open(&file)?)?;
         let extracted = images::extract_archive(File::open(&file)?, &self.path.join(CONTEXT));
         extracted.map_err(|error| io::Error::other(model::chain(&error)))?;
         fs::remove_file(file)
@@ -357,6 +358,21 @@ impl Drop for Work {
             warn!(path = %self.path.display(), %error, "the files of a build stay");
         }
     }
+}
+
+/// Completes the last block of an archive that ends with a file's content, as Docker's client sends it for a Dockerfile
+/// outside of the context.
+fn pad(file: &File) -> io::Result<()> {
+    let (length, mut archive) = (file.metadata()?.len(), tar::Archive::new(file));
+    let last = archive
+        .entries_with_seek()?
+        .raw(true)
+        .map_while(Result::ok)
+        .last();
+    if last.is_some_and(|it| it.raw_file_position().checked_add(it.size()) == Some(length)) {
+        file.set_len(length.next_multiple_of(512))?;
+    }
+    Ok(())
 }
 
 /// Opens the directory of all builds, to lock it.

@@ -16,7 +16,7 @@ COPY --link --chown=app --chmod=640 main /out/first
 RUN mv /out/first /out/copied
 
 FROM common AS staged
-RUN --network=default --mount=from=copied,src=/out,dst=in cp in/copied /out/staged
+RUN --network=default --mount=from=copied,src=/out,dst=in cat in/copied >/out/staged
 
 FROM common AS versioned
 ARG VERSION LINES TARGETPLATFORM
