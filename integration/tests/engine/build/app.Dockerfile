@@ -4,7 +4,7 @@ ARG VERSION=none
 FROM base AS common
 
 FROM common AS mounted
-RUN --mount=type=cache,target=/root/.cache/,sharing=private \
+RUN --mount=type=cache,target=/var/cache/,sharing=private \
     --mount=type=bind,source=main,target=main \
     cp main /out/mounted
 
