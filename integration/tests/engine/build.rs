@@ -60,7 +60,7 @@ fn todays_dockerfiles_give_dockers_image_after_each_change() -> Result<()> {
     run(
         &lab,
         r"docker load -q -i web.tar; mkdir -p context/docs; touch context/docs/needed context/docs/other
-        printf 'docs\n! docs/needed\n' >context/.dockerignore
+        printf 'docs\n! docs/needed\n.dockerignore\n' >context/.dockerignore
         DOCKER_BUILDKIT=0 docker build -t base - <base >&2",
     )?;
     let build = |word: &str| {
