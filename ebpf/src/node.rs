@@ -5,7 +5,7 @@ use abi::{
     Address, DropReason, Endpoint, EndpointKind, Header, NetId, Verdict, iface, protocol, tcp,
 };
 
-use crate::{deliver, encapsulation, maps::IFACES, rewrite, skb::Skb};
+use crate::{answer::{self, ReplyPath}, deliver::{self, policy}, encapsulation, maps::IFACES, rewrite, skb::Skb};
 
 /// Forwards a task's reply to a node; `server` is the task's address in the ingress network.
 #[inline(never)]
@@ -56,7 +56,12 @@ pub(crate) fn from_node(
     if is_node(&target) {
         return to_stack(skb, &target);
     }
-    deliver::to_endpoint(skb, net, &target)
+    let (server, port) = (&header.destination, header.destination_port);
+if policy::refuses(net, target.flags, header, server, port) {
+ return answer::reject(skb, header, DropReason::Policy, ReplyPath::Overlay { net, vtep });
+}
+policy::expect_replies(net, iface::NODE, header);
+deliver::to_endpoint(skb, net, &target)
 }
 
 #[inline(always)]

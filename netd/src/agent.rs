@@ -5,6 +5,7 @@
 //! flows, drops and loads are answered from the maps, without waiting for a pass.
 
 mod answer;
+mod denials;
 mod discovery;
 mod docker;
 mod drains;

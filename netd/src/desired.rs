@@ -90,7 +90,9 @@ impl Translator {
         self.desired.splice(&before, &after);
         let has_other_tasks =
             before.attachments != after.attachments || before.gateways != after.gateways;
+        let has_other_ports = self.policy.note_ports(new, &changes.services, &self.node);
         if has_other_clients
+            || has_other_ports
             || has_other_tasks
             || !has_same_networks
             || self.policy.input != *policies

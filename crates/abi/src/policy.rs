@@ -30,6 +30,7 @@ impl Identity {
 }
 
 /// Key of `rules`, an LPM trie. A prefix ends after `reserved` (all protocols), or in the port.
+/// The value of a rule for the outside is the time of its last use, in nanoseconds shifted by [`Self::TIME_SHIFT`].
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RuleKey {
@@ -58,6 +59,10 @@ impl RuleKey {
     pub const PROTOCOL_BITS: u32 = Self::BITS - 16;
     /// Prefix length of all protocols.
     pub const PAIR_BITS: u32 = Self::PROTOCOL_BITS - 8;
+    /// The value of a rule that has not been used.
+    pub const UNUSED: u32 = 1;
+    /// Makes about seconds of nanoseconds.
+    pub const TIME_SHIFT: u32 = 30;
 }
 
 /// Key of `prefixes`, an LPM trie of the outside prefixes that a task's rules name.
@@ -81,16 +86,16 @@ impl PrefixKey {
     pub const BITS: u32 = 224;
 }
 
-/// Key of `replies`: a guarded task has sent a datagram. The value is the time in nanoseconds of the
+/// Key of `replies`: a guarded task or a node has sent a datagram. The value is the time in nanoseconds of the
 /// coarse monotonic clock.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplyKey {
-    /// The network.
+    /// The network, with [`Self::SERVED`] if the peer has sent first.
     pub net: NetId,
     /// The task's address.
     pub address: Address,
-    /// The task's port.
+    /// The task's port. Below [`Self::FIRST_EPHEMERAL`], the upper half has the peer's.
     pub port: u32,
     /// The receiver. A VIP has the identity of its backends.
     pub peer: Identity,
@@ -99,9 +104,10 @@ pub struct ReplyKey {
 const _: () = assert!(size_of::<ReplyKey>() == 32);
 
 impl ReplyKey {
-    /// Lowest port at which replies are expected: Linux's first ephemeral one. The answers of a
-    /// server must not keep its port open to a client that has lost its rule.
-    pub const FIRST_PORT: u16 = 32_768;
+    /// Linux's default for the lowest port of a client.
+    pub const FIRST_EPHEMERAL: u16 = 32_768;
+    /// Marks the task as the server: its answers must not keep its port open to a client that has lost its rule.
+    pub const SERVED: u32 = 1 << 31;
     /// Time for replies after the last datagram, in nanoseconds.
     pub const TIMEOUT_NS: u64 = 120_000_000_000;
 }
@@ -114,7 +120,7 @@ pub struct DenialKey {
     pub net: NetId,
     /// The sender.
     pub client: Identity,
-    /// The receiver; [`Identity::ANY`] for the outside.
+    /// The receiver; [`Identity::ANY`] for the outside and for a node.
     pub server: Identity,
     /// The receiver's address if it is outside, else unspecified.
     pub address: Address,
@@ -127,6 +133,13 @@ pub struct DenialKey {
 }
 
 const _: () = assert!(size_of::<DenialKey>() == 40);
+
+impl DenialKey {
+    /// The network of the entries that count the new keys of their `client`'s policy.
+    pub const QUOTA_NET: NetId = NetId(0);
+    /// New keys of one policy until netd empties the map: a busy service must not displace those of others.
+    pub const QUOTA: u64 = 512;
+}
 
 /// Value of `denials`. Times are nanoseconds of the coarse monotonic clock.
 #[repr(C)]

@@ -38,7 +38,7 @@ pub use crate::cluster::{
 };
 pub use crate::{
     Accepted, AddressSpec, Block, BlockSpec, BuildEvent, BuildSpec, Denial, Denials,
-    FloatingAddress, Host, PolicyRule, PolicySuggestion, TrafficMap, TrafficRow,
+    FloatingAddress, Host, NodeAudit, PolicyRule, PolicySuggestion, TrafficMap, TrafficRow,
 };
 pub use crate::{
     Acknowledged, Archive, Commit, Connecting, Container, ContainerSpec, ContainerUpdate,
@@ -102,6 +102,8 @@ macro_rules! operations {
         fn drops() -> json Vec<DropCount> = GET "/drops" Usual;
         /// The traffic that the policies of this node's tasks have refused or audited.
         fn node_denials() -> json Vec<Denial> = GET "/denials" Usual;
+        /// This node's audits of policies. Their open connections are among the denials afterwards.
+        fn node_audits() -> json Vec<NodeAudit> = GET "/audits" Usual;
         /// The connections of this node's tasks.
         fn node_traffic() -> json Vec<TrafficRow> = GET "/traffic/node" Usual;
         /// Resolves a name as a task would.

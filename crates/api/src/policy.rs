@@ -35,7 +35,7 @@ pub struct PolicyRule {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Denial {
-    /// A service, `container:NAME`, or `#` and a number for one that is gone.
+    /// A service, `container:NAME`, `#node` for a node's process, or `#` and a number for one that is gone.
     pub client: String,
     /// The same, or an address outside.
     pub server: String,
@@ -65,6 +65,20 @@ pub struct Denials {
     pub warnings: Vec<String>,
 }
 
+/// One node's audit of a service. Nodes store it, so later releases only add fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NodeAudit {
+    /// The service, in lowercase.
+    pub service: String,
+    /// The rules that its tasks there had last.
+    pub rules: String,
+    /// Milliseconds for which a task has run there under audit.
+    pub observed_ms: u64,
+    /// Why records are missing; `null` if none are.
+    pub gap: Option<String>,
+}
+
 /// Labels for the services under audit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -87,4 +101,10 @@ pub struct SuggestedLabels {
     pub from: String,
     /// The value of `netd.allow.to`.
     pub to: String,
+    /// The longest time for which one node has audited it, in seconds; `null` from managers before 0.10.0.
+    #[serde(default)]
+    pub observed_seconds: Option<u64>,
+    /// Why rules may be missing. The labels are fit for `enforce` only without any.
+    #[serde(default)]
+    pub gaps: Vec<String>,
 }

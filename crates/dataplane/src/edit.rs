@@ -84,6 +84,7 @@ impl Edit {
             .map(|it| it.namespace.clone())
             .chain(changed_keys(gateways, &new.gateways))
             .chain(changed_keys(&policy.gateways, &new.policy.gateways))
+            .chain(changed_keys(&policy.ingress, &new.policy.ingress))
             .chain(changed_keys(resolvers, &new.resolvers));
         let access = |it: &Service| (it.from.clone(), it.returns_direct);
         Some(Self {

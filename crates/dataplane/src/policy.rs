@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use abi::NetId;
+use abi::{Identity, NetId};
 use ipnetwork::IpNetwork;
 use model::persistent::OrdMap;
 
@@ -22,6 +22,8 @@ pub struct Policy {
     pub attachments: OrdMap<String, Enforcement>,
     /// Tasks that need a rule to reach the outside, by their namespace.
     pub gateways: OrdMap<PathBuf, Enforcement>,
+    /// Tasks that nodes need a rule to reach in the ingress network, by their namespace.
+    pub ingress: OrdMap<PathBuf, Enforcement>,
     /// The rules, by the identity of these tasks.
     pub rules: OrdMap<Arc<str>, Vec<Rule>>,
 }
@@ -80,7 +82,7 @@ pub enum Judgement {
     Allowed(Arc<str>, Arc<str>),
     /// No rule allows this client to reach this server.
     Denied(Arc<str>, Arc<str>),
-    /// A side has no identity, as before its record arrives.
+    /// No rule allows it, and a side has no identity: a node, or a task before its record arrives.
     Unknown,
 }
 
@@ -104,18 +106,19 @@ impl Policy {
             client,
             server,
         } = *connection;
-        let Some(client) = identities.get(&(net, client)) else {
-            return Judgement::Unknown;
-        };
+        let client = identities.get(&(net, client));
         let (task, other) = match identities.get(&(net, server.ip())) {
-            _ if net == NetId::GATEWAY => (client, server.ip().to_string().into()),
-            Some(server) if server == client => return Judgement::Same(client.clone()),
+            _ if net == NetId::GATEWAY => match client {
+                Some(client) => (client, server.ip().to_string().into()),
+                None => return Judgement::Unknown,
+            },
+            Some(server) if Some(server) == client => return Judgement::Same(server.clone()),
             Some(server) => (server, server.clone()),
             None => return Judgement::Unknown,
         };
         let has_peer = |rule: &&Rule| match &rule.peer {
             Peer::Any(on) => *on == net,
-            Peer::Client(on, name) => *on == net && name == client,
+            Peer::Client(on, name) => *on == net && Some(name) == client,
             Peer::Outside(prefix) => net == NetId::GATEWAY && prefix.contains(server.ip()),
         };
         let has_port = |rule: &&Rule| {
@@ -126,7 +129,14 @@ impl Policy {
         let rules = self.rules.get(task).into_iter().flatten();
         match rules.filter(has_peer).find(has_port) {
             Some(rule) => Judgement::Allowed(task.clone(), rule.text.clone()),
-            None => Judgement::Denied(client.clone(), other),
+            None => client.map_or(Judgement::Unknown, |it| {
+                Judgement::Denied(it.clone(), other)
+            }),
         }
     }
+}
+
+/// The identity by which the kernel's rules name an outside prefix.
+pub(crate) fn prefix_identity(prefix: IpNetwork) -> Identity {
+    Identity::of(&prefix.to_string())
 }

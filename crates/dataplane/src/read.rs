@@ -5,8 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
 use abi::{
-    Address, DropReason, DropSample, FlowKey, FlowState, Identity, Load, NetId, Seen, Side,
-    TransferCount,
+    Address, DropReason, DropSample, FlowKey, FlowState, Load, NetId, Seen, Side, TransferCount,
 };
 
 use crate::kernel::bpf::{TableError, now_ns, source_node};
@@ -87,31 +86,6 @@ pub struct Sample {
     pub length: u32,
 }
 
-/// Traffic that no rule of the network policy allows, summed up.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Denial {
-    /// The network; [`NetId::GATEWAY`] for the outside.
-    pub net: NetId,
-    /// The sender.
-    pub client: Identity,
-    /// The receiver, unless it is outside.
-    pub server: Identity,
-    /// The receiver's address, if it is outside.
-    pub outside: Option<IpAddr>,
-    /// IP protocol number; that of ICMP also for ICMPv6.
-    pub protocol: u8,
-    /// The receiver's port; 0 without ports.
-    pub port: u16,
-    /// Whether the traffic has passed.
-    pub is_audit: bool,
-    /// SYNs of TCP, or packets of another protocol.
-    pub count: u64,
-    /// Time of the first.
-    pub first: SystemTime,
-    /// Time of the last.
-    pub last: SystemTime,
-}
-
 impl Reader {
     /// The connections that have closed since the last call, and the failed attempts. The first call after a restart
     /// also returns the sums that the last process has read.
@@ -122,32 +96,6 @@ impl Reader {
         Ok(locked(&self.consumed.traffic)
             .read(&self.maps)
             .map_err(failure)?)
-    }
-
-    /// The traffic that the policies of this node's tasks have refused or audited.
-    ///
-    /// # Errors
-    /// When a map cannot be read.
-    pub fn denials(&self) -> Result<Vec<Denial>, ReadError> {
-        let entries = self.maps.denials.entries().map_err(failure)?;
-        let (now, wall) = (now_ns(), SystemTime::now());
-        let time = |ns: u64| {
-            let age = Duration::from_nanos(now.saturating_sub(ns));
-            wall.checked_sub(age).unwrap_or(wall)
-        };
-        let denials = entries.into_iter().map(|(key, counter)| Denial {
-            net: key.net,
-            client: key.client,
-            server: key.server,
-            outside: (key.net == NetId::GATEWAY).then(|| key.address.into()),
-            protocol: key.protocol,
-            port: key.port,
-            is_audit: key.is_audit != 0,
-            count: counter.count,
-            first: time(counter.first_ns),
-            last: time(counter.last_ns),
-        });
-        Ok(denials.collect())
     }
 
     /// Every live flow that this node translates or forwards.

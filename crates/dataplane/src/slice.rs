@@ -295,6 +295,7 @@ impl Selection<'_> {
             policy: Policy {
                 attachments: all.policy.attachments.subset(&self.attachments),
                 gateways: all.policy.gateways.subset(&keys.tasks),
+                ingress: all.policy.ingress.subset(&keys.tasks),
                 rules: all.policy.rules.subset(&keys.rules),
             },
             ..Desired::empty(all.address)

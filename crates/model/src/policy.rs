@@ -2,7 +2,7 @@
 //!
 //! Rules name identities: a service's name, or `container:NAME`, in lowercase.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use ipnetwork::IpNetwork;
@@ -24,8 +24,28 @@ pub struct TaskPolicy {
     pub is_audit: bool,
     /// The networks on which clients need a rule.
     pub from: BTreeMap<NetworkName, Vec<Rule<Clients>>>,
+    /// Whether its service has a list of clients, which holds against nodes even without a network.
+    #[serde(default)]
+    pub has_own_clients: bool,
     /// The destinations outside; `None` for all.
     pub to: Option<Vec<Rule<Destination>>>,
+}
+
+impl TaskPolicy {
+    /// Whether nodes reach only its published ports.
+    #[must_use]
+    pub fn guards_ingress(&self) -> bool {
+        self.has_own_clients || !self.from.is_empty()
+    }
+
+    /// Its rules as one text, by which managers and nodes tell one audit from the next.
+    #[must_use]
+    pub fn rules_text(&self) -> String {
+        let from = self.from.values().flatten().map(|it| it.text.as_str());
+        let all =
+            BTreeSet::from_iter(from.chain(self.to.iter().flatten().map(|it| it.text.as_str())));
+        Vec::from_iter(all).join(",")
+    }
 }
 
 /// Allows connections with a peer.

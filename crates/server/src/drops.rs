@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use api::{Denial, DropCount, DropSample};
-use dataplane::Identity;
+use api::{Denial, DropCount, DropSample, NodeAudit};
+use dataplane::{Identity, NetId};
 use model::NodeName;
 
 use super::names::{Names, protocol};
 use super::refusal::Refusal;
 use crate::Handle;
 use node::agent;
+
+/// The name of a node's processes in denials.
+pub(crate) const NODE: &str = "#node";
 
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<DropCount>, Refusal> {
     let drops = agent.live.drops().await?;
@@ -23,18 +26,29 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<DropCount>, Refusal> {
         .collect())
 }
 
+pub(crate) async fn audits(agent: &Handle) -> Result<Vec<NodeAudit>, Refusal> {
+    Ok(agent.live.audits().await?)
+}
+
 pub(crate) async fn denials(agent: &Handle) -> Result<Vec<Denial>, Refusal> {
     let denials = agent.live.denials().await?;
     let topology = agent.state.borrow().topology.clone();
     let endpoints = topology.iter().flat_map(|it| &it.endpoints);
     let names = endpoints.map(|(_, it)| it.identity.to_string());
     let names: BTreeMap<_, _> = names.map(|it| (Identity::of(&it), it)).collect();
-    let name = |it| names.get(&it).cloned().unwrap_or_else(|| unnamed(it));
+    let ingress = topology
+        .as_ref()
+        .and_then(|it| Some(NetId(it.ingress.as_ref()?.vni.get())));
+    let name = |net, it| match names.get(&it) {
+        Some(name) => name.clone(),
+        None if it == Identity::ANY && Some(net) == ingress => NODE.to_owned(),
+        None => unnamed(it),
+    };
     let denials = denials.into_iter().map(|it| Denial {
-        client: name(it.client),
+        client: name(it.net, it.client),
         server: it
             .outside
-            .map_or_else(|| name(it.server), |it| it.to_string()),
+            .map_or_else(|| name(it.net, it.server), |it| it.to_string()),
         outside: it.outside.is_some(),
         protocol: protocol(it.protocol),
         port: it.port,

@@ -18,6 +18,7 @@ mod own_ports;
 pub(crate) mod policy;
 pub(crate) mod service;
 pub(crate) mod stack;
+pub(crate) mod suggestion;
 pub(crate) mod task;
 pub(crate) mod token;
 pub(crate) mod traffic;

@@ -8,7 +8,7 @@ use crate::build::{build as build_image, prune as prune_builds};
 use crate::discovery::feed::{catalog, catalog_changes};
 use crate::dns::{counts as dns_counts, show as dns};
 use crate::doctor::list as doctor;
-use crate::drops::{denials as node_denials, list as drops};
+use crate::drops::{audits as node_audits, denials as node_denials, list as drops};
 use crate::endpoint::{endpoints, named as endpoint};
 use crate::events::{history as node_history, stream as events};
 use crate::flow::list as flows;
@@ -54,7 +54,7 @@ use crate::managed::node::{
     force_remove as force_remove_node, list as nodes, show as node, update as update_node,
 };
 use crate::managed::overview::{node_work, show as overview};
-use crate::managed::policy::{denials, rules as policy_rules, suggest as suggest_policy};
+use crate::managed::policy::{denials, rules as policy_rules};
 use crate::managed::service::{
     create as create_service, list as services, roll_back, scale, show as service,
     update as update_service,
@@ -63,6 +63,7 @@ use crate::managed::stack::{
     apply as apply_stack, history as stack_history, hold as hold_stack, list as stacks,
     plan as plan_stack, remove as remove_stack, roll_back as roll_back_stack,
 };
+use crate::managed::suggestion::suggest as suggest_policy;
 use crate::managed::task::{list as list_tasks, show as task};
 use crate::managed::token::{
     check as check_token, create as create_token, list as tokens, remove as remove_token,

@@ -43,6 +43,7 @@ END
     soon gets shop_api db
     netctl policy suggest shop >policy.yaml; cat policy.yaml >&2
     grep -q 'netd.allow.from: "api:8080"' policy.yaml; grep -q 'netd.allow.to: "none"' policy.yaml
+    grep -q 'db: # observed for' policy.yaml; grep -q 'netd.policy: enforce' policy.yaml
     shows 'shop_api +shop_db +8080/tcp +audited' netctl policy denials
 
     netctl stack deploy shop -c compose.yaml -c policy.yaml
@@ -101,6 +102,15 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         soon netctl service update -d --label-rm netd.allow.from shop_db; soon gets shop_near db
         sed -i 's/encrypted: ""/&, com.docker.network.bridge.enable_icc: "false"/' compose.yaml
         netctl stack deploy shop; soon refused shop_api web; soon refused shop_api near; gets shop_web web
+        shows 'shop_api +shop_db +8080/tcp +audited' netctl policy denials
+        netctl service create -d --name idle --policy audit --replicas 0 --image web:1
+        shows 'idle stays under audit: no task' netctl policy suggest; grep -q 'netd.policy: audit' shown
+
+        netctl service update -d --policy enforce --allow-from-add api --publish-add 8099:8080 shop_db
+        from_node() { docker run --rm --network host web:1 timeout 10 wget -qO- http://$1; }
+        soon from_node 127.0.0.1:8099
+        ingress=$(netctl task inspect shop_db.1 | awk '/^Network ingress/ {sub(",", "", $3); print $3}')
+        fails 'Connection refused' from_node $ingress:81; shows '#node +shop_db +81/tcp +refused' netctl policy denials
         "#;
     run(&lab, script)?;
     lab.down()

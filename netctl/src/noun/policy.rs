@@ -1,6 +1,6 @@
 //! Network policy: the tables of rules and denials, and suggested labels.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use api::{
     ALLOW_FROM, ALLOW_TO, Denial, POLICY_MODE, PolicyRule, PolicySuggestion, SuggestedLabels,
@@ -86,7 +86,11 @@ impl Row for Denial {
 impl Shown for PolicySuggestion {
     fn example() -> Self {
         Self {
-            services: vec![SuggestedLabels::default()],
+            services: vec![SuggestedLabels {
+                observed_seconds: Some(0),
+                gaps: vec![String::new()],
+                ..SuggestedLabels::default()
+            }],
             since: Some(Timestamp(SystemTime::UNIX_EPOCH)),
             warnings: vec![String::new()],
         }
@@ -95,27 +99,32 @@ impl Shown for PolicySuggestion {
 
 /// A Compose file with the labels, in which the services of `stack` have their short names.
 pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Vec<String> {
-    let age = suggestion
-        .since
-        .map(|it| cell::span(it.age(SystemTime::now())));
-    let head = match age {
-        Some(age) => {
-            format!("# Rules for the traffic of the last {age}. Add those for rare connections.")
-        }
-        None => "# No traffic without a rule has been seen.".to_owned(),
-    };
+    let head = "# Rules for the observed traffic. Add those for rare connections.".to_owned();
     let prefix = stack.map(|it| format!("{it}_")).unwrap_or_default();
     let services = suggestion.services.iter().flat_map(|it| {
+        // A manager before 0.10.0 has only warnings for gaps.
+        let is_complete =
+            it.gaps.is_empty() && (it.observed_seconds.is_some() || suggestion.warnings.is_empty());
+        let mode = if is_complete {
+            "enforce"
+        } else {
+            "audit # rules may be missing; a change of the rules begins a new audit"
+        };
+        let observed = it
+            .observed_seconds
+            .map(|it| format!(" # observed for {}", cell::span(Duration::from_secs(it))));
+
         [
             format!(
-                "  {}:",
-                it.service.strip_prefix(&prefix).unwrap_or(&it.service)
+                "  {}:{}",
+                it.service.strip_prefix(&prefix).unwrap_or(&it.service),
+                observed.unwrap_or_default()
             ),
             "    deploy:".to_owned(),
             "      labels:".to_owned(),
             format!("        {ALLOW_FROM}: \"{}\"", it.from),
             format!("        {ALLOW_TO}: \"{}\"", it.to),
-            format!("        {POLICY_MODE}: enforce"),
+            format!("        {POLICY_MODE}: {mode}"),
         ]
     });
     [head, "services:".to_owned()]

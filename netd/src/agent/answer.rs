@@ -17,6 +17,9 @@ use tokio::task::JoinSet;
 use topology::Topology;
 use tracing::warn;
 
+use super::denials::{Audited, DenialLog, Services};
+use super::saved::now_ms;
+
 /// Most questions that are answered at once: a list of flows may take much memory.
 const THREADS: usize = 4;
 
@@ -29,9 +32,23 @@ pub(super) struct DataplaneView {
     pub(super) topology: Option<Arc<Topology>>,
     /// All views share it, since the kernel reports each connection once.
     pub(super) traffic: Arc<Mutex<Closed>>,
+    pub(super) denials: Arc<Mutex<DenialLog>>,
+    pub(super) audited: Arc<Audited>,
 }
 
 impl DataplaneView {
+    /// Moves the kernel's denials to their file; `None` without a data plane.
+    pub(super) fn read_denials(
+        &self,
+        judges_again: bool,
+    ) -> Option<Result<Arc<Services>, Box<dyn Error>>> {
+        let mut log = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
+        if judges_again {
+            log.judge_again();
+        }
+        Some(log.update(self.reader.as_ref()?, &self.audited))
+    }
+
     /// Adds the connections that have closed to the traffic map, by the names in this topology, and looks at that.
     pub(super) fn read_traffic<T>(&self, look: impl FnOnce(&Closed) -> T) -> T {
         let mut traffic = self.traffic.lock().unwrap_or_else(PoisonError::into_inner);
@@ -72,7 +89,11 @@ fn answer(view: &DataplaneView, question: Question) {
             to,
             reader.map(|it| Ok(it.drops()?.iter().map(dropped).collect())),
         ),
-        Question::Denials(to) => send(to, reader.map(|it| Ok(it.denials()?))),
+        Question::Denials(to) => send(to, view.read_denials(false).map(|it| Ok(it?.denials()))),
+        Question::Audits(to) => send(
+            to,
+            view.read_denials(true).map(|it| Ok(it?.audits(now_ms()))),
+        ),
         Question::Loads(to) => send(
             to,
             reader.map(|it| {

@@ -25,6 +25,7 @@ use tracing::warn;
 
 use self::audit::{AuditReport, Cause};
 use super::answer::DataplaneView;
+use super::denials::DenialLog;
 use super::floating::Wanted;
 use super::peers::{MergeOutcome, Peers};
 use super::policies::Policies;
@@ -167,6 +168,8 @@ impl NodeAgent {
                 reader: None,
                 topology: None,
                 traffic: Arc::default(),
+                denials: Arc::new(DenialLog::load(&config.state_dir).into()),
+                audited: Arc::default(),
             })),
             traffic_read: Instant::now(),
             names: Names::start(
@@ -372,7 +375,12 @@ impl NodeAgent {
 
     /// Has the policies allow the addresses in DNS answers. The tasks get them afterwards.
     pub(super) async fn allow_resolved(&mut self, answers: Vec<Resolved>) {
-        if answers.iter().filter(|it| self.policies.learn(it)).count() > 0 {
+        if answers
+            .iter()
+            .filter(|it| self.policies.learn(it, self.view.borrow().reader.as_ref()))
+            .count()
+            > 0
+        {
             self.apply_due = Some(Instant::now());
             self.pass().await;
         }
@@ -385,10 +393,26 @@ impl NodeAgent {
         tokio::task::spawn_blocking(move || view.read_traffic(|_| ()));
     }
 
-    /// Removes expired flows and resolved addresses, and reads the traffic map.
+    fn save_denials(&self) {
+        let views = self.views();
+        tokio::task::spawn_blocking(move || {
+            let view = views.borrow().clone();
+            if let Some(Err(error)) = view.read_denials(false) {
+                warn!(
+                    error = model::chain(&*error),
+                    "cannot read the denials of network policies"
+                );
+            }
+        });
+    }
+
+    /// Removes expired flows and resolved addresses, and reads the traffic map and the denials.
     pub(super) async fn collect_garbage(&mut self) {
         self.read_traffic();
-        if self.policies.expire() {
+        if !self.policies.input().tasks.is_empty() {
+            self.save_denials();
+        }
+        if self.policies.expire(self.view.borrow().reader.as_ref()) {
             (self.apply_due, self.next) = (Some(Instant::now()), Instant::now());
         }
         let Some(dataplane) = &mut self.dataplane else {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use dataplane::Reader;
 use dataplane::traffic::open_connections;
 use dns::server::Resolved;
 use model::policy::{Destination, TaskPolicy};
@@ -13,7 +14,7 @@ use tokio::sync::watch;
 use topology::{NAMESPACES, NodePart};
 use tracing::warn;
 
-use super::saved::{Saved, now_ms};
+use super::saved::{Saved, epoch_ms, now_ms};
 use crate::desired::{PolicyInput, ResolvedNames};
 
 /// Time for which an address stays allowed after its last use. Many programs keep addresses beyond their TTL.
@@ -79,14 +80,18 @@ impl Policies {
         has_changed
     }
 
-    /// Notes the addresses in an answer, if a rule of the task has its name. Returns whether one is new.
-    pub(super) fn learn(&mut self, answer: &Resolved) -> bool {
-        let has_name = |it: &&TaskPolicy| {
-            it.to
-                .iter()
-                .flatten()
-                .any(|it| it.peer.has_name(&answer.name))
-        };
+    /// Notes the addresses in an answer, if a rule of the task has one of its names. Returns whether one is new.
+    pub(super) fn learn(&mut self, answer: &Resolved, kernel: Option<&Reader>) -> bool {
+        answer
+            .names
+            .iter()
+            .filter(|it| self.learn_name(it, answer, kernel))
+            .count()
+            > 0
+    }
+
+    fn learn_name(&mut self, name: &str, answer: &Resolved, kernel: Option<&Reader>) -> bool {
+        let has_name = |it: &&TaskPolicy| it.to.iter().flatten().any(|it| it.peer.has_name(name));
         let Some(policy) = self.all.get().get(&answer.namespace).filter(has_name) else {
             return false;
         };
@@ -94,7 +99,7 @@ impl Policies {
             .resolved
             .get()
             .get(&policy.identity)
-            .and_then(|it| it.get(&answer.name));
+            .and_then(|it| it.get(name));
         let (times, now) = (
             answer.addresses.iter().map(|it| known?.get(it).copied()),
             now_ms(),
@@ -106,21 +111,20 @@ impl Policies {
         let identity = policy.identity.clone();
         let count = self.resolved.change(|all| {
             let names = all.entry(identity.clone()).or_default();
-            let addresses = names.entry(answer.name.clone()).or_default();
+            let addresses = names.entry(name.to_owned()).or_default();
             addresses.extend(answer.addresses.iter().map(|it| (*it, now)));
             names.values().map(BTreeMap::len).sum::<usize>()
         });
         if count > MAX_ADDRESSES {
-            self.note_connections(now);
+            self.note_uses(now, kernel);
             self.resolved
                 .change(|all| all.get_mut(&identity).map(make_room));
         }
         oldest.is_none()
     }
 
-    /// Forgets the addresses that no task has resolved for a while, unless one is connected to them. Returns whether
-    /// there were any.
-    pub(super) fn expire(&mut self) -> bool {
+    /// Forgets the addresses that no task has resolved or used for a while. Returns whether there were any.
+    pub(super) fn expire(&mut self, kernel: Option<&Reader>) -> bool {
         let now = now_ms();
         let is_old = |time: &u64| now > time + KEPT_MS;
         let has_old = |all: &ResolvedNames| {
@@ -129,7 +133,7 @@ impl Policies {
                 .flat_map(BTreeMap::values)
                 .any(is_old)
         };
-        if !has_old(self.resolved()) || !self.note_connections(now) || !has_old(self.resolved()) {
+        if !has_old(self.resolved()) || !self.note_uses(now, kernel) || !has_old(self.resolved()) {
             return false;
         }
         self.resolved.change(|all| {
@@ -141,8 +145,15 @@ impl Policies {
         true
     }
 
-    /// Counts open connections as a use of their addresses. Returns whether the kernel has listed them.
-    fn note_connections(&mut self, now: u64) -> bool {
+    /// Counts open connections, SYNs and datagrams as a use of their addresses. Returns whether the kernel has listed them.
+    fn note_uses(&mut self, now: u64, kernel: Option<&Reader>) -> bool {
+        let last_use = match kernel.map(Reader::last_uses).transpose() {
+            Ok(last_use) => last_use,
+            Err(error) => {
+                warn!(%error, "cannot read the use of resolved addresses");
+                return false;
+            }
+        };
         let mut used = BTreeSet::new();
         for namespace in self.resolving.borrow().iter() {
             match open_connections(namespace, &[]) {
@@ -154,10 +165,19 @@ impl Policies {
             }
         }
         self.resolved.change(|all| {
-            let addresses = all.values_mut().flat_map(BTreeMap::values_mut).flatten();
-            addresses
-                .filter(|(it, _)| used.contains(it))
-                .for_each(|(_, time)| *time = now);
+            for (identity, names) in all {
+                for (address, time) in names.values_mut().flatten() {
+                    let sent = last_use
+                        .as_ref()
+                        .and_then(|it| it(identity, *address))
+                        .map_or(0, epoch_ms);
+                    *time = if used.contains(address) {
+                        now
+                    } else {
+                        sent.max(*time)
+                    };
+                }
+            }
         });
         true
     }
@@ -214,23 +234,23 @@ mod tests {
         );
         let answer = |name: &str| Resolved {
             namespace: Path::new(NAMESPACES).join("gone"),
-            name: name.to_owned(),
+            names: ["alias.example.net", name].map(String::from).into(),
             addresses: vec![[192, 0, 2, 7].into()],
             pending: oneshot::channel().0,
         };
         let mut policies = Policies::load(directory.path());
         assert!(policies.update(&part));
-        assert!(!policies.learn(&answer("example.org")));
-        assert!(policies.learn(&answer("api.example.com")));
+        assert!(!policies.learn(&answer("example.org"), None));
+        assert!(policies.learn(&answer("api.example.com"), None));
 
         let mut policies = Policies::load(directory.path());
-        assert!(!policies.learn(&answer("api.example.com")) && !policies.expire());
+        assert!(!policies.learn(&answer("api.example.com"), None) && !policies.expire(None));
         policies.resolved.change(|all| {
             retain(all.get_mut("web").unwrap(), |_, time| {
                 *time -= KEPT_MS + 1;
                 true
             });
         });
-        assert!(policies.expire() && policies.resolved().is_empty());
+        assert!(policies.expire(None) && policies.resolved().is_empty());
     }
 }

@@ -25,7 +25,7 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
             Ok(value) => value,
             Err(error) if error.kind() == io::ErrorKind::NotFound => T::default(),
             Err(error) => {
-                error!(file = %file.display(), %error, "cannot read the file: its settings are not in force until managers answer");
+                error!(file = %file.display(), %error, "cannot read the file: starting without its contents");
                 T::default()
             }
         };
@@ -50,7 +50,7 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
         let outcome = change(&mut next);
         if *self.value != next || !self.is_saved {
             self.value = next.into();
-            let saved = self.save().inspect_err(|error| {
+            let saved = self.save(self.get()).inspect_err(|error| {
                 error!(file = %self.file.display(), %error, "cannot write the file: a restart without managers would apply older settings");
             });
             self.is_saved = saved.is_ok();
@@ -58,19 +58,32 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
         outcome
     }
 
-    /// Without fsync: managers have all that a crash of the host can lose.
-    fn save(&self) -> io::Result<()> {
+    /// Takes another value only if that can be saved.
+    pub(super) fn replace(&mut self, next: Arc<T>) -> io::Result<()> {
+        if self.value != next {
+            self.save(&next)?;
+            self.value = next;
+        }
+        Ok(())
+    }
+
+    /// Without fsync: managers have the settings that a crash of the host can lose.
+    fn save(&self, value: &T) -> io::Result<()> {
         if let Some(directory) = self.file.parent() {
             fs::create_dir_all(directory)?;
         }
         let draft = self.file.with_extension("new");
-        fs::write(&draft, serde_json::to_vec(self.get())?)?;
+        fs::write(&draft, serde_json::to_vec(value)?)?;
         fs::rename(draft, &self.file)
     }
 }
 
 /// Milliseconds since 1970: times in files outlive the monotonic clock.
 pub(super) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    epoch_ms(SystemTime::now())
+}
+
+pub(super) fn epoch_ms(time: SystemTime) -> u64 {
+    let since = time.duration_since(UNIX_EPOCH);
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use dataplane::policy::{Enforcement, Identities, Peer, Policy, Rule};
 use dataplane::{Desired, NetId};
-use model::NetworkName;
 use model::persistent::{OrdMap, Persistent as _, changes};
 use model::policy::{self, Destination, TaskPolicy};
+use model::{NetworkName, NodeName, ServiceName};
 use topology::Topology;
 
 /// The addresses that tasks have got for DNS names, by identity and name, with the time in milliseconds since 1970.
@@ -30,6 +30,42 @@ pub(super) struct PolicyIndex {
     /// The number of addresses of each identity on each network.
     clients: OrdMap<(NetId, Arc<str>), usize>,
     guarded: BTreeSet<NetId>,
+    /// The ingress network as of the last rules.
+    ingress: Option<NetId>,
+    published: OrdMap<ServiceName, Targets>,
+}
+
+/// A service's backends on this node, and the protocols and targets of its published ports.
+#[derive(Clone, Debug, PartialEq)]
+struct Targets {
+    tasks: BTreeSet<PathBuf>,
+    ports: BTreeSet<(u8, u16)>,
+}
+
+impl Targets {
+    fn of(topology: &Topology, service: &ServiceName, node: &NodeName) -> Option<Self> {
+        let service = topology
+            .services
+            .get(service)
+            .filter(|it| !it.published.is_empty())?;
+        let tasks = service
+            .endpoints
+            .iter()
+            .filter_map(|it| Some(&topology.endpoints.get(&it.endpoint)?.task));
+        let tasks = BTreeSet::from_iter(
+            tasks
+                .filter(|it| it.node == *node)
+                .map(|it| it.namespace.clone()),
+        );
+        let ports = service
+            .published
+            .iter()
+            .map(|it| (it.mapping.protocol.number(), it.mapping.target.get()));
+        (!tasks.is_empty()).then(|| Self {
+            tasks,
+            ports: ports.collect(),
+        })
+    }
 }
 
 impl PolicyIndex {
@@ -62,11 +98,39 @@ impl PolicyIndex {
         has_other_clients
     }
 
+    /// Notes the published ports of changed services; returns whether the rules of the ingress network are outdated.
+    pub(super) fn note_ports(
+        &mut self,
+        topology: &Topology,
+        services: &BTreeSet<ServiceName>,
+        node: &NodeName,
+    ) -> bool {
+        let mut is_outdated =
+            self.ingress != topology.ingress.as_ref().map(|it| NetId(it.vni.get()));
+        for name in services {
+            let (old, new) = (self.published.get(name), Targets::of(topology, name, node));
+            if old != new.as_ref() {
+                is_outdated |= old
+                    .into_iter()
+                    .chain(&new)
+                    .flat_map(|it| &it.tasks)
+                    .any(|it| self.input.tasks.contains_key(it));
+                self.published.set(name.clone(), new);
+            }
+        }
+        is_outdated
+    }
+
     /// Sets the policy of all tasks of this node, and the identities that it needs.
     pub(super) fn set_rules(&mut self, topology: &Topology, desired: &mut Desired) {
         let networks = self.input.tasks.values().flat_map(|it| it.from.keys());
         let guarded = BTreeSet::from_iter(networks.filter_map(|it| net(topology, it)));
-        for net in self.guarded.difference(&guarded).chain([&NetId::GATEWAY]) {
+        for net in self
+            .guarded
+            .difference(&guarded)
+            .chain([&NetId::GATEWAY])
+            .chain(&self.ingress)
+        {
             desired
                 .identities
                 .splice(&on(&desired.identities, *net), &Identities::new());
@@ -79,6 +143,57 @@ impl PolicyIndex {
         for policy in guard(desired, topology, &self.input.tasks) {
             let rules = desired.policy.rules.entry(policy.identity.as_str().into());
             self.add_rules(policy, topology, rules.or_default());
+        }
+        self.ingress = desired.ingress;
+        if let Some(net) = self.ingress {
+            self.guard_ingress(net, desired);
+        }
+    }
+
+    /// Lets nodes reach only the published ports of guarded tasks. A confined task needs its identity for replies to them.
+    fn guard_ingress(&self, net: NetId, desired: &mut Desired) {
+        for (namespace, policy) in self.input.tasks.iter() {
+            let Some(gateway) = desired
+                .gateways
+                .get(namespace)
+                .filter(|it| !it.ingress.is_empty())
+            else {
+                continue;
+            };
+            desired.identities.extend(
+                gateway
+                    .ingress
+                    .iter()
+                    .map(|it| ((net, *it), Arc::<str>::from(&*policy.identity))),
+            );
+            if policy.guards_ingress() {
+                desired
+                    .policy
+                    .ingress
+                    .insert(namespace.clone(), enforcement(policy));
+            }
+        }
+        for Targets { tasks, ports } in self.published.values() {
+            let guarded = tasks
+                .iter()
+                .filter(|it| desired.policy.ingress.contains_key(*it));
+            for identity in
+                BTreeSet::from_iter(guarded.map(|it| self.input.tasks[it].identity.as_str()))
+            {
+                let ports = Vec::from_iter(ports);
+                let ranges = ports.chunk_by(|one, next| one.0 == next.0 && next.1 - one.1 == 1);
+                let rules = ranges.map(|it| Rule {
+                    peer: Peer::Any(net),
+                    ports: Some((it[0].0, it[0].1..=it[it.len() - 1].1)),
+                    text: "of its published port".into(),
+                });
+                desired
+                    .policy
+                    .rules
+                    .entry(identity.into())
+                    .or_default()
+                    .extend(rules);
+            }
         }
     }
 

@@ -5,18 +5,16 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use abi::{NetId, protocol};
+use abi::NetId;
 use ipnetwork::IpNetwork;
 
 use super::Dataplane;
+use crate::denials::{Guarded, judged, lacks_rule};
 use crate::desired::Desired;
 use crate::kernel::netns::Netns;
 use crate::kernel::sock_diag::{self, Established};
-use crate::policy::{Connection, Enforcement, Judgement, Policy};
+use crate::policy::{Connection, Enforcement, Policy};
 use crate::problem::{Problem, ProblemCode};
-
-/// The addresses of a task for which a policy is enforced, each with its network.
-type Guarded = BTreeMap<IpAddr, NetId>;
 
 impl Dataplane {
     /// To be called when the maps hold the policy of `desired`. After an error the next call tries again.
@@ -61,10 +59,7 @@ impl Dataplane {
         if tasks.is_empty() {
             return Ok(());
         }
-        let is_denied = |connection: Connection| {
-            let judgement = desired.policy.judge(&desired.identities, &connection);
-            matches!(judgement, Judgement::Denied(..))
-        };
+        let is_denied = |connection: Connection| lacks_rule(desired, &connection);
         let removed = self.maps.remove_forbidden_flows(|key| {
             let server = IpAddr::from(key.server);
             let connection = Connection {
@@ -121,22 +116,17 @@ fn unjudged<'a>(desired: &'a Desired, earlier: &Policy) -> BTreeMap<&'a Path, Gu
         for address in &it.addresses {
             add(namespace, NetId::GATEWAY, *address, enforcements);
         }
+        // These rules go when a task drains, and its connections stay.
+        if earlier.ingress.get(namespace) != Some(&Enforcement::Enforce) {
+            for address in &it.ingress {
+                add(
+                    namespace,
+                    desired.ingress.unwrap_or_default(),
+                    *address,
+                    [None, desired.policy.ingress.get(namespace)],
+                );
+            }
+        }
     }
     tasks
-}
-
-/// The connection of a socket, if it has the direction that the task's own policy judges.
-fn judged(guarded: &Guarded, socket: &Established) -> Option<Connection> {
-    let net = *guarded.get(&socket.local.ip())?;
-    let (client, server) = match (net == NetId::GATEWAY, socket.is_accepted) {
-        (false, true) => (socket.remote, socket.local),
-        (true, false) => (socket.local, socket.remote),
-        (false, false) | (true, true) => return None,
-    };
-    (client.ip() != server.ip()).then_some(Connection {
-        net,
-        protocol: protocol::TCP,
-        client: client.ip(),
-        server,
-    })
 }

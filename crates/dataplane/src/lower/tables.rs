@@ -331,6 +331,9 @@ impl Lowering<'_> {
         let backs = self.backend_addresses.contains(&(net, address));
         let guard = match at {
             Location::Attachment(name) => self.desired.policy.attachments.get(name),
+            Location::Gateway(namespace) if net != NetId::GATEWAY => {
+                self.desired.policy.ingress.get(namespace)
+            }
             Location::Gateway(_) | Location::Node(_) => None,
         };
         let value = Endpoint {

@@ -47,7 +47,10 @@ impl Simulation<'_> {
                     format!("no rule lets {client} reach port {port} of {other}"),
                 )
             }
-            Judgement::Unknown => (false, "the client has no identity".to_owned()),
+            Judgement::Unknown => (
+                false,
+                "no rule allows a node, or a client without an identity".to_owned(),
+            ),
         };
         if !is_allowed && is_audit {
             found.push_str("; an audit only counts that");

@@ -124,6 +124,7 @@ impl Simulation<'_> {
         if is_node(&target) {
             return Ok(Outcome::Own);
         }
+        self.admit(net, &target, self.path.packet.destination)?;
         self.deliver(net, &target)
     }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hickory_proto::op::Message;
+use hickory_proto::rr::Name;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
@@ -17,9 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Resolved {
     /// The task.
     pub namespace: PathBuf,
-    /// The name in its question, in lowercase and without the final dot.
-    pub name: String,
-    /// The addresses of that name, or of those for which it is an alias.
+    /// The name in its question and those for which that is an alias, in lowercase and without the final dot.
+    pub names: BTreeSet<String>,
+    /// Their addresses.
     pub addresses: Vec<IpAddr>,
     /// The answer is sent when this is dropped.
     pub pending: oneshot::Sender<()>,
@@ -39,13 +40,13 @@ impl Observer {
         if !self.tasks.borrow().contains(namespace) {
             return;
         }
-        let Some((name, addresses)) = read(reply) else {
+        let Some((names, addresses)) = read(reply) else {
             return;
         };
         let (pending, done) = oneshot::channel();
         let resolved = Resolved {
             namespace: namespace.to_owned(),
-            name,
+            names,
             addresses,
             pending,
         };
@@ -57,13 +58,27 @@ impl Observer {
     }
 }
 
-fn read(reply: &[u8]) -> Option<(String, Vec<IpAddr>)> {
+fn read(reply: &[u8]) -> Option<(BTreeSet<String>, Vec<IpAddr>)> {
     let reply = Message::from_vec(reply).ok()?;
-    // A label with a dot could pose as two.
-    let labels = reply.queries.first()?.name.iter();
-    let labels = labels.map(|it| str::from_utf8(it).ok().filter(|it| !it.contains('.')));
-    let name = labels.collect::<Option<Vec<_>>>()?.join(".");
+    let names = reply
+        .answers
+        .iter()
+        .map(|it| &it.name)
+        .chain([&reply.queries.first()?.name]);
     let addresses = reply.answers.iter().filter_map(|it| it.data.ip_addr());
     let addresses: Vec<_> = addresses.map(|it| it.to_canonical()).collect();
-    (!addresses.is_empty()).then(|| (name.to_ascii_lowercase(), addresses))
+    (!addresses.is_empty()).then(|| (names.filter_map(text).collect(), addresses))
+}
+
+fn text(name: &Name) -> Option<String> {
+    // A label with a dot could pose as two.
+    let labels = name
+        .iter()
+        .map(|it| str::from_utf8(it).ok().filter(|it| !it.contains('.')));
+    Some(
+        labels
+            .collect::<Option<Vec<_>>>()?
+            .join(".")
+            .to_ascii_lowercase(),
+    )
 }

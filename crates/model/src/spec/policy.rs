@@ -141,7 +141,8 @@ impl TaskPolicy {
             Some((network.name.clone(), rules))
         });
         let from: BTreeMap<_, _> = guarded.collect();
-        (!from.is_empty() || own.to.is_some()).then_some(Self {
+        (!from.is_empty() || own.is_some()).then_some(Self {
+            has_own_clients: own.from.is_some(),
             identity,
             is_audit: own.is_audit,
             from,

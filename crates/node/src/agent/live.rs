@@ -64,6 +64,8 @@ pub enum Question {
     Drops(Answer<Vec<Drop>>),
     /// The traffic that policies have refused or audited.
     Denials(Answer<Vec<dataplane::Denial>>),
+    /// The audits of policies, once their open connections are among the denials.
+    Audits(Answer<Vec<api::NodeAudit>>),
     /// The connections that tasks have closed.
     Traffic(Answer<TrafficSums>),
     /// Connections of each backend, by its number.
@@ -127,6 +129,11 @@ impl Live {
     /// The traffic that the policies of this node's tasks have refused or audited.
     pub async fn denials(&self) -> Result<Vec<dataplane::Denial>, Unanswered> {
         self.ask(Question::Denials).await
+    }
+
+    /// Adds the open connections of audited tasks to the denials, and returns the audits.
+    pub async fn audits(&self) -> Result<Vec<api::NodeAudit>, Unanswered> {
+        self.ask(Question::Audits).await
     }
 
     /// The connections that this node's tasks have closed.

@@ -25,7 +25,7 @@ pub(super) const RULES: Rules = rules! {
         nodes node services service list_tasks task stacks networks network
         list_containers container images image volumes volume;
     Read:
-        doctor flows drops node_denials denials policy_rules suggest_policy dns dns_counts trace members convergence
+        doctor flows drops node_audits node_denials denials policy_rules suggest_policy dns dns_counts trace members convergence
         node_traffic traffic addresses blocks cluster_trace
         history node_history node_metrics task_usage service_usage overview node_work task_container
         service_logs task_logs list_data data volume_size cluster_volumes volume_owner volume_claims check_volume stack_history

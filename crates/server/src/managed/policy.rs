@@ -1,14 +1,13 @@
-//! The network policy of the cluster: its rules, its denials, and the rules that audited traffic needs.
+//! The network policy of the cluster: its rules and its denials.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Denial, Denials, PolicyRule, PolicySuggestion, SuggestedLabels};
+use api::{Denial, Denials, PolicyRule};
 use control::{Network, Service, State, stack_of};
 use dataplane::Identity;
 use model::NetworkName;
-use model::policy::{CONTAINER, Rule, TaskPolicy};
+use model::policy::{Rule, TaskPolicy};
 use model::spec::ServiceSpec;
-use model::spec::policy::Policy;
 
 use super::gather;
 use crate::ThisNode;
@@ -115,106 +114,13 @@ pub(crate) async fn denials(agent: &ThisNode) -> Result<Denials, Refusal> {
     Ok(Denials { denials, warnings })
 }
 
-pub(crate) async fn suggest(
-    agent: &ThisNode,
-    stack: Option<String>,
-) -> Result<PolicySuggestion, Refusal> {
-    let state = agent.manager()?.latest().await?;
-    let mut services = services(&state);
-    services.retain(|it| stack.is_none() || stack_of(&it.labels) == stack.as_deref());
-    if let Some(name) = stack.filter(|_| services.is_empty()) {
-        let noun = "stack";
-        return Err(Refusal::NotFound { noun, name });
-    }
-    let policies = services
-        .into_iter()
-        .filter_map(|it| Some((it, Policy::of_service(it).ok()?)));
-    let audited: Vec<_> = policies.filter(|(_, it)| it.is_audit).collect();
-    if audited.is_empty() {
-        let text =
-            "no service is under audit: set the label netd.policy=audit, and let traffic pass";
-        return Err(Refusal::Unusable(text.to_owned()));
-    }
-    let Denials { denials, warnings } = denials(agent).await?;
-    let mut suggestion = PolicySuggestion {
-        warnings,
-        ..PolicySuggestion::default()
-    };
-    for (spec, policy) in audited {
-        let own = identity(spec);
-        let (mut from, mut to) = (texts(policy.from), texts(policy.to));
-        let is_own =
-            |it: &&Denial| it.audited && own == *if it.outside { &it.client } else { &it.server };
-        for denial in denials.iter().filter(is_own) {
-            let Some(rule) = rule_for(denial, stack_of(&spec.labels)) else {
-                let Denial {
-                    client,
-                    server,
-                    protocol,
-                    ..
-                } = denial;
-                suggestion.warnings.push(format!(
-                    "{protocol} from {client} to {server} has got no rule of its own"
-                ));
-                continue;
-            };
-            if denial.outside { &mut to } else { &mut from }.insert(rule);
-            let since = suggestion.since.get_or_insert(denial.first);
-            since.0 = since.0.min(denial.first.0);
-        }
-        suggestion.services.push(SuggestedLabels {
-            service: spec.name.to_string(),
-            from: list(from),
-            to: list(to),
-        });
-    }
-    Ok(suggestion)
-}
-
-/// The narrowest rule that allows the traffic, for a service in a stack. There is none for a client that is gone,
-/// or for ICMP, which comes with every other rule.
-fn rule_for(denial: &Denial, stack: Option<&str>) -> Option<String> {
-    let ports = match denial.protocol.as_str() {
-        "icmp" => return None,
-        "tcp" | "udp" if denial.port == 0 => return None,
-        "tcp" => format!(":{}", denial.port),
-        "udp" => format!(":{}/udp", denial.port),
-        _ => String::new(),
-    };
-    let Denial { client, server, .. } = denial;
-    let relative =
-        stack.and_then(|it| client.strip_prefix(&format!("{}_", it.to_ascii_lowercase())));
-    let peer = match relative {
-        _ if denial.outside && server.contains(':') => format!("[{server}]"),
-        _ if denial.outside => server.clone(),
-        _ if client.starts_with('#') => return None,
-        Some(name) => name.to_owned(),
-        None if stack.is_none() || client.contains('_') || client.starts_with(CONTAINER) => {
-            client.clone()
-        }
-        None => format!("service:{client}"),
-    };
-    Some(peer + &ports)
-}
-
-fn texts<P>(rules: Option<Vec<Rule<P>>>) -> BTreeSet<String> {
-    rules.into_iter().flatten().map(|it| it.text).collect()
-}
-
-fn list(rules: BTreeSet<String>) -> String {
-    if rules.is_empty() {
-        return "none".to_owned();
-    }
-    Vec::from_iter(rules).join(", ")
-}
-
 /// All services, by name.
-fn services(state: &State) -> Vec<&ServiceSpec> {
+pub(super) fn services(state: &State) -> Vec<&ServiceSpec> {
     let mut all: Vec<_> = state.all::<Service>().map(|it| &it.spec).collect();
     all.sort_by_key(|it| &it.name);
     all
 }
 
-fn identity(spec: &ServiceSpec) -> String {
+pub(super) fn identity(spec: &ServiceSpec) -> String {
     topology::service_identity(&spec.name)
 }

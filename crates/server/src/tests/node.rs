@@ -259,6 +259,7 @@ async fn answer(
                 drop(to.send(works.then(|| flows(&topology).len()).ok_or_else(silent)));
             }
             Question::Drops(to) => drop(to.send(works.then(drops).ok_or_else(silent))),
+            Question::Audits(to) => drop(to.send(works.then(Vec::new).ok_or_else(silent))),
             Question::Denials(to) => drop(to.send(works.then(Vec::new).ok_or_else(silent))),
             Question::Traffic(to) => drop(to.send(works.then(Default::default).ok_or_else(silent))),
             Question::Loads(to) => {

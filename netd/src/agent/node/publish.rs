@@ -125,15 +125,32 @@ impl NodeAgent {
 
     /// Publishes the agent's state.
     pub(super) fn publish(&self) {
+        let (reader, policies) = (
+            self.dataplane.as_ref().map(Dataplane::reader),
+            self.policies.input().tasks,
+        );
+        let tasks = policies
+            .iter()
+            .filter(|(path, it)| it.is_audit && reader.as_ref().is_some_and(|it| it.audits(path)));
+        let mut audited = self.view.borrow().audited.clone();
+        let has_other_audits = tasks.clone().ne(audited.iter());
+        if has_other_audits {
+            audited = Arc::new(tasks.map(|(path, it)| (path.clone(), it.clone())).collect());
+        }
         self.view.send_modify(|view| {
             *view = Arc::new(DataplaneView {
                 node: self.config.node.clone(),
                 bpffs: self.config.bpffs.clone(),
-                reader: self.dataplane.as_ref().map(Dataplane::reader),
+                reader,
+                audited,
+                denials: view.denials.clone(),
                 topology: self.current.clone(),
                 traffic: view.traffic.clone(),
             })
         });
+        if has_other_audits {
+            self.save_denials();
+        }
         let coming = self
             .pending
             .as_ref()

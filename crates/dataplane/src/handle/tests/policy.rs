@@ -1,5 +1,8 @@
 //! Network policy with real traffic.
 
+mod datagrams;
+mod nodes;
+
 use std::fmt::Debug;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -15,7 +18,7 @@ use model::persistent::Persistent as _;
 use tokio::runtime::Builder;
 
 use super::in_recycled_node;
-use super::{NET, desired, settings};
+use super::{INGRESS, NET, desired, settings};
 use crate::desired::{Backend, Desired, Encapsulation, Frontend, Location, Service};
 use crate::kernel::testing::{Namespace, run};
 use crate::policy::{Enforcement, Peer, Policy, Rule};
@@ -174,6 +177,8 @@ fn part(all: &Desired, node: usize) -> Desired {
         let namespace = part.attachments.remove(&name).unwrap().namespace;
         part.gateways.remove(&namespace);
         part.policy.attachments.remove(&name);
+        part.policy.ingress.remove(&namespace);
+        part.policy.gateways.remove(&namespace);
         let own = [Location::Attachment(name), Location::Gateway(namespace)];
         part.endpoints.for_each_mut(|endpoint| {
             if own.contains(&endpoint.location) {
@@ -243,6 +248,7 @@ fn refusals(dataplane: &mut Dataplane) -> u64 {
         .reader()
         .denials()
         .unwrap()
+        .denials
         .iter()
         .map(|it| it.count)
         .sum();
@@ -381,11 +387,16 @@ fn audit_only_counts_and_enforcement_ends_forbidden_connections() {
         echo(&server);
         echo(&client);
         let mut streams = PORTS.map(|port| addresses(2).map(|it| open(&client, (it, port).into())));
-        let denial = dataplane.reader().denials().unwrap().pop().unwrap();
+        let denial = dataplane.reader().denials().unwrap().denials.pop().unwrap();
         assert_eq!((denial.port, denial.count, denial.is_audit), (81, 3, true));
         assert_eq!(
             [denial.client, denial.server],
             [1, 2].map(|it| Identity::of(&name(it)))
+        );
+        let open_ones = dataplane.reader().open_denials(server.path()).unwrap();
+        assert_eq!(
+            Vec::from_iter(open_ones.iter().map(|it| (it.client, it.port))),
+            [(denial.client, 81); 3]
         );
         let sockets = addresses(2).map(|it| datagrams(&client, (it, 80).into()));
         assert!(sockets.iter().all(|it| is_echoed(it) && is_echoed(it)));
@@ -445,10 +456,13 @@ fn task_reaches_only_the_outside_prefixes_and_ports_of_its_rules() {
         let reached = cases.map(|(protocol, port)| reaches(&task, protocol, at(port)));
         assert_eq!(reached, [true, false, false, true]);
         task.run("ping -c 1 -W 20 192.0.2.100");
+        let last_use = dataplane.reader().last_uses().unwrap();
+        assert!(last_use(&name(1), at(80).ip()).unwrap().elapsed().unwrap() < 6 * WAIT);
+        assert_eq!(last_use(&name(2), at(80).ip()), None);
 
         // The node's published ports are outside, too. Its processes still get answers.
         assert!(!reaches(&task, TCP, (ip("192.0.2.1"), 8080).into()));
-        let denials = dataplane.reader().denials().unwrap();
+        let denials = dataplane.reader().denials().unwrap().denials;
         assert!(denials.iter().any(|it| it.outside == Some(ip("192.0.2.1"))));
         TcpStream::connect_timeout(&(ip("172.30.1.1"), 80).into(), WAIT).unwrap();
     });

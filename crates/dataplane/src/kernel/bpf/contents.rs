@@ -202,7 +202,10 @@ impl Maps {
             }
             TableChange::RemoveAllowed(keys) => Ok(self.allowed.remove_all(keys).map(drop)?),
             TableChange::PutRules(keys) => {
-                let entries: Vec<_> = keys.iter().map(|key| (*key, 1)).collect();
+                let entries: Vec<_> = keys
+                    .iter()
+                    .map(|key| (*key, abi::RuleKey::UNUSED))
+                    .collect();
                 Ok(self.rules.put_all(&entries)?)
             }
             TableChange::RemoveRules(keys) => Ok(self.rules.remove_all(keys).map(drop)?),

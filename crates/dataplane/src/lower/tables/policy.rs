@@ -7,7 +7,7 @@ use abi::{EndpointKey, Identity, NetId, PrefixKey, RuleKey, endpoint, iface, pro
 use ipnetwork::IpNetwork;
 
 use crate::desired::Desired;
-use crate::policy::{Enforcement, Peer, Rule};
+use crate::policy::{Enforcement, Peer, Rule, prefix_identity};
 
 pub(super) fn identities(desired: &Desired) -> BTreeMap<EndpointKey, Identity> {
     let entries = desired.identities.iter().map(|(&(net, address), name)| {
@@ -92,10 +92,6 @@ pub(crate) fn prefix_key(task: &str, prefix: IpNetwork) -> PrefixKey {
         is_v4: prefix.is_ipv4().into(),
         address: prefix.network().into(),
     }
-}
-
-fn prefix_identity(prefix: IpNetwork) -> Identity {
-    Identity::of(&prefix.to_string())
 }
 
 fn outside(rules: &[Rule]) -> impl Iterator<Item = IpNetwork> {

@@ -1,0 +1,82 @@
+//! Replies to datagrams, and the limit of a service's denials.
+
+use super::*;
+
+fn socket(task: &Namespace, port: u16, peer: (u8, u16)) -> UdpSocket {
+    let socket = task.enter(|| UdpSocket::bind(("0.0.0.0", port)).unwrap());
+    socket.connect((addresses(peer.0)[0], peer.1)).unwrap();
+    socket.set_read_timeout(Some(WAIT)).unwrap();
+    socket
+}
+
+#[test]
+fn requests_get_replies_at_low_ports_and_answers_keep_no_port_open() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let (peer, guarded) = (Namespace::new(), Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&[&peer, &guarded]);
+        desired
+            .policy
+            .attachments
+            .insert("web-2".to_owned(), Enforcement::Enforce);
+        desired
+            .policy
+            .rules
+            .insert(name(2), vec![rule(Peer::Any(NET), None)]);
+        dataplane.apply(&desired).await.unwrap();
+        let pass = |from: &UdpSocket, to: &UdpSocket| {
+            from.send(b"x").and_then(|_| to.recv(&mut [0])).unwrap()
+        };
+        let pairs =
+            [(2000, 53), (2001, 50_000), (50_001, 54), (50_002, 50_003)].map(|(client, server)| {
+                (
+                    socket(&peer, client, (2, server)),
+                    socket(&guarded, server, (1, client)),
+                )
+            });
+        for (client, server) in &pairs {
+            pass(client, server);
+        }
+        desired.policy.rules.clear();
+        dataplane.apply(&desired).await.unwrap();
+        for (client, server) in &pairs {
+            pass(server, client);
+            assert!(!is_echoed(client), "{client:?}");
+        }
+        echo(&peer);
+        for port in [123, 1024, 32_767, 32_768] {
+            assert!(is_echoed(&socket(&guarded, port, (1, 80))), "{port}");
+        }
+    });
+}
+
+#[test]
+fn busy_service_displaces_no_denial_of_another() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let tasks = [(); 2].map(|()| Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&tasks.each_ref());
+        desired
+            .policy
+            .attachments
+            .extend(["web-1", "web-2"].map(|it| (it.to_owned(), Enforcement::Enforce)));
+        dataplane.apply(&desired).await.unwrap();
+        let reader = dataplane.reader();
+        let first = reader.denials().unwrap();
+        assert!(first.has_loss);
+        reader.clear_denials(&first).unwrap();
+        assert!(!reaches(&tasks[1], TCP, (addresses(1)[0], 80).into()));
+        let scanner = tasks[0].enter(|| UdpSocket::bind("0.0.0.0:0").unwrap());
+        for port in 1..10_000 {
+            scanner.send_to(b"x", (addresses(2)[0], port)).unwrap();
+        }
+        let (reading, [quiet, busy]) = (
+            reader.denials().unwrap(),
+            [1, 2].map(|it| Identity::of(&name(it))),
+        );
+        assert!(!reading.has_loss && reading.denials.iter().any(|it| it.owner() == quiet));
+        assert_eq!(reading.overflowed, [busy].into());
+        reader.clear_denials(&reading).unwrap();
+        assert_eq!(reader.denials().unwrap().denials, []);
+    });
+}

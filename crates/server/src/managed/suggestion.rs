@@ -1,0 +1,195 @@
+//! The rules that audited traffic needs, and whether their record is complete.
+
+use std::collections::BTreeSet;
+use std::time::SystemTime;
+
+use api::{Denial, Denials, NodeAudit, PolicySuggestion, SuggestedLabels};
+use control::{Network, Service, State, stack_of};
+use model::policy::{CONTAINER, Destination, Rule, TaskPolicy};
+use model::spec::ServiceSpec;
+use model::spec::policy::{MAX_RULES, Policy};
+
+use super::policy::{denials, identity, services};
+use super::{gather, timestamp};
+use crate::ThisNode;
+use crate::drops::NODE;
+use crate::refusal::Refusal;
+
+pub(crate) async fn suggest(
+    agent: &ThisNode,
+    stack: Option<String>,
+) -> Result<PolicySuggestion, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    let mut services = services(&state);
+    services.retain(|it| stack.is_none() || stack_of(&it.labels) == stack.as_deref());
+    if let Some(name) = stack.filter(|_| services.is_empty()) {
+        let noun = "stack";
+        return Err(Refusal::NotFound { noun, name });
+    }
+    let policies = services
+        .into_iter()
+        .filter_map(|it| Some((it, Policy::of_service(it).ok()?)));
+    let audited: Vec<_> = policies.filter(|(_, it)| it.is_audit).collect();
+    if audited.is_empty() {
+        let text =
+            "no service is under audit: set the label netd.policy=audit, and let traffic pass";
+        return Err(Refusal::Unusable(text.to_owned()));
+    }
+
+    // First, since that adds the open connections.
+    let (audits, missing) =
+        gather::traffic(agent, &state, |it| async move { it.node_audits().await }).await;
+    let Denials { denials, warnings } = denials(agent).await?;
+    // Any node may have had a task.
+    let missing = BTreeSet::from_iter(missing.into_iter().chain(warnings));
+    let mut suggestion = PolicySuggestion::default();
+    for (spec, policy) in audited {
+        let mut labels = labels(spec, policy, &denials, &mut suggestion);
+        add_audits(&mut labels, &state, spec, &audits);
+        labels.gaps.extend(missing.iter().cloned());
+        suggestion.warnings.extend(
+            labels
+                .gaps
+                .iter()
+                .map(|it| format!("{} stays under audit: {it}", spec.name)),
+        );
+        suggestion.services.push(labels);
+    }
+    Ok(suggestion)
+}
+
+fn labels(
+    spec: &ServiceSpec,
+    policy: Policy,
+    denials: &[Denial],
+    suggestion: &mut PolicySuggestion,
+) -> SuggestedLabels {
+    let own = identity(spec);
+    let is_own = |it: &&Denial| {
+        it.audited
+            && own
+                == *if it.outside || it.server == NODE {
+                    &it.client
+                } else {
+                    &it.server
+                }
+    };
+    let is_needed =
+        |it: &&Denial| !it.outside || !policy.to.iter().flatten().any(|rule| allows(rule, it));
+    let (mut from, mut to, mut gaps) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    for denial in denials.iter().filter(is_own).filter(is_needed) {
+        let Some(rule) = rule_for(denial, stack_of(&spec.labels)) else {
+            let Denial {
+                client,
+                server,
+                protocol,
+                ..
+            } = denial;
+            suggestion.warnings.push(format!(
+                "{protocol} from {client} to {server} has got no rule of its own"
+            ));
+            continue;
+        };
+        if denial.outside { &mut to } else { &mut from }.insert(rule);
+        let since = suggestion.since.get_or_insert(denial.first);
+        since.0 = since.0.min(denial.first.0);
+    }
+    let [from, to] = [(texts(policy.from), from), (texts(policy.to), to)].map(|(present, new)| {
+        let all = &present | &new;
+        if all.len() <= MAX_RULES {
+            return list(all);
+        }
+        gaps.push(format!(
+            "it needs {} rules in a list that takes {MAX_RULES}: see `netctl policy denials`",
+            all.len()
+        ));
+        list(present)
+    });
+    SuggestedLabels {
+        service: spec.name.to_string(),
+        from,
+        to,
+        observed_seconds: None,
+        gaps,
+    }
+}
+
+/// Adds the observed time and the gaps. A change of the rules ends an audit with a gap.
+fn add_audits(
+    labels: &mut SuggestedLabels,
+    state: &State,
+    spec: &ServiceSpec,
+    audits: &[NodeAudit],
+) {
+    let networks = spec
+        .task
+        .networks
+        .iter()
+        .filter_map(|it| Some(&state.get::<Network>(it.network)?.spec));
+    let own = identity(spec);
+    let rules = TaskPolicy::new(own.clone(), Some(spec), &Vec::from_iter(networks))
+        .map(|it| it.rules_text());
+    let audits = audits
+        .iter()
+        .filter(|it| it.service == own && (it.gap.is_none() || Some(&it.rules) == rules.as_ref()));
+    labels.gaps.extend(BTreeSet::from_iter(
+        audits.clone().filter_map(|it| it.gap.clone()),
+    ));
+    let observed = audits.map(|it| it.observed_ms / 1000).max();
+    if observed.is_none() {
+        labels
+            .gaps
+            .push("no task of it has run under audit yet".to_owned());
+    }
+    // Nodes do not tell a service from an earlier one of its name.
+    let age = state
+        .named::<Service>(spec.name.as_str())
+        .map(|it| timestamp(it.meta.created).age(SystemTime::now()).as_secs());
+    labels.observed_seconds = Some(observed.min(age).unwrap_or_default());
+}
+
+/// Whether a rule that was added since covers traffic to the outside.
+fn allows(rule: &Rule<Destination>, denial: &Denial) -> bool {
+    matches!((&rule.peer, denial.server.parse()), (Destination::Prefix(prefix), Ok(address)) if prefix.contains(address))
+        && rule.ports.is_none_or(|it| {
+            it.protocol.to_string() == denial.protocol
+                && (it.first..=it.last).contains(&denial.port)
+        })
+}
+
+/// The narrowest rule that allows the traffic, for a service in a stack. There is none for a client that is gone, for a node,
+/// or for ICMP, which comes with every other rule.
+fn rule_for(denial: &Denial, stack: Option<&str>) -> Option<String> {
+    let ports = match denial.protocol.as_str() {
+        "icmp" => return None,
+        "tcp" | "udp" if denial.port == 0 => return None,
+        "tcp" => format!(":{}", denial.port),
+        "udp" => format!(":{}/udp", denial.port),
+        _ => String::new(),
+    };
+    let Denial { client, server, .. } = denial;
+    let relative =
+        stack.and_then(|it| client.strip_prefix(&format!("{}_", it.to_ascii_lowercase())));
+    let peer = match relative {
+        _ if denial.outside && server.contains(':') => format!("[{server}]"),
+        _ if denial.outside => server.clone(),
+        _ if client.starts_with('#') || server == NODE => return None,
+        Some(name) => name.to_owned(),
+        None if stack.is_none() || client.contains('_') || client.starts_with(CONTAINER) => {
+            client.clone()
+        }
+        None => format!("service:{client}"),
+    };
+    Some(peer + &ports)
+}
+
+fn texts<P>(rules: Option<Vec<Rule<P>>>) -> BTreeSet<String> {
+    rules.into_iter().flatten().map(|it| it.text).collect()
+}
+
+fn list(rules: BTreeSet<String>) -> String {
+    if rules.is_empty() {
+        return "none".to_owned();
+    }
+    Vec::from_iter(rules).join(", ")
+}
