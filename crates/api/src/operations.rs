@@ -258,8 +258,8 @@ macro_rules! operations {
         fn check_token(json secret: &'a TokenSecret) -> json Token = POST "/token-check" Usual;
         /// Gives a node an address on a network; returns the task that stands for it.
         fn attach(json attaching: &'a Attaching) -> json Reference = POST "/attachments" Usual;
-        /// Gives a network other subnets, or switches its encryption.
-        fn update_network(path name: &'a str, json change: &'a NetworkChange) -> json Reference = POST "/networks/{name}/update" Usual;
+        /// Gives a network other subnets or clients, or switches its encryption.
+        fn update_network(path name: &'a str, json change: &'a NetworkChange) -> json Accepted = POST "/networks/{name}/update" Usual;
 
         /// The catalog now and after each change. Workers get it from a manager.
         fn catalog(query query: &'a CatalogQuery) -> lines Feed<Catalog> = GET "/catalog" Never;
@@ -271,7 +271,7 @@ macro_rules! operations {
         /// One network.
         fn network(path name: &'a str) -> json NetworkDetail = GET "/networks/{name}" Usual;
         /// Creates a network of the cluster, or of this node.
-        fn create_network(json spec: &'a NetworkSpec) -> json Reference = POST "/networks" Usual;
+        fn create_network(json spec: &'a NetworkSpec) -> json Accepted = POST "/networks" Usual;
 
         /// All images.
         fn images() -> json Vec<Image> = GET "/images" Usual;

@@ -108,3 +108,31 @@ pub struct SuggestedLabels {
     #[serde(default)]
     pub gaps: Vec<String>,
 }
+
+/// The value of a label after rules were added and removed; `None` if there are none. A removed rule that is not there gets a warning.
+pub fn change_rules(
+    label: &str,
+    stated: Option<&String>,
+    (added, removed): (&[String], &[String]),
+    warnings: &mut Vec<String>,
+) -> Option<String> {
+    let rules = stated
+        .into_iter()
+        .flat_map(|it| it.split([',', ' ', '\n', '\t']));
+    let mut rules: Vec<_> = rules.filter(|it| !["", "none"].contains(it)).collect();
+    let (present, missing): (Vec<_>, Vec<_>) = removed
+        .iter()
+        .map(|it| it.trim())
+        .partition(|it| rules.contains(it));
+    rules.retain(|it| !present.contains(it));
+    for rule in added.iter().map(|it| it.trim()) {
+        if !rules.contains(&rule) {
+            rules.push(rule);
+        }
+    }
+    warnings.extend(missing.iter().map(|it| format!("{label} has no rule {it}")));
+    if rules.is_empty() {
+        rules.push("none");
+    }
+    (added.len() + present.len() > 0).then(|| rules.join(", "))
+}

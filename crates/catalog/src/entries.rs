@@ -216,7 +216,7 @@ fn nodes(state: &State) -> Nodes {
 /// The published ports, but for those that only admit clients on loopback.
 fn offers(service: &Service) -> Vec<Offer> {
     let ports = service.endpoint.ports.iter().filter(|port| {
-        let from = &port.spec.from;
+        let from = service.spec.clients(&port.spec);
         from.is_empty() || from.iter().any(|it| !it.ip().is_loopback())
     });
     let offers = ports.map(|it| Offer {

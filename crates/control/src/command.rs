@@ -28,7 +28,7 @@ pub use cluster::{create_cluster, replace_ca, rotate_secret, rotate_unlock_key, 
 pub use data::{
     create_config, create_secret, remove_config, remove_secret, update_config, update_secret,
 };
-pub use disruptions::disruption_warnings;
+pub use disruptions::{disruption_warnings, unready_warnings};
 pub use edge::{BadEdge, block, create_address, move_address, remove_address, unblock};
 pub use error::{CommandError, CommandErrorKind};
 pub(crate) use keys::revoke_keys;
@@ -41,15 +41,16 @@ pub use node::{
     Removal, add_node, register_manager, remove_node, remove_other_managers, reset_other_nodes,
     set_node_role, update_node,
 };
+pub use policy::{change_network_clients, network_warnings};
 pub use service::{
     BadAddress, Rollback, create_service, remove_service, roll_back_service, update_service,
 };
 pub use stack::{
     DeployStep, HoldRequest, RollbackScope, StackMember, StackRefusal, StackRemarks, VERSION_LABEL,
     check_docker_deploy, check_hold, check_successor, deploy_stack, has_job_failed, hold_stack,
-    inherit, inherit_ports, is_changing_access, keep_completed, note_other_client, policy_losses,
-    release_stack, remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack,
-    stack_members,
+    inherit, inherit_ports, is_changing_access, keep_completed, note_other_client, release_stack,
+    remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack, stack_members,
+    update_losses,
 };
 pub use standalone::report_containers;
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};

@@ -109,7 +109,7 @@ fn loses_ports(old: &Service, new: &ServiceSpec) -> bool {
         new.endpoint
             .ports
             .iter()
-            .map(|it| (key(it.published, it), &it.from)),
+            .map(|it| (key(it.published, it), new.clients(it))),
     );
     let mut meshed = old
         .endpoint
@@ -120,7 +120,7 @@ fn loses_ports(old: &Service, new: &ServiceSpec) -> bool {
         let kept = [Some(it.port), it.spec.published]
             .into_iter()
             .find_map(|number| ports.get(&key(number, &it.spec)));
-        kept.is_none_or(|from| !covers(from, &it.spec.from))
+        kept.is_none_or(|from| !covers(from, &old.spec.clients(&it.spec)))
     })
 }
 

@@ -259,7 +259,8 @@ pub(crate) async fn create(
         "" => String::new(),
         names => format!("netd does not apply {names}."),
     };
-    let answer = json!({"Id": created.id, "Warning": warning});
+    let warning = [warning, created.warnings.join("; ")].join(" ");
+    let answer = json!({"Id": created.id, "Warning": warning.trim()});
     Ok((StatusCode::CREATED, Json(answer)))
 }
 

@@ -111,6 +111,14 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         soon from_node 127.0.0.1:8099
         ingress=$(netctl task inspect shop_db.1 | awk '/^Network ingress/ {sub(",", "", $3); print $3}')
         fails 'Connection refused' from_node $ingress:81; shows '#node +shop_db +81/tcp +refused' netctl policy denials
+
+        shows 'names no service' netctl network update --allow-from-add api,nobody shop_app; soon gets shop_api web
+        netctl network update --allow-from-rm api shop_app; soon refused shop_api web
+        shows 'netd.alow.form of network odd has no effect' netctl network create --label netd.alow.form=api odd
+        shows 'loses the restriction netd.allow.from' netctl service update -d --label-rm netd.allow.from shop_db
+        docker service update -d --label-add netd.ports.from=203.0.113.0/24 shop_db
+        soon shows '8099.*203.0.113.0/24' netctl port ls
+        shows 'port 8099 of shop_db loses its list' docker service rollback -d shop_db
         "#;
     run(&lab, script)?;
     lab.down()

@@ -39,11 +39,11 @@ pub(crate) enum NetworkVerb {
     Known(Verbs<NoFilter>),
     /// Create a network; a node sets it up when one of its tasks needs it
     Create(NetworkArgs),
-    /// Change the subnets or the encryption of a network in use
+    /// Change the subnets, the encryption or the allowed clients of a network in use
     ///
     /// A new subnet changes all addresses on the network at once, and ends its open connections.
     /// Restart tasks that cache their own address with `netctl service update --force`.
-    #[command(group(ArgGroup::new("change").args(["subnet", "encrypted"]).required(true).multiple(true)))]
+    #[command(group(ArgGroup::new("change").args(["subnet", "encrypted", "allow_from_add", "allow_from_rm"]).required(true).multiple(true)))]
     Update {
         /// Name, ID or ID prefix
         #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -54,6 +54,12 @@ pub(crate) enum NetworkVerb {
         /// Encrypt packets between nodes; open connections are kept
         #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
         encrypted: Option<bool>,
+        /// Allow a client to reach all members: api:5432, or * for all. The first rule refuses all other clients
+        #[arg(long, value_name = "RULE", value_delimiter = ',')]
+        allow_from_add: Vec<String>,
+        /// Remove a rule for clients. After the last none is allowed
+        #[arg(long, value_name = "RULE", value_delimiter = ',')]
+        allow_from_rm: Vec<String>,
     },
     /// Remove unused networks
     Rm(Names),

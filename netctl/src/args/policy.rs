@@ -1,7 +1,7 @@
 //! Subcommands and service options for the network policy.
 
 use api::cluster::ServiceSpec;
-use api::{ALLOW_FROM, ALLOW_TO, POLICY_MODE};
+use api::{ALLOW_FROM, ALLOW_TO, POLICY_MODE, change_rules};
 use clap::Subcommand;
 
 use super::{FormatArg, ListArgs};
@@ -85,44 +85,15 @@ impl PolicyChanges {
     pub(super) fn apply(self, spec: &mut ServiceSpec) -> Vec<String> {
         spec.labels
             .extend(self.policy.map(|it| (POLICY_MODE.to_owned(), it)));
-        let from = change(spec, ALLOW_FROM, &self.allow_from_add, &self.allow_from_rm);
-        [
-            from,
-            change(spec, ALLOW_TO, &self.allow_to_add, &self.allow_to_rm),
-        ]
-        .concat()
-    }
-}
-
-fn change(
-    spec: &mut ServiceSpec,
-    label: &str,
-    added: &[String],
-    removed: &[String],
-) -> Vec<String> {
-    let stated = spec.labels.get(label).or(spec.task.labels.get(label));
-    let rules = stated
-        .into_iter()
-        .flat_map(|it| it.split([',', ' ', '\n', '\t']));
-    let mut rules: Vec<_> = rules.filter(|it| !["", "none"].contains(it)).collect();
-    let (present, missing): (Vec<_>, Vec<_>) = removed
-        .iter()
-        .map(|it| it.trim())
-        .partition(|it| rules.contains(it));
-    rules.retain(|it| !present.contains(it));
-    for rule in added.iter().map(|it| it.trim()) {
-        if !rules.contains(&rule) {
-            rules.push(rule);
+        let mut warnings = Vec::new();
+        for (label, added, removed) in [
+            (ALLOW_FROM, &self.allow_from_add, &self.allow_from_rm),
+            (ALLOW_TO, &self.allow_to_add, &self.allow_to_rm),
+        ] {
+            let stated = spec.labels.get(label).or(spec.task.labels.get(label));
+            let list = change_rules(label, stated, (added, removed), &mut warnings);
+            spec.labels.extend(list.map(|it| (label.to_owned(), it)));
         }
+        warnings
     }
-    if !added.is_empty() || !present.is_empty() {
-        let list = if rules.is_empty() {
-            "none".to_owned()
-        } else {
-            rules.join(", ")
-        };
-        spec.labels.insert(label.to_owned(), list);
-    }
-    let warnings = missing.iter().map(|it| format!("{label} has no rule {it}"));
-    warnings.collect()
 }

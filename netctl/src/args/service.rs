@@ -17,7 +17,7 @@ pub(super) use container::ContainerSettings;
 use container::{ContainerArgs, words};
 pub(super) use entries::{ContainerLists, absolute, pairs};
 use entries::{ListChanges, Warnings, merge};
-use lists::{Ports, RemovedPorts, all_ports};
+use lists::{Ports, StatedPorts, all_ports};
 pub(super) use lists::{Variables, all_variables, env_file, ports, variable};
 pub(super) use settings::HealthArgs;
 use settings::Settings;
@@ -173,12 +173,12 @@ pub(crate) struct Update {
     /// Replace all tasks even if nothing has changed
     #[arg(long)]
     force: bool,
-    /// Add or change a published port
-    #[arg(long, value_name = "PORT", value_parser = ports)]
-    publish_add: Vec<Ports>,
+    /// Add a published port, or change the stated options of one; from=any and rate=none remove those
+    #[arg(long, value_name = "PORT", value_parser = StatedPorts::read)]
+    publish_add: Vec<StatedPorts>,
     /// Remove published ports: 80 for all with that target port, or one as 8080:80, 53/udp or target=80,mode=host
-    #[arg(long, value_name = "PORT", value_parser = RemovedPorts::read)]
-    publish_rm: Vec<RemovedPorts>,
+    #[arg(long, value_name = "PORT", value_parser = StatedPorts::read)]
+    publish_rm: Vec<StatedPorts>,
     /// Attach a network, or change the service's aliases on it
     #[arg(long, value_name = "NETWORK", value_parser = network)]
     network_add: Vec<NetworkUse>,
@@ -281,10 +281,8 @@ impl Update {
             self.publish_rm,
             |it, removed| removed.include(it),
         );
-        for port in all_ports(self.publish_add) {
-            merge(&mut spec.ports, vec![port], |it| {
-                (it.port, it.target, it.protocol, it.mode)
-            });
+        for ports in self.publish_add {
+            ports.add_to(&mut spec.ports);
         }
         let task = &mut spec.task;
         let networks = (self.network_add, self.network_rm);

@@ -141,7 +141,12 @@ pub(crate) const fn ingress_port(port: Option<u16>, target: u16, protocol: Proto
 
 /// `published=8080,target=80,protocol=tcp,mode=host,from=192.0.2.0/24,rate=100/s`; `from` may be repeated.
 pub(crate) fn publish(text: &str) -> Result<Publish, String> {
-    let mut publish = ingress_port(None, 0, Protocol::Tcp);
+    change_port(ingress_port(None, 0, Protocol::Tcp), text)
+}
+
+/// Changes the fields of a port that the long form states.
+pub(crate) fn change_port(mut publish: Publish, text: &str) -> Result<Publish, String> {
+    let mut from = Vec::new();
     for (name, value) in fields(text)? {
         match name {
             "published" => publish.port = Some(number(value)?).filter(|it| *it != 0),
@@ -163,10 +168,15 @@ pub(crate) fn publish(text: &str) -> Result<Publish, String> {
                     _ => return Err("return is via or dsr".to_owned()),
                 }
             }
-            "from" => publish.from.push(value.to_owned()),
-            "rate" => publish.rate = Some(value.to_owned()),
+            "from" => from.push(value.to_owned()),
+            "rate" => publish.rate = (value != "none").then(|| value.to_owned()),
             _ => return Err(format!("unknown field {name}")),
         }
+    }
+    if from == ["any"] {
+        publish.from.clear();
+    } else if !from.is_empty() {
+        publish.from = from;
     }
     let has_target = publish.target > 0;
     has_target

@@ -111,6 +111,19 @@ fn ports(service: &Service) -> Vec<String> {
     service.ports.iter().map(port).collect()
 }
 
+/// The lists of clients and the rates that ports have of their own.
+fn port_limits(spec: &ServiceSpec) -> Vec<String> {
+    let limits = spec.ports.iter().filter_map(|it| {
+        let from = it.from.iter().map(|it| format!(" from={it}"));
+        let limits: String = from
+            .chain(it.rate.iter().map(|it| format!(" rate={it}")))
+            .collect();
+        (!limits.is_empty())
+            .then(|| format!("{}/{}{limits}", it.port.unwrap_or(it.target), it.protocol))
+    });
+    limits.collect()
+}
+
 /// Describes one service.
 pub(crate) fn describe(service: &Service) -> Vec<String> {
     let (spec, task) = (&service.spec, &service.spec.task);
@@ -140,6 +153,7 @@ pub(crate) fn describe(service: &Service) -> Vec<String> {
         format!("Endpoint mode:\t{}", spec.endpoint_mode.as_str()),
         format!("VIPs:\t{}", cell::list(&vips)),
         format!("Ports:\t{}", cell::list(&ports(service))),
+        format!("Port limits:\t{}", cell::list(&port_limits(&service.spec))),
         format!("Constraints:\t{}", cell::list(&task.placement.constraints)),
         format!("Spread over:\t{}", cell::list(&task.placement.spread)),
         format!("Secrets:\t{}", data(&task.secrets)),

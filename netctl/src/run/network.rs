@@ -26,14 +26,26 @@ pub(super) async fn execute(
             let found = each(&names, |name| client.network(name)).await?;
             found.show(&format, describe, out)
         }
-        NetworkVerb::Create(it) => say(&[client.create_network(&it.spec()).await?.id], out),
+        NetworkVerb::Create(it) => {
+            let created = client.create_network(&it.spec()).await?;
+            print::warn(&created.warnings);
+            say(&[created.id], out)
+        }
         NetworkVerb::Update {
             name,
             subnet: subnets,
             encrypted,
+            allow_from_add,
+            allow_from_rm,
         } => {
-            let change = NetworkChange { subnets, encrypted };
+            let change = NetworkChange {
+                subnets,
+                encrypted,
+                allow_from_add,
+                allow_from_rm,
+            };
             let updated = client.update_network(&name, &change).await?;
+            print::warn(&updated.warnings);
             progress::network(client, &updated.id, &change).await?;
             say(&[name], out)
         }

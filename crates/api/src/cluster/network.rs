@@ -65,7 +65,7 @@ impl NetworkSpec {
     }
 }
 
-/// Other subnets or encryption for a network that exists. Each takes the place of the one of its family.
+/// Other subnets, encryption or clients for a network that exists. A subnet takes the place of the one of its family.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct NetworkChange {
@@ -74,6 +74,12 @@ pub struct NetworkChange {
     /// Whether packets are encrypted between nodes; `null` to leave that as it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<bool>,
+    /// Rules to add to `netd.allow.from`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allow_from_add: Vec<String>,
+    /// Rules to remove from it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allow_from_rm: Vec<String>,
 }
 
 /// A place on a network that a node is to have, for whoever enters it there.

@@ -1,10 +1,13 @@
 //! Warnings for changes of a service that nodes apply late, or at the cost of connections.
 
+use std::collections::BTreeSet;
+
+use model::Id;
 use model::spec::policy::Policy;
 use model::spec::{Mode, ServiceSpec};
 
 use crate::lost::{RESTRICTIONS_SINCE, restricts};
-use crate::object::{Service, TaskState};
+use crate::object::{Node, NodeState, Service, TaskState};
 use crate::state::State;
 
 /// Warnings for an update. `state` has the service as it was, and `spec` the identifiers of that state.
@@ -39,8 +42,12 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             "all tasks of service {name} are on nodes that are down: {effect}"
         ));
     }
-    if down > 0 && Policy::of_service(&old.spec).ok() != Policy::of_service(spec).ok() {
-        warnings.push(format!("tasks of service {name} on nodes that are down keep their network policy until those return"));
+    if Policy::of_service(&old.spec).ok() != Policy::of_service(spec).ok() {
+        warnings.extend(unready_warnings(
+            state,
+            running.iter().filter_map(|it| it.node),
+            &format!("service {name}"),
+        ));
     }
     // The numbers of backends derive from that network, alike in all releases.
     let first = |it: &ServiceSpec| it.task.networks.first().map(|it| it.network);
@@ -48,4 +55,26 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         warnings.push(format!("the first network of service {name} changes: open connections to its published ports are reset"));
     }
     warnings
+}
+
+/// Warnings for those of the `nodes` with tasks of `what` that cannot apply a new policy.
+pub fn unready_warnings(
+    state: &State,
+    nodes: impl Iterator<Item = Id>,
+    what: &str,
+) -> BTreeSet<String> {
+    let warning = |id| match state
+        .get::<Node>(id)
+        .map_or(NodeState::Down, |it| it.status.state)
+    {
+        NodeState::Ready => None,
+        NodeState::Down => Some(format!(
+            "tasks of {what} on nodes that are down keep their network policy until those return"
+        )),
+        NodeState::Unknown => Some(format!(
+            "tasks of {what} on node {} may keep their network policy until that is ready: see `netctl node ls`",
+            state.node_name(id)
+        )),
+    };
+    nodes.filter_map(warning).collect()
 }

@@ -1,11 +1,11 @@
-//! Warnings for labels that start with `netd.` and have no meaning.
+//! Warnings for labels that look like netd's and have no meaning.
 
 use model::spec::{ServiceSpec, policy};
 
 use crate::{API_LABEL, ScopeLabel};
 
 /// The labels of services that netd reads. `netd.tags.PORT` is the only family.
-const KNOWN: [&str; 17] = [
+const KNOWN: [&str; 18] = [
     ServiceSpec::ADDRESSES,
     "netd.affinity",
     "netd.algorithm",
@@ -18,6 +18,7 @@ const KNOWN: [&str; 17] = [
     ServiceSpec::DEREGISTER_DELAY,
     policy::MODE,
     ServiceSpec::MAIN_PORT,
+    ServiceSpec::PORTS_FROM,
     ServiceSpec::PREFER,
     ServiceSpec::RATE,
     ScopeLabel::NAME,
@@ -25,9 +26,16 @@ const KNOWN: [&str; 17] = [
     "netd.writers",
 ];
 
+pub(super) fn is_meant_for_netd(label: &str) -> bool {
+    label.starts_with("netd.")
+        || ["netd.", "netctl."].iter().any(|it| {
+            label.contains(&format!("{it}allow.")) || label.ends_with(&format!("{it}policy"))
+        })
+}
+
 pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
     let is_unknown = |it: &&String| {
-        it.starts_with("netd.") && !it.starts_with("netd.tags.") && !KNOWN.contains(&it.as_str())
+        is_meant_for_netd(it) && !it.starts_with("netd.tags.") && !KNOWN.contains(&it.as_str())
     };
     let labels = spec.labels.keys().chain(spec.task.process.labels.keys());
     let warning = |label| {
@@ -48,6 +56,7 @@ mod tests {
         for label in ["netd.policy", "netd.tags.80", "netdata.role", "netd.polcy"] {
             spec.labels.insert(label.to_owned(), "audit".to_owned());
         }
+        assert!(is_meant_for_netd("com.netd.allow.from") && is_meant_for_netd("netctl.allow.to"));
         let [warning] = &warnings(&spec)[..] else {
             panic!("{:?}", warnings(&spec));
         };

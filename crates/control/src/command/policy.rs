@@ -1,11 +1,13 @@
-//! Checks of a network policy that need the state of the cluster.
+//! Checks of a network policy that need the state of the cluster, and the list of a network.
 
 use formats::Format;
-use model::policy::Destination;
-use model::spec::policy::{FROM, Policy};
+use model::Id;
+use model::policy::{Clients, Destination, Rule};
+use model::spec::policy::{FROM, Policy, TO};
 use model::spec::{NetworkSpec, ServiceSpec};
 
-use super::CommandError;
+use super::{CommandError, labels};
+use crate::draft::Draft;
 use crate::object::{Network, Service};
 use crate::state::{Refusal, State};
 
@@ -15,15 +17,25 @@ const POLICY_SINCE: Format = Format::new(8);
 pub(super) fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
     let policy = Policy::of_service(spec).unwrap_or_default();
     check_format(state, policy.is_some())?;
-    for rule in policy.to.into_iter().flatten() {
+    // A network may have got its subnet after the rule.
+    let before = state
+        .named::<Service>(spec.name.as_str())
+        .and_then(|it| Policy::of_service(&it.spec).ok()?.to)
+        .unwrap_or_default();
+    for rule in policy
+        .to
+        .into_iter()
+        .flatten()
+        .filter(|it| !before.contains(it))
+    {
         let Destination::Prefix(prefix) = rule.peer else {
             continue;
         };
-        let has_it = |network: &&std::sync::Arc<Network>| {
+        let has_it = |network: &&Network| {
             let mut subnets = network.subnets.iter();
             subnets.any(|it| it.contains(prefix.network()) && it.prefix() <= prefix.prefix())
         };
-        if let Some(network) = state.all::<Network>().find(has_it) {
+        if let Some(network) = networks(state, spec).find(has_it) {
             let (rule, network) = (rule.text, network.spec.name.to_string());
             return Err(CommandError::OverlayPrefix { rule, network });
         }
@@ -43,12 +55,86 @@ fn check_format(state: &State, has_policy: bool) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// A warning for each rule of a service that names no service of the cluster, and none of those that are `coming`.
+fn networks<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Network> {
+    spec.task
+        .networks
+        .iter()
+        .filter_map(|it| Some(&**state.get::<Network>(it.network)?))
+}
+
+/// Gives a network the list of clients that `change` makes of its present one, if it makes any.
+///
+/// # Errors
+/// When there is no such network, or it cannot have that list.
+pub fn change_network_clients(
+    draft: &mut Draft,
+    id: Id,
+    change: impl FnOnce(Option<&String>) -> Option<String>,
+) -> Result<(), CommandError> {
+    let mut spec = draft.find::<Network>(&id.to_string())?.spec.clone();
+    let Some(list) = change(spec.driver_options.get(FROM).or(spec.labels.get(FROM))) else {
+        return Ok(());
+    };
+    spec.labels.remove(FROM);
+    spec.driver_options.insert(FROM.to_owned(), list);
+    spec.check()?;
+    check_network(draft, &spec)?;
+    draft.change(id, |it: &mut Network| it.spec = spec);
+    Ok(())
+}
+
+/// Warnings for the parts of a service's policy that do not restrict what they seem to. The services that are `coming` count as present.
 pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
-    let mut rules = Policy::of_service(spec)
-        .ok()
-        .and_then(|it| it.from)
-        .unwrap_or_default();
+    let (name, policy) = (&spec.name, Policy::of_service(spec).unwrap_or_default());
+    let mut warnings = unmatched(state, name.as_str(), policy.from, coming);
+    for network in networks(state, spec).map(|it| &it.spec) {
+        if policy.is_audit && matches!(Policy::of_network(network), Ok(Some(_))) {
+            warnings.push(format!("under audit, {name} is open to all members of network {}, whatever its {FROM} says", network.name));
+        }
+        let is_member = |host: &str| {
+            host.split_once('.').is_some_and(|(service, domain)| {
+                domain == network.name.as_str()
+                    && (state.named::<Service>(service).is_some() || domain.contains('_'))
+            })
+        };
+        let inside = policy
+            .to
+            .iter()
+            .flatten()
+            .filter(|it| matches!(&it.peer, Destination::Name(host) if is_member(host)));
+        warnings.extend(inside.map(|it| format!("rule `{}` in {TO} of {name} has no effect inside network {}: name the client in {FROM} of the server", it.text, network.name)));
+    }
+    warnings
+}
+
+/// Warnings for the options and rules of a network that have no effect.
+#[must_use]
+pub fn network_warnings(state: &State, spec: &NetworkSpec, coming: &[ServiceSpec]) -> Vec<String> {
+    let what = format!("network {}", spec.name);
+    let unknown = spec
+        .driver_options
+        .keys()
+        .chain(spec.labels.keys())
+        .filter(|it| labels::is_meant_for_netd(it) && *it != FROM);
+    let unknown = unknown.map(|it| format!("{it} of {what} has no effect: netd knows {FROM}"));
+    unknown
+        .chain(unmatched(
+            state,
+            &what,
+            Policy::of_network(spec).unwrap_or_default(),
+            coming,
+        ))
+        .collect()
+}
+
+/// A warning for each rule that names no service.
+fn unmatched(
+    state: &State,
+    what: &str,
+    rules: Option<Vec<Rule<Clients>>>,
+    coming: &[ServiceSpec],
+) -> Vec<String> {
+    let mut rules = rules.unwrap_or_default();
     rules.retain(|it| !it.peer.is_any() && !it.peer.are_containers());
     rules.retain(|rule| {
         let mut all = state.all::<Service>().map(|it| &it.spec).chain(coming);
@@ -56,8 +142,8 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]
     });
     let warnings = rules.into_iter().map(|rule| {
         format!(
-            "rule `{}` in {FROM} of {} names no service yet; from a stack, one outside of stacks is service:NAME",
-            rule.text, spec.name
+            "rule `{}` in {FROM} of {what} names no service yet; from a stack, one outside of stacks is service:NAME",
+            rule.text
         )
     });
     warnings.collect()

@@ -27,6 +27,11 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             ServiceSpec::RATE,
             "without a published port",
         ),
+        (
+            spec.has_default_clients() && !has_ports,
+            ServiceSpec::PORTS_FROM,
+            "without a published port",
+        ),
         (has_rate && is_mixed, ServiceSpec::RATE, old_nodes),
         (prefers && is_mixed, ServiceSpec::PREFER, old_nodes),
         (

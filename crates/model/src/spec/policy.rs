@@ -162,7 +162,7 @@ pub(crate) fn check_service(spec: &ServiceSpec) -> Result<(), BadPolicy> {
             "a service on the network host",
         );
     }
-    match stated.find(|it| ![FROM, TO, MODE].contains(it)) {
+    match stated.find(|it| ![FROM, TO, MODE, ServiceSpec::PORTS_FROM].contains(it)) {
         Some(label) => Err(BadPolicy::Unknown(label.to_owned())),
         None => Policy::of_service(spec).map(drop),
     }

@@ -8,7 +8,7 @@ use control::{
     Assignment, Attachment, Endpoint, Network, Node, Published, Service, Task, TaskState,
 };
 use dataplane::{NetId, mac_of, mac_text};
-use model::spec::NetworkUse;
+use model::spec::{NetworkUse, PublishSpec};
 use model::steering::{Prefer, ServiceSteering};
 use model::{Alias, BackendState, EndpointMode, Id, NetworkName, PublishMode};
 use topology::{NodePart, NodeSteering, PartEndpoint, PartNetwork, PartService};
@@ -239,7 +239,17 @@ impl View<'_> {
         let vips: Vec<_> = vips.map(|it| it.address).collect();
         let ports = service.endpoint.ports.iter();
         let ports = ports.filter(|_| home.is_first && self.ingress.is_some());
-        let published: Vec<_> = ports.map(|it| (it.port, it.spec.clone())).collect();
+        let published: Vec<_> = ports
+            .map(|it| {
+                (
+                    it.port,
+                    PublishSpec {
+                        from: service.spec.clients(&it.spec),
+                        ..it.spec.clone()
+                    },
+                )
+            })
+            .collect();
         let is_reached = match id {
             Some(_) => endpoint.mode == EndpointMode::RoundRobin || !vips.is_empty(),
             None => !published.is_empty(),

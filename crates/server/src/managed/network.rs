@@ -1,5 +1,5 @@
 use api::cluster::{Attaching, NetworkChange, NetworkSpec, Reference};
-use api::{Network, NetworkDetail, NetworkSettings};
+use api::{ALLOW_FROM, Accepted, Network, NetworkDetail, NetworkSettings, change_rules};
 use control::command;
 use raft::Manager;
 
@@ -24,7 +24,7 @@ pub(crate) async fn show(manager: Manager, name: &str) -> Result<NetworkDetail, 
 }
 
 /// Makes a network of the cluster, or of this node.
-pub(crate) async fn create(agent: &Handle, wanted: &NetworkSpec) -> Result<Reference, Refusal> {
+pub(crate) async fn create(agent: &Handle, wanted: &NetworkSpec) -> Result<Accepted, Refusal> {
     let is_taken = if wanted.local {
         manager(agent).is_ok_and(|it| it.state().named::<control::Network>(&wanted.name).is_some())
     } else {
@@ -40,12 +40,18 @@ pub(crate) async fn create(agent: &Handle, wanted: &NetworkSpec) -> Result<Refer
         let id = wanted.name.clone();
         agent.containers.create_network(wanted.clone()).await?;
         emit(agent, "create", &id);
-        return Ok(Reference { id });
+        return Ok(Accepted {
+            id,
+            warnings: Vec::new(),
+        });
     }
     let manager = manager(agent)?;
     let wanted = spec::network(wanted.clone())?;
     let creating = manager.command(|draft| command::create_network(draft, wanted.clone()));
-    Ok(reference(creating.await?))
+    Ok(Accepted {
+        id: creating.await?.to_string(),
+        warnings: command::network_warnings(&manager.state(), &wanted, &[]),
+    })
 }
 
 /// Notes what has happened to a network of this node.
@@ -54,12 +60,12 @@ pub(crate) fn emit(agent: &Handle, action: &str, name: &str) {
     events.object("network", action, (name, name));
 }
 
-/// Gives a network other subnets, or switches its encryption.
+/// Gives a network other subnets or clients, or switches its encryption.
 pub(crate) async fn update(
     agent: &ThisNode,
     name: &str,
     change: &NetworkChange,
-) -> Result<Reference, Refusal> {
+) -> Result<Accepted, Refusal> {
     let manager = agent.manager()?;
     let subnets = change.subnets.iter().map(|it| spec::subnet(*it));
     let subnets: Vec<_> = subnets.collect();
@@ -71,9 +77,40 @@ pub(crate) async fn update(
         if let Some(is_encrypted) = change.encrypted {
             command::encrypt_network(draft, id, is_encrypted)?;
         }
-        Ok(id)
+        let (added, removed, mut warnings) =
+            (&change.allow_from_add, &change.allow_from_rm, Vec::new());
+        if added.len() + removed.len() > 0 {
+            command::change_network_clients(draft, id, |list| {
+                change_rules(ALLOW_FROM, list, (added, removed), &mut warnings)
+            })?;
+            warnings.extend(policy_warnings(
+                draft,
+                &*draft.find::<control::Network>(name)?,
+            ));
+        }
+        Ok(Accepted {
+            id: id.to_string(),
+            warnings,
+        })
     });
-    Ok(reference(updating.await?))
+    Ok(updating.await?)
+}
+
+fn policy_warnings(state: &control::State, network: &control::Network) -> Vec<String> {
+    let members = state
+        .all::<control::Task>()
+        .filter(|it| is_member(it, network));
+    let mut warnings = command::network_warnings(state, &network.spec, &[]);
+    warnings.extend(command::unready_warnings(
+        state,
+        members.filter_map(|it| it.node),
+        &format!("network {}", network.spec.name),
+    ));
+    warnings
+}
+
+fn is_member(task: &control::Task, network: &control::Network) -> bool {
+    !task.status.state.has_ended() && task.attachments.iter().any(|it| it.network == network.id)
 }
 
 /// Gives a node a place on a network; without a node this one.
@@ -93,11 +130,9 @@ pub(crate) async fn attach(agent: &ThisNode, wanted: &Attaching) -> Result<Refer
 }
 
 fn network(state: &control::State, network: &control::Network) -> NetworkDetail {
-    let is_there = |task: &control::Task| {
-        let mut places = task.attachments.iter();
-        !task.status.state.has_ended() && places.any(|it| it.network == network.id)
-    };
-    let tasks = state.all::<control::Task>().filter(|task| is_there(task));
+    let tasks = state
+        .all::<control::Task>()
+        .filter(|task| is_member(task, network));
     let endpoint_list: Vec<_> = tasks.map(|it| task::name(state, it)).collect();
     let uses = |service: &control::Service| {
         let mut networks = service.spec.task.networks.iter();

@@ -232,11 +232,10 @@ pub(crate) async fn update(
         .warnings
         .extend(command::disruption_warnings(&state, &wanted));
     // It may be a `docker stack deploy`, which replaces all labels.
-    if change.spec.docker.is_some() && control::stack_of(&wanted.labels).is_some() {
-        accepted
-            .warnings
-            .extend(command::policy_losses(&found.spec, &wanted));
-    }
+    let replaces_all = change.spec.docker.is_some() && control::stack_of(&wanted.labels).is_some();
+    accepted
+        .warnings
+        .extend(command::update_losses(&found.spec, &wanted, replaces_all));
     accepted.warnings.extend(existing.into_warnings());
     Ok(accepted)
 }
@@ -301,6 +300,14 @@ pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Accepted, 
         Ok(conclude(draft, &before, now.id))
     });
     let mut accepted = going_back.await?;
+    if let Some(previous) = &found.previous {
+        accepted
+            .warnings
+            .extend(command::update_losses(&found.spec, previous, true));
+        accepted
+            .warnings
+            .extend(command::disruption_warnings(&state, previous));
+    }
     accepted.warnings.extend(existing.into_warnings());
     Ok(accepted)
 }

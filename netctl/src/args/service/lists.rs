@@ -5,7 +5,7 @@ use std::{env, fmt};
 use api::ContainerPort;
 use api::cluster::Publish;
 
-use crate::args::value::{ingress_port, publish};
+use crate::args::value::{change_port, ingress_port, publish};
 
 /// The ports of one `--publish`.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,19 +35,34 @@ pub(in crate::args) fn ports(text: &str) -> Result<Ports, String> {
     Ok(Ports(all))
 }
 
-/// The ports of one `--publish-rm`.
+/// The ports of one `--publish-add` or `--publish-rm`.
 #[derive(Clone, Debug)]
-pub(super) struct RemovedPorts {
+pub(super) struct StatedPorts {
     text: String,
     ports: Ports,
 }
 
-impl RemovedPorts {
+impl StatedPorts {
     pub(super) fn read(text: &str) -> Result<Self, String> {
         Ok(Self {
             text: text.to_owned(),
             ports: ports(text)?,
         })
+    }
+
+    /// A port that exists keeps the options that are not stated.
+    pub(super) fn add_to(self, all: &mut Vec<Publish>) {
+        let key = |it: &Publish| (it.port, it.target, it.protocol, it.mode);
+        for port in self.ports.0 {
+            match all.iter_mut().find(|it| key(it) == key(&port)) {
+                Some(known) if self.text.contains('=') => {
+                    *known = change_port(known.clone(), &self.text)
+                        .expect("the text has been read before")
+                }
+                Some(_) => {}
+                None => all.push(port),
+            }
+        }
     }
 
     /// A number alone stands for all ports with that target.
@@ -61,7 +76,7 @@ impl RemovedPorts {
     }
 }
 
-impl fmt::Display for RemovedPorts {
+impl fmt::Display for StatedPorts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }

@@ -95,7 +95,7 @@ fn an_update_changes_what_it_names() {
 }
 
 #[test]
-fn a_port_that_is_published_again_takes_the_place_of_the_old_one() {
+fn a_port_that_is_published_again_changes_only_in_the_stated_options() {
     let before = created("-p 8080:80 -p 81:81 serve");
     let line = "--publish-add published=8080,target=80,from=192.0.2.0/24";
     let after = updated(before, line);
@@ -105,6 +105,23 @@ fn a_port_that_is_published_again_takes_the_place_of_the_old_one() {
         .map(|it| (it.port, it.from.len()))
         .collect();
     assert_eq!(ports, [(Some(8080), 1), (Some(81), 0)]);
+    let mut spec = after;
+    for (option, from, has_rate) in [
+        ("rate=1/s", 1, true),
+        ("from=10.0.0.0/8,from=::/0", 2, true),
+        ("from=any", 0, true),
+        ("rate=none", 0, false),
+    ] {
+        spec = updated(
+            spec,
+            &format!("--publish-add published=8080,target=80,{option} --publish-add 8080:80"),
+        );
+        assert_eq!(
+            (spec.ports[0].from.len(), spec.ports[0].rate.is_some()),
+            (from, has_rate),
+            "{option}"
+        );
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Published ports that only some clients can use.
 
+use formats::Format;
 use model::spec::{PublishSpec, ServiceSpec};
 use model::{Family, Id};
 
@@ -7,12 +8,19 @@ use crate::command::network::ingress;
 use crate::command::{CommandError, check_releases};
 use crate::draft::Draft;
 use crate::object::Service;
+use crate::state::Refusal;
 
 /// First release whose nodes read a list of clients: major and minor version.
 const SINCE: (u32, u32) = (0, 2);
+/// First format whose nodes all read the label with such a list.
+const LABEL_SINCE: Format = Format::new(9);
 
 /// Refuses lists of clients that a node cannot read, and those that admit no client.
 pub(super) fn check(draft: &Draft, service: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
+    if spec.has_default_clients() && draft.format() < LABEL_SINCE {
+        let what = format!("the label {}", ServiceSpec::PORTS_FROM);
+        return Err(Refusal::Format { what }.into());
+    }
     let mut filtered = filtered(spec).peekable();
     if filtered.peek().is_none() {
         return Ok(());
@@ -28,7 +36,7 @@ pub(super) fn check(draft: &Draft, service: Id, spec: &ServiceSpec) -> Result<()
     for port in filtered {
         let families = || subnets.iter().copied().map(Family::of_subnet);
         if let Some(family) = families().next()
-            && !families().any(|family| port.from.has(family))
+            && !families().any(|family| spec.clients(port).has(family))
         {
             let target = port.target;
             return Err(CommandError::NoClient { target, family });
@@ -39,5 +47,5 @@ pub(super) fn check(draft: &Draft, service: Id, spec: &ServiceSpec) -> Result<()
 
 fn filtered(spec: &ServiceSpec) -> impl Iterator<Item = &PublishSpec> {
     let ports = spec.endpoint.ports.iter();
-    ports.filter(|port| !port.from.is_empty())
+    ports.filter(|port| !spec.clients(port).is_empty())
 }

@@ -40,7 +40,9 @@ const OF_CLUSTER: [Limit; 4] = [
     ("published ports", 100_000, |it, _| ports(it)),
     ("prefixes in `from` of published ports", 200_000, |it, _| {
         let ports = it.endpoint.ports.iter();
-        ports.map(|it| it.from.iter().count() as u64).sum()
+        ports
+            .map(|port| it.clients(port).iter().count() as u64)
+            .sum()
     }),
     (
         "addresses of tasks and services on networks",

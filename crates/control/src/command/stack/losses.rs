@@ -1,4 +1,4 @@
-//! Warnings of what a stack loses although no file says so.
+//! Warnings of what a stack or a service loses although no file or option says so.
 
 use model::spec::{PublishSpec, ServiceSpec, policy};
 
@@ -11,7 +11,12 @@ use crate::volumes::claim::{self, data_mounts};
 use crate::volumes::unnamed;
 
 /// The labels that restrict a service.
-const LABELS: [&str; 3] = [policy::FROM, policy::TO, ServiceSpec::RATE];
+const LABELS: [&str; 4] = [
+    policy::FROM,
+    ServiceSpec::PORTS_FROM,
+    policy::TO,
+    ServiceSpec::RATE,
+];
 
 fn label<'a>(spec: &'a ServiceSpec, name: &str) -> Option<&'a String> {
     spec.labels
@@ -42,11 +47,34 @@ pub(super) fn of_restriction(
 }
 
 /// Warnings of the policies that a file's `spec` takes from the service `now`. Other commands may have added them.
+pub(super) fn policy_losses(now: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
+    label_losses(now, spec, true)
+}
+
+/// Warnings of the restrictions that an update or a rollback takes from the service `now`. A changed list gets one only if the
+/// command `replaces_all` labels, and so has not named that change.
 #[must_use]
-pub fn policy_losses(now: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
+pub fn update_losses(now: &ServiceSpec, spec: &ServiceSpec, replaces_all: bool) -> Vec<String> {
+    if !is_restricted(now) {
+        return Vec::new();
+    }
+    let has_new_port = spec
+        .endpoint
+        .ports
+        .iter()
+        .any(|it| !now.endpoint.ports.contains(it));
+    [
+        label_losses(now, spec, replaces_all),
+        port_losses(now, spec, has_new_port),
+    ]
+    .concat()
+}
+
+fn label_losses(now: &ServiceSpec, spec: &ServiceSpec, with_changes: bool) -> Vec<String> {
     let what = format!("service {}", spec.name);
     let lost = LABELS
         .iter()
+        .filter(|it| with_changes || label(spec, it).is_none())
         .filter_map(|it| of_restriction(&what, it, (label(now, it), label(spec, it))));
     let is_audited = |it| label(it, policy::MODE).is_some_and(|it| it == "audit");
     let is_lifted = is_restricted(now) && is_audited(spec) && !is_audited(now);
@@ -86,17 +114,16 @@ fn port_losses(now: &ServiceSpec, spec: &ServiceSpec, is_successor: bool) -> Vec
             .find(|it| key(it) == key(old))
             .zip(old.published)
         else {
-            let is_kept = spec
-                .endpoint
-                .ports
-                .iter()
-                .any(|it| (&it.from, it.rate) == (&old.from, old.rate));
+            let is_kept = spec.endpoint.ports.iter().any(|it| {
+                (old.from.is_empty() || it.from == old.from)
+                    && (old.rate.is_none() || it.rate.is_some())
+            });
             if !is_kept && inheritance::is_restricted(old) && is_successor {
                 warnings.push(format!("{} loses its port to {}, with the list of clients and the rate limit: a new port has neither", now.name, old.target));
             }
             continue;
         };
-        if new.from.is_empty() && !old.from.is_empty() {
+        if spec.clients(new).is_empty() && !now.clients(old).is_empty() {
             warnings.push(format!(
                 "port {port} of {name} loses its list of clients, and is open to all"
             ));

@@ -6,7 +6,9 @@ use model::Id;
 use model::spec::{NetworkSpec, ServiceSpec, policy};
 
 use super::{DeployStep, Direction, StackRefusal, Transition, about, stack_members};
-use crate::command::{CommandError, create_network, encrypt_network, remove_network};
+use crate::command::{
+    CommandError, create_network, encrypt_network, network_warnings, remove_network,
+};
 use crate::object::{Network, Service, Task};
 use crate::state::State;
 
@@ -19,6 +21,9 @@ impl Transition<'_> {
         let name = wanted.spec.name.as_str();
         if !self.owns(wanted) {
             return Ok(self.draft.find::<Network>(name)?.id);
+        }
+        for warning in network_warnings(&self.draft, &wanted.spec, &self.wanted.services) {
+            self.warn(warning);
         }
         let outcome = if let Some(now) = self.own::<Network>(name)? {
             self.update_network(&now, &wanted.spec).map(|()| now.id)

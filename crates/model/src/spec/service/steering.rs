@@ -1,6 +1,7 @@
-//! Labels for the preference of near backends, and for the rate of published ports.
+//! Labels for the preference of near backends, and for the rate and the clients of published ports.
 
 use super::{BadService, PublishSpec, ServiceSpec};
+use crate::Sources;
 use crate::steering::{Prefer, Rate};
 
 impl ServiceSpec {
@@ -8,6 +9,8 @@ impl ServiceSpec {
     pub const PREFER: &str = "netd.prefer";
     /// The label with the rate of the published ports that have none of their own.
     pub const RATE: &str = "netd.rate";
+    /// The label with the clients of the published ports that have no list of their own.
+    pub const PORTS_FROM: &str = "netd.ports.from";
 
     /// The backends that get new connections first.
     #[must_use]
@@ -22,6 +25,23 @@ impl ServiceSpec {
         port.rate.or_else(|| self.label(Self::RATE)?.parse().ok())
     }
 
+    /// The clients of one of its published ports; none for all.
+    #[must_use]
+    pub fn clients(&self, port: &PublishSpec) -> Sources {
+        let default = self
+            .label(Self::PORTS_FROM)
+            .filter(|_| port.from.is_empty());
+        default
+            .and_then(|it| it.parse().ok())
+            .unwrap_or_else(|| port.from.clone())
+    }
+
+    /// Whether it has the label [`Self::PORTS_FROM`].
+    #[must_use]
+    pub fn has_default_clients(&self) -> bool {
+        self.label(Self::PORTS_FROM).is_some()
+    }
+
     /// Whether it has the label [`Self::RATE`].
     #[must_use]
     pub fn has_default_rate(&self) -> bool {
@@ -31,6 +51,12 @@ impl ServiceSpec {
     pub(super) fn check_steering(&self) -> Result<(), BadService> {
         let is_prefer = |it: &str| it.parse::<Prefer>().is_ok();
         self.check_label(Self::PREFER, is_prefer, "`node`, `zone` or `node,zone`")?;
+        let is_list = |it: &str| it.parse::<Sources>().is_ok_and(|it| !it.is_empty());
+        self.check_label(
+            Self::PORTS_FROM,
+            is_list,
+            "1 to 64 prefixes, such as `192.0.2.0/24, 2001:db8::/32`",
+        )?;
         let is_rate = |it: &str| it.parse::<Rate>().is_ok();
         self.check_label(Self::RATE, is_rate, "a rate such as 100/s or 10/m")
     }
