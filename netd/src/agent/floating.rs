@@ -12,7 +12,7 @@ mod replies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dataplane::floating::{FloatingError, Holders, Host};
@@ -60,6 +60,7 @@ pub(super) async fn run(
             addresses: BTreeMap::new(),
             tick: Instant::now(),
             offer: None,
+            offer_source: Weak::new(),
             probed: Arc::default(),
             holders: watch::Sender::default(),
         },
@@ -78,7 +79,7 @@ pub(super) async fn run(
             .round(
                 &now,
                 gossip.as_ref().zip(snapshot.as_deref()),
-                topology.as_deref(),
+                topology.as_ref(),
             )
             .await
         {
@@ -112,6 +113,8 @@ struct Holder {
     tick: Instant,
     /// This node's offer as of that look; none before its first topology.
     offer: Option<Offer>,
+    /// The topology of the offer: an idle node does not visit its services again.
+    offer_source: Weak<Topology>,
     /// Notified at the end of a probe.
     probed: Arc<Notify>,
     holders: watch::Sender<BTreeMap<IpAddr, Holders>>,
@@ -123,13 +126,17 @@ impl Holder {
         &mut self,
         wanted: &Wanted,
         gossip: Option<(&Cluster, &Snapshot)>,
-        topology: Option<&Topology>,
+        topology: Option<&Arc<Topology>>,
     ) -> Result<(), FloatingError> {
         let is_tick = Instant::now() >= self.tick;
         if is_tick {
             self.tick = Instant::now() + TICK;
             self.host.observe().await?;
-            self.offer = topology.map(|it| nodes::offer(it, &wanted.node));
+            let source = topology.map(Arc::downgrade).unwrap_or_default();
+            if !source.ptr_eq(&self.offer_source) {
+                self.offer_source = source;
+                self.offer = topology.map(|it| nodes::offer(it, &wanted.node));
+            }
         }
         let leased = self.host.leased();
         let removed = self
@@ -145,7 +152,11 @@ impl Holder {
         let Some((gossip, snapshot)) = gossip else {
             return Ok(());
         };
-        let nodes = Nodes::new((&wanted.node, self.offer.as_ref()), snapshot, topology);
+        let nodes = Nodes::new(
+            (&wanted.node, self.offer.as_ref()),
+            snapshot,
+            topology.map(AsRef::as_ref),
+        );
         let mut round = Round {
             host: &mut self.host,
             wanted,
