@@ -5,7 +5,14 @@ use abi::{
     Address, DropReason, Endpoint, EndpointKind, Header, NetId, Verdict, iface, protocol, tcp,
 };
 
-use crate::{answer::{self, ReplyPath}, deliver::{self, policy}, encapsulation, maps::IFACES, rewrite, skb::Skb};
+use crate::{
+    answer::{self, ReplyPath},
+    deliver::{self, policy},
+    encapsulation,
+    maps::IFACES,
+    rewrite,
+    skb::Skb,
+};
 
 /// Forwards a task's reply to a node; `server` is the task's address in the ingress network.
 #[inline(never)]
@@ -57,11 +64,16 @@ pub(crate) fn from_node(
         return to_stack(skb, &target);
     }
     let (server, port) = (&header.destination, header.destination_port);
-if policy::refuses(net, target.flags, header, server, port) {
- return answer::reject(skb, header, DropReason::Policy, ReplyPath::Overlay { net, vtep });
-}
-policy::expect_replies(net, iface::NODE, header);
-deliver::to_endpoint(skb, net, &target)
+    if policy::refuses(net, target.flags, header, server, port) {
+        return answer::reject(
+            skb,
+            header,
+            DropReason::Policy,
+            ReplyPath::Overlay { net, vtep },
+        );
+    }
+    policy::expect_replies(net, iface::NODE, header);
+    deliver::to_endpoint(skb, net, &target)
 }
 
 #[inline(always)]

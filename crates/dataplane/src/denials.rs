@@ -13,7 +13,7 @@ use crate::desired::Desired;
 use crate::kernel::bpf::now_ns;
 use crate::kernel::netns::Netns;
 use crate::kernel::sock_diag::{self, Established};
-use crate::policy::{Connection, Enforcement, Judgement, prefix_identity};
+use crate::policy::{Connection, Enforcement, Judgement, Peer, prefix_identity};
 use crate::read::{ReadError, failure};
 use crate::reader::Reader;
 
@@ -228,11 +228,20 @@ fn wall_clock() -> impl Fn(u64) -> SystemTime {
 
 /// Whether no rule allows an open connection. Clients of published ports have no identity, and need none.
 pub(crate) fn lacks_rule(desired: &Desired, connection: &Connection) -> bool {
+    // A task that stops has no published ports any more, and keeps the connections to them.
+    let is_backend = || {
+        let task = desired
+            .identities
+            .get(&(connection.net, connection.server.ip()));
+        task.and_then(|it| desired.policy.rules.get(it))
+            .is_some_and(|all| all.iter().any(|it| it.peer == Peer::Any(connection.net)))
+    };
     match desired.policy.judge(&desired.identities, connection) {
         Judgement::Denied(..) => true,
         Judgement::Unknown => {
             Some(connection.net) == desired.ingress
                 && desired.node_addresses.contains_key(&connection.client)
+                && is_backend()
         }
         Judgement::Same(_) | Judgement::Allowed(..) => false,
     }

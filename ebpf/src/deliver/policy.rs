@@ -13,7 +13,8 @@ use abi::{
 use aya_ebpf::{
     bindings::{BPF_ANY, BPF_NOEXIST},
     btf_maps::{HashMap, LpmTrie, LruHashMap, PerCpuArray, lpm_trie::Key},
-    helpers::generated::bpf_map_lookup_elem, macros::btf_map,
+    helpers::generated::bpf_map_lookup_elem,
+    macros::btf_map,
 };
 
 use crate::{
@@ -26,7 +27,7 @@ use crate::{
 #[btf_map]
 static IDENTITIES: HashMap<EndpointKey, Identity, 262_144, GROWS> = HashMap::new();
 
-/// Keys are [`RuleKey`]s. 
+/// Keys are [`RuleKey`]s.
 #[btf_map]
 static RULES: LpmTrie<[u32; 6], u32, 262_144> = LpmTrie::new();
 
@@ -52,7 +53,8 @@ struct Keys {
     rule: RuleKey,
     prefix: PrefixKey,
     reply: ReplyKey,
-    denial: DenialKey, quota: DenialKey,
+    denial: DenialKey,
+    quota: DenialKey,
 }
 
 /// Whether a packet to a task on this node with these [`endpoint`] flags is to be refused. `server` and
@@ -72,14 +74,20 @@ pub(crate) fn confines(flags: u32, header: &Header) -> bool {
 
 /// Whether a packet to a node's address in the ingress network `net` is to be refused. `server` is the task's address there.
 #[inline(always)]
-pub(crate) fn confines_to_replies(net: NetId, flags: u32, header: &Header, server: &Address) -> bool {
+pub(crate) fn confines_to_replies(
+    net: NetId,
+    flags: u32,
+    header: &Header,
+    server: &Address,
+) -> bool {
     flags & iface::GUARDED != 0 && header.may_open() && !may_answer(net, flags, header, server)
 }
 
 /// Lets replies to a datagram pass, if it is from a task with a policy or from a node.
 #[inline(always)]
 pub(crate) fn expect_replies(net: NetId, flags: u32, header: &Header) {
-    if flags & (iface::GUARDED | iface::NODE) != 0 && header.protocol == protocol::UDP { note_request(net, flags, header);
+    if flags & (iface::GUARDED | iface::NODE) != 0 && header.protocol == protocol::UDP {
+        note_request(net, flags, header);
     }
 }
 
@@ -106,8 +114,11 @@ fn admits_here(net: NetId, flags: u8, header: &Header, server: &Address, port: u
     };
     keys.set_rule(net, header, port);
     keys.rule.client = keys.identity(net, &header.source);
-    let may_be_reply = header.protocol == protocol::UDP && !has_server_ports(port, header.source_port);
-    if may_be_reply && keys.is_reply(header, server, port) { return true; }
+    let may_be_reply =
+        header.protocol == protocol::UDP && !has_server_ports(port, header.source_port);
+    if may_be_reply && keys.is_reply(header, server, port) {
+        return true;
+    }
     let is_admitted = judge(keys, flags, server);
     if may_be_reply && is_admitted {
         keys.reply.net.0 |= ReplyKey::SERVED;
@@ -168,11 +179,19 @@ fn may_leave_here(flags: u32, header: &Header) -> bool {
 
 #[inline(always)]
 fn may_answer_here(net: NetId, flags: u32, header: &Header, server: &Address) -> bool {
-    if header.is_icmp_answer() { return true; }
-    let Ok(keys) = slot(&POLICY_KEYS) else { return false; };
+    if header.is_icmp_answer() {
+        return true;
+    }
+    let Ok(keys) = slot(&POLICY_KEYS) else {
+        return false;
+    };
     keys.set_rule(net, header, header.destination_port);
     keys.rule.client = keys.identity(net, server);
-    if header.protocol == protocol::UDP && keys.is_reply(header, &header.destination, header.destination_port) { return true; }
+    if header.protocol == protocol::UDP
+        && keys.is_reply(header, &header.destination, header.destination_port)
+    {
+        return true;
+    }
     keys.denial.client = keys.rule.client;
     keys.denial.server = Identity::ANY;
     keys.denial.address = Address::UNSPECIFIED;
@@ -182,14 +201,24 @@ fn may_answer_here(net: NetId, flags: u32, header: &Header, server: &Address) ->
 #[inline(always)]
 fn note_request_here(net: NetId, flags: u32, header: &Header) -> bool {
     let (own, other) = (header.source_port, header.destination_port);
-    if !header.has_transport() || (flags & iface::NODE == 0 && has_server_ports(own, other)) { return false; }
-    let Ok(keys) = slot(&POLICY_KEYS) else { return false; };
+    if !header.has_transport() || (flags & iface::NODE == 0 && has_server_ports(own, other)) {
+        return false;
+    }
+    let Ok(keys) = slot(&POLICY_KEYS) else {
+        return false;
+    };
     keys.reply.peer = keys.identity(net, &header.destination);
-    if keys.reply.peer.is(&Identity::ANY) { return false; }
+    if keys.reply.peer.is(&Identity::ANY) {
+        return false;
+    }
     keys.set_reply(net, &header.source, own, other);
-    if keys.renew() { return true; }
+    if keys.renew() {
+        return true;
+    }
     keys.reply.net.0 |= ReplyKey::SERVED;
-    if keys.renew() { return false; }
+    if keys.renew() {
+        return false;
+    }
     keys.reply.net = net;
     keys.note_datagram();
     true
@@ -228,61 +257,67 @@ impl Keys {
         RULES.get(trie_key(&self.rule)).is_some()
     }
 
-/// As [`Self::has_rule`], and notes the time of a packet that `opens` a connection.
-#[inline(always)]
-fn use_rule(&self, opens: bool) -> bool {
-    let map = core::ptr::from_ref(&RULES).cast_mut().cast();
-    // SAFETY: the key has the map's size. aya has no lookup in a trie that allows a write.
-    let used = unsafe { bpf_map_lookup_elem(map, (&raw const self.rule).cast()) };
-    // SAFETY: the pointer came from the map during this run; one aligned word.
-    let Some(used) = (unsafe { used.cast::<u32>().as_mut() }) else { return false; };
-    if opens {
-        #[expect(clippy::cast_possible_truncation, reason = "146 years fit")]
-        let now = (now_ns() >> RuleKey::TIME_SHIFT) as u32;
-        // Most packets leave the cache line shared.
-        if *used != now { *used = now; }
+    /// As [`Self::has_rule`], and notes the time of a packet that `opens` a connection.
+    #[inline(always)]
+    fn use_rule(&self, opens: bool) -> bool {
+        let map = core::ptr::from_ref(&RULES).cast_mut().cast();
+        // SAFETY: the key has the map's size. aya has no lookup in a trie that allows a write.
+        let used = unsafe { bpf_map_lookup_elem(map, (&raw const self.rule).cast()) };
+        // SAFETY: the pointer came from the map during this run; one aligned word.
+        let Some(used) = (unsafe { used.cast::<u32>().as_mut() }) else {
+            return false;
+        };
+        if opens {
+            #[expect(clippy::cast_possible_truncation, reason = "146 years fit")]
+            let now = (now_ns() >> RuleKey::TIME_SHIFT) as u32;
+            // Most packets leave the cache line shared.
+            if *used != now {
+                *used = now;
+            }
+        }
+        true
     }
-    true
-}
 
-/// An ephemeral port takes replies from any port, as TFTP needs.
-#[inline(always)]
-fn set_reply(&mut self, net: NetId, address: &Address, own: u16, other: u16) {
-    self.reply.net = net;
-    self.reply.address = *address;
-    self.reply.port = own.into();
-    if own < ReplyKey::FIRST_EPHEMERAL { self.reply.port |= u32::from(other) << 16; }
-}
-
-/// Whether the receiver has recently sent a request from this port to the client of `rule`.
-#[inline(always)]
-fn is_reply(&mut self, header: &Header, receiver: &Address, port: u16) -> bool {
-    self.set_reply(self.rule.net, receiver, port, header.source_port);
-    self.reply.peer = self.rule.client;
-    self.recent().is_some()
-}
-
-/// The time in the entry of `reply`, unless that has expired.
-#[inline(always)]
-fn recent(&self) -> Option<&'static mut u64> {
-    // SAFETY: the pointer came from the map during this run; one aligned word.
-    let sent = unsafe { &mut *REPLIES.get_ptr_mut(&self.reply)? };
-    (now_ns() < *sent + ReplyKey::TIMEOUT_NS).then_some(sent)
-}
-
-#[inline(always)]
-fn renew(&self) -> bool {
-    self.recent().map(|sent| *sent = now_ns()).is_some()
-}
-
-#[inline(always)]
-fn note_datagram(&mut self) {
-    if !self.renew() {
-        self.count.last_ns = now_ns();
-        // The map is an LRU map, and has room.
-        let _ = REPLIES.insert(&self.reply, &self.count.last_ns, BPF_ANY.into());
+    /// An ephemeral port takes replies from any port, as TFTP needs.
+    #[inline(always)]
+    fn set_reply(&mut self, net: NetId, address: &Address, own: u16, other: u16) {
+        self.reply.net = net;
+        self.reply.address = *address;
+        self.reply.port = own.into();
+        if own < ReplyKey::FIRST_EPHEMERAL {
+            self.reply.port |= u32::from(other) << 16;
+        }
     }
-}
+
+    /// Whether the receiver has recently sent a request from this port to the client of `rule`.
+    #[inline(always)]
+    fn is_reply(&mut self, header: &Header, receiver: &Address, port: u16) -> bool {
+        self.set_reply(self.rule.net, receiver, port, header.source_port);
+        self.reply.peer = self.rule.client;
+        self.recent().is_some()
+    }
+
+    /// The time in the entry of `reply`, unless that has expired.
+    #[inline(always)]
+    fn recent(&self) -> Option<&'static mut u64> {
+        // SAFETY: the pointer came from the map during this run; one aligned word.
+        let sent = unsafe { &mut *REPLIES.get_ptr_mut(&self.reply)? };
+        (now_ns() < *sent + ReplyKey::TIMEOUT_NS).then_some(sent)
+    }
+
+    #[inline(always)]
+    fn renew(&self) -> bool {
+        self.recent().map(|sent| *sent = now_ns()).is_some()
+    }
+
+    #[inline(always)]
+    fn note_datagram(&mut self) {
+        if !self.renew() {
+            self.count.last_ns = now_ns();
+            // The map is an LRU map, and has room.
+            let _ = REPLIES.insert(&self.reply, &self.count.last_ns, BPF_ANY.into());
+        }
+    }
 
     /// Counts the packet of `rule` for the two sides in `denial`; returns whether it passes.
     #[inline(always)]
@@ -298,7 +333,8 @@ fn note_datagram(&mut self) {
             counter.last_ns = now;
             // SAFETY: an aligned word of a map value.
             unsafe { atomic::add_u64(&raw mut counter.count, 1) };
-        } else if self.take_quota() { self.count.count = 1;
+        } else if self.take_quota() {
+            self.count.count = 1;
             self.count.first_ns = now;
             self.count.last_ns = now;
             // If another CPU has made the entry meanwhile, one packet is not counted.
@@ -313,7 +349,9 @@ fn note_datagram(&mut self) {
         // The other fields stay zero.
         self.quota.net = DenialKey::QUOTA_NET;
         self.quota.client = self.denial.server;
-        if self.denial.server.is(&Identity::ANY) { self.quota.client = self.denial.client; }
+        if self.denial.server.is(&Identity::ANY) {
+            self.quota.client = self.denial.client;
+        }
         let Some(counter) = DENIALS.get_ptr_mut(&self.quota) else {
             self.count.count = 1;
             let _ = DENIALS.insert(&self.quota, &self.count, BPF_NOEXIST.into());

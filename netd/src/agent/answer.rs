@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use topology::Topology;
 use tracing::warn;
 
-use super::denials::{Audited, DenialLog, Services};
+use super::denials::{DenialLog, Services, TaskPolicies};
 use super::saved::now_ms;
 
 /// Most questions that are answered at once: a list of flows may take much memory.
@@ -33,20 +33,24 @@ pub(super) struct DataplaneView {
     /// All views share it, since the kernel reports each connection once.
     pub(super) traffic: Arc<Mutex<Closed>>,
     pub(super) denials: Arc<Mutex<DenialLog>>,
-    pub(super) audited: Arc<Audited>,
+    pub(super) policies: Arc<TaskPolicies>,
+    /// Those of them that the kernel audits.
+    pub(super) audited: Arc<TaskPolicies>,
 }
 
 impl DataplaneView {
     /// Moves the kernel's denials to their file; `None` without a data plane.
     pub(super) fn read_denials(
         &self,
-        judges_again: bool,
+        judges_all: bool,
     ) -> Option<Result<Arc<Services>, Box<dyn Error>>> {
         let mut log = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
-        if judges_again {
-            log.judge_again();
-        }
-        Some(log.update(self.reader.as_ref()?, &self.audited))
+
+        Some(log.update(
+            self.reader.as_ref()?,
+            [&self.policies, &self.audited],
+            judges_all,
+        ))
     }
 
     /// Adds the connections that have closed to the traffic map, by the names in this topology, and looks at that.

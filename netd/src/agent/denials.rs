@@ -24,14 +24,14 @@ const KEPT_MS: u64 = 90 * 86_400_000;
 const LOST: &str = "the kernel has lost records, as at a reboot";
 const CROWDED: &str = "it has more peers than a list has rules: allow prefixes or names";
 
-/// The tasks that the kernel audits, by their namespaces.
-pub(super) type Audited = BTreeMap<PathBuf, TaskPolicy>;
+/// Policies by their tasks' namespaces.
+pub(super) type TaskPolicies = BTreeMap<PathBuf, TaskPolicy>;
 
 #[derive(Debug)]
 pub(super) struct DenialLog {
     saved: Saved<Services>,
     /// The tasks whose open connections have been judged.
-    judged: Audited,
+    judged: TaskPolicies,
     is_unwritable: bool,
 }
 
@@ -73,35 +73,40 @@ impl DenialLog {
     pub(super) fn load(state_dir: &Path) -> Self {
         Self {
             saved: Saved::load(state_dir, "denials.json"),
-            judged: Audited::new(),
+            judged: TaskPolicies::new(),
             is_unwritable: false,
         }
     }
 
-    /// Has the next update judge the open connections of all audited tasks, not only of new ones.
-    pub(super) fn judge_again(&mut self) {
-        self.judged.clear();
-    }
-
     /// Adds the kernel's records, and returns all. They stay in the kernel while the file cannot be written.
+    /// The open connections of new audited tasks are added too, or with `judges_all` those of all, without exception.
     pub(super) fn update(
         &mut self,
         kernel: &Reader,
-        audited: &Audited,
+        [policies, audited]: [&TaskPolicies; 2],
+        judges_all: bool,
     ) -> Result<Arc<Services>, Box<dyn Error>> {
-        let mut open = Vec::new();
+        let (mut open, mut judged) = (Vec::new(), audited.clone());
         for (namespace, policy) in audited {
-            if self.judged.get(namespace) != Some(policy) {
-                open.extend(kernel.open_denials(namespace)?);
+            if judges_all || self.judged.get(namespace) != Some(policy) {
+                match kernel.open_denials(namespace) {
+                    Ok(denials) => open.extend(denials),
+                    Err(error) if judges_all => return Err(error.into()),
+                    Err(_) => drop(judged.remove(namespace)),
+                }
             }
         }
         let (reading, mut next) = (kernel.denials()?, self.saved.get().clone());
         next.update(&reading, &open, audited, now_ms());
+        policies
+            .values()
+            .filter(|it| !it.is_audit)
+            .for_each(|it| next.end_audit(&it.identity));
         let next = Arc::new(next);
         let saved = self.saved.replace(next.clone());
         match &saved {
             Ok(()) => {
-                self.judged.clone_from(audited);
+                self.judged = judged;
                 kernel.clear_denials(&reading)?;
             }
             Err(_) if self.is_unwritable => {}
@@ -113,7 +118,13 @@ impl DenialLog {
 }
 
 impl Services {
-    fn update(&mut self, reading: &DenialReading, open: &[Denial], audited: &Audited, now: u64) {
+    fn update(
+        &mut self,
+        reading: &DenialReading,
+        open: &[Denial],
+        audited: &TaskPolicies,
+        now: u64,
+    ) {
         let audited = BTreeMap::from_iter(
             audited
                 .values()
@@ -141,6 +152,17 @@ impl Services {
         self.0.values_mut().for_each(Service::make_room);
         self.0
             .retain(|_, it| it.since.is_some() || now < it.active + KEPT_MS);
+    }
+
+    /// Forgets the time and the gap of a service whose policy is enforced.
+    fn end_audit(&mut self, identity: &str) {
+        if let Some(service) = self
+            .0
+            .get_mut(&number(Identity::of(identity)))
+            .filter(|it| it.since.is_none())
+        {
+            service.audit = None;
+        }
     }
 
     fn of(&mut self, identity: Identity) -> &mut Service {
@@ -211,7 +233,7 @@ impl Service {
         self.active = self.active.max(last);
     }
 
-    /// Begins or ends the audit on this node. After a gap, other rules begin a new one.
+    /// Begins or ends the audit on this node. Other rules begin a new one: traffic with a rule leaves no record.
     fn follow(&mut self, policy: Option<&TaskPolicy>, now: u64) {
         let Some(policy) = policy else {
             self.audit = self.audit_until(now);
@@ -219,10 +241,7 @@ impl Service {
             return;
         };
         let rules = policy.rules_text();
-        if let Some(ended) = self
-            .audit
-            .take_if(|it| it.gap.is_some() && it.rules != rules)
-        {
+        if let Some(ended) = self.audit.take_if(|it| it.rules != rules) {
             self.since = None;
             if ended.gap.as_deref() == Some(CROWDED) {
                 // The direction with fewer peers keeps them.
@@ -250,7 +269,11 @@ impl Service {
     }
 
     fn note_gap(&mut self, reason: &str) {
-        if let Some(audit) = &mut self.audit {
+        if let Some(audit) = self
+            .audit
+            .as_mut()
+            .filter(|it| it.gap.as_deref() != Some(CROWDED))
+        {
             audit.gap = Some(reason.to_owned());
         }
     }
@@ -284,7 +307,7 @@ mod tests {
 
     use super::*;
 
-    fn audited(rules: &str) -> Audited {
+    fn audited(rules: &str) -> TaskPolicies {
         let mut spec = ServiceSpec::new("any".parse().unwrap(), &["serve"]);
         spec.labels
             .insert("netd.allow.to".to_owned(), rules.to_owned());
@@ -338,7 +361,7 @@ mod tests {
         all.update(&reading, &[], &audited("192.0.2.0/24"), 20);
         assert_eq!(
             ["db", "busy"].map(|it| audit(&all, it, 25)),
-            [(25, false), (5, false)]
+            [(5, false); 2]
         );
         assert_eq!(all.denials(), [denial("db", 1)]);
     }
@@ -348,14 +371,16 @@ mod tests {
         let (mut all, mut lost) = (Services::default(), DenialReading::default());
         lost.has_loss = true;
         all.update(&lost, &[denial("db", 1)], &audited("none"), 0);
-        all.update(&DenialReading::default(), &[], &Audited::new(), 10);
+        all.update(&DenialReading::default(), &[], &TaskPolicies::new(), 10);
         all.update(&lost, &[], &audited("none"), 50);
         assert_eq!(audit(&all, "db", 55), (15, false));
         all = serde_json::from_slice(&serde_json::to_vec(&all).unwrap()).unwrap();
-        all.update(&lost, &[], &Audited::new(), 90);
+        all.update(&lost, &[], &TaskPolicies::new(), 90);
         assert_eq!(
             (audit(&all, "db", 95), all.denials()),
             ((10, true), vec![denial("db", 1)])
         );
+        all.end_audit("db");
+        assert!(all.audits(95).iter().all(|it| it.service != "db"));
     }
 }

@@ -50,7 +50,7 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
         let outcome = change(&mut next);
         if *self.value != next || !self.is_saved {
             self.value = next.into();
-            let saved = self.save(self.get()).inspect_err(|error| {
+            let saved = self.save(self.get(), false).inspect_err(|error| {
                 error!(file = %self.file.display(), %error, "cannot write the file: a restart without managers would apply older settings");
             });
             self.is_saved = saved.is_ok();
@@ -61,19 +61,22 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
     /// Takes another value only if that can be saved.
     pub(super) fn replace(&mut self, next: Arc<T>) -> io::Result<()> {
         if self.value != next {
-            self.save(&next)?;
+            self.save(&next, true)?;
             self.value = next;
         }
         Ok(())
     }
 
-    /// Without fsync: managers have the settings that a crash of the host can lose.
-    fn save(&self, value: &T) -> io::Result<()> {
+    /// Settings need no fsync: managers have those that a crash of the host can lose.
+    fn save(&self, value: &T, is_durable: bool) -> io::Result<()> {
         if let Some(directory) = self.file.parent() {
             fs::create_dir_all(directory)?;
         }
         let draft = self.file.with_extension("new");
         fs::write(&draft, serde_json::to_vec(value)?)?;
+        if is_durable {
+            fs::File::open(&draft)?.sync_data()?;
+        }
         fs::rename(draft, &self.file)
     }
 }

@@ -13,6 +13,8 @@ use crate::state::{Refusal, State};
 
 /// The first format whose nodes all enforce policies.
 const POLICY_SINCE: Format = Format::new(8);
+/// Prefixes of the options in which netd keeps Docker's settings of a network.
+const INTERNAL_OPTIONS: [&str; 3] = ["netd.ipam.", "netd.gateway.", "netd.reserved."];
 
 pub(super) fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
     let policy = Policy::of_service(spec).unwrap_or_default();
@@ -115,7 +117,11 @@ pub fn network_warnings(state: &State, spec: &NetworkSpec, coming: &[ServiceSpec
         .driver_options
         .keys()
         .chain(spec.labels.keys())
-        .filter(|it| labels::is_meant_for_netd(it) && *it != FROM);
+        .filter(|it| {
+            labels::is_meant_for_netd(it)
+                && *it != FROM
+                && !INTERNAL_OPTIONS.iter().any(|own| it.starts_with(own))
+        });
     let unknown = unknown.map(|it| format!("{it} of {what} has no effect: netd knows {FROM}"));
     unknown
         .chain(unmatched(

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hickory_proto::op::Message;
-use hickory_proto::rr::Name;
+use hickory_proto::rr::{Name, RData};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
@@ -60,14 +60,25 @@ impl Observer {
 
 fn read(reply: &[u8]) -> Option<(BTreeSet<String>, Vec<IpAddr>)> {
     let reply = Message::from_vec(reply).ok()?;
-    let names = reply
+    let mut names = vec![&reply.queries.first()?.name];
+    for record in &reply.answers {
+        if let RData::CNAME(target) = &record.data
+            && names.last() == Some(&&record.name)
+        {
+            names.push(&target.0);
+        }
+    }
+    let addresses = reply.answers.iter().filter_map(|it| it.data.ip_addr());
+    // An address of another name must not pass for one of an alias.
+    if reply
         .answers
         .iter()
-        .map(|it| &it.name)
-        .chain([&reply.queries.first()?.name]);
-    let addresses = reply.answers.iter().filter_map(|it| it.data.ip_addr());
+        .any(|it| it.data.ip_addr().is_some() && names.last() != Some(&&it.name))
+    {
+        names.truncate(1);
+    }
     let addresses: Vec<_> = addresses.map(|it| it.to_canonical()).collect();
-    (!addresses.is_empty()).then(|| (names.filter_map(text).collect(), addresses))
+    (!addresses.is_empty()).then(|| (names.into_iter().filter_map(text).collect(), addresses))
 }
 
 fn text(name: &Name) -> Option<String> {
@@ -81,4 +92,34 @@ fn text(name: &Name) -> Option<String> {
             .join(".")
             .to_ascii_lowercase(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use hickory_proto::op::Query;
+    use hickory_proto::rr::rdata::{A, CNAME};
+    use hickory_proto::rr::{Record, RecordType};
+
+    use super::*;
+
+    #[test]
+    fn addresses_count_for_the_target_of_an_alias_only_if_they_are_its_own() {
+        let name = |it| Name::from_ascii(it).unwrap();
+        for (owner, expected) in [("b.test.", "a.test b.test"), ("c.test.", "a.test")] {
+            let mut reply = Message::query();
+            reply.add_query(Query::query(name("a.test."), RecordType::A));
+            reply.add_answer(Record::from_rdata(
+                name("a.test."),
+                1,
+                RData::CNAME(CNAME(name("b.test."))),
+            ));
+            reply.add_answer(Record::from_rdata(
+                name(owner),
+                1,
+                RData::A(A::new(192, 0, 2, 7)),
+            ));
+            let (names, _) = read(&reply.to_vec().unwrap()).unwrap();
+            assert_eq!(Vec::from_iter(names).join(" "), expected);
+        }
+    }
 }

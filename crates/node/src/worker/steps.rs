@@ -110,8 +110,12 @@ impl Steps for TaskSteps {
         let is_connected = await_network(self.host.agent.clone(), POLL, is_connected).await?;
         ensure!(
             is_connected,
-            "the task has not got its addresses {:?}",
-            addresses()
+            "the task has not got its addresses {:?}: {}",
+            addresses(),
+            self.host.agent.as_ref().map_or_else(
+                || "timed out".to_owned(),
+                |it| it.borrow().reason_for_delay().to_owned()
+            )
         );
         Ok(())
     }

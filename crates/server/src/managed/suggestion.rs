@@ -114,7 +114,7 @@ fn labels(
     }
 }
 
-/// Adds the observed time and the gaps. A change of the rules ends an audit with a gap.
+/// Adds the observed time and the gaps since the last change of the rules.
 fn add_audits(
     labels: &mut SuggestedLabels,
     state: &State,
@@ -131,7 +131,7 @@ fn add_audits(
         .map(|it| it.rules_text());
     let audits = audits
         .iter()
-        .filter(|it| it.service == own && (it.gap.is_none() || Some(&it.rules) == rules.as_ref()));
+        .filter(|it| it.service == own && Some(&it.rules) == rules.as_ref());
     labels.gaps.extend(BTreeSet::from_iter(
         audits.clone().filter_map(|it| it.gap.clone()),
     ));
@@ -139,7 +139,7 @@ fn add_audits(
     if observed.is_none() {
         labels
             .gaps
-            .push("no task of it has run under audit yet".to_owned());
+            .push("no task of it has run under audit with its present rules".to_owned());
     }
     // Nodes do not tell a service from an earlier one of its name.
     let age = state

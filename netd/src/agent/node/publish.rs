@@ -143,6 +143,7 @@ impl NodeAgent {
                 bpffs: self.config.bpffs.clone(),
                 reader,
                 audited,
+                policies: policies.clone(),
                 denials: view.denials.clone(),
                 topology: self.current.clone(),
                 traffic: view.traffic.clone(),
