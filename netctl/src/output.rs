@@ -167,7 +167,11 @@ pub(crate) fn inspect<T: Shown>(
     let lines = match format {
         Format::Human => {
             let blocks: Vec<_> = objects.iter().map(human).collect();
-            blocks.join(&String::new())
+            blocks
+                .join(&String::new())
+                .iter()
+                .map(|it| plain(it))
+                .collect()
         }
         Format::Json => vec![serde_json::to_string(objects)?],
         Format::JsonLines | Format::Template(_) | Format::TemplateTable(_) => {

@@ -126,3 +126,16 @@ fn inspected(format: Option<&str>, objects: &[NetworkDetail]) -> String {
     inspect(objects, &format, describe, &mut out).unwrap();
     String::from_utf8(out).unwrap()
 }
+
+#[test]
+fn inspect_shows_escape_sequences_as_text() {
+    let mut out = Vec::new();
+    single(
+        &api::Denial::example(),
+        &Format::Human,
+        |_| vec!["\x1b]0;title\x07".to_owned()],
+        &mut out,
+    )
+    .unwrap();
+    assert_eq!(out, b"\\u{1b}]0;title\\u{7}\n");
+}

@@ -325,7 +325,7 @@ fn is_confirmed(question: &str) -> Result<bool, Failure> {
 
 fn complain(reason: &str) {
     // The exit code reports the failure, too.
-    let _ = writeln!(io::stderr(), "netctl: {reason}");
+    let _ = writeln!(io::stderr(), "netctl: {}", crate::output::plain(reason));
 }
 
 /// Makes a container, and pulls its image before if that is needed.

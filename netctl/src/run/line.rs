@@ -16,12 +16,12 @@ impl Line {
             return;
         }
         text.clone_into(&mut self.shown);
-        let mut out = io::stderr();
+        let (mut out, shown) = (io::stderr(), crate::output::plain(text));
         // Nothing is left to be done when messages cannot be written.
         let _ = if out.is_terminal() {
-            write!(out, "\r\x1b[K{text}")
+            write!(out, "\r\x1b[K{shown}")
         } else if self.written.insert(text.to_owned()) {
-            writeln!(out, "{text}")
+            writeln!(out, "{shown}")
         } else {
             Ok(())
         };

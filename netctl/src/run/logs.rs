@@ -1,6 +1,6 @@
 //! The logs of a stack, service, task or container.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::sync::Arc;
 
 use api::cluster::{LogEvent, LogQuery};
@@ -64,13 +64,14 @@ async fn print(
     let is_service = is_stack || matches!(origin, Origin::Service);
     let style = Style::from(Format::parse(args.format.as_deref())?);
     let mut listing = Listing::new(&style);
+    let terminals = [io::stdout().is_terminal(), io::stderr().is_terminal()];
     let mut is_complete = true;
     while let Some(event) = logs.next().await? {
         match event {
             LogEvent::Line(line) if matches!(style.format, Format::Human) => {
                 let mut text = log::text(&line, is_service, args.timestamps);
-                if is_stack {
-                    // One service must not write over the lines of others.
+                if is_stack || terminals[usize::from(line.stream == log::STDERR)] {
+                    // One task must not command the terminal, or write over the lines of others.
                     text = plain(&text.replace("\r\n", "\n"));
                 }
                 let written = if line.stream == log::STDERR {
