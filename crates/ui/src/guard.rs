@@ -14,11 +14,13 @@ use crate::access::{Access, refusal};
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-const HEADERS: [(HeaderName, &str); 4] = [
+const HEADERS: [(HeaderName, &str); 5] = [
     (header::CONTENT_SECURITY_POLICY, POLICY),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::REFERRER_POLICY, "no-referrer"),
     (header::CACHE_CONTROL, "no-store"),
+    // nginx would hold the stream back until its buffer is full.
+    (HeaderName::from_static("x-accel-buffering"), "no"),
 ];
 
 /// Refuses a name that another page may have pointed at this address (DNS rebinding), and calls by other sites.

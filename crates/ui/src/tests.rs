@@ -111,6 +111,7 @@ async fn send(
         request.headers_mut().insert(*name, value.parse().unwrap());
     }
     let (head, body) = routes.clone().oneshot(request).await.unwrap().into_parts();
+    assert_eq!(head.headers["x-accel-buffering"], "no");
     let policy = head.headers["content-security-policy"].to_str().unwrap();
     assert!(policy.starts_with("default-src 'none'") && !head.headers.contains_key("set-cookie"));
     let body = to_bytes(body, usize::MAX).await.unwrap();
