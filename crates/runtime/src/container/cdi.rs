@@ -164,12 +164,15 @@ impl Edits {
         set_all(&mut variables, &self.env)?;
         spec["process"]["env"] = json!(variables);
         for node in &self.device_nodes {
-            let (device, rule) = device(node).map_err(to("look at a CDI device"))?;
+            let (device, rule) =
+                device(node, &spec["process"]["user"]).map_err(to("look at a CDI device"))?;
             if let Some(all) = spec["linux"]["devices"].as_array_mut() {
                 all.retain(|it| it["path"] != device["path"]);
             }
             push(&mut spec["linux"]["devices"], device);
-            push(&mut spec["linux"]["resources"]["devices"], rule);
+            if rule["access"] != "none" && rule["type"] != "p" {
+                push(&mut spec["linux"]["resources"]["devices"], rule);
+            }
         }
         for mount in &self.mounts {
             let entry = json!({
@@ -191,8 +194,8 @@ impl Edits {
     }
 }
 
-/// A device node and its rule. The host's node has what the file does not state.
-fn device(node: &Map<String, Value>) -> io::Result<(Value, Value)> {
+/// A device node and its rule. The host's node has what the file does not state, but the owner is the container's `user`.
+fn device(node: &Map<String, Value>, user: &Value) -> io::Result<(Value, Value)> {
     let text = |key: &str| node.get(key)?.as_str().filter(|it| !it.is_empty());
     let path = text("path").ok_or_else(|| io::Error::other("a device node has no path"))?;
     let source = text("hostPath").unwrap_or(path);
@@ -203,6 +206,11 @@ fn device(node: &Map<String, Value>) -> io::Result<(Value, Value)> {
         }
         Err(error) => return Err(io::Error::other(format!("{source}: {error}"))),
     };
+    for key in ["uid", "gid"] {
+        if user[key].as_u64().is_some_and(|it| it > 0) {
+            device[key] = user[key].clone();
+        }
+    }
     for key in ["type", "major", "minor", "fileMode", "uid", "gid"] {
         if let Some(value) = node.get(key) {
             device[key] = value.clone();
@@ -243,7 +251,7 @@ containerEdits:
 devices:
 - name: 0
   containerEdits:
-    deviceNodes: [{path: /dev/gpu0, hostPath: /dev/null, permissions: rw}]
+    deviceNodes: [{path: /dev/gpu0, hostPath: /dev/null, permissions: rw}, {path: /dev/zero, permissions: none}]
     additionalGids: [44]
 - name: '1'
   containerEdits: {env: [OLD=1]}
@@ -261,7 +269,10 @@ devices:
         assert!(damaged.contains("bad.yaml") && all.len() == 2, "{damaged}");
         assert!(select(&all, &["example.org/gpu=2".to_owned()]).is_err());
 
-        let (mut spec, tree) = (json!({}), Tree::open(places[0]).unwrap());
+        let (mut spec, tree) = (
+            json!({"process": {"user": {"uid": 1000}}}),
+            Tree::open(places[0]).unwrap(),
+        );
         let names = ["example.org/gpu=all", "example.org/gpu=0"].map(String::from);
         for edits in select(&all, &names).unwrap() {
             edits.apply(&mut spec, &tree).unwrap();
@@ -272,6 +283,7 @@ devices:
         assert_eq!(spec["hooks"], json!({"createContainer": [hook]}));
         assert_eq!(spec["mounts"][0]["destination"], "/lib/gpu");
         assert_eq!(spec["linux"]["devices"][0]["path"], "/dev/gpu0");
+        assert_eq!(spec["linux"]["devices"][0]["uid"], 1000);
         let rule = json!({"allow": true, "type": "c", "major": 1, "minor": 3, "access": "rw"});
         assert_eq!(spec["linux"]["resources"]["devices"], json!([rule]));
     }
