@@ -54,7 +54,7 @@ pub(super) fn listings(
     offers: Vec<Offer>,
     dial: Dial,
 ) -> Vec<Listing> {
-    let main = main_port(labels, &offers);
+    let main = main_port(labels, &offers, dial);
     let mut seen = BTreeSet::new();
     let all = main.iter().chain(&offers);
     let distinct = all.filter(|it| seen.insert((it.target, it.protocol)));
@@ -83,8 +83,12 @@ pub(super) fn listings(
 }
 
 /// The port that `netd.port` or a label for Traefik names, or else the first.
-fn main_port(labels: &Labels, offers: &[Offer]) -> Option<Offer> {
-    let for_traefik = labels.iter().filter(|(name, _)| is_traefik_port(name));
+fn main_port(labels: &Labels, offers: &[Offer], dial: Dial) -> Option<Offer> {
+    // On Swarm, Traefik itself has that label with a port that nothing listens on.
+    let can_dial = |target| matches!(dial, Dial::Target) || find(offers, target).is_some();
+    let for_traefik = labels
+        .iter()
+        .filter(|(name, value)| is_traefik_port(name) && value.parse().is_ok_and(can_dial));
     let stated = labels.get(ServiceSpec::MAIN_PORT).into_iter();
     let mut stated = stated.chain(for_traefik.map(|(_, value)| value));
     let Some(target) = stated.find_map(|it| it.parse().ok()) else {

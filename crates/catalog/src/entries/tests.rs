@@ -73,6 +73,8 @@ fn further_ports_have_names_and_tags_of_their_own() {
 #[test]
 fn the_port_in_traefiks_tag_is_the_one_to_dial() {
     const PORT: &str = "traefik.http.services.web.loadbalancer.server.port";
+    let proxy = World::new(&[(PORT, "9999")], &[(80, 8080)]);
+    assert_eq!(proxy.catalog("published").services["web"][0].port, 80);
     let world = World::new(&[(PORT, "8080")], &[(90, 9090), (80, 8080)]);
     for (addresses, port) in [("published", 80), ("network:back", 8080)] {
         let main = &world.catalog(addresses).services["web"][0];
