@@ -37,6 +37,6 @@ pub(super) fn say(lines: &[String], out: &mut impl Write) -> Result<(), Failure>
 
 pub(super) fn warn(warnings: &[String]) {
     for warning in warnings {
-        let _ = writeln!(io::stderr(), "netctl: {}", crate::output::plain(warning));
+        let _ = writeln!(io::stderr(), "netctl: {}", output::plain(warning));
     }
 }

@@ -335,17 +335,14 @@ fn a_policy_that_changes_or_is_only_audited_is_warned_of() {
         ..spec("web")
     };
     let now = with([("netd.allow.from", "a"), ("netd.policy", "enforce")]);
-    let warnings = crate::command::stack::losses::policy_losses(
+    let warnings = losses::policy_losses(
         &now,
         &with([("netd.allow.from", "a,c"), ("netd.policy", "audit")]),
     );
     assert!(
         warnings[0].ends_with("from `a` to `a,c`") && warnings[1].ends_with("no longer enforced")
     );
-    assert_eq!(
-        crate::command::stack::losses::policy_losses(&now, &now),
-        [""; 0]
-    );
+    assert_eq!(losses::policy_losses(&now, &now), [""; 0]);
 }
 
 #[test]
