@@ -176,10 +176,7 @@ fn from_gateway(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict,
     }
     if let Some(other) = deliver::endpoint(settings.ingress_net, &header.destination) {
         if node::is_node(&other) && !ingress.is_unspecified() {
-            if policy::confines_to_replies(settings.ingress_net, iface.flags, header, ingress) {
-                return answer::reject(skb, header, DropReason::Policy, reply_path(skb, iface));
-            }
-            return node::reply(skb, &other, header, ingress);
+            return node::reply(skb, iface, &other, header, ingress);
         }
         // The node has routes to these addresses, but only for its own processes.
         return Err(DropReason::CrossNetwork);

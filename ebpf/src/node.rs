@@ -2,7 +2,8 @@
 //! backends of published ports, on any node. Packets are not translated, so there are no flows.
 
 use abi::{
-    Address, DropReason, Endpoint, EndpointKind, Header, NetId, Verdict, iface, protocol, tcp,
+    Address, DropReason, Endpoint, EndpointKind, Header, Iface, NetId, Verdict, iface, protocol,
+    tcp,
 };
 
 use crate::{
@@ -18,10 +19,19 @@ use crate::{
 #[inline(never)]
 pub(crate) fn reply(
     skb: Skb,
+    iface: &Iface,
     node: &Endpoint,
     header: &Header,
     server: &Address,
 ) -> Result<Verdict, DropReason> {
+    let settings = deliver::settings()?;
+    if policy::confines_to_replies(settings.ingress_net, iface.flags, header, server) {
+        let back = ReplyPath::Task {
+            ifindex: skb.ifindex(),
+            mac: iface.mac,
+        };
+        return answer::reject(skb, header, DropReason::Policy, back);
+    }
     if header.protocol == protocol::TCP && tcp::is_initial(header.flags) {
         return Err(DropReason::CrossNetwork);
     }
@@ -33,7 +43,7 @@ pub(crate) fn reply(
         }
         rewrite::source(skb, header, server, header.source_port)?;
     }
-    let settings = deliver::settings()?;
+
     if node.vtep != 0 {
         return encapsulation::send(skb, settings, settings.ingress_net, node.vtep);
     }
