@@ -206,7 +206,10 @@ fn a_cluster_works_as_with_docker() -> Result<()> {
         id=$(docker network inspect -f '{{.Id}}' app); docker2 network inspect -f '{{.Name}}' $id
         docker2 inspect -f '{{.NetworkSettings.Networks.app.NetworkID}}' $(docker2 ps -q -f network=$id) | grep -cx $id
         docker run --rm --network app web:1 wget -q -O- http://web:8080/
-        docker service update -q --env-add A=1 --update-parallelism 2 web; docker service rollback -q web
+        docker service update -q --env-add A=1 --update-parallelism 2 web
+        # The client may return before the end of the update, which would outdate the version that it sends next.
+        until [ "$(docker service inspect --format '{{.UpdateStatus.State}}' web)" = completed ]; do sleep 0.1; done
+        docker service rollback -q web
         docker service inspect --format '{{.UpdateStatus.State}} {{len .Spec.TaskTemplate.ContainerSpec.Env}}' web
         docker service scale -d web=4; docker node update --availability drain n2
         until [ "$(docker node ps -f desired-state=running -q n2 | wc -l)" = 0 ]; do sleep 0.1; done
