@@ -49,12 +49,16 @@ async function rows(count, region) {
 }
 
 /** Confirms an action by keyboard, and returns the command that its dialog has shown. @param {string} label @param {string} [replicas] */
-async function act(label, replicas, on = page) {
+async function act(label, replicas, on = page, warning = "") {
   await on.getByRole("button", { name: label, disabled: false }).press("Enter");
   const dialog = on.getByRole("dialog");
   if (replicas) await dialog.getByLabel("Replicas").fill(replicas);
   const command = await dialog.locator(".command").innerText();
   await dialog.getByRole("button", { name: label }).press("Enter");
+  if (warning) {
+    await dialog.getByText(warning).waitFor();
+    await dialog.getByRole("button", { name: "Close" }).press("Enter");
+  }
   await dialog.waitFor({ state: "detached" });
   return command;
 }
@@ -148,7 +152,8 @@ await step("an edge has its figures, policy and trace", async () => {
 
 await step("actions do what their commands say", async () => {
   await go(page, "service?service=web");
-  assert.equal(await act("Roll back"), "netctl service rollback web");
+  const warning = "loses the restriction netd.allow.from";
+  assert.equal(await act("Roll back", "", page, warning), "netctl service rollback web");
   assert.deepEqual(Object.keys((await json("service", "inspect", "web"))[0].Spec.Labels), ["note"]);
   assert.equal(await act("Scale", "3"), "netctl service scale web=3");
   await eventually(async () => assert.equal((await running("web")).length, 3));
