@@ -112,7 +112,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         ingress=$(netctl task inspect shop_db.1 | awk '/^Network ingress/ {sub(",", "", $3); print $3}')
         fails 'Connection refused' from_node $ingress:81; shows '#node +shop_db +81/tcp +refused' netctl policy denials
 
-        shows 'names no service' netctl network update --allow-from-add api,nobody shop_app; soon gets shop_api web
+        shows 'names no service' netctl network update --allow-from-add api,missing shop_app; soon gets shop_api web
         netctl network update --allow-from-rm api shop_app; soon refused shop_api web
         shows 'netd.alow.form of network odd has no effect' netctl network create --label netd.alow.form=api odd
         shows 'loses the restriction netd.allow.from' netctl service update -d --label-rm netd.allow.from shop_db
