@@ -35,6 +35,7 @@ const ARCHIVES: &str = r"
     netctl service rm db bound
     docker create --name alias -v /var/lib/docker/volumes/data/_data:/data web:1; not netctl volume rm data; docker rm alias
     create once --restart-condition none --mount src=data,dst=/data --image web:1; docker kill $(task once)
+    has_failed() { netctl service ps once | grep failed; }; soon has_failed
     netctl volume import data -i backup.tar 2>&1 | grep -q 'once has ended for good'; netctl service rm once
 ";
 
