@@ -154,7 +154,7 @@ fn loses_clients(base: &State, changes: &Changes, old: &ServiceSpec, new: &Servi
 }
 
 /// An empty list allows all clients.
-fn covers(new: &Sources, old: &Sources) -> bool {
+pub(crate) fn covers(new: &Sources, old: &Sources) -> bool {
     new.is_empty()
         || !old.is_empty()
             && old.iter().all(|old| {

@@ -5,6 +5,7 @@ use model::spec::{PublishSpec, ServiceSpec, policy};
 use super::{Transition, inheritance, stack_members};
 use crate::command::unknown_volumes;
 use crate::command::volume::{data_paths, has_tasks, is_twin};
+use crate::lost::covers;
 use crate::object::{Node, Service, StackHistory};
 use crate::state::State;
 use crate::volumes::claim::{self, data_mounts};
@@ -46,11 +47,6 @@ pub(super) fn of_restriction(
     })
 }
 
-/// Warnings of the policies that a file's `spec` takes from the service `now`. Other commands may have added them.
-pub(super) fn policy_losses(now: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
-    label_losses(now, spec, true)
-}
-
 /// Warnings of the restrictions that an update or a rollback takes from the service `now`. A changed list gets one only if the
 /// command `replaces_all` labels, and so has not named that change.
 #[must_use]
@@ -66,11 +62,17 @@ pub fn update_losses(now: &ServiceSpec, spec: &ServiceSpec, replaces_all: bool) 
     [
         label_losses(now, spec, replaces_all),
         port_losses(now, spec, has_new_port),
+        wider_lists(now, spec).filter(|_| replaces_all).collect(),
     ]
     .concat()
 }
 
-fn label_losses(now: &ServiceSpec, spec: &ServiceSpec, with_changes: bool) -> Vec<String> {
+/// Warnings of the policies that `spec` takes from the service `now`. Other commands may have added them.
+pub(super) fn label_losses(
+    now: &ServiceSpec,
+    spec: &ServiceSpec,
+    with_changes: bool,
+) -> Vec<String> {
     let what = format!("service {}", spec.name);
     let lost = LABELS
         .iter()
@@ -80,6 +82,24 @@ fn label_losses(now: &ServiceSpec, spec: &ServiceSpec, with_changes: bool) -> Ve
     let is_lifted = is_restricted(now) && is_audited(spec) && !is_audited(now);
     lost.chain(is_lifted.then(|| format!("the policy of {what} is no longer enforced")))
         .collect()
+}
+
+/// Warnings of the ports whose own list of clients admits more than before.
+fn wider_lists<'a>(
+    now: &'a ServiceSpec,
+    spec: &'a ServiceSpec,
+) -> impl Iterator<Item = String> + 'a {
+    let key = |it: &PublishSpec| (it.published, it.protocol, it.target);
+    now.endpoint
+        .ports
+        .iter()
+        .filter(|it| !it.from.is_empty())
+        .filter_map(move |old| {
+            let from = spec.clients(spec.endpoint.ports.iter().find(|it| key(it) == key(old))?);
+            let port = old.published.unwrap_or(old.target);
+            (!from.is_empty() && !covers(&old.from, &from))
+                .then(|| format!("port {port} of {} admits more clients: {from}", spec.name))
+        })
 }
 
 /// Whether the unfinished deploy or rollback of a stack has changed the ports or the policy of a service.
@@ -102,7 +122,7 @@ pub fn is_changing_access(state: &State, stack: &str) -> bool {
     })
 }
 
-/// As [`policy_losses`] for ports, which may pass to another service.
+/// As [`label_losses`] for ports, which may pass to another service.
 fn port_losses(now: &ServiceSpec, spec: &ServiceSpec, is_successor: bool) -> Vec<String> {
     let (name, mut warnings) = (&spec.name, Vec::new());
     let key = |it: &PublishSpec| (it.published, it.protocol);
@@ -115,7 +135,8 @@ fn port_losses(now: &ServiceSpec, spec: &ServiceSpec, is_successor: bool) -> Vec
             .zip(old.published)
         else {
             let is_kept = spec.endpoint.ports.iter().any(|it| {
-                (old.from.is_empty() || it.from == old.from)
+                (it == old || !now.endpoint.ports.contains(it))
+                    && (old.from.is_empty() || it.from == old.from)
                     && (old.rate.is_none() || it.rate.is_some())
             });
             if !is_kept && inheritance::is_restricted(old) && is_successor {
@@ -155,7 +176,7 @@ impl Transition<'_> {
             let is_successor = now.spec.name == spec.name || is_renamed();
             let mut warnings = port_losses(&now.spec, spec, is_successor);
             if is_successor {
-                warnings.extend(policy_losses(&now.spec, spec));
+                warnings.extend(label_losses(&now.spec, spec, true));
             }
             warnings.into_iter().for_each(|it| self.warn(it));
         }

@@ -335,14 +335,15 @@ fn a_policy_that_changes_or_is_only_audited_is_warned_of() {
         ..spec("web")
     };
     let now = with([("netd.allow.from", "a"), ("netd.policy", "enforce")]);
-    let warnings = losses::policy_losses(
+    let warnings = losses::label_losses(
         &now,
         &with([("netd.allow.from", "a,c"), ("netd.policy", "audit")]),
+        true,
     );
     assert!(
         warnings[0].ends_with("from `a` to `a,c`") && warnings[1].ends_with("no longer enforced")
     );
-    assert_eq!(losses::policy_losses(&now, &now), [""; 0]);
+    assert_eq!(losses::label_losses(&now, &now, true), [""; 0]);
 }
 
 #[test]
