@@ -96,6 +96,7 @@ impl Allocator {
                 self.provide(draft, (kind, id));
             }
         }
+        self.release_former_vips(draft);
         self.retry_waiting(draft);
         for id in draft.changed(Kind::Service) {
             self.attach_earlier_tasks(draft, id);

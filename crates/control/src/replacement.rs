@@ -16,7 +16,10 @@ pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
     if task.generation == service.generation {
         return false;
     }
-    if !is_reached_alike(&task.endpoint, &service.endpoint) {
+    // Without a network, only the VIPs of former ones come and go.
+    let has_other_mode = !task.spec.networks.is_empty()
+        && task.endpoint.vips.is_empty() != service.endpoint.vips.is_empty();
+    if has_other_mode || !has_same_ports(&task.endpoint, &service.endpoint) {
         return true;
     }
     let (is, wanted) = (&*task.spec, &service.spec.task);
@@ -71,9 +74,9 @@ fn differ(is: &TaskSpec, wanted: &TaskSpec) -> bool {
     is != wanted && (without(is) != without(wanted) || scopes(is).ne(scopes(wanted)))
 }
 
-/// Whether two endpoints are equal for the tasks behind them. Labels of the service determine the balancing, so a
+/// Whether the ports of two endpoints are equal for the tasks behind them. Labels of the service determine the balancing, so a
 /// change of it does not concern tasks.
-fn is_reached_alike(one: &Endpoint, other: &Endpoint) -> bool {
+fn has_same_ports(one: &Endpoint, other: &Endpoint) -> bool {
     let to_tasks = |it: &Published| {
         let PublishSpec {
             published,
@@ -85,5 +88,5 @@ fn is_reached_alike(one: &Endpoint, other: &Endpoint) -> bool {
         (it.port, *published, *target, *protocol, *mode)
     };
     let ports = |endpoint: &Endpoint| endpoint.ports.iter().map(to_tasks).collect::<Vec<_>>();
-    one.vips.is_empty() == other.vips.is_empty() && ports(one) == ports(other)
+    ports(one) == ports(other)
 }

@@ -102,21 +102,45 @@ fn connections_to_a_lost_task_are_reset_once_another_runs() -> Result<()> {
 }
 
 #[test]
-fn old_tasks_back_the_published_port_while_an_update_changes_the_networks() -> Result<()> {
+fn old_tasks_keep_their_connections_and_vips_while_an_update_changes_the_networks() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
     let _alone = alone();
     let lab = two("rehome", &[])?;
-    lab.netctl("n1", &["network", "create", "next"])?;
+    let netctl = |line: &str| lab.netctl("n1", &Vec::from_iter(line.split(' ')));
+    let is_on = |network| netctl("vip ls").is_ok_and(|it| it.contains(network));
+    for network in ["former", "kept", "next"] {
+        netctl(&format!("network create {network}"))?;
+    }
+    netctl("service update --network-add=former --network-add=kept web")?;
+    all_answer(&lab)?;
+    let mut stream = connect(&lab, target(&lab, "n1", Family::V4)?)?;
+    stream.set_read_timeout(Some(wait::scaled(REPLACED)))?;
+    stream.write_all(b"GET / HTTP/1.1\r\n")?;
     // The new task never becomes healthy.
-    let update = "service update --detach --network-add=next --update-order=start-first --health-cmd=true --health-interval=1h web";
-    lab.netctl("n1", &Vec::from_iter(update.split(' ')))?;
-    wait::until(REPLACED, "the service is on its new network", || {
-        lab.netctl("n1", &["vip", "ls"])
-            .is_ok_and(|it| it.contains("next"))
+    netctl(
+        "service update --detach --network-rm=former --network-add=next --update-order=start-first --health-cmd=true --health-interval=1h web",
+    )?;
+    wait::until(REPLACED, "the service is on both networks", || {
+        is_on("next") && is_on("former")
     })?;
     all_answer(&lab)?;
+    stream.write_all(b"\r\n")?;
+    let mut status = [0; 12];
+    stream.read_exact(&mut status)?;
+    assert_eq!(&status, b"HTTP/1.1 200");
+    drop(stream);
+    netctl("service update --health-interval=1s web")?;
+    wait::until(REPLACED, "it has left the former network", || {
+        is_on("next") && !is_on("former")
+    })?;
+    assert_eq!(
+        lab.ask_managers("services")?[0]["Vips"]
+            .as_array()
+            .map(Vec::len),
+        Some(2)
+    );
     lab.down()
 }
 

@@ -8,12 +8,28 @@ use model::{EndpointMode, Id, Port, PublishMode};
 use super::ledger::Space;
 use super::ranges::Range;
 use super::{Allocator, Shortage};
-use crate::{Draft, Endpoint, Kind, Published, Service, State, Vip};
+use crate::{Draft, Endpoint, Kind, Published, Service, State, Task, Vip};
 
 /// Ports for services that request no particular one.
 const PORTS: Range = (30_000, 32_767);
 
 impl Allocator {
+    /// Releases the VIPs on former networks whose last tasks have gone.
+    pub(super) fn release_former_vips(&mut self, draft: &mut Draft) {
+        let tasks = draft
+            .changed(Kind::Task)
+            .into_iter()
+            .filter_map(|it| draft.get::<Task>(it));
+        for id in BTreeSet::from_iter(tasks.map(|it| it.service)) {
+            if draft
+                .get::<Service>(id)
+                .is_some_and(|it| it.former_vips().next().is_some())
+            {
+                self.provide(draft, (Kind::Service, id));
+            }
+        }
+    }
+
     pub(super) fn provide_service(&mut self, draft: &mut Draft, id: Id) -> Result<(), Shortage> {
         self.left_out.remove(&id);
         let Some(service) = draft.get::<Service>(id).cloned() else {
@@ -56,6 +72,8 @@ impl Allocator {
                 Err(shortage) => outcome = Err(shortage),
             }
         }
+        let has_tasks = |vip: &&Vip| state.tasks_of(service.id).any(|it| it.uses(vip.network));
+        vips.extend(service.former_vips().filter(has_tasks));
         (vips, outcome)
     }
 

@@ -49,10 +49,13 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             &format!("service {name}"),
         ));
     }
-    // The numbers of backends derive from that network, alike in all releases.
+    // Earlier releases derive the numbers of backends from that network.
     let first = |it: &ServiceSpec| it.task.networks.first().map(|it| it.network);
-    if first(&old.spec) != first(spec) && !old.endpoint.ports.is_empty() {
-        warnings.push(format!("the first network of service {name} changes: open connections to its published ports are reset"));
+    if state.format() < RESTRICTIONS_SINCE
+        && first(&old.spec) != first(spec)
+        && !old.endpoint.ports.is_empty()
+    {
+        warnings.push(format!("the first network of service {name} changes: until all nodes are upgraded, that interrupts its published ports"));
     }
     warnings
 }
@@ -68,6 +71,7 @@ pub fn unready_warnings(
         .map_or(NodeState::Down, |it| it.status.state)
     {
         NodeState::Ready => None,
+        NodeState::Down if state.get::<Node>(id).is_some_and(|it| it.has_left()) => None,
         NodeState::Down => Some(format!(
             "tasks of {what} on nodes that are down keep their network policy until those return"
         )),

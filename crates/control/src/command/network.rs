@@ -355,22 +355,18 @@ pub(super) fn ingress(draft: &Draft) -> Option<&Arc<Network>> {
 /// An object that uses a network. Tasks whose service was removed do not count: they are ending, and stacks are removed
 /// at once with their networks.
 fn user(draft: &Draft, network: Id) -> Option<(Kind, Id)> {
-    let is_on = |task: &Task| {
-        let lives = task.desired <= TaskState::Running && !task.status.state.has_ended();
-        lives && task.spec.networks.iter().any(|it| it.network == network)
-    };
     let services = draft.all::<Service>().find_map(|service| {
         let mut networks = service.spec.task.networks.iter();
         if networks.any(|it| it.network == network) {
             return Some((Kind::Service, service.id));
         }
         let mut tasks = draft.tasks_of(service.id);
-        let task = tasks.find(|task| is_on(task))?;
+        let task = tasks.find(|task| task.uses(network))?;
         Some((Kind::Task, task.id))
     });
     services.or_else(|| {
         let mut tasks = draft.all::<Task>();
-        let attachment = tasks.find(|it| !it.slot.has_service() && is_on(it))?;
+        let attachment = tasks.find(|it| !it.slot.has_service() && it.uses(network))?;
         Some((Kind::Task, attachment.id))
     })
 }

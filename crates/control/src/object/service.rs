@@ -64,6 +64,15 @@ impl Service {
         }
     }
 
+    /// Its VIPs on the networks that its spec has left.
+    pub(crate) fn former_vips(&self) -> impl Iterator<Item = &Vip> {
+        let networks = &self.spec.task.networks;
+        self.endpoint
+            .vips
+            .iter()
+            .filter(|vip| networks.iter().all(|it| it.network != vip.network))
+    }
+
     /// The identifier in the names of its unnamed volumes.
     #[must_use]
     pub fn volume_holder(&self) -> Id {
@@ -74,7 +83,7 @@ impl Service {
 /// Addresses and published ports of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// One VIP of each family on each network.
+    /// One VIP of each family on each network, also on a former one that still has tasks.
     pub vips: Vec<Vip>,
     /// Published ports, including automatically assigned ones.
     pub ports: Vec<Published>,

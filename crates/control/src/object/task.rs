@@ -62,6 +62,13 @@ impl Task {
     pub fn is_wanted(&self) -> bool {
         self.desired <= TaskState::Running
     }
+
+    /// Whether it is on a network, and is to stay there.
+    pub(crate) fn uses(&self, network: Id) -> bool {
+        self.is_wanted()
+            && !self.status.state.has_ended()
+            && self.spec.networks.iter().any(|it| it.network == network)
+    }
 }
 
 /// Whether a task is desired to run, or as a job to complete.

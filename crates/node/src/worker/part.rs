@@ -174,6 +174,10 @@ impl Home<'_> {
         }
     }
 
+    fn id(&self) -> Option<Id> {
+        self.network.map(|it| it.id)
+    }
+
     fn name(&self) -> Option<NetworkName> {
         self.network.map(|it| it.spec.name.clone())
     }
@@ -221,13 +225,27 @@ impl View<'_> {
     /// Without those that have no address yet, or nothing by which they are reached.
     fn services(self, service: &Service, mut working: Vec<&Task>) -> Vec<PartService> {
         working.retain(|it| !self.clashes(service, it));
-        let homes = homes(self.assignment, &service.spec.task.networks).into_iter();
-        let services = homes.filter_map(|home| self.service(service, &working, home));
+        let mut all = homes(self.assignment, &service.spec.task.networks);
+        // It stays on a former network until its tasks there are replaced.
+        for home in working
+            .iter()
+            .flat_map(|it| homes(self.assignment, &it.spec.networks))
+        {
+            if home.network.is_some() && all.iter().all(|it| it.id() != home.id()) {
+                all.push(Home {
+                    is_first: false,
+                    ..home
+                });
+            }
+        }
+        let services = all
+            .into_iter()
+            .filter_map(|home| self.service(service, &working, home));
         services.collect()
     }
 
     fn service(self, service: &Service, tasks: &[&Task], home: Home<'_>) -> Option<PartService> {
-        let id = home.network.map(|it| it.id);
+        let id = home.id();
         let endpoint = &service.spec.endpoint;
         // After a change of the mode, the leader releases VIPs in a later transaction.
         let vips = service
@@ -311,8 +329,7 @@ impl View<'_> {
         };
         // Its first network may be another than its service's by now.
         let mut own = homes(self.assignment, &task.spec.networks).into_iter();
-        let id = home.network.map(|it| it.id);
-        let own = own.find(|it| it.network.map(|it| it.id) == id);
+        let own = own.find(|it| it.id() == home.id());
         let (name, _) = own.unwrap_or(home).call(&full_name(self.assignment, task));
         (name, state)
     }

@@ -145,11 +145,16 @@ impl Sources {
         let outdated = parties
             .iter()
             .find(|(_, it)| parties.iter().any(|(_, other)| other.supersedes(it)));
-        let lost = outdated.or_else(|| {
-            parties
-                .iter()
-                .find(|(_, it)| self.all_alike(it, |it| it.is_lost))
-        });
+        if let Some(&(line, outdated)) = outdated {
+            return Some((
+                line,
+                outdated,
+                "is replaced by a later description of its service".to_owned(),
+            ));
+        }
+        let lost = parties
+            .iter()
+            .find(|(_, it)| self.all_alike(it, |it| it.is_lost));
         let fresh = parties.iter().find(|(_, it)| self.is_fresh(it));
         Some(match (lost, fresh) {
             (Some(&(line, lost)), _) => (line, lost, kind.to_string()),

@@ -42,6 +42,12 @@ pub(crate) fn slot(endpoint: &EndpointName, task: &TaskId) -> Option<Slot> {
     }
 }
 
+/// The name of a task's endpoint on its first network, from that of any.
+pub(crate) fn first_endpoint<'a>(endpoint: &'a EndpointName, task: &TaskId) -> Option<&'a str> {
+    let (name, id) = (endpoint.as_str(), id(task));
+    name.get(..name.rfind(id)? + id.len())
+}
+
 /// The identity of an endpoint; `aliases` is `None` if it is on no network.
 ///
 /// The names of tasks and containers can look alike. Only a service's task has the beginning of its ID as an alias:

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use model::persistent::OrdMap;
 use model::steering::Steering;
-use model::{BackendId, EndpointName, Family, PerFamily, Port, ServiceId};
+use model::{BackendId, EndpointName, Family, NetworkName, PerFamily, Port, ServiceId};
 
 use super::addresses::{self, Addresses, Users};
 use super::endpoints::Endpoints;
@@ -48,7 +48,7 @@ impl Parts {
         let mut service_ids = Numbers::default();
         let mut services = OrdMap::new();
         for (draft, vips) in self.services.iter().zip(&self.addresses.vips) {
-            let number = service_ids.assign(&format!("{}/{}", home(draft), draft.name));
+            let number = service_ids.assign(&qualified(draft.network.as_ref(), draft));
             let ingress = self.networks.ingress.as_ref();
             let mesh = ingress
                 .map(|it| it.subnets.families().collect())
@@ -264,8 +264,19 @@ impl Numbering<'_> {
             };
             let id = *known
                 .entry((kind, backend.endpoint.clone(), port, family))
-                .or_insert_with_key(|key| {
-                    let id = BackendId(self.ids.assign(&label(draft, key)));
+                .or_insert_with(|| {
+                    // A task keeps its number, and so its connections, while its service moves to other networks.
+                    let first = naming::first_endpoint(&backend.endpoint, &endpoint.task)
+                        .filter(|_| kind == BackendKind::Published && task.slot.is_some());
+                    let first = task.endpoints.iter().find(|it| Some(it.as_str()) == first);
+                    let first =
+                        first.and_then(|it| Some((&self.endpoints.get(&it)?.0.network, it)));
+                    let (network, name) = first.unwrap_or((&draft.network, &backend.endpoint));
+                    let id = BackendId(self.ids.assign(&label(
+                        &qualified(network.as_ref(), draft),
+                        name,
+                        (kind, port, family),
+                    )));
                     self.backends.push((
                         id,
                         Backend {
@@ -286,20 +297,23 @@ impl Numbering<'_> {
     }
 }
 
-/// The network of a service as numbers are made from it.
-fn home(draft: &services::Draft) -> &str {
-    draft.network.as_ref().map_or("", |it| it.as_str())
+/// The name of a service on a network, as numbers are made from it.
+fn qualified(network: Option<&NetworkName>, draft: &services::Draft) -> String {
+    format!("{}/{}", network.map_or("", NetworkName::as_str), draft.name)
 }
 
 /// The text that a backend's number is made from. It may never change: nodes of different releases
 /// have to agree.
-fn label(draft: &services::Draft, (kind, endpoint, port, family): &BackendKey) -> String {
-    let (network, name) = (home(draft), &draft.name);
+fn label(
+    service: &str,
+    endpoint: &EndpointName,
+    (kind, port, family): (BackendKind, Option<Port>, Family),
+) -> String {
     let kind = match kind {
         BackendKind::Vip => "vip",
         BackendKind::Published => "published",
     };
     let port = port.map_or(0, Port::get);
     let bits = family.bits();
-    format!("{network}/{name}/{kind}/{endpoint}/{port}/{bits}")
+    format!("{service}/{kind}/{endpoint}/{port}/{bits}")
 }

@@ -151,6 +151,37 @@ fn tasks_on_a_former_network_back_the_published_port_and_no_vip() {
 }
 
 #[test]
+fn a_service_that_leaves_a_network_keeps_its_names_there_and_the_numbers_of_its_published_backends()
+{
+    let mut world = world();
+    let published = |it: &Topology| {
+        Vec::from_iter(
+            it.backends
+                .iter()
+                .filter(|(_, it)| it.kind == topology::BackendKind::Published)
+                .map(|(id, _)| *id),
+        )
+    };
+    let before = topology(&world, TaskState::Running);
+    world.change(|draft| {
+        draft.change(service().id, |web: &mut Service| {
+            web.spec.task.networks.clear()
+        })
+    });
+    let after = topology(&world, TaskState::Running);
+    assert_eq!(
+        (published(&after), after.backends.len()),
+        (published(&before), 4)
+    );
+    let former = &after.services[&"web.app".parse::<model::ServiceName>().unwrap()];
+    assert_eq!(former.vips.v4, Some([10, 0, 1, 2].into()));
+    assert_eq!(
+        Vec::from_iter(former.aliases.iter().map(Alias::as_str)),
+        ["web", "www"]
+    );
+}
+
+#[test]
 fn a_task_goes_by_its_host_name() {
     let mut world = world();
     world.change(|draft| {
