@@ -1,6 +1,8 @@
 //! Answers of Docker's API compared with those of its own daemon, request by request: status, error text,
 //! and the presence, type and value of each field.
 
+mod logs;
+
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io::{BufReader, Write as _};
 use std::mem::discriminant;
@@ -189,6 +191,7 @@ fn answers_are_those_of_dockers_own_daemon() -> Result<()> {
         let found = difference(&expected, &answer, is_free);
         differences.extend(found.map(|found| format!("{request}\n  {found}")));
     }
+    logs::compare(&lab, &docker)?;
     docker.stop()?;
     ensure!(differences.is_empty(), "{}", differences.join("\n"));
     lab.down()

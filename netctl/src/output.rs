@@ -5,7 +5,6 @@ mod plain;
 mod table;
 mod template;
 
-pub(crate) use functions::FUNCTIONS;
 pub(crate) use plain::plain;
 pub(crate) use table::align;
 pub(crate) use template::{Template, TemplateError};

@@ -74,6 +74,9 @@ pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec
         policy::warnings(state, spec, coming),
         steering::warnings(state, spec),
         labels::warnings(spec),
+        service::log::of(spec)
+            .map(model::spec::LogSpec::warnings)
+            .unwrap_or_default(),
         standalone::warnings(state, spec),
     ]
     .concat()

@@ -270,7 +270,7 @@ fn substitute<'a>(text: &str, value: impl Fn(&str) -> Option<&'a str>) -> Option
         });
         let action = action.trim_start_matches('-').trim_end_matches('-').trim();
         filled.push_str(value(action)?);
-        if filled.len() > go::MAX_OUTPUT_BYTES {
+        if filled.len() > templates::MAX_OUTPUT_BYTES {
             return None;
         }
         rest = if trims_after {

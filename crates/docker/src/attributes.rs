@@ -5,11 +5,60 @@ use std::fmt::Write as _;
 
 use api::cluster::TaskSpec;
 use regex::Regex;
+use templates::LogOrigin;
 
 /// The selected attributes as `name=value`, sorted and escaped as in a query string.
 pub(crate) fn of(task: &TaskSpec) -> Vec<String> {
+    selected(task).iter().map(pair).collect()
+}
+
+/// The same with the tag, which the driver `json-file` adds.
+pub(crate) fn of_container(it: &api::Container) -> Vec<String> {
+    let (task, mut all) = (&it.spec.task, selected(&it.spec.task));
+    if let Some(settings) = task
+        .container
+        .as_ref()
+        .filter(|it| it.log_driver.as_deref().is_none_or(|it| it == "json-file"))
+    {
+        let origin = LogOrigin {
+            id: it.id.clone(),
+            name: it.name.clone(),
+            image: it.image.clone(),
+            image_id: it.image_id.clone(),
+            command: settings
+                .entrypoint
+                .iter()
+                .flatten()
+                .chain(&task.command)
+                .cloned()
+                .collect(),
+            environment: task.environment.clone(),
+            labels: task.labels.clone(),
+            options: settings.log_options.clone(),
+            attributes: all.clone(),
+            hostname: rustix::system::uname()
+                .nodename()
+                .to_string_lossy()
+                .into_owned(),
+        };
+        all.extend(
+            origin
+                .tag("")
+                .ok()
+                .filter(|it| !it.is_empty())
+                .map(|it| ("tag".to_owned(), it)),
+        );
+    }
+    all.iter().map(pair).collect()
+}
+
+fn pair((name, value): (&String, &String)) -> String {
+    format!("{}={}", escape(name), escape(value))
+}
+
+fn selected(task: &TaskSpec) -> BTreeMap<String, String> {
     let Some(container) = &task.container else {
-        return Vec::new();
+        return BTreeMap::new();
     };
     let options = &container.log_options;
     let labels = task.labels.iter().map(|(name, value)| (&**name, &**value));
@@ -17,9 +66,10 @@ pub(crate) fn of(task: &TaskSpec) -> Vec<String> {
     let (is_label, is_variable) = (selector(options, "labels"), selector(options, "env"));
     let labels = labels.filter(|(name, _)| is_label(name));
     let variables = variables.filter(|(name, _)| is_variable(name));
-    let all: BTreeMap<_, _> = labels.chain(variables).collect();
-    let pair = |(name, value)| format!("{}={}", escape(name), escape(value));
-    all.into_iter().map(pair).collect()
+    labels
+        .chain(variables)
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// Whether a name is in the list of `option`, or matches its expression.

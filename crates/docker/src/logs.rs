@@ -124,7 +124,10 @@ pub(crate) async fn of_container(
     parameters: Parameters,
 ) -> Result<Response> {
     let container = engine.client.container(&name).await?;
-    let options = Options::read(&parameters, &container.spec.task)?;
+    let mut options = Options::read(&parameters, &container.spec.task)?;
+    options.attributes = options
+        .attributes
+        .map(|_| attributes::of_container(&container));
     let settings = container.spec.task.container;
     if settings.is_some_and(|it| it.log_driver.as_deref() == Some("none")) {
         return Err(Error::unsupported(

@@ -190,7 +190,11 @@ impl Executor {
             [] => Ok(Vec::new()),
             all => shim::cgroup::probe(&limits(resources), all),
         };
-        probe().map_err(BadContainer::Cgroup)
+        Ok([
+            probe().map_err(BadContainer::Cgroup)?,
+            settings.log.warnings(),
+        ]
+        .concat())
     }
 
     /// A task with the paths of this node as the sources of its bind mounts.

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use model::spec::{BadLog, LogSpec, Process};
 use regex::Regex;
 use shim::{Collector, LogCopy, Logging, Protocol};
+use templates::LogOrigin;
 
 use crate::executor::TaskFiles;
 
@@ -15,15 +16,6 @@ use crate::executor::TaskFiles;
 const SHORT: usize = 12;
 
 type Fields = BTreeMap<String, String>;
-
-/// The names of a container in its log.
-struct Origin<'a> {
-    id: String,
-    name: &'a str,
-    image: &'a str,
-    image_id: String,
-    process: &'a Process,
-}
 
 /// The settings of a container on a node with this default.
 pub(crate) fn complete(stated: &LogSpec, default: &LogSpec) -> Result<LogSpec, BadLog> {
@@ -40,14 +32,7 @@ pub(crate) fn complete(stated: &LogSpec, default: &LogSpec) -> Result<LogSpec, B
 
 /// `link` is Docker's path of the file.
 pub(crate) fn of(spec: &LogSpec, task: &TaskFiles, link: PathBuf) -> Logging {
-    let image_id = task.root.as_ref().map(|it| it.image.to_string());
-    let origin = Origin {
-        id: task.id.container_id(),
-        name: &task.name,
-        image: task.process.container.as_ref().map_or("", |it| &it.image),
-        image_id: image_id.unwrap_or_default(),
-        process: &task.process,
-    };
+    let origin = origin(spec, task);
     let mut logging = Logging {
         max_bytes: spec.max_bytes(),
         max_files: spec.max_files(),
@@ -57,17 +42,18 @@ pub(crate) fn of(spec: &LogSpec, task: &TaskFiles, link: PathBuf) -> Logging {
     };
     match spec.driver() {
         "json-file" => {
-            let tag = spec.option("tag").map(|it| ("tag".into(), origin.fill(it)));
-            logging.attributes = attributes(spec, &task.process);
+            let tag = spec.option("tag").map(|_| ("tag".into(), tag(&origin, "")));
+            logging.attributes = origin.attributes;
             logging.attributes.extend(tag);
             logging.link = Some(link);
         }
-        "journald" => logging.copy = Some(journal(spec, &origin)),
+        "journald" => logging.copy = Some(journal(&origin)),
         "syslog" => {
             logging.copy = Some(LogCopy::Syslog {
                 address: spec.option("syslog-address").map(str::to_owned),
                 facility: spec.option("syslog-facility").unwrap_or("daemon").into(),
-                tag: origin.fill(spec.option("tag").unwrap_or("{{.Name}}")),
+                tag: tag(&origin, "{{.Name}}"),
+                format: spec.option("syslog-format").unwrap_or_default().to_owned(),
             });
         }
         "fluentd" => logging.collector = Some(fluentd(spec, &origin)),
@@ -79,23 +65,53 @@ pub(crate) fn of(spec: &LogSpec, task: &TaskFiles, link: PathBuf) -> Logging {
     logging
 }
 
-impl Origin<'_> {
-    /// Fills in the template of a tag.
-    fn fill(&self, template: &str) -> String {
-        let digits = self.image_id.rsplit(':').next().unwrap_or_default();
-        let values = [
-            ("{{.Name}}", self.name),
-            ("{{.ID}}", &self.id[..SHORT]),
-            ("{{.FullID}}", &self.id),
-            ("{{.ImageName}}", self.image),
-            ("{{.ImageID}}", digits.get(..SHORT).unwrap_or_default()),
-            ("{{.ImageFullID}}", &self.image_id),
-            ("{{.DaemonName}}", "netd"),
-        ];
-        let template = template.replace("{{ ", "{{").replace(" }}", "}}");
-        let fill = |text: String, (name, value): &(&str, &str)| text.replace(name, value);
-        values.iter().fold(template, fill)
+fn origin(spec: &LogSpec, task: &TaskFiles) -> LogOrigin {
+    let (process, container) = (&task.process, task.process.container.as_ref());
+    let entrypoint = container
+        .into_iter()
+        .flat_map(|it| &it.entrypoint)
+        .flatten();
+    LogOrigin {
+        id: task.id.container_id(),
+        name: task.name.clone(),
+        image: container.map(|it| it.image.clone()).unwrap_or_default(),
+        image_id: task
+            .root
+            .as_ref()
+            .map(|it| it.image.to_string())
+            .unwrap_or_default(),
+        command: entrypoint.chain(&process.command).cloned().collect(),
+        environment: process.environment.clone(),
+        labels: process.labels.clone(),
+        options: spec.options.clone(),
+        attributes: attributes(spec, process),
+        hostname: rustix::system::uname()
+            .nodename()
+            .to_string_lossy()
+            .into_owned(),
     }
+}
+
+/// Earlier releases have accepted any tag, so an invalid one does not keep a container from starting.
+fn tag(origin: &LogOrigin, default: &str) -> String {
+    origin.tag(default).unwrap_or_else(|error| {
+        tracing::warn!(
+            container = origin.name,
+            error,
+            "the log tag is sent as it stands"
+        );
+        origin.options.get("tag").cloned().unwrap_or_default()
+    })
+}
+
+/// Checks the log tag of a new container.
+///
+/// # Errors
+/// When its template is invalid.
+pub fn check_log_tag(spec: &LogSpec) -> Result<(), BadLog> {
+    spec.option("tag")
+        .map_or(Ok(()), templates::check_log_tag)
+        .map_err(BadLog::Tag)
 }
 
 /// The labels and variables that the options select.
@@ -124,35 +140,35 @@ fn fields<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Fields {
     pairs.map(|(name, it)| (name.into(), it.into())).collect()
 }
 
-fn journal(spec: &LogSpec, origin: &Origin<'_>) -> LogCopy {
-    let tag = origin.fill(spec.option("tag").unwrap_or("{{.Name}}"));
+fn journal(origin: &LogOrigin) -> LogCopy {
+    let tag = tag(origin, "{{.Name}}");
     let field = |name: String| {
         let name = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
         name.trim_start_matches('_').to_ascii_uppercase()
     };
-    let selected = attributes(spec, origin.process).into_iter();
+    let selected = origin.attributes.clone().into_iter();
     let mut all: Fields = selected.map(|(name, it)| (field(name), it)).collect();
     all.extend(fields([
         ("CONTAINER_ID", &origin.id[..SHORT]),
         ("CONTAINER_ID_FULL", &origin.id),
-        ("CONTAINER_NAME", origin.name),
+        ("CONTAINER_NAME", &origin.name),
         ("CONTAINER_TAG", &tag),
-        ("IMAGE_NAME", origin.image),
+        ("IMAGE_NAME", &origin.image),
         ("SYSLOG_IDENTIFIER", &tag),
     ]));
     LogCopy::Journal(all.into_iter().collect())
 }
 
-fn fluentd(spec: &LogSpec, origin: &Origin<'_>) -> Collector {
-    let mut fields = attributes(spec, origin.process);
+fn fluentd(spec: &LogSpec, origin: &LogOrigin) -> Collector {
+    let mut fields = origin.attributes.clone();
     fields.insert("container_id".into(), origin.id.clone());
     fields.insert("container_name".into(), format!("/{}", origin.name));
     let wait = spec.duration("fluentd-retry-wait");
-    let timeout = spec.duration("fluentd-write-timeout");
+    let time = |option| spec.duration(option).filter(|it| !it.is_zero());
     Collector {
         address: forward_address(spec.option("fluentd-address").unwrap_or_default()),
         protocol: Protocol::Forward {
-            tag: origin.fill(spec.option("tag").unwrap_or("{{.ID}}")),
+            tag: tag(origin, "{{.ID}}"),
             is_precise: spec.is_on("fluentd-sub-second-precision"),
             wants_ack: spec.is_on("fluentd-request-ack"),
         },
@@ -160,7 +176,9 @@ fn fluentd(spec: &LogSpec, origin: &Origin<'_>) -> Collector {
         is_optional: spec.is_on("fluentd-async") || spec.is_on("fluentd-async-connect"),
         retries: count(spec, "fluentd-max-retries").unwrap_or(u64::MAX),
         retry_wait: wait.unwrap_or(Duration::from_secs(1)),
-        timeout: timeout.filter(|it| !it.is_zero()),
+        timeout: time("fluentd-write-timeout"),
+        read_timeout: time("fluentd-read-timeout"),
+        reconnect: time("fluentd-async-reconnect-interval"),
     }
 }
 
@@ -176,24 +194,20 @@ fn forward_address(text: &str) -> String {
     format!("tcp://{host}:{port}")
 }
 
-fn gelf(spec: &LogSpec, origin: &Origin<'_>) -> Collector {
-    let process = origin.process;
-    let entrypoint = process.container.iter().flat_map(|it| &it.entrypoint);
-    let command = entrypoint.flatten().chain(&process.command);
-    let command = command.map(String::as_str).collect::<Vec<_>>().join(" ");
+fn gelf(spec: &LogSpec, origin: &LogOrigin) -> Collector {
     let created = humantime::format_rfc3339_nanos(SystemTime::now()).to_string();
     let field = |name: String| format!("_{}", name.strip_prefix('_').unwrap_or(&name));
-    let selected = attributes(spec, process).into_iter();
+    let selected = origin.attributes.clone().into_iter();
     let mut all: Fields = selected.map(|(name, it)| (field(name), it)).collect();
-    let tag = origin.fill(spec.option("tag").unwrap_or("{{.ID}}"));
-    let host = rustix::system::uname();
+    let tag = tag(origin, "{{.ID}}");
+
     all.extend(fields([
-        ("host", &*host.nodename().to_string_lossy()),
+        ("host", &*origin.hostname),
         ("_container_id", &origin.id),
-        ("_container_name", origin.name),
+        ("_container_name", &origin.name),
         ("_image_id", &origin.image_id),
-        ("_image_name", origin.image),
-        ("_command", &command),
+        ("_image_name", &origin.image),
+        ("_command", &origin.command.join(" ")),
         ("_created", &created),
         ("_tag", &tag),
     ]));
@@ -218,6 +232,8 @@ fn gelf(spec: &LogSpec, origin: &Origin<'_>) -> Collector {
         },
         retry_wait: Duration::from_secs(count(spec, "gelf-tcp-reconnect-delay").unwrap_or(1)),
         timeout: None,
+        read_timeout: None,
+        reconnect: None,
     }
 }
 

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::thread::sleep;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use flate2::Compression;
 use flate2::read::{GzEncoder, ZlibEncoder};
@@ -34,6 +34,28 @@ pub(crate) struct Line {
     pub(crate) text: String,
     pub(crate) is_error: bool,
     pub(crate) time: SystemTime,
+    /// `None` if the line is whole.
+    pub(crate) piece: Option<Piece>,
+}
+
+/// The place of a part in a long line, by which collectors join them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Piece {
+    pub(crate) line: u64,
+    /// From 1.
+    pub(crate) ordinal: u64,
+    pub(crate) is_last: bool,
+}
+
+impl Piece {
+    /// Its fields, by Fluentd's names.
+    pub(crate) fn fields(self) -> [(&'static str, String); 3] {
+        [
+            ("partial_id", format!("{:064x}", self.line)),
+            ("partial_ordinal", self.ordinal.to_string()),
+            ("partial_last", self.is_last.to_string()),
+        ]
+    }
 }
 
 /// The connection to a collector.
@@ -42,6 +64,7 @@ pub(crate) struct Client {
     to: Collector,
     /// `None` after it has failed.
     socket: Option<File>,
+    connected: Instant,
     /// The ID of the last message. It starts at random: the server sees those of many tasks.
     id: u64,
 }
@@ -55,6 +78,7 @@ impl Client {
         Ok(Self {
             to: to.clone(),
             socket,
+            connected: Instant::now(),
             id: RandomState::new().hash_one(0),
         })
     }
@@ -79,7 +103,14 @@ impl Client {
             let peeked = recv(it, &mut [0_u8], RecvFlags::PEEK | RecvFlags::DONTWAIT);
             !matches!(peeked, Ok((0, _)))
         };
-        let socket = self.socket.take().filter(is_open);
+        let is_recent = self
+            .to
+            .reconnect
+            .is_none_or(|it| self.connected.elapsed() < it);
+        let socket = self.socket.take().filter(|it| is_recent && is_open(it));
+        if socket.is_none() {
+            self.connected = Instant::now();
+        }
         let mut socket = socket.map_or_else(|| open(&self.to), Ok)?;
         match &self.to.protocol {
             Protocol::Forward {
@@ -127,10 +158,16 @@ impl Client {
         } else {
             shim::STDOUT
         };
-        let own = [("source", source), ("log", &line.text)];
+        let piece = line.piece.map(Piece::fields);
+        let mut own = vec![("source", source), ("log", &line.text)];
+        own.extend(line.piece.map(|_| ("partial_message", "true")));
+        own.extend(piece.iter().flatten().map(|(name, it)| (*name, &**it)));
         let fields = self.to.fields.iter().map(|(name, it)| (&**name, &**it));
         let fields = fields.filter(|(name, _)| own.iter().all(|it| it.0 != *name));
-        put_map(&mut event, &fields.chain(own).collect::<Vec<_>>());
+        put_map(
+            &mut event,
+            &fields.chain(own.iter().copied()).collect::<Vec<_>>(),
+        );
         put_map(&mut event, chunk.map(|it| ("chunk", it)).as_slice());
         event
     }
@@ -163,9 +200,8 @@ fn open(to: &Collector) -> io::Result<File> {
         }
         (_, place) => connect(place)?.into(),
     };
-    for direction in [Timeout::Send, Timeout::Recv] {
-        set_socket_timeout(&socket, direction, to.timeout)?;
-    }
+    set_socket_timeout(&socket, Timeout::Send, to.timeout)?;
+    set_socket_timeout(&socket, Timeout::Recv, to.read_timeout.or(to.timeout))?;
     Ok(socket.into())
 }
 
@@ -304,6 +340,16 @@ mod tests {
     }
 
     #[test]
+    fn an_old_connection_is_replaced() {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut to = collector(format!("tcp://{}", server.local_addr().unwrap()), gzip());
+        to.reconnect = Some(Duration::ZERO);
+        Client::open(&to).unwrap().write(&line("hi"));
+        let next = || io::read_to_string(server.accept().unwrap().0).unwrap();
+        assert!(next().is_empty() && next().contains("hi"));
+    }
+
+    #[test]
     fn only_an_optional_collector_may_be_missing() {
         let directory = tempfile::tempdir().unwrap();
         let mut to = collector(format!("unix://{}/s", directory.path().display()), gzip());
@@ -328,6 +374,8 @@ mod tests {
             retries: 1,
             retry_wait: Duration::ZERO,
             timeout: Some(TIMEOUT),
+            read_timeout: None,
+            reconnect: None,
         }
     }
 
@@ -336,6 +384,7 @@ mod tests {
             text: text.to_owned(),
             is_error: true,
             time: UNIX_EPOCH + Duration::new(7, 9),
+            piece: None,
         }
     }
 }

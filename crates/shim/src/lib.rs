@@ -117,6 +117,10 @@ pub struct Collector {
     pub retry_wait: Duration,
     /// Time for a write or an acknowledgement; no limit unless given.
     pub timeout: Option<Duration>,
+    /// Another time for an acknowledgement.
+    pub read_timeout: Option<Duration>,
+    /// Age at which a connection is replaced, so that the server's name is resolved again.
+    pub reconnect: Option<Duration>,
 }
 
 /// The protocol of a [`Collector`].
@@ -155,6 +159,9 @@ pub enum LogCopy {
         facility: String,
         /// What stands before each line.
         tag: String,
+        /// `rfc3164`, `rfc5424` or `rfc5424micro`; empty for the format of a local daemon.
+        #[serde(default)]
+        format: String,
     },
 }
 

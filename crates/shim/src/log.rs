@@ -92,7 +92,7 @@ impl Log {
         if lines.is_empty() {
             return Ok(());
         }
-        if let Some(copy) = &self.copy {
+        if let Some(copy) = &mut self.copy {
             lines
                 .iter()
                 .for_each(|line| copy.write(line, stream == shim::STDERR));
@@ -218,6 +218,9 @@ fn line(text: &[u8], end: bool) -> Option<usize> {
         return Some(position + 1);
     }
     if text.len() >= MOST_LINE {
+        if head[MOST_LINE - 1].is_ascii() {
+            return Some(MOST_LINE);
+        }
         // Between two characters, if it is text.
         let is_start = |byte: &u8| byte & 0xC0 != 0x80;
         let back = head.iter().rev().take(4).position(is_start).unwrap_or(0);

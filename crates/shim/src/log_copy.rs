@@ -1,5 +1,6 @@
 //! Lines of tasks in other logs: that of systemd-journald, of a syslog daemon, or of a collector.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufWriter};
 use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
@@ -8,9 +9,10 @@ use std::thread;
 use std::time::SystemTime;
 
 use shim::{LogCopy, Logging};
-use syslog::{Facility, Formatter3164, Logger, LoggerBackend};
+use syslog::{Facility, Logger, LoggerBackend};
 
-use crate::collector::{Client, ERROR, INFO, Line, TIMEOUT, connect};
+use crate::collector::{Client, ERROR, INFO, Line, Piece, TIMEOUT, connect};
+use crate::syslog_format::Header;
 
 /// Where journald receives messages in its own format.
 const JOURNAL: &str = "/run/systemd/journal/socket";
@@ -26,6 +28,8 @@ pub(crate) struct Copy {
     room: Arc<Mutex<(u64, u64)>>,
     /// Hears when the last line is written.
     ended: Receiver<()>,
+    /// The last piece of an unfinished line of standard output and of standard error.
+    pieces: [Option<Piece>; 2],
 }
 
 impl Copy {
@@ -53,12 +57,35 @@ impl Copy {
         // Compression needs this much.
         thread::Builder::new().stack_size(1 << 20).spawn(send)?;
         let lines = Some(lines);
-        Ok(Some(Self { lines, room, ended }))
+        Ok(Some(Self {
+            lines,
+            room,
+            ended,
+            pieces: [None; 2],
+        }))
     }
 
     /// Sends a line, unless too many wait.
-    pub(crate) fn write(&self, line: &str, is_error: bool) {
+    pub(crate) fn write(&mut self, line: &str, is_error: bool) {
+        let (is_last, open) = (
+            line.ends_with('\n'),
+            &mut self.pieces[usize::from(is_error)],
+        );
+        let piece = match *open {
+            Some(it) => Some(Piece {
+                ordinal: it.ordinal + 1,
+                is_last,
+                ..it
+            }),
+            None => (!is_last).then(|| Piece {
+                line: RandomState::new().hash_one(0),
+                ordinal: 1,
+                is_last,
+            }),
+        };
+        *open = piece.filter(|_| !is_last);
         let line = Line {
+            piece,
             text: line.trim_end_matches('\n').to_owned(),
             is_error,
             time: SystemTime::now(),
@@ -94,7 +121,7 @@ enum Target {
     Syslog {
         settings: Syslog,
         /// `None` after it has failed.
-        logger: Option<Logger<LoggerBackend, Formatter3164>>,
+        logger: Option<Logger<LoggerBackend, Header>>,
     },
 }
 
@@ -103,6 +130,7 @@ pub(crate) struct Syslog {
     address: Option<String>,
     facility: String,
     tag: String,
+    format: String,
 }
 
 impl Target {
@@ -126,11 +154,13 @@ impl Target {
                 address,
                 facility,
                 tag,
+                format,
             } => {
                 let settings = Syslog {
                     address: address.clone(),
                     facility: facility.clone(),
                     tag: tag.clone(),
+                    format: format.clone(),
                 };
                 let logger = settings.connect().map_err(|error| {
                     io::Error::other(format!("reach the syslog daemon: {error}"))
@@ -153,6 +183,16 @@ impl Target {
                 let mut message = fields.clone();
                 add_field(&mut message, "PRIORITY", &priority.to_string());
                 add_field(&mut message, "MESSAGE", line);
+                for (name, value) in whole.piece.into_iter().flat_map(Piece::fields) {
+                    add_field(
+                        &mut message,
+                        &format!("CONTAINER_{}", name.to_uppercase()),
+                        &value,
+                    );
+                }
+                if whole.piece.is_some_and(|it| !it.is_last) {
+                    add_field(&mut message, "CONTAINER_PARTIAL_MESSAGE", "true");
+                }
                 let _ = socket.send(&message);
             }
             Self::Syslog { settings, logger } => {
@@ -188,13 +228,12 @@ impl Syslog {
         address.is_some_and(|it| it.starts_with("tcp://"))
     }
 
-    fn connect(&self) -> syslog::Result<Logger<LoggerBackend, Formatter3164>> {
-        let formatter = Formatter3164 {
-            facility: self.facility.parse().unwrap_or(Facility::LOG_DAEMON),
-            hostname: None,
-            process: self.tag.clone(),
-            pid: std::process::id(),
-        };
+    fn connect(&self) -> syslog::Result<Logger<LoggerBackend, Header>> {
+        let formatter = Header::new(
+            &self.format,
+            self.facility.parse().unwrap_or(Facility::LOG_DAEMON),
+            &self.tag,
+        );
         let Some(address) = &self.address else {
             return syslog::unix(formatter);
         };
@@ -220,13 +259,7 @@ impl Syslog {
                 let backend = LoggerBackend::Tcp(BufWriter::new(stream));
                 Ok(Logger::new(backend, formatter))
             }
-            _ => {
-                let local = Formatter3164 {
-                    hostname: None,
-                    ..formatter
-                };
-                syslog::unix_custom(local, place)
-            }
+            _ => syslog::unix_custom(formatter, place),
         }
     }
 }
@@ -277,9 +310,10 @@ mod tests {
             address: Some(format!("udp://{}", daemon.local_addr().unwrap())),
             facility: "local0".to_owned(),
             tag: "web.1".to_owned(),
+            format: String::new(),
         };
-        let copy = open(to);
-        let heard = |line: &str, is_error| {
+        let mut copy = open(to);
+        let mut heard = |line: &str, is_error| {
             copy.write(line, is_error);
             let mut buffer = [0; 512];
             let count = daemon.recv(&mut buffer).unwrap();
@@ -302,8 +336,9 @@ mod tests {
             address: Some(format!("tcp://{}", daemon.local_addr().unwrap())),
             facility: "daemon".to_owned(),
             tag: "web.1".to_owned(),
+            format: String::new(),
         };
-        let copy = open(to);
+        let mut copy = open(to);
         copy.write("one\n", false);
         copy.write("two\n", false);
         drop(copy);

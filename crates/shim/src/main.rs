@@ -29,6 +29,7 @@ mod run;
 mod setup;
 mod signal;
 mod supervisor;
+mod syslog_format;
 mod viewers;
 
 use std::env;

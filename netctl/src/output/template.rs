@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-use gtmpl_ng::{Context, Func, Value};
+use templates::{Context, Func, Value};
 
-use super::functions::{FUNCTIONS, HEADER_FUNCTIONS, OWN_WORD};
+use super::functions::{HEADER_FUNCTIONS, OWN_WORD};
 
 /// A template that has been read.
 pub(crate) struct Template {
-    rows: gtmpl_ng::Template,
-    header: gtmpl_ng::Template,
+    rows: templates::Template,
+    header: templates::Template,
 }
 
 /// Why a template gives nothing.
@@ -34,7 +34,7 @@ impl Template {
     pub(crate) fn parse(text: &str) -> Result<Self, TemplateError> {
         let text = unescape(text);
         Ok(Self {
-            rows: compile(&text, FUNCTIONS)?,
+            rows: compile(&text, &[])?,
             header: compile(&text, HEADER_FUNCTIONS)?,
         })
     }
@@ -79,8 +79,9 @@ impl fmt::Display for TemplateError {
 
 impl std::error::Error for TemplateError {}
 
-fn compile(text: &str, functions: &[(&str, Func)]) -> Result<gtmpl_ng::Template, TemplateError> {
-    let mut template = gtmpl_ng::Template::default();
+fn compile(text: &str, functions: &[(&str, Func)]) -> Result<templates::Template, TemplateError> {
+    let mut template = templates::Template::default();
+    template.add_funcs(templates::DOCKER_FUNCTIONS);
     template.add_funcs(functions);
     template
         .parse(text)

@@ -87,6 +87,11 @@ const LAYERS: &[Layer] = &[
         foreign: Foreign::Only(&["rustix"]),
     },
     Layer {
+        package: "netd-templates",
+        ours: &[],
+        foreign: Foreign::Only(&["gtmpl-ng", "serde_json"]),
+    },
+    Layer {
         package: "netd-formats",
         ours: &[],
         foreign: Foreign::Only(&["lz4_flex", "postcard", "serde", "thiserror"]),
@@ -103,7 +108,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netd-control",
-        ours: &["netd-formats", "netd-model"],
+        ours: &["netd-formats", "netd-model", "netd-templates"],
         foreign: Foreign::AllBut(SYSTEM),
     },
     Layer {
@@ -139,7 +144,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netd-docker",
-        ours: &["netd-api"],
+        ours: &["netd-api", "netd-templates"],
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {
@@ -179,7 +184,13 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netd-runtime",
-        ours: &["netd-images", "netd-model", "netd-mounts", "netd-shim"],
+        ours: &[
+            "netd-images",
+            "netd-model",
+            "netd-mounts",
+            "netd-shim",
+            "netd-templates",
+        ],
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {
@@ -276,7 +287,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netctl",
-        ours: &["netd-api", "netd-compose", "netd-ui"],
+        ours: &["netd-api", "netd-compose", "netd-ui", "netd-templates"],
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {

@@ -55,6 +55,10 @@ pub enum CommandError {
     #[error(transparent)]
     Template(#[from] BadTemplate),
 
+    /// The log tag is invalid.
+    #[error(transparent)]
+    Log(#[from] model::spec::BadLog),
+
     /// A stack cannot be deployed or rolled back.
     #[error(transparent)]
     Stack(#[from] StackRefusal),
@@ -312,6 +316,7 @@ impl CommandError {
             | Self::ExplicitIngress { .. }
             | Self::SameNetwork { .. }
             | Self::Template(_)
+            | Self::Log(_)
             | Self::DataUsed { .. }
             | Self::BadAlias { .. }
             | Self::SubnetTaken { .. }

@@ -4,6 +4,7 @@ mod addresses;
 mod api_label;
 mod clients;
 mod limits;
+pub(super) mod log;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{discriminant, replace};
@@ -164,6 +165,7 @@ fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> 
     spec.check()?;
     limits::check(draft, id, spec)?;
     api_label::check(draft, spec)?;
+    log::check(draft, id, spec)?;
     super::policy::check_service(draft, spec)?;
     super::data::check_syntax(draft, template::check(spec)?)?;
     super::volume::check_scope(spec)?;

@@ -38,6 +38,14 @@ pub enum BadLog {
         /// Its value.
         value: String,
     },
+    /// An option asks for TLS.
+    #[error(
+        "log opt '{0}' is not supported: log drivers have no TLS, so send to a relay on the node"
+    )]
+    Tls(String),
+    /// The template in the option `tag` is invalid.
+    #[error("invalid template for log opt 'tag': {0}")]
+    Tag(String),
     /// The driver cannot do without this option.
     #[error("{0} is a required parameter")]
     Missing(&'static str),
@@ -51,11 +59,11 @@ const OPTIONS: [(&str, &str); 7] = [
     ("local", FILE_OPTIONS),
     ("none", ""),
     ("journald", ""),
-    ("syslog", "syslog-address syslog-facility"),
+    ("syslog", "syslog-address syslog-facility syslog-format"),
     (
         "fluentd",
         "fluentd-address fluentd-async fluentd-async-connect fluentd-buffer-limit fluentd-max-retries fluentd-retry-wait
-         fluentd-request-ack fluentd-sub-second-precision fluentd-write-timeout",
+         fluentd-request-ack fluentd-sub-second-precision fluentd-write-timeout fluentd-read-timeout fluentd-async-reconnect-interval",
     ),
     (
         "gelf",
@@ -63,7 +71,17 @@ const OPTIONS: [(&str, &str); 7] = [
     ),
 ];
 /// Options of all drivers: attributes of lines, delivery, and the files that are kept beside another log.
-const COMMON: &str = "labels labels-regex env env-regex tag mode max-buffer-size cache-disabled cache-max-size cache-max-file";
+const COMMON: &str = "labels labels-regex env env-regex tag mode max-buffer-size cache-disabled cache-max-size cache-max-file cache-compress";
+/// Options that nodes before 0.10.0 refuse.
+const RECENT: [&str; 4] = [
+    "syslog-format",
+    "fluentd-read-timeout",
+    "fluentd-async-reconnect-interval",
+    "cache-compress",
+];
+/// Options that have no effect when they are true, and why.
+const WARNED: [(&str, &str); 2] = [("compress", UNCOMPRESSED), ("cache-compress", UNCOMPRESSED)];
+const UNCOMPRESSED: &str = "rotated files are not compressed";
 /// The facilities of syslog.
 const FACILITIES: [&str; 20] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv",
@@ -141,6 +159,29 @@ impl LogSpec {
         text?.parse().ok().filter(|count| *count > 0)
     }
 
+    /// Whether it has an option that nodes before 0.10.0 refuse.
+    #[must_use]
+    pub fn has_recent_option(&self) -> bool {
+        RECENT.iter().any(|it| self.options.contains_key(*it))
+    }
+
+    /// A warning for each option that has no effect.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let blocks = self.option("mode") == Some("blocking")
+            && ["fluentd", "gelf", "journald", "syslog"].contains(&self.driver());
+        let mode = blocks.then_some((
+            "mode",
+            "a slow server never blocks the container, and loses the lines beyond max-buffer-size",
+        ));
+        let all = WARNED
+            .into_iter()
+            .filter(|(option, _)| self.is_on(option))
+            .chain(mode);
+        all.map(|(option, reason)| format!("log opt '{option}' is not applied: {reason}"))
+            .collect()
+    }
+
     /// Whether there is such a driver with such options. Without a driver, the options of all drivers pass: only the node
     /// knows its default, and checks the result of [`Self::or`].
     ///
@@ -153,6 +194,11 @@ impl LogSpec {
             return Err(BadLog::Driver(self.driver.clone()));
         }
         for (option, value) in &self.options {
+            if option.starts_with("syslog-tls-")
+                || option.ends_with("-address") && value.contains("tls://")
+            {
+                return Err(BadLog::Tls(option.clone()));
+            }
             let lists = drivers().map(|(_, own)| *own).chain([COMMON]);
             if !lists.flat_map(str::split_whitespace).any(|it| it == option) {
                 let (driver, option) = (self.driver().to_owned(), option.clone());
@@ -202,8 +248,13 @@ fn is_valid(option: &str, value: &str) -> bool {
         "fluentd-max-retries" | "gelf-tcp-max-reconnect" | "gelf-tcp-reconnect-delay" => {
             value.parse::<u32>().is_ok()
         }
-        "fluentd-retry-wait" | "fluentd-write-timeout" => duration(value).is_some(),
+        "syslog-format" => ["", "rfc3164", "rfc5424", "rfc5424micro"].contains(&value),
+        "fluentd-read-timeout"
+        | "fluentd-async-reconnect-interval"
+        | "fluentd-retry-wait"
+        | "fluentd-write-timeout" => duration(value).is_some(),
         "compress"
+        | "cache-compress"
         | "cache-disabled"
         | "fluentd-async"
         | "fluentd-async-connect"
@@ -289,7 +340,9 @@ mod tests {
             );
         }
         assert!(refusal(log("syslog", &[("syslog-address", "host")])).contains("'host'"));
-        assert!(refusal(log("fluentd", &[("fluentd-address", "tls://a")])).contains("tls"));
+        assert!(refusal(log("fluentd", &[("fluentd-address", "tls://a")])).contains("no TLS"));
+        let warnings = |value| log("gelf", &[("cache-compress", value)]).warnings().len();
+        assert_eq!(["true", "false"].map(warnings), [1, 0]);
         assert!(refusal(log("gelf", &[("gelf-address", "udp://a")])).contains("udp"));
         assert!(log("gelf", &[]).check_complete().is_err());
     }

@@ -34,6 +34,7 @@ impl Containers {
                 .is_some_and(|it| directories.contains(it));
         }
         let log = crate::spec::container(container.clone()).log;
+        runtime::check_log_tag(&log).map_err(|error| ContainerError::Spec(error.to_string()))?;
         let log = log.or(&self.settings().log);
         container.log_driver = Some(log.driver).filter(|it| !it.is_empty());
         container.log_options = log.options;

@@ -164,8 +164,7 @@ impl Assigned {
         let task = assignment.get::<Task>(id)?;
         let process = &task.spec.process;
         let container = process.container.as_deref()?;
-        let mut labels = process.labels.clone();
-        labels.extend(origin(assignment, task));
+        let labels = labels(assignment, task);
         let mut spec = api::ContainerSpec {
             task: api::cluster::TaskSpec {
                 labels,
@@ -194,8 +193,8 @@ impl Assigned {
     }
 }
 
-/// The labels by which Docker's tools find the containers of a service.
-fn origin(assignment: &Assignment, task: &Task) -> BTreeMap<String, String> {
+/// The labels of a task for `inspect`, events and log drivers. Docker's tools find the containers of a service by the added ones.
+pub(super) fn labels(assignment: &Assignment, task: &Task) -> BTreeMap<String, String> {
     let service = assignment.get::<Service>(task.service);
     let name = service.map_or_else(String::new, |it| it.spec.name.to_string());
     let node = task.node.map_or_else(String::new, |it| it.to_string());
@@ -208,7 +207,13 @@ fn origin(assignment: &Assignment, task: &Task) -> BTreeMap<String, String> {
         ("task.name", full_name(assignment, task)),
     ];
     let label = |(name, value)| (format!("com.docker.swarm.{name}"), value);
-    labels.into_iter().map(label).collect()
+    task.spec
+        .process
+        .labels
+        .clone()
+        .into_iter()
+        .chain(labels.map(label))
+        .collect()
 }
 
 /// Ports in host mode. Those of the routing mesh belong to the service.

@@ -101,7 +101,10 @@ pub(super) fn files(
     Ok(TaskFiles {
         id: task.id,
         name: super::part::full_name(assignment, task),
-        process,
+        process: Process {
+            labels: super::assigned::labels(assignment, task),
+            ..process
+        },
         resources: task.spec.resources.clone(),
         network: (!is_on_host).then_some(network),
         files,

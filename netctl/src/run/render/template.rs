@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use api::{Catalog, CatalogInstance};
-use gtmpl_ng::{Context, Func, FuncError, Value};
+use templates::{Context, Func, FuncError, Value};
 
 use crate::failure::Failure;
-use crate::output::{FUNCTIONS, TemplateError};
+use crate::output::TemplateError;
 
 /// Stands for a character that could begin a line of the output.
 pub(super) const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
@@ -26,14 +26,14 @@ thread_local! {
 }
 
 /// A template file that has been parsed.
-pub(super) struct CatalogTemplate(gtmpl_ng::Template);
+pub(super) struct CatalogTemplate(templates::Template);
 
 impl CatalogTemplate {
     pub(super) fn parse(file: &Path, text: &str) -> Result<Self, TemplateError> {
-        let mut template = gtmpl_ng::Template::with_name(file.display().to_string());
+        let mut template = templates::Template::with_name(file.display().to_string());
         // The default would limit a service to some thousand instances.
         template.limits.function_output = template.limits.output_bytes;
-        template.add_funcs(FUNCTIONS);
+        template.add_funcs(templates::DOCKER_FUNCTIONS);
         template.add_funcs(CATALOG_FUNCTIONS);
         let parsed = template.parse(text);
         parsed.map_err(|error| TemplateError::Syntax(first_line(&error.to_string())))?;

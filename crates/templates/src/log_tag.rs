@@ -1,0 +1,153 @@
+//! The log option `tag`, with the fields that Docker has for it.
+
+use std::collections::BTreeMap;
+
+use gtmpl_ng::{Func, FuncError, Value};
+
+use crate::bounded::{NO_FIELD, parse, render};
+use crate::docker::DOCKER_FUNCTIONS;
+
+/// Characters of an ID that stand for it.
+const SHORT: usize = 12;
+/// The key of [`LogOrigin::attributes`], which no template can write.
+const ATTRIBUTES: &str = "";
+
+/// The container that a log belongs to.
+#[derive(Clone, Debug, Default)]
+pub struct LogOrigin {
+    /// All 64 digits.
+    pub id: String,
+    /// Without a slash.
+    pub name: String,
+    /// The image's name.
+    pub image: String,
+    /// The image's digest.
+    pub image_id: String,
+    /// Entry point and arguments.
+    pub command: Vec<String>,
+    /// As `NAME=VALUE`.
+    pub environment: Vec<String>,
+    /// The labels that `inspect` shows.
+    pub labels: BTreeMap<String, String>,
+    /// The log options.
+    pub options: BTreeMap<String, String>,
+    /// The labels and variables that these select.
+    pub attributes: BTreeMap<String, String>,
+    /// That of the node.
+    pub hostname: String,
+}
+
+impl LogOrigin {
+    /// Renders the option `tag`, or `default` without one.
+    ///
+    /// # Errors
+    /// The reason, when the template is invalid.
+    pub fn tag(&self, default: &str) -> Result<String, String> {
+        let stated = self.options.get("tag").filter(|it| !it.is_empty());
+        render(
+            &parse(stated.map_or(default, String::as_str), DOCKER_FUNCTIONS)?,
+            self.fields(),
+        )
+    }
+
+    fn fields(&self) -> Value {
+        let map = |all: &BTreeMap<String, String>| {
+            Value::Map(
+                all.iter()
+                    .map(|(name, it)| (name.clone(), it.into()))
+                    .collect(),
+            )
+        };
+        let list = |all: &[String]| Value::Array(all.iter().map(Value::from).collect());
+        let short = |id: &str| {
+            Value::from(
+                id.rsplit(':')
+                    .next()
+                    .and_then(|it| it.get(..SHORT))
+                    .unwrap_or_default(),
+            )
+        };
+        let (entrypoint, arguments) = self.command.split_at_checked(1).unwrap_or_default();
+        let fields = [
+            ("ID", short(&self.id)),
+            ("FullID", Value::from(&self.id)),
+            ("ContainerID", Value::from(&self.id)),
+            ("Name", Value::from(&self.name)),
+            ("ContainerName", format!("/{}", self.name).into()),
+            ("ImageName", Value::from(&self.image)),
+            ("ContainerImageName", Value::from(&self.image)),
+            ("ImageID", short(&self.image_id)),
+            ("ImageFullID", Value::from(&self.image_id)),
+            ("ContainerImageID", Value::from(&self.image_id)),
+            ("Command", self.command.join(" ").into()),
+            ("ContainerEntrypoint", entrypoint.concat().into()),
+            ("ContainerArgs", list(arguments)),
+            ("ContainerEnv", list(&self.environment)),
+            ("ContainerLabels", map(&self.labels)),
+            ("Config", map(&self.options)),
+            ("Hostname", Value::from(&self.hostname)),
+            // Collectors have rules for this name.
+            ("DaemonName", "docker".into()),
+            ("ExtraAttributes", Value::from(attributes as Func)),
+            (ATTRIBUTES, map(&self.attributes)),
+        ];
+        Value::Object(fields.map(|(name, it)| (name.to_owned(), it)).into())
+    }
+}
+
+/// The method `.ExtraAttributes nil`.
+fn attributes(arguments: &[Value]) -> Result<Value, FuncError> {
+    let [Value::Object(origin), ..] = arguments else {
+        return Err(FuncError::Generic("ExtraAttributes is a method".into()));
+    };
+    Ok(origin.get(ATTRIBUTES).cloned().unwrap_or(Value::NoValue))
+}
+
+/// Finds the faults of a tag that do not depend on the container.
+///
+/// # Errors
+/// The reason, when it is malformed or has an unknown field.
+pub fn check_log_tag(text: &str) -> Result<(), String> {
+    match render(
+        &parse(text, DOCKER_FUNCTIONS)?,
+        LogOrigin::default().fields(),
+    ) {
+        Ok(_) => Ok(()),
+        Err(reason) if reason.starts_with(NO_FIELD) => Err(reason),
+        Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_has_dockers_fields_and_functions() {
+        let labels = BTreeMap::from([("stage".to_owned(), "{{.ID}}".to_owned())]);
+        let origin = LogOrigin {
+            name: "web.1".to_owned(),
+            attributes: labels.clone(),
+            labels,
+            ..LogOrigin::default()
+        };
+        for (text, expected) in [
+            ("{{.DaemonName}}{{.ContainerName | upper}}", "docker/WEB.1"),
+            (
+                r#"{{index (split .Name ".") 1}}{{index .ContainerLabels "none"}}"#,
+                "1",
+            ),
+            (
+                "{{.ContainerLabels.stage}} {{.ContainerLabels.none}}",
+                "{{.ID}} <no value>",
+            ),
+            ("{{(.ExtraAttributes nil).stage}}", "{{.ID}}"),
+        ] {
+            assert_eq!(check_log_tag(text), Ok(()), "{text}");
+            assert_eq!(origin.tag(text).as_deref(), Ok(expected));
+        }
+        for bad in ["{{.Name", "{{.Nmae}}", "{{shout .Name}}"] {
+            assert!(check_log_tag(bad).is_err(), "{bad}");
+        }
+    }
+}
