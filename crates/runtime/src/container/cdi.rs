@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use images::Tree;
+use regex::Regex;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use yaml_rust2::{Yaml, YamlLoader};
@@ -36,15 +37,17 @@ struct Device {
     container_edits: Edits,
 }
 
-/// Other edits, such as `intelRdt`, make the file unusable.
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+#[serde(rename_all = "camelCase", default)]
 struct Edits {
     env: Vec<String>,
     device_nodes: Vec<Map<String, Value>>,
     mounts: Vec<Mount>,
     hooks: Vec<Hook>,
     additional_gids: Vec<u32>,
+    /// Edits such as `intelRdt`, which make their device unusable.
+    #[serde(flatten)]
+    others: Map<String, Value>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -80,6 +83,12 @@ pub(super) fn add(spec: &mut Value, names: &[String], tree: &Tree) -> Result<(),
             CDI_DIRECTORIES.join(" or ")
         ),
     })?;
+    if let Some(edit) = edits.iter().find_map(|it| it.unsupported()) {
+        return Err(BadContainer::Cdi {
+            name: names.join(", "),
+            reason: format!("netd does not apply the edit {edit}"),
+        });
+    }
     edits.into_iter().try_for_each(|it| it.apply(spec, tree))
 }
 
@@ -109,6 +118,9 @@ fn read(file: &Path) -> io::Result<Specification> {
     if file.extension().is_some_and(|it| it == "json") {
         return Ok(serde_json::from_str(&text)?);
     }
+    // The reference library reads YAML 1.1, where a leading zero means octal.
+    let octal = Regex::new(r"\bfileMode:\s+0([0-7])").map_err(io::Error::other)?;
+    let text = octal.replace_all(&text, "fileMode: 0o$1");
     let documents = YamlLoader::load_from_str(&text).map_err(io::Error::other)?;
     let first = documents.first().map(to_json).unwrap_or_default();
     Ok(serde_json::from_value(first)?)
@@ -158,6 +170,14 @@ fn select<'a>(all: &'a [Specification], names: &'a [String]) -> Result<Vec<&'a E
 }
 
 impl Edits {
+    fn unsupported(&self) -> Option<&String> {
+        let mut stated = self
+            .others
+            .iter()
+            .filter(|(_, it)| !it.is_null() && **it != json!([]));
+        Some(stated.next()?.0)
+    }
+
     fn apply(&self, spec: &mut Value, tree: &Tree) -> Result<(), BadContainer> {
         let mut variables: Vec<String> =
             serde_json::from_value(spec["process"]["env"].take()).unwrap_or_default();
@@ -181,7 +201,7 @@ impl Edits {
                 "type": mount.kind.as_deref().unwrap_or("bind"),
                 "options": mount.options,
             });
-            push(&mut spec["mounts"], entry);
+            add_mount(&mut spec["mounts"], entry);
         }
         for hook in &self.hooks {
             push(&mut spec["hooks"][&hook.hook_name], json!(hook.command));
@@ -226,6 +246,19 @@ fn device(node: &Map<String, Value>, user: &Value) -> io::Result<(Value, Value)>
     Ok((device, rule))
 }
 
+/// Replaces a mount at the same place. Parents come first, so that none hides another.
+fn add_mount(mounts: &mut Value, mount: Value) {
+    let mut all: Vec<Value> = serde_json::from_value(mounts.take()).unwrap_or_default();
+    all.retain(|it| it["destination"] != mount["destination"]);
+    all.push(mount);
+    all.sort_by_key(|it| {
+        it["destination"]
+            .as_str()
+            .map(|it| Path::new(it).components().count())
+    });
+    *mounts = all.into();
+}
+
 /// Adds an item to a list, which may be missing, unless it is there.
 fn push(list: &mut Value, item: Value) {
     match list.as_array_mut() {
@@ -251,10 +284,10 @@ containerEdits:
 devices:
 - name: 0
   containerEdits:
-    deviceNodes: [{path: /dev/gpu0, hostPath: /dev/null, permissions: rw}, {path: /dev/zero, permissions: none}]
+    deviceNodes: [{path: /dev/gpu0, hostPath: /dev/null, permissions: rw, fileMode: 0660}, {path: /dev/zero, permissions: none}]
     additionalGids: [44]
 - name: '1'
-  containerEdits: {env: [OLD=1]}
+  containerEdits: {env: [OLD=1], netDevices: [{name: eth1}]}
 ";
     const JSON: &str = r#"{"kind": "example.org/gpu", "devices": [{"name": "1", "containerEdits": {"env": ["NEW=1"]}}]}"#;
 
@@ -270,7 +303,7 @@ devices:
         assert!(select(&all, &["example.org/gpu=2".to_owned()]).is_err());
 
         let (mut spec, tree) = (
-            json!({"process": {"user": {"uid": 1000}}}),
+            json!({"process": {"user": {"uid": 1000}}, "mounts": [{"destination": "/lib/gpu/a"}, {"destination": "/lib/gpu"}]}),
             Tree::open(places[0]).unwrap(),
         );
         let names = ["example.org/gpu=all", "example.org/gpu=0"].map(String::from);
@@ -282,6 +315,12 @@ devices:
         let hook = json!({"path": "/bin/hook", "args": ["hook", "link"]});
         assert_eq!(spec["hooks"], json!({"createContainer": [hook]}));
         assert_eq!(spec["mounts"][0]["destination"], "/lib/gpu");
+        assert_eq!(spec["mounts"][0]["source"], "/opt/lib");
+        assert_eq!(spec["linux"]["devices"][0]["fileMode"], 0o660);
+        assert_eq!(
+            all[0].devices[1].container_edits.unsupported().unwrap(),
+            "netDevices"
+        );
         assert_eq!(spec["linux"]["devices"][0]["path"], "/dev/gpu0");
         assert_eq!(spec["linux"]["devices"][0]["uid"], 1000);
         let rule = json!({"allow": true, "type": "c", "major": 1, "minor": 3, "access": "rw"});
