@@ -28,6 +28,8 @@ GET /_ping
 GET /nothing
 POST /containers/json
 GET /containers/json?all=1
+POST /containers/prune
+POST /networks/prune
 ? GET /containers/json?filters={"nmae":["a"]}
 POST /containers/create?name=aa {"Image":"web:1","Cmd":["sleep","1000"],"Labels":{"a":"b"},"HostConfig":{"Binds":["vol:/data"]}}
 POST /containers/create?name=aa {"Image":"web:1"}

@@ -345,7 +345,8 @@ pub(crate) async fn prune(
             removed.push(id);
         }
     }
-    let answer = json!({"ContainersDeleted": removed, "SpaceReclaimed": freed});
+    let answer =
+        json!({"ContainersDeleted": crate::json::or_null(removed), "SpaceReclaimed": freed});
     Ok(Json(answer))
 }
 
@@ -499,7 +500,7 @@ pub(crate) async fn commit(
     let tag = parameters.get("tag").unwrap_or("latest");
     let wanted = Commit {
         name: parameters.get("repo").map(|it| format!("{it}:{tag}")),
-        changes: parameters.all("changes"),
+        changes: parameters.changes(),
         author: text("author"),
         comment: text("comment"),
         no_pause: parameters.get("pause").is_some() && !parameters.is_set("pause"),

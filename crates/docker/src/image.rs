@@ -286,7 +286,7 @@ pub(crate) async fn prune(
         .filter(is_gone)
         .flat_map(|it| removed(it, None));
     Ok(Json(
-        json!({"ImagesDeleted": gone.collect::<Vec<_>>(), "SpaceReclaimed": freed}),
+        json!({"ImagesDeleted": crate::json::or_null(gone.collect()), "SpaceReclaimed": freed}),
     ))
 }
 
@@ -343,7 +343,7 @@ async fn import(engine: &Engine, parameters: &Parameters, archive: Body) -> Resu
     }
     check_own_platform(parameters)?;
     let name = new_name(parameters);
-    let (changes, archive) = (parameters.all("changes"), api::archive(archive));
+    let (changes, archive) = (parameters.changes(), api::archive(archive));
     let message = parameters.get("message").map(str::to_owned);
     let importing = engine.client.import_image(name, message, &changes, archive);
     let image = importing.await?;

@@ -145,6 +145,11 @@ impl<'de> Deserializer<'de> for Lenient {
     }
 }
 
+/// `null` for an empty list, as Go writes one that nothing was appended to.
+pub(crate) fn or_null<T>(list: Vec<T>) -> Option<Vec<T>> {
+    Some(list).filter(|it| !it.is_empty())
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

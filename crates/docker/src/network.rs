@@ -300,7 +300,9 @@ pub(crate) async fn prune(
             }
         }
     }
-    Ok(Json(json!({"NetworksDeleted": removed})))
+    Ok(Json(
+        json!({"NetworksDeleted": crate::json::or_null(removed)}),
+    ))
 }
 
 /// A container to connect or disconnect.

@@ -25,6 +25,20 @@ impl<S: Send + Sync> FromRequestParts<S> for Parameters {
 }
 
 impl Parameters {
+    /// The instructions in `changes`, of which each is a part of a Dockerfile.
+    pub(crate) fn changes(&self) -> Vec<String> {
+        let text = self
+            .all("changes")
+            .join("\n")
+            .replace("\\\r\n", "")
+            .replace("\\\n", "");
+        text.lines()
+            .map(str::trim)
+            .filter(|it| !it.is_empty() && !it.starts_with('#'))
+            .map(str::to_owned)
+            .collect()
+    }
+
     /// Those of an address; none if they cannot be read.
     pub fn of_uri(uri: &Uri) -> Self {
         let all = Query::try_from_uri(uri);

@@ -132,6 +132,12 @@ impl Stated {
         }
     }
 
+    /// Whether such a JSON text has options of networks.
+    pub(super) fn has_networks(text: Option<&str>) -> bool {
+        text.and_then(|it| serde_json::from_str::<Self>(it).ok())
+            .is_some_and(|it| !it.networks.is_empty())
+    }
+
     pub(super) fn to_json(&self) -> String {
         // It always has a JSON form.
         serde_json::to_string(self).unwrap_or_default()

@@ -7,6 +7,7 @@ use api::cluster as wire;
 use serde_json::{Value, json};
 
 use super::ServiceSpec;
+use super::stated::Stated;
 use crate::error::{Error, Result};
 use crate::names::Names;
 
@@ -39,6 +40,12 @@ impl ServiceSpec {
         if sent.task.health != shown.task.health {
             // The defaults of its times depend on its test.
             merged.task.health = sent.task.health;
+        }
+        // `shown` lacks the options of a network that was named by its ID, so their removal is no difference.
+        if Stated::has_networks(current.docker.as_deref())
+            && !Stated::has_networks(sent.docker.as_deref())
+        {
+            merged.docker = sent.docker;
         }
         for port in &mut merged.ports {
             inherit(port, &current.ports);
@@ -161,6 +168,21 @@ mod tests {
         change(&mut shown);
         let sent: ServiceSpec = read(shown.to_string().as_bytes()).unwrap();
         sent.apply_to(&current(), None).unwrap()
+    }
+
+    #[test]
+    fn the_last_options_of_a_network_can_be_removed() {
+        let with = |options: Value| {
+            let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web"}, "Networks": [{"Target": "id", "DriverOpts": options}]}});
+            read::<ServiceSpec>(spec.to_string().as_bytes()).unwrap()
+        };
+        let mut before = with(json!({"a": "b"})).wire(None).unwrap();
+        before.task.networks[0].network = "name".to_owned();
+        let after = with(json!({})).apply_to(&before, None).unwrap();
+        assert_eq!(
+            [before, after].map(|it| Stated::has_networks(it.docker.as_deref())),
+            [true, false]
+        );
     }
 
     #[test]
