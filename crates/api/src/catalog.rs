@@ -12,6 +12,10 @@ use crate::Protocol;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Catalog {
+    /// The index in the managers' log at which it was read; 0 from managers before 0.10.0.
+    #[serde(default)]
+    pub index: u64,
+
     /// The nodes, by name.
     pub nodes: Vec<CatalogNode>,
     /// The instances of each service, by ID. A service without tasks has none.
@@ -22,6 +26,10 @@ pub struct Catalog {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CatalogChange {
+    /// That of the later catalog.
+    #[serde(default)]
+    pub index: u64,
+
     /// All nodes; `null` if they are the same.
     pub nodes: Option<Vec<CatalogNode>>,
     /// The instances of the services that have changed; `null` for a removed one.
@@ -35,6 +43,7 @@ impl Catalog {
         let services = changes(&self.services, &next.services)
             .map(|(name, _, new)| (name.clone(), new.cloned()));
         CatalogChange {
+            index: next.index,
             nodes: (self.nodes != next.nodes).then(|| next.nodes.clone()),
             services: services.collect(),
         }
@@ -42,6 +51,7 @@ impl Catalog {
 
     /// Applies such a difference.
     pub fn apply(&mut self, change: CatalogChange) {
+        self.index = change.index;
         if let Some(nodes) = change.nodes {
             self.nodes = nodes;
         }
@@ -66,6 +76,9 @@ pub struct CatalogNode {
     pub labels: BTreeMap<String, String>,
     /// Whether managers do not consider it down.
     pub is_up: bool,
+    /// The highest version of the objects that it is made from; 0 from managers before 0.10.0.
+    #[serde(default)]
+    pub version: u64,
 }
 
 /// An address and port at which a service answers.
@@ -89,6 +102,9 @@ pub struct CatalogInstance {
     pub meta: BTreeMap<String, String>,
     /// Whether it takes new connections. Consul calls the opposite `critical`.
     pub is_passing: bool,
+    /// The highest version of the objects that it is made from; 0 from managers before 0.10.0.
+    #[serde(default)]
+    pub version: u64,
 }
 
 /// The choice of addresses in a [`Catalog`].

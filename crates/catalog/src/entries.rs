@@ -106,8 +106,8 @@ impl Builder {
             return true;
         };
         let dial = match self.source {
-            Source::Node => Dial::Published,
-            Source::Network(_) => Dial::Target,
+            Source::Node if !is_on_host(service) => Dial::Published,
+            Source::Node | Source::Network(_) => Dial::Target,
         };
         let (name, mut labels) = (
             service.spec.name.to_string(),
@@ -208,9 +208,20 @@ fn nodes(state: &State) -> Nodes {
             address: node.status.address,
             labels,
             is_up: node.status.state != NodeState::Down,
+            version: node.meta.version,
         }
     };
     known.iter().map(|it| (it.id, entry(it))).collect()
+}
+
+fn is_on_host(service: &Service) -> bool {
+    service
+        .spec
+        .task
+        .process
+        .container
+        .as_ref()
+        .is_some_and(|it| it.host_access.has_host_network)
 }
 
 /// The published ports, but for those that only admit clients on loopback.
@@ -260,9 +271,11 @@ fn places<'a>(
                 address,
                 meta,
                 is_healthy: false,
+                version: service.meta.version,
             }
         });
         place.is_healthy |= serves(task);
+        place.version = place.version.max(task.meta.version);
     }
     places.into_values().collect()
 }
@@ -294,6 +307,7 @@ fn of_containers(state: &State, nodes: &Nodes) -> BTreeMap<String, (String, Vec<
                 address: node.address,
                 meta: BTreeMap::from([("container".to_owned(), container.id.container_id())]),
                 is_healthy: container.is_healthy,
+                version: reported.map_or(0, |it| it.meta.version),
             };
             let (name, offers) = (&container.name, container_offers(container));
             for listing in listings(name, &container.labels, offers, Dial::Published) {
@@ -326,6 +340,7 @@ struct Place<'a> {
     address: IpAddr,
     meta: BTreeMap<String, String>,
     is_healthy: bool,
+    version: u64,
 }
 
 impl Place<'_> {
@@ -342,6 +357,7 @@ impl Place<'_> {
             tags: listing.tags.clone(),
             meta: self.meta.clone(),
             is_passing: self.is_healthy && self.node.is_up,
+            version: self.version.max(self.node.version),
         }
     }
 }

@@ -156,6 +156,14 @@ impl Manager {
         self.log.contacts.silence(member)
     }
 
+    /// This manager's state with its log index.
+    #[must_use]
+    pub fn indexed_state(&self) -> (u64, State) {
+        let committed = self.log.state();
+        let committed = committed.borrow();
+        (committed.index, committed.state.clone())
+    }
+
     /// Log index of this manager's state.
     #[must_use]
     pub fn index(&self) -> u64 {

@@ -130,7 +130,11 @@ fn a_task_is_critical_before_it_stops(lab: &Lab, api: &Api) -> Result<()> {
     let mut reader = api.send("GET", &before.next(path)?, "")?;
     let begin = Instant::now();
     lab.netctl("n1", &["service", "scale", "--detach", "edge=0"])?;
-    let next = reader.receive()?;
+    let mut next = reader.receive()?;
+    // The service changes before its task does.
+    if statuses(&next.body) == ["passing"] {
+        next = api.get(&next.next(path)?)?;
+    }
     ensure!(
         statuses(&next.body) == ["critical"] && next.index > before.index,
         "{next:?}"
@@ -220,7 +224,7 @@ fn changes_of_membership_never_empty_it(lab: &mut Lab, manager: &Api, worker: &A
     lab.spawn("n1")?;
     let first = manager.until(WEB, |_| true)?;
     ensure!(
-        first.body[0].is_object() && first.index > before.index,
+        first.body[0].is_object() && first.index >= before.index,
         "{first:?}"
     );
     tag(lab, "restarted")?;

@@ -7,7 +7,8 @@ use api::{Catalog, CatalogNode};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::query::{Filter, Question, Resource, compile};
+use super::expression::Expression;
+use super::query::{Filter, Question, Resource};
 use super::view::{Entry, Service, View};
 use super::wire::{self, NodeServices, Row};
 
@@ -21,8 +22,6 @@ pub struct Answer {
     pub index: u64,
     /// JSON; `None` for the status 404.
     pub body: Option<Arc<[u8]>>,
-    /// The indexes of the parts of the view from which the body was made.
-    sources: [u64; 2],
 }
 
 impl Answer {
@@ -30,27 +29,41 @@ impl Answer {
     #[must_use]
     pub fn new(view: &View, question: &Question) -> Self {
         let filter = &question.filter;
+        let expression = filter
+            .expression
+            .as_ref()
+            .and_then(|it| Expression::parse(it).ok());
+        let selection = Selection {
+            view,
+            filter,
+            expression: expression.as_ref(),
+        };
         Self {
-            index: view.index,
-            body: Selection { view, filter }.render(&question.resource),
-            sources: sources(view, &question.resource),
+            index: index(view, &question.resource),
+            body: selection.render(&question.resource),
         }
     }
 
-    /// Catches up with the view; returns whether the body, and with it the index, has changed.
+    /// Catches up with the view; returns whether the index has changed.
     pub fn refresh(&mut self, view: &View, question: &Question) -> bool {
-        if self.sources == sources(view, &question.resource) {
-            return false;
-        }
-        let next = Self::new(view, question);
-        let is_changed = next.body != self.body;
+        let is_changed = self.index != index(view, &question.resource);
         if is_changed {
-            *self = next;
-        } else {
-            self.sources = next.sources;
+            *self = Self::new(view, question);
         }
         is_changed
     }
+}
+
+/// The answer of `agent/members`.
+#[must_use]
+pub fn members(catalog: &Catalog, datacenter: &str) -> Value {
+    const ALIVE: u8 = 1;
+    const FAILED: u8 = 4;
+    let member = |it: &CatalogNode| {
+        let status = if it.is_up { ALIVE } else { FAILED };
+        json!({"Name": it.name, "Addr": it.address, "Status": status, "Tags": {"dc": datacenter, "id": it.id}})
+    };
+    catalog.nodes.iter().map(member).collect()
 }
 
 /// The answer of `agent/self` on the node with this identifier; `None` while the catalog lacks it.
@@ -64,17 +77,23 @@ pub fn agent(catalog: &Catalog, node: &str, datacenter: &str) -> Option<Value> {
     }))
 }
 
-fn sources(view: &View, resource: &Resource) -> [u64; 2] {
-    let services = match resource {
-        Resource::Service(name) | Resource::Health(name) | Resource::ServiceChecks(name) => {
-            view.services.get(name).map_or(0, |it| it.index)
-        }
-        Resource::Nodes | Resource::Key => 0,
-        Resource::Services | Resource::Node(_) | Resource::NodeChecks(_) | Resource::Checks(_) => {
-            view.index
-        }
-    };
-    [view.nodes_index, services]
+/// It does not depend on filters or on earlier bodies, which differ between nodes.
+fn index(view: &View, resource: &Resource) -> u64 {
+    match resource {
+        Resource::Service(name) | Resource::Health(name) | Resource::ServiceChecks(name) => view
+            .services
+            .get(name)
+            .map_or(view.removal_index, |it| it.index),
+        Resource::Nodes => view.nodes_index,
+        Resource::Key => 1,
+        Resource::Services
+        | Resource::Node(_)
+        | Resource::NodeServices(_)
+        | Resource::NodeChecks(_)
+        | Resource::AgentServices(_)
+        | Resource::AgentChecks(_)
+        | Resource::Checks(_) => view.index,
+    }
 }
 
 /// The entries that pass a filter.
@@ -82,26 +101,36 @@ fn sources(view: &View, resource: &Resource) -> [u64; 2] {
 struct Selection<'a> {
     view: &'a View,
     filter: &'a Filter,
+    expression: Option<&'a Expression>,
 }
 
 impl<'a> Selection<'a> {
     fn render(self, resource: &Resource) -> Option<Arc<[u8]>> {
         let (view, datacenter) = (self.view, &self.view.datacenter);
-        let named = |name: &String| self.rows(view.services.get(name));
+        let named =
+            |name: &String| self.nearest_first(self.rows(view.services.get(name)), |it| it.node);
         Some(match resource {
             Resource::Services => self.json(&self.tags()),
             Resource::Service(name) => self.list(named(name).map(Row::flat)),
             Resource::Health(name) => self.list(named(name).map(Row::health)),
             Resource::ServiceChecks(name) => self.list(named(name).map(Row::check)),
-            Resource::Nodes => self.list(self.nodes().map(|it| wire::node(it, datacenter))),
-            Resource::Node(name) => self.json(&view.node(name).map(|node| {
-                let rows = self.rows_on(name);
-                let services = rows.map(|it| (it.instance.value.id.as_str(), it.service()));
-                NodeServices {
-                    node: wire::node(node, datacenter),
-                    services: services.collect(),
-                }
-            })),
+            Resource::Nodes => self.list(
+                self.nearest_first(self.nodes(), |it| *it)
+                    .map(|it| wire::node(it, datacenter)),
+            ),
+            Resource::Node(name) => self.json(&self.with_node(name, self.services_on(name))),
+            Resource::NodeServices(name) => self
+                .json(&self.with_node(name, Vec::from_iter(self.services_on(name).into_values()))),
+            Resource::AgentServices(name) => self.json(&self.services_on(name)),
+            Resource::AgentChecks(name) => {
+                let checks = self
+                    .rows_on(name)
+                    .map(Row::check)
+                    .filter(|it| self.passes(it));
+                self.json(&BTreeMap::from_iter(
+                    checks.map(|it| (it.check_id.clone(), it)),
+                ))
+            }
             Resource::NodeChecks(name) => {
                 let own = view.node(name).map(wire::node_check).into_iter();
                 self.list(own.chain(self.rows_on(name).map(Row::check)))
@@ -115,14 +144,40 @@ impl<'a> Selection<'a> {
         })
     }
 
+    fn passes(self, object: &impl Serialize) -> bool {
+        self.expression.is_none_or(|it| it.matches(&json!(object)))
+    }
+
+    /// Round-trip times are unknown here, so only the node in `near` itself is near.
+    fn nearest_first<T>(
+        self,
+        all: impl Iterator<Item = T>,
+        node: fn(&T) -> &'a Entry<CatalogNode>,
+    ) -> std::vec::IntoIter<T> {
+        let mut all = Vec::from_iter(all);
+        all.sort_by_key(|it| !node(it).value.name.eq_ignore_ascii_case(&self.filter.near));
+        all.into_iter()
+    }
+
+    fn with_node<T>(self, name: &str, services: T) -> Option<NodeServices<'a, T>> {
+        Some(NodeServices {
+            node: wire::node(self.view.node(name)?, &self.view.datacenter),
+            services,
+        })
+    }
+
+    fn services_on(self, node: &str) -> BTreeMap<&'a str, wire::Service<'a>> {
+        let all = self
+            .rows_on(node)
+            .map(|it| (it.instance.value.id.as_str(), it.service()));
+        all.filter(|(_, it)| self.passes(it)).collect()
+    }
+
     /// The tags of each service.
     fn tags(self) -> BTreeMap<&'a str, BTreeSet<&'a String>> {
-        let names = self.filter.names.as_deref().and_then(compile);
-        let services = self.view.services.values();
-        let services =
-            services.filter(|it| names.as_ref().is_none_or(|names| names.is_match(&it.name)));
+        let rows = self.rows(self.view.services.values());
         let mut all = BTreeMap::<_, BTreeSet<_>>::new();
-        for Row { name, instance, .. } in services.flat_map(|it| self.rows([it])) {
+        for Row { name, instance, .. } in rows.filter(|it| self.passes(&it.flat())) {
             all.entry(name).or_default().extend(&instance.value.tags);
         }
         all
@@ -167,7 +222,7 @@ impl<'a> Selection<'a> {
     }
 
     fn list(self, all: impl Iterator<Item: Serialize>) -> Arc<[u8]> {
-        self.json(&all.collect::<Vec<_>>())
+        self.json(&all.filter(|it| self.passes(it)).collect::<Vec<_>>())
     }
 
     fn json(self, value: &impl Serialize) -> Arc<[u8]> {

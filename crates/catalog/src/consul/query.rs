@@ -3,22 +3,23 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use regex::{Regex, RegexBuilder};
+use serde_json::{Value, json};
+
+use super::expression::{BadExpression, Expression};
+use super::wire;
 
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
 const MAX_WAIT: Duration = Duration::from_secs(600);
 /// Limits of path and parameters, which are kept with each answer.
 const MAX_PARAMETERS: usize = 32;
 const MAX_BYTES: usize = 2048;
-/// Maximum size of a compiled filter in bytes.
-const MAX_REGEX: usize = 256 << 10;
 
 /// A GET request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     /// The thing asked for.
     pub subject: Subject,
-    /// The request waits while its answer has this index.
+    /// The request waits while its answer's index is not above this.
     pub index: Option<u64>,
     /// The longest time for that.
     pub wait: Duration,
@@ -35,6 +36,12 @@ pub enum Subject {
     Datacenters,
     /// `status/leader`.
     Leader,
+    /// `status/peers`.
+    Peers,
+    /// `agent/members`.
+    Members,
+    /// `agent/services` or `agent/checks`, which have no index.
+    Local(Question),
     /// A resource that has an index.
     Indexed(Question),
 }
@@ -53,6 +60,9 @@ pub(super) enum Resource {
     Health(String),
     Nodes,
     Node(String),
+    NodeServices(String),
+    AgentServices(String),
+    AgentChecks(String),
     ServiceChecks(String),
     NodeChecks(String),
     /// The checks with a status, or all for `any`.
@@ -66,8 +76,10 @@ pub(super) struct Filter {
     pub(super) tags: BTreeSet<String>,
     pub(super) node_meta: BTreeSet<(String, String)>,
     pub(super) is_passing: bool,
-    /// A valid regular expression for names of services.
-    pub(super) names: Option<String>,
+    /// A valid [`Expression`].
+    pub(super) expression: Option<String>,
+    /// The node whose entries come first.
+    pub(super) near: String,
     pub(super) is_pretty: bool,
 }
 
@@ -96,6 +108,9 @@ pub enum BadQuery {
         /// The valid values.
         expected: &'static str,
     },
+    /// `filter` is malformed.
+    #[error("invalid filter: {0}")]
+    Filter(#[from] BadExpression),
     /// `stale` and `consistent` exclude each other.
     #[error("cannot specify ?stale with ?consistent")]
     Consistency,
@@ -114,6 +129,7 @@ impl BadQuery {
             | Self::TooLong
             | Self::Parameter(_)
             | Self::Value { .. }
+            | Self::Filter(_)
             | Self::Consistency => 400,
             Self::Datacenter => 500,
         }
@@ -121,14 +137,14 @@ impl BadQuery {
 }
 
 impl Query {
-    /// Reads a path and its decoded parameters.
+    /// Reads the decoded path and parameters of a request to `node`.
     ///
     /// # Errors
     /// See [`BadQuery`].
     pub fn parse(
         path: &str,
         parameters: &[(String, String)],
-        datacenter: &str,
+        (datacenter, node): (&str, &str),
     ) -> Result<Self, BadQuery> {
         let sizes = parameters
             .iter()
@@ -137,12 +153,17 @@ impl Query {
             return Err(BadQuery::TooLong);
         }
         let mut query = Self {
-            subject: subject(path)?,
+            subject: subject(path, node)?,
             index: None,
             wait: DEFAULT_WAIT,
             is_consistent: false,
         };
         for (name, value) in parameters {
+            let value = if name == "near" && value == "_agent" {
+                node
+            } else {
+                value
+            };
             query.apply(name, value, datacenter)?;
         }
         if query.is_consistent && parameters.iter().any(|(name, _)| name == "stale") {
@@ -154,8 +175,8 @@ impl Query {
     fn apply(&mut self, name: &str, value: &str, datacenter: &str) -> Result<(), BadQuery> {
         match (name, value, &mut self.subject) {
             // Every answer comes from a copy on this node. The server checks the token.
-            ("stale" | "cached" | "token", ..)
-            | ("index" | "wait" | "dc" | "filter" | "near" | "peer", "", _)
+            ("stale" | "max_stale" | "cached" | "merge-central-config" | "token", ..)
+            | ("index" | "wait" | "dc" | "filter" | "near" | "peer" | "segment", "", _)
             | ("ns" | "partition", "" | "default", _) => {}
             ("consistent", ..) => self.is_consistent = true,
             ("dc", ..) if value.eq_ignore_ascii_case(datacenter) => {}
@@ -170,7 +191,9 @@ impl Query {
                     self.wait = wait.min(MAX_WAIT);
                 }
             }
-            (_, _, Subject::Indexed(question)) => question.apply(name, value)?,
+            (_, _, Subject::Indexed(question) | Subject::Local(question)) => {
+                question.apply(name, value)?
+            }
             ("pretty", ..) => {}
             _ => return Err(BadQuery::Parameter(name.to_owned())),
         }
@@ -200,20 +223,39 @@ impl Question {
                 let (key, value) = value.split_once(':').unwrap_or((value, ""));
                 filter.node_meta.insert((key.to_owned(), value.to_owned()));
             }
-            ("filter", Services) if filter.names.is_none() => {
-                let expected = "ServiceName matches \"REGULAR EXPRESSION\"";
-                filter.names = Some(pattern(value).ok_or_else(|| invalid(name, expected))?);
+            ("filter", _) if filter.expression.is_none() => {
+                Expression::parse(value)?.check(&self.resource.example())?;
+                filter.expression = Some(value.to_owned());
             }
+            ("near", _) => value.clone_into(&mut filter.near),
+            // Consul ignores them here, too.
+            ("tag" | "passing" | "node-meta", _) => {}
             _ => return Err(BadQuery::Parameter(name.to_owned())),
         }
         Ok(())
     }
 }
 
-fn subject(path: &str) -> Result<Subject, BadQuery> {
+fn subject(path: &str, node: &str) -> Result<Subject, BadQuery> {
     let path = path.strip_prefix("/v1/").ok_or(BadQuery::Path)?;
     let parts: Vec<_> = path.splitn(3, '/').collect();
+    let question = |resource| Question {
+        resource,
+        filter: Filter::default(),
+    };
     let resource = match parts[..] {
+        ["agent", "members"] => return Ok(Subject::Members),
+        ["agent", "services"] => {
+            return Ok(Subject::Local(question(Resource::AgentServices(
+                node.to_owned(),
+            ))));
+        }
+        ["agent", "checks"] => {
+            return Ok(Subject::Local(question(Resource::AgentChecks(
+                node.to_owned(),
+            ))));
+        }
+        ["status", "peers"] => return Ok(Subject::Peers),
         ["agent", "self"] => return Ok(Subject::Agent),
         ["catalog", "datacenters"] => return Ok(Subject::Datacenters),
         ["status", "leader"] => return Ok(Subject::Leader),
@@ -224,6 +266,7 @@ fn subject(path: &str) -> Result<Subject, BadQuery> {
             let resource = match (area, kind) {
                 ("catalog", "service") => Resource::Service,
                 ("catalog", "node") => Resource::Node,
+                ("catalog", "node-services") => Resource::NodeServices,
                 ("health", "service") => Resource::Health,
                 ("health", "checks") => Resource::ServiceChecks,
                 ("health", "node") => Resource::NodeChecks,
@@ -237,26 +280,24 @@ fn subject(path: &str) -> Result<Subject, BadQuery> {
         }
         _ => return Err(BadQuery::Path),
     };
-    let filter = Filter::default();
-    Ok(Subject::Indexed(Question { resource, filter }))
+    Ok(Subject::Indexed(question(resource)))
 }
 
-/// The regular expression in `ServiceName matches "…"`, the only filter that HAProxy's Data Plane API sends.
-fn pattern(filter: &str) -> Option<String> {
-    let rest = filter.trim().strip_prefix("ServiceName ")?.trim_start();
-    let quoted = rest.strip_prefix("matches ")?.trim_start();
-    let pattern = match quoted.strip_prefix('`').and_then(|it| it.strip_suffix('`')) {
-        Some(raw) if !raw.contains('`') => raw.to_owned(),
-        _ => serde_json::from_str(quoted).ok()?,
-    };
-    compile(&pattern).map(|_| pattern)
-}
-
-pub(super) fn compile(pattern: &str) -> Option<Regex> {
-    RegexBuilder::new(pattern)
-        .size_limit(MAX_REGEX)
-        .build()
-        .ok()
+impl Resource {
+    /// An object of the kind that its `filter` selects from.
+    fn example(&self) -> Value {
+        wire::with_example(|row| match self {
+            Self::Services | Self::Service(_) => json!(row.flat()),
+            Self::Health(_) => json!(row.health()),
+            Self::Nodes => json!(wire::node(row.node, "")),
+            Self::Node(_) | Self::NodeServices(_) | Self::AgentServices(_) => json!(row.service()),
+            Self::ServiceChecks(_)
+            | Self::NodeChecks(_)
+            | Self::AgentChecks(_)
+            | Self::Checks(_) => json!(row.check()),
+            Self::Key => Value::Null,
+        })
+    }
 }
 
 fn invalid(name: &str, expected: &'static str) -> BadQuery {

@@ -58,7 +58,7 @@ fn fabio_finds_routes_in_checks_and_waits_for_keys() {
     let mut answer = Answer::new(&view, &key);
     view.update(&Catalog::default(), NOW + 1);
     assert!(!answer.refresh(&view, &key));
-    assert_eq!((answer.index, answer.body), (NOW, None));
+    assert_eq!((answer.index, answer.body), (1, None));
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn haproxy_filters_names_and_finds_checks() {
 }
 
 #[test]
-fn an_index_rises_with_its_own_answer_only_even_if_the_clock_goes_back() {
+fn with_earlier_managers_indexes_rise_even_if_the_clock_goes_back() {
     let mut catalog = catalog();
     let mut view = view(&catalog);
     let targets = [
@@ -98,11 +98,78 @@ fn an_index_rises_with_its_own_answer_only_even_if_the_clock_goes_back() {
     };
     // No check has the port, but Traefik must see a change of one.
     catalog.services.get_mut("web").unwrap()[0].port = 81;
-    assert_eq!(indexes(&catalog, NOW + 10), [10, 0, 10, 0]);
+    assert_eq!(indexes(&catalog, NOW + 10), [10, 0, 10, 10]);
     catalog.nodes[1].is_up = false;
-    assert_eq!(indexes(&catalog, NOW - 500), [11, 0, 11, 0]);
+    assert_eq!(indexes(&catalog, NOW - 500), [11; 4]);
     catalog.services.insert("db".to_owned(), Vec::new());
     assert_eq!(indexes(&catalog, NOW + 20), [11, 20, 20, 20]);
+}
+
+#[test]
+fn nodes_answer_alike_whenever_they_have_started() {
+    let mut catalog = Catalog {
+        index: 5,
+        ..catalog()
+    };
+    catalog.nodes.iter_mut().for_each(|it| it.version = 2);
+    let mut early = view(&catalog);
+    (
+        catalog.index,
+        catalog.services.get_mut("db").unwrap()[0].version,
+    ) = (9, 8);
+    early.update(&catalog, 0);
+    assert_eq!(
+        get(&early, "health/service/db"),
+        get(&view(&catalog), "health/service/db")
+    );
+    let mut indexes = |catalog: &Catalog, index| {
+        early.update(
+            &Catalog {
+                index,
+                ..catalog.clone()
+            },
+            0,
+        );
+        ["service/web", "service/db", "services"]
+            .map(|it| Answer::new(&early, &question(&format!("catalog/{it}"))).index)
+    };
+    assert_eq!(indexes(&catalog, 9), [5, 9, 9]);
+    catalog.services.remove("db");
+    assert_eq!(indexes(&catalog, 12), [5, 12, 12]);
+    assert_eq!(indexes(&catalog, 3), [3; 3], "after a restore");
+}
+
+#[test]
+fn filters_select_and_near_sorts() {
+    let view = view(&catalog());
+    for (parameter, expected) in [
+        ("near=_agent", "n2 n1"),
+        (
+            r#"filter="blue" in Service.Tags and Node.Meta["rack"]!=1"#,
+            "n2",
+        ),
+        ("filter=Checks.Status != passing", "n2"),
+        ("filter=not Checks.Status == critical", "n1"),
+        (
+            "filter=Node.Node == n1 or Service.Port == 81 and Node.Node == n2",
+            "n1",
+        ),
+        (
+            "filter=(Node.Node == n1 or Service.Port == 81) and Node.Node == n2",
+            "",
+        ),
+        (
+            "filter=Node.Meta.zone != b and Service.Meta is empty and Service.Kind == ``",
+            "n1 n2",
+        ),
+    ] {
+        let found = get(&view, &format!("health/service/web?{parameter}"));
+        assert_eq!(
+            column(&found, "/Node/Node").join(" "),
+            expected,
+            "{parameter}"
+        );
+    }
 }
 
 #[test]
@@ -129,11 +196,12 @@ fn input_that_would_have_no_effect_is_refused() {
         ("health/service/web?wait=5", 400),
         ("health/service/web?passing=foo", 400),
         ("health/service/web?stale=&consistent=", 400),
-        ("health/service/web?near=_agent", 400),
         ("health/service/web?ns=team", 400),
-        ("health/service/web?filter=Service.Port == 80", 400),
+        ("health/service/web?filter=Service.Prot == 80", 400),
+        ("health/service/web?filter=Service.Tags == a", 400),
+        ("health/service/web?filter=Service.Port == a", 400),
+        (&format!("catalog/nodes?filter={}", "(".repeat(2000)), 400),
         ("health/service/", 400),
-        ("catalog/service/web?passing=1", 400),
         ("catalog/services?filter=ServiceName matches \"(\"", 400),
         (
             "catalog/services?filter=ServiceName matches \"a\" or true",
@@ -145,7 +213,6 @@ fn input_that_would_have_no_effect_is_refused() {
         ),
         ("agent/self?tag=a", 400),
         ("catalog/services?dc=other", 500),
-        ("agent/services", 404),
         ("health/connect/web", 404),
     ] {
         assert_eq!(parse(target).unwrap_err().status(), status, "{target}");
@@ -161,6 +228,7 @@ fn input_that_would_have_no_effect_is_refused() {
 /// `db` on n1, and `web` on both nodes, critical on n2.
 fn catalog() -> Catalog {
     let node = |number: u8| CatalogNode {
+        version: 0,
         id: format!("id{number}"),
         name: format!("n{number}"),
         address: [192, 0, 2, number].into(),
@@ -168,6 +236,7 @@ fn catalog() -> Catalog {
         is_up: true,
     };
     let instance = |name: &str, number: u8, tags: &[&str]| CatalogInstance {
+        version: 0,
         id: format!("{name}:n{number}"),
         node: format!("n{number}"),
         address: [192, 0, 2, number].into(),
@@ -179,6 +248,7 @@ fn catalog() -> Catalog {
     };
     let web = [1, 2].map(|it| instance("web", it, &["blue", "urlprefix-/"]));
     Catalog {
+        index: 0,
         nodes: vec![node(1), node(2)],
         services: FromIterator::from_iter([
             ("db".to_owned(), vec![instance("db", 1, &[])]),
@@ -197,7 +267,7 @@ fn parse(target: &str) -> Result<Query, BadQuery> {
     let (path, rest) = target.split_once('?').unwrap_or((target, ""));
     let pairs = rest.split('&').filter_map(|it| it.split_once('='));
     let pairs: Vec<_> = pairs.map(|(a, b)| (a.to_owned(), b.to_owned())).collect();
-    Query::parse(&format!("/v1/{path}"), &pairs, "dc1")
+    Query::parse(&format!("/v1/{path}"), &pairs, ("dc1", "n2"))
 }
 
 fn question(target: &str) -> Question {

@@ -1,4 +1,4 @@
-//! The catalog, with the index at which each entry was created and last changed.
+//! The catalog, with the index at which each part has last changed.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -16,6 +16,8 @@ pub struct View {
     pub(super) nodes: BTreeMap<String, Entry<CatalogNode>>,
     /// The index of the last change of `nodes`.
     pub(super) nodes_index: u64,
+    /// The index of all absent services: that of the last removal.
+    pub(super) removal_index: u64,
     /// Only services that have instances, as in Consul.
     pub(super) services: BTreeMap<String, Service>,
     /// The services of the last catalog.
@@ -36,7 +38,7 @@ pub(super) struct Entry<T> {
     pub(super) indexes: Indexes,
 }
 
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Indexes {
     create_index: u64,
@@ -52,23 +54,41 @@ impl View {
             index: 0,
             nodes: BTreeMap::new(),
             nodes_index: 0,
+            removal_index: 0,
             services: BTreeMap::new(),
             last: OrdMap::new(),
         }
     }
 
-    /// Takes the next catalog. Indexes follow the time since 1970, so that they go on rising after a restart.
+    /// Takes the next catalog. One without an index gets the time since 1970, which goes on rising after a restart.
     pub fn update(&mut self, catalog: &Catalog, now_ms: u64) {
-        self.index = now_ms.max(self.index + 1);
-        let index = self.index;
+        let index = if catalog.index == 0 {
+            now_ms.max(self.index + 1)
+        } else {
+            catalog.index
+        };
+        // A lower one is that of another log, as after a restore.
+        if self.index == 0 || index < self.index {
+            *self = Self {
+                nodes_index: index,
+                removal_index: index,
+                ..Self::new(take(&mut self.datacenter))
+            };
+        }
+        self.index = index;
         if self.nodes.len() != catalog.nodes.len() || !catalog.nodes.iter().all(|it| self.has(it)) {
             let mut before = take(&mut self.nodes);
             for node in &catalog.nodes {
                 let key = node.name.to_ascii_lowercase();
-                let entry = Entry::next(before.remove(&key), node, index);
+                let entry = Entry::next(before.remove(&key), node, (node.version, index));
                 self.nodes.insert(key, entry);
             }
             self.nodes_index = index;
+            // Without versions, instances do not show that their node has changed.
+            self.services
+                .values_mut()
+                .filter(|_| catalog.index == 0)
+                .for_each(|it| it.index = index);
         }
         let last = std::mem::replace(&mut self.last, catalog.services.clone());
         let changed = || changes(&last, &catalog.services);
@@ -82,6 +102,9 @@ impl View {
             let key = name.to_ascii_lowercase();
             let service = Service::next(before.remove(&key), name, instances, index);
             self.services.insert(key, service);
+        }
+        if !before.is_empty() {
+            self.removal_index = index;
         }
     }
 
@@ -107,7 +130,8 @@ impl Service {
         };
         let before = before.into_iter().map(|it| (it.value.id.clone(), it));
         let mut before: BTreeMap<_, _> = before.collect();
-        let entry = |it: &CatalogInstance| Entry::next(before.remove(&it.id), it, index);
+        let entry =
+            |it: &CatalogInstance| Entry::next(before.remove(&it.id), it, (it.version, index));
         Self {
             name: name.to_owned(),
             index,
@@ -117,16 +141,16 @@ impl Service {
 }
 
 impl<T: Clone + PartialEq> Entry<T> {
-    fn next(before: Option<Self>, value: &T, index: u64) -> Self {
-        let create_index = match before {
-            Some(it) if it.value == *value => return it,
-            Some(it) => it.indexes.create_index,
-            None => index,
-        };
+    fn next(before: Option<Self>, value: &T, (version, index): (u64, u64)) -> Self {
+        if let Some(it) = before.filter(|it| it.value == *value) {
+            return it;
+        }
+        // Managers do not keep the index of a creation, and all nodes must answer alike.
+        let index = if version == 0 { index } else { version };
         Self {
             value: value.clone(),
             indexes: Indexes {
-                create_index,
+                create_index: index,
                 modify_index: index,
             },
         }

@@ -63,7 +63,7 @@ struct Weights {
 pub(super) struct Check<'a> {
     node: &'a str,
     #[serde(rename = "CheckID")]
-    check_id: String,
+    pub(super) check_id: String,
     name: &'static str,
     pub(super) status: &'static str,
     notes: &'static str,
@@ -113,12 +113,12 @@ pub(super) struct Flat<'a> {
     indexes: Indexes,
 }
 
-/// The answer of `catalog/node/NAME`.
+/// The answer of `catalog/node/NAME` and `catalog/node-services/NAME`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct NodeServices<'a> {
+pub(super) struct NodeServices<'a, T> {
     pub(super) node: Node<'a>,
-    pub(super) services: BTreeMap<&'a str, Service<'a>>,
+    pub(super) services: T,
 }
 
 /// An instance with all that its objects show.
@@ -220,6 +220,42 @@ pub(super) fn node_check(entry: &Entry<CatalogNode>) -> Check<'_> {
         kind: "",
         indexes: entry.indexes,
     }
+}
+
+/// Calls `read` with a row whose objects have all fields.
+pub(super) fn with_example<T>(read: impl FnOnce(Row<'_>) -> T) -> T {
+    let (address, indexes) = (IpAddr::from([0; 4]), Indexes::default());
+    let node = CatalogNode {
+        id: String::new(),
+        name: String::new(),
+        address,
+        labels: Meta::new(),
+        is_up: true,
+        version: 0,
+    };
+    let instance = CatalogInstance {
+        id: String::new(),
+        node: String::new(),
+        address,
+        port: 0,
+        protocol: api::Protocol::Tcp,
+        tags: Vec::new(),
+        meta: Meta::new(),
+        is_passing: true,
+        version: 0,
+    };
+    read(Row {
+        name: "",
+        instance: &Entry {
+            value: instance,
+            indexes,
+        },
+        node: &Entry {
+            value: node,
+            indexes,
+        },
+        datacenter: "",
+    })
 }
 
 const fn status(is_passing: bool) -> &'static str {

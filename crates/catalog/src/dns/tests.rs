@@ -199,6 +199,7 @@ fn settings_are_names() {
 
 fn catalog() -> Catalog {
     let node = |number| CatalogNode {
+        version: 0,
         id: format!("id{number}"),
         name: format!("n{number}"),
         address: [192, 0, 2, number].into(),
@@ -226,6 +227,7 @@ fn catalog() -> Catalog {
         ("idle", Vec::new()),
     ];
     Catalog {
+        index: 0,
         nodes: [1, 2, 3].map(node).into(),
         services: services
             .map(|(name, all)| (name.to_owned(), all))
@@ -236,6 +238,7 @@ fn catalog() -> Catalog {
 
 fn instance(node: &str, address: &str) -> CatalogInstance {
     CatalogInstance {
+        version: 0,
         id: address.to_owned(),
         node: node.to_owned(),
         address: address.parse().unwrap(),

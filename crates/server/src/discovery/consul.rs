@@ -12,8 +12,9 @@ use axum::http::header::{ALLOW, CONTENT_TYPE};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use catalog::consul::{Answer, BadQuery, Query, Question, Subject, agent};
+use catalog::consul::{Answer, BadQuery, Query, Question, Subject, agent, members};
 use membership::Membership;
+use percent_encoding::percent_decode_str;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
@@ -26,6 +27,8 @@ use answers::{Answers, Unanswered};
 
 /// Maximum number of requests that wait for a change.
 const MAX_WAITING: usize = 4096;
+/// The longest wait for an index beyond this node's. The node may lag behind, or the index is of another log, as before a restore.
+const UNKNOWN_INDEX_WAIT: Duration = Duration::from_secs(5);
 
 /// Settings of the listener.
 #[derive(Clone, Debug)]
@@ -90,12 +93,20 @@ enum Failure {
 
 impl Api {
     async fn respond(&self, request: &Parts) -> Result<Response, Failure> {
-        self.gate.admit(&request.headers, &request.uri).await?;
+        // As in Consul: clients send no token when they test the connection.
+        if request.uri.path() != "/v1/status/leader" {
+            self.gate.admit(&request.headers, &request.uri).await?;
+        }
         if ![Method::GET, Method::HEAD].contains(&request.method) {
             return Err(Failure::Write);
         }
         let parameters = extract::Query::<Vec<(String, String)>>::try_from_uri(&request.uri)?;
-        let query = Query::parse(request.uri.path(), &parameters, &self.settings.datacenter)?;
+        let path = percent_decode_str(request.uri.path()).decode_utf8_lossy();
+        let (datacenter, node) = (
+            &self.settings.datacenter,
+            self.node.state.borrow().node.clone(),
+        );
+        let query = Query::parse(&path, &parameters, (datacenter, node.as_str()))?;
         if query.is_consistent && self.silence().is_some() {
             return Err(Failure::NoLeader);
         }
@@ -103,6 +114,14 @@ impl Api {
             Subject::Agent => Json(self.agent().ok_or(Unanswered::NotLoaded)?).into_response(),
             Subject::Datacenters => Json([&self.settings.datacenter]).into_response(),
             Subject::Leader => Json(self.leader().unwrap_or_default()).into_response(),
+            Subject::Peers => Json(self.managers()).into_response(),
+            Subject::Members => {
+                let catalog = self.catalog.borrow().clone().ok_or(Unanswered::NotLoaded)?;
+                Json(members(&catalog, datacenter)).into_response()
+            }
+            Subject::Local(question) => {
+                body(self.answers.ask(question.clone()).await?.borrow().clone())
+            }
             Subject::Indexed(question) => {
                 let answer = self.answer(question, &query, request).await?;
                 indexed(answer, self.silence())
@@ -110,7 +129,7 @@ impl Api {
         })
     }
 
-    /// Waits only for an equal index: one from another node or an earlier netd says nothing about this answer.
+    /// Waits while the answer's index is not above the client's, which may be from any node.
     async fn answer(
         &self,
         question: &Question,
@@ -118,12 +137,22 @@ impl Api {
         request: &Parts,
     ) -> Result<Answer, Failure> {
         let mut answer = self.answers.ask(question.clone()).await?;
-        if query.index == Some(answer.borrow_and_update().index) {
+        let first = answer.borrow().index;
+        if let Some(index) = query.index.filter(|it| *it >= first) {
             let _place = self.waiting.try_acquire().map_err(|_| Failure::Crowded)?;
             // Clients that have begun together do not return together.
-            let wait = query.wait.mul_f64(1.0 + fastrand::f64() / 16.0);
+            let mut wait = query.wait.mul_f64(1.0 + fastrand::f64() / 16.0);
+            if index > first.max(self.log_index()) {
+                wait = wait.min(UNKNOWN_INDEX_WAIT);
+            }
+            let change = async {
+                answer
+                    .wait_for(|it| !(first..=index).contains(&it.index))
+                    .await
+                    .map(drop)
+            };
             tokio::select! {
-                changed = answer.changed() => changed.map_err(|_| Unanswered::NotLoaded)?,
+                changed = change => changed.map_err(|_| Unanswered::NotLoaded)?,
                 () = sleep(wait) => {}
                 _ = self.gate.revoked(&request.headers, &request.uri) => {
                     self.gate.admit(&request.headers, &request.uri).await?;
@@ -131,6 +160,17 @@ impl Api {
             }
         }
         Ok(answer.borrow().clone())
+    }
+
+    /// The highest index that this node knows of.
+    fn log_index(&self) -> u64 {
+        let copied = |_| self.catalog.borrow().as_ref().map_or(0, |it| it.index);
+        self.node.manager().map_or_else(copied, |it| it.index())
+    }
+
+    fn managers(&self) -> Vec<String> {
+        let status = self.node.membership.as_ref().and_then(Membership::status);
+        status.into_iter().flat_map(|it| it.managers).collect()
     }
 
     fn agent(&self) -> Option<serde_json::Value> {
@@ -151,8 +191,7 @@ impl Api {
         if let Ok(manager) = self.node.manager() {
             return manager.leader_address();
         }
-        let status = self.node.membership.as_ref().and_then(Membership::status);
-        let first = status?.managers.into_iter().next();
+        let first = self.managers().into_iter().next();
         first.filter(|_| self.silence().is_none())
     }
 }
@@ -164,11 +203,15 @@ fn indexed(answer: Answer, silence: Option<Duration>) -> Response {
         ("x-consul-knownleader", silence.is_none().to_string()),
         ("x-consul-lastcontact", last_contact.to_string()),
     ];
+    (headers, body(answer)).into_response()
+}
+
+fn body(answer: Answer) -> Response {
     let Some(body) = answer.body else {
-        return (StatusCode::NOT_FOUND, headers).into_response();
+        return StatusCode::NOT_FOUND.into_response();
     };
     let body = Body::from(Bytes::from_owner(body));
-    (headers, [(CONTENT_TYPE, "application/json")], body).into_response()
+    ([(CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 impl IntoResponse for Failure {

@@ -200,14 +200,20 @@ impl Source {
         let mut builder = ::catalog::Builder::default();
         loop {
             self.set_contact(*leadership.borrow_and_update() != Leadership::Unknown);
-            let (index, begin) = (manager.index(), Instant::now());
-            let (state, addresses) = (manager.state(), self.addresses.clone());
+            let (index, state) = manager.indexed_state();
+            let (begin, addresses) = (Instant::now(), self.addresses.clone());
             let known = self.latest.borrow().clone();
             let mut lent = std::mem::take(&mut builder);
             let build = move || {
-                let built = lent
-                    .update(&state, &addresses)
-                    .map(|it| (known.as_deref() != Some(it)).then(|| it.clone()));
+                let built = lent.update(&state, &addresses).map(|it| {
+                    let is_new = known.is_none_or(|known| {
+                        (&known.nodes, &known.services) != (&it.nodes, &it.services)
+                    });
+                    is_new.then(|| Catalog {
+                        index,
+                        ..it.clone()
+                    })
+                });
                 (lent, built)
             };
             let built = spawn_blocking(build).await.map(|(lent, built)| {

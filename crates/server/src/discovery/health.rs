@@ -25,8 +25,9 @@ pub async fn serve(listener: TcpListener, node: ThisNode) {
 }
 
 async fn answer(node: ThisNode, gate: Gate, request: Parts) -> Response {
-    if ![Method::GET, Method::HEAD].contains(&request.method) {
-        let allowed = [(header::ALLOW, "GET, HEAD")];
+    // HAProxy's `option httpchk` sends OPTIONS.
+    if ![Method::GET, Method::HEAD, Method::OPTIONS].contains(&request.method) {
+        let allowed = [(header::ALLOW, "GET, HEAD, OPTIONS")];
         return (StatusCode::METHOD_NOT_ALLOWED, allowed).into_response();
     }
     if let Err(error) = gate.admit(&request.headers, &request.uri).await {

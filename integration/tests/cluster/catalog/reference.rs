@@ -13,6 +13,21 @@ use super::{WEB, statuses};
 const TARGETS: &[&str] = &[
     "agent/self",
     "status/leader",
+    "status/peers",
+    "agent/members",
+    "catalog/node-services/n2",
+    "catalog/service/%77eb?passing&near=_agent&max_stale=5s",
+    "catalog/services?tag=none",
+    "agent/checks",
+    "health/service/web?filter=Service.Port==8080+and+blue+in+Service.Tags",
+    "health/service/web?filter=Node.Meta.zone==b",
+    "health/service/web?filter=Node.Meta.zone!=b",
+    "health/service/web?filter=Checks.CheckID!=serfHealth",
+    "health/service/web?filter=not+(Service.Tags+is+not+empty+or+Node.Node==n1)",
+    "catalog/service/web?filter=ServiceName+not+matches+e",
+    "catalog/nodes?filter=Node+contains+2",
+    "health/checks/web?filter=Status==critical",
+    "agent/services?filter=Port==1",
     "catalog/datacenters",
     "catalog/services?stale",
     "catalog/nodes?dc=dc1",
@@ -45,6 +60,7 @@ const LEFT_OUT: &[&str] = &[
     "ServiceKind",
     "Service/TaggedAddresses",
     "web:n2/TaggedAddresses",
+    "Services/*/TaggedAddresses",
     "ServiceTaggedAddresses",
     "_ipv4",
     "consul",
@@ -97,7 +113,7 @@ pub(super) fn answers_are_like_those_of_consul(lab: &Lab, netd: &Api) -> Result<
         );
         // The rest of an agent's description is its configuration.
         ensure!(
-            missing.is_empty() || target.ends_with("self"),
+            missing.is_empty() || target.ends_with("self") || target.ends_with("members"),
             "netd lacks {missing:?} in {report}"
         );
     }

@@ -125,6 +125,7 @@ fn render(text: &str) -> Result<String, Failure> {
 
 fn catalog() -> Catalog {
     let instance = |id: &str, tags: &[&str], is_passing| CatalogInstance {
+        version: 0,
         id: id.to_owned(),
         node: "n1".to_owned(),
         address: [10, 0, 0, 1].into(),
@@ -140,6 +141,7 @@ fn catalog() -> Catalog {
         instance("c", &["v1.2"], false),
     ];
     let node = CatalogNode {
+        version: 0,
         id: "id".to_owned(),
         name: "n1".to_owned(),
         address: [192, 0, 2, 1].into(),
@@ -147,6 +149,7 @@ fn catalog() -> Catalog {
         is_up: true,
     };
     Catalog {
+        index: 0,
         nodes: vec![node],
         services: [("web".to_owned(), web), ("idle".to_owned(), Vec::new())]
             .into_iter()

@@ -92,7 +92,7 @@ struct Limits {
     bytes: usize,
 }
 
-/// Answers stay without a waiting request, so that a client that asks again finds the index that it has.
+/// Answers stay without a waiting request, so that a client that asks again costs nothing.
 struct Cache {
     view: View,
     is_loaded: bool,
@@ -146,7 +146,7 @@ impl Cache {
         Ok(answer)
     }
 
-    /// Makes room if there is none. The clients of dropped answers get the same body again, with a higher index.
+    /// Makes room if there is none.
     fn evict(&mut self) {
         if self.is_full() {
             self.answers.retain(|_, it| !it.is_closed());
@@ -191,7 +191,8 @@ mod tests {
         let mut cache = Cache::new("dc1".to_owned(), LIMITS);
         assert_eq!(cache.ask(node("a")).err(), Some(Unanswered::NotLoaded));
         cache.update(Some(&nodes(&[])), 1);
-        let [first, second, other] = ["a", "A", "b"].map(|it| cache.ask(node(it)).unwrap());
+        let [first, second, other] =
+            [node("a"), node("A"), question("service/b")].map(|it| cache.ask(it).unwrap());
         cache.update(Some(&nodes(&["a"])), 2);
         let woken = [&first, &second, &other].map(|it| it.has_changed().unwrap());
         assert_eq!(woken, [true, true, false]);
@@ -200,7 +201,7 @@ mod tests {
         // Without a waiting request it is computed when it is asked for.
         cache.update(Some(&nodes(&[])), 3);
         assert_eq!(cache.ask(node("a")).unwrap().borrow().index, 3);
-        assert_eq!(cache.ask(node("b")).unwrap().borrow().index, 1);
+        assert_eq!(cache.ask(question("service/b")).unwrap().borrow().index, 1);
         cache.update(None, 4);
         assert!(other.has_changed().is_err());
     }
@@ -223,15 +224,20 @@ mod tests {
     }
 
     fn node(name: &str) -> Question {
-        let query = Query::parse(&format!("/v1/catalog/node/{name}"), &[], "dc1");
+        question(&format!("node/{name}"))
+    }
+
+    fn question(path: &str) -> Question {
+        let query = Query::parse(&format!("/v1/catalog/{path}"), &[], ("dc1", "a"));
         let Subject::Indexed(question) = query.unwrap().subject else {
-            panic!("a node has an index");
+            panic!("{path} has no index");
         };
         question
     }
 
     fn nodes(names: &[&str]) -> Catalog {
         let node = |name: &&str| CatalogNode {
+            version: 0,
             id: (*name).to_owned(),
             name: (*name).to_owned(),
             address: [192, 0, 2, 1].into(),
