@@ -74,7 +74,7 @@ pub enum MembershipError {
     Discovery(#[from] swim::SeedsError),
     /// A name, a file or a store has no addresses.
     #[error(
-        "{list} lists no manager (managers register in a store after `netctl cluster update --discovery URL`)"
+        "{list} lists no manager (managers register in a store after `netctl cluster update --discovery URL`; Consul hides them unless netd itself has CONSUL_HTTP_TOKEN)"
     )]
     NoneListed { list: String },
     /// No address of a list is that of a live manager with the token's CA.

@@ -1,6 +1,6 @@
 //! Consul's key-value store: a key is locked by a session, and deleted with it.
 
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -19,7 +19,7 @@ pub(super) fn token() -> Option<String> {
 pub(super) async fn list(http: &Http, directory: &str) -> Result<Vec<String>, Fault> {
     let path = format!("/v1/kv{directory}/?keys");
     match http.call(Method::GET, &path, String::new()).await {
-        Err(Fault::Status(StatusCode::NOT_FOUND)) => Ok(Vec::new()),
+        Err(Fault::NoKey) => Ok(Vec::new()),
         answer => answer,
     }
 }

@@ -1,4 +1,4 @@
-//! Errors of requests to a store. They contain no text of its answers.
+//! Errors of requests to a store.
 
 use std::error::Error;
 use std::{fmt, io, iter};
@@ -37,6 +37,10 @@ pub(in crate::discovery) enum Fault {
     Token,
     #[error("HTTP status {0}")]
     Status(reqwest::StatusCode),
+    #[error("no such key")]
+    NoKey,
+    #[error("the request is refused: {0}")]
+    Refused(String),
     #[error("ZooKeeper error {0}")]
     Code(i32),
     #[error("the answer is too large, or in another protocol")]

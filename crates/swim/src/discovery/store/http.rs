@@ -56,8 +56,12 @@ impl Http {
     ) -> Result<T, Fault> {
         let request = self.client.request(method, self.origin.clone() + path);
         let mut response = request.body(body).send().await?;
-        match response.status() {
-            StatusCode::OK => {}
+        let status = response.status();
+        match status {
+            StatusCode::OK | StatusCode::BAD_REQUEST => {}
+            StatusCode::NOT_FOUND if response.headers().contains_key("x-consul-index") => {
+                return Err(Fault::NoKey);
+            }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => return Err(Fault::Denied),
             status => return Err(Fault::Status(status)),
         }
@@ -68,8 +72,25 @@ impl Http {
             }
             answer.extend_from_slice(&chunk);
         }
+        if status != StatusCode::OK {
+            return Err(reason(&answer).map_or(Fault::Status(status), Fault::Refused));
+        }
         serde_json::from_slice(&answer).map_err(|_| Fault::Malformed)
     }
+}
+
+/// The message in an error of etcd, shortened and without control characters.
+fn reason(answer: &[u8]) -> Option<String> {
+    const MAX_CHARACTERS: usize = 120;
+    let answer: serde_json::Value = serde_json::from_slice(answer).ok()?;
+    Some(
+        answer["message"]
+            .as_str()?
+            .chars()
+            .filter(|it| (' '..='~').contains(it))
+            .take(MAX_CHARACTERS)
+            .collect(),
+    )
 }
 
 fn tls(roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {

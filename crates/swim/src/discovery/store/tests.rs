@@ -41,6 +41,15 @@ async fn bad_answers_are_errors() {
         ("consul", http("200 OK", &huge), "too large"),
         ("consul", http("403 Forbidden", ""), "permission denied"),
         ("consul", http("302 Found\r\nLocation: /", ""), "status 302"),
+        ("consul", http("404 Not Found", ""), "status 404"),
+        (
+            "etcd",
+            http(
+                "400 Bad Request",
+                r#"{"message":"user \u001bname is empty"}"#,
+            ),
+            "user name is empty",
+        ),
         ("etcd", http("200 OK", "{}"), "malformed"),
         ("etcd", http("404 Not Found", ""), "status 404"),
         ("etcd", vec![greeting.clone()], "invalid HTTP"),
