@@ -2,7 +2,6 @@
 
 mod listing;
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -85,14 +84,16 @@ impl Builder {
             .into_iter()
             .filter_map(|it| state.get::<Service>(it))
         {
-            let places = LazyCell::new(|| places(state, service, &self.nodes, source));
             let listings = self.listings[&service.id].1.iter();
             for listing in
                 listings.filter(|it| self.holders.get(&it.name) == Some(&Some(service.id)))
             {
                 self.catalog.services.insert(
                     listing.name.clone(),
-                    places.iter().map(|it| it.instance(listing)).collect(),
+                    places(state, (service, listing), &self.nodes, source)
+                        .iter()
+                        .map(|it| it.instance(listing))
+                        .collect(),
                 );
             }
         }
@@ -242,7 +243,7 @@ fn offers(service: &Service) -> Vec<Offer> {
 /// The running tasks of a service, or their nodes.
 fn places<'a>(
     state: &State,
-    service: &Service,
+    (service, listing): (&Service, &Listing),
     nodes: &'a Nodes,
     source: Source,
 ) -> Vec<Place<'a>> {
@@ -255,7 +256,14 @@ fn places<'a>(
         let Some(node) = task.node.and_then(|id| nodes.get(&id)) else {
             continue;
         };
+        let mut own = service
+            .own_ports(&task.endpoint)
+            .filter(|_| source == Source::Node);
+        let port = own
+            .find(|(it, _)| (it.port.get(), it.spec.protocol) == (listing.port, listing.protocol))
+            .map(|it| it.1.get());
         let (key, address, slot) = match source {
+            Source::Node if port.is_some() => (task.id.to_string(), node.address, Some(task.slot)),
             Source::Node => (node.name.clone(), node.address, None),
             Source::Network(network) => match address(task, network) {
                 Some(address) => (task.id.to_string(), address, Some(task.slot)),
@@ -267,6 +275,7 @@ fn places<'a>(
             meta.extend(slot.map(|it| ("slot".to_owned(), it.to_string())));
             Place {
                 key: key.clone(),
+                port,
                 node,
                 address,
                 meta,
@@ -306,6 +315,7 @@ fn of_containers(state: &State, nodes: &Nodes) -> BTreeMap<String, (String, Vec<
                 node,
                 address: node.address,
                 meta: BTreeMap::from([("container".to_owned(), container.id.container_id())]),
+                port: None,
                 is_healthy: container.is_healthy,
                 version: reported.map_or(0, |it| it.meta.version),
             };
@@ -338,6 +348,8 @@ struct Place<'a> {
     key: String,
     node: &'a CatalogNode,
     address: IpAddr,
+    /// The number that a task has in place of its service's.
+    port: Option<u16>,
     meta: BTreeMap<String, String>,
     is_healthy: bool,
     version: u64,
@@ -349,12 +361,14 @@ impl Place<'_> {
             id: format!("{}:{}", listing.name, self.key),
             node: self.node.name.clone(),
             address: listing.address.unwrap_or(self.address),
-            port: listing.port,
+            port: self.port.unwrap_or(listing.port),
             protocol: match listing.protocol {
                 model::Protocol::Tcp => api::Protocol::Tcp,
                 model::Protocol::Udp => api::Protocol::Udp,
             },
-            tags: listing.tags.clone(),
+            tags: self
+                .port
+                .map_or_else(|| listing.tags.clone(), |it| listing.tags_for(it)),
             meta: self.meta.clone(),
             is_passing: self.is_healthy && self.node.is_up,
             version: self.version.max(self.node.version),

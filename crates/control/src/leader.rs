@@ -145,6 +145,9 @@ impl Leader {
         self.scheduler
             .set_unrecorded(self.reports.unrecorded_volumes(&draft));
         self.scheduler.decide(&mut draft);
+        for task in self.scheduler.take_crowded() {
+            self.allocator.give_own_ports(&mut draft, task);
+        }
         self.reaper.decide(&mut draft);
         ownership::grant(&mut draft);
         self.rest = parts::of(draft.finish()?, state.format());

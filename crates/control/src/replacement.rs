@@ -85,7 +85,13 @@ fn has_same_ports(one: &Endpoint, other: &Endpoint) -> bool {
             mode,
             ..
         } = &it.spec;
-        (it.port, *published, *target, *protocol, *mode)
+        (
+            (!it.is_per_task()).then_some(it.port),
+            *published,
+            *target,
+            *protocol,
+            *mode,
+        )
     };
     let ports = |endpoint: &Endpoint| endpoint.ports.iter().map(to_tasks).collect::<Vec<_>>();
     ports(one) == ports(other)

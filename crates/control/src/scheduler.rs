@@ -6,6 +6,7 @@
 mod constraint;
 mod failures;
 mod fit;
+mod host_ports;
 mod node_info;
 mod predecessors;
 mod ranking;
@@ -41,6 +42,8 @@ pub(crate) struct Scheduler {
     unrecorded: BTreeMap<Id, Id>,
     /// Whether that has changed since the last decision.
     has_other_homes: bool,
+    /// Tasks that wait for host ports of their own.
+    crowded: Vec<Id>,
 }
 
 impl Scheduler {
@@ -49,6 +52,10 @@ impl Scheduler {
         if !due.is_empty() {
             self.place_all(draft, due);
         }
+    }
+
+    pub(crate) fn take_crowded(&mut self) -> Vec<Id> {
+        std::mem::take(&mut self.crowded)
     }
 
     pub(crate) fn set_unrecorded(&mut self, unrecorded: BTreeMap<Id, Id>) {
@@ -65,14 +72,19 @@ impl Scheduler {
                 continue;
             }
             // Tasks with a fixed node come first.
-            let key = (task.node.is_none(), task.service, task.generation);
+            let key = (
+                task.node.is_none(),
+                task.service,
+                task.generation,
+                Vec::from_iter(node_info::host_ports(&task)),
+            );
             groups.entry(key).or_default().push(task);
         }
         let hosts = &mut self.nodes;
         hosts.update(draft);
         #[cfg(test)]
         hosts.check(draft);
-        for ((is_free, service, generation), mut group) in groups {
+        for ((is_free, service, generation, _), mut group) in groups {
             let failures = self.failures.of(service, generation);
             hosts.select_service(service, draft, failures);
             let unrecorded = self.unrecorded.get(&service).copied();
@@ -86,6 +98,8 @@ impl Scheduler {
             } else {
                 confirm(draft, hosts, &group);
             }
+            self.crowded
+                .extend(host_ports::crowded(draft, hosts.all_mut(), &group));
         }
         hosts.mark_counted(draft);
     }

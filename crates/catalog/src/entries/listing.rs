@@ -46,6 +46,19 @@ pub(super) struct Listing {
     pub(super) tags: Vec<String>,
 }
 
+impl Listing {
+    /// Its tags where it has another number.
+    pub(super) fn tags_for(&self, port: u16) -> Vec<String> {
+        let usual = format!("={}", self.port);
+        let tag = |tag: &String| {
+            tag.strip_suffix(&usual)
+                .filter(|it| is_traefik_port(it))
+                .map_or_else(|| tag.clone(), |name| format!("{name}={port}"))
+        };
+        self.tags.iter().map(tag).collect()
+    }
+}
+
 /// The main port as `name`, and the others as `name-TARGET`. They do not share tags: a proxy would route the same
 /// requests to all of them.
 pub(super) fn listings(

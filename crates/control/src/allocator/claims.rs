@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::IpNetwork;
-use model::{Family, Id};
+use model::{Family, Id, Port, Protocol};
 
 use super::ledger::{Claim, Holder, Space};
 use super::ranges::Range;
@@ -17,8 +17,7 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
         Kind::Service => state.get(id).map(|it| of_service(it)).unwrap_or_default(),
         Kind::Task => {
             let task = state.get(id).filter(|task| has_addresses(state, task));
-            task.map(|it| attached(&it.attachments).collect())
-                .unwrap_or_default()
+            task.map(|it| of_task(state, it)).unwrap_or_default()
         }
         Kind::Cluster
         | Kind::Secret
@@ -49,11 +48,26 @@ fn of_service(service: &Service) -> Vec<Claim> {
     let endpoint = &service.endpoint;
     let vips = endpoint.vips.iter();
     let vips = vips.map(|vip| address(vip.network, vip.address));
-    let ports = endpoint.ports.iter().map(|published| {
-        let port = u128::from(published.port.get());
-        (Space::Ports(published.spec.protocol), (port, port))
-    });
+    let ports = endpoint
+        .ports
+        .iter()
+        .map(|it| port(it.spec.protocol, it.port));
     vips.chain(ports).collect()
+}
+
+fn of_task(state: &State, task: &Task) -> Vec<Claim> {
+    let own = state
+        .get::<Service>(task.service)
+        .into_iter()
+        .flat_map(|it| it.own_ports(&task.endpoint));
+    attached(&task.attachments)
+        .chain(own.map(|(it, number)| port(it.spec.protocol, number)))
+        .collect()
+}
+
+fn port(protocol: Protocol, port: Port) -> Claim {
+    let number = u128::from(port.get());
+    (Space::Ports(protocol), (number, number))
 }
 
 /// Whether a task may still be reachable at its addresses. A node reports the end of a task after it has detached it;

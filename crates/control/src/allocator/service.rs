@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use model::spec::PublishSpec;
 use model::{EndpointMode, Id, Port, PublishMode};
 
-use super::ledger::Space;
+use super::ledger::{Holder, Space};
 use super::ranges::Range;
-use super::{Allocator, Shortage};
+use super::{Allocator, Shortage, claims};
 use crate::{Draft, Endpoint, Kind, Published, Service, State, Task, Vip};
 
 /// Ports for services that request no particular one.
@@ -42,6 +42,25 @@ impl Allocator {
             draft.change(id, |service: &mut Service| service.endpoint = endpoint);
         }
         outcome
+    }
+
+    /// Gives a task other numbers for its automatic ports in host mode. Without free ones it goes on waiting.
+    pub(crate) fn give_own_ports(&mut self, draft: &mut Draft, id: Id) {
+        let Some(task) = draft.get::<Task>(id) else {
+            return;
+        };
+        let (holder, mut endpoint) = ((Kind::Task, id), Endpoint::clone(&task.endpoint));
+        let mut own = endpoint.ports.iter_mut().filter(|it| it.is_per_task());
+        if own
+            .try_for_each(|it| self.any_port(holder, &it.spec).map(|port| it.port = port))
+            .is_some()
+        {
+            draft.change(id, |task: &mut Task| {
+                task.endpoint = endpoint.into();
+                task.status.error.clear();
+            });
+        }
+        self.ledger.trim(holder, &claims::of(draft, holder));
     }
 
     /// The present VIPs, and what is missing for the others. There are none on the ingress network.
@@ -128,12 +147,12 @@ impl Allocator {
         let before = before
             .filter(|it| is_same(&it.spec, spec))
             .map(|it| it.port);
-        let others = std::iter::from_fn(|| self.any_port(service.id, spec));
+        let others = std::iter::from_fn(|| self.any_port((Kind::Service, service.id), spec));
         before.chain(others).find(is_free)
     }
 
-    fn any_port(&mut self, service: Id, spec: &PublishSpec) -> Option<Port> {
-        let (holder, space) = ((Kind::Service, service), Space::Ports(spec.protocol));
+    fn any_port(&mut self, holder: Holder, spec: &PublishSpec) -> Option<Port> {
+        let space = Space::Ports(spec.protocol);
         let (port, _) = self.ledger.take(holder, space, &[PORTS], 1)?;
         Port::try_from(i64::try_from(port).ok()?).ok()
     }

@@ -214,7 +214,7 @@ fn check_ports(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandE
         return Ok(());
     }
     for other in draft.all::<Service>().filter(|other| other.id != id) {
-        for (port, protocol, mode) in published(other) {
+        for (port, protocol, mode) in published(other).chain(of_tasks(draft, other)) {
             let ours = wanted.get(&(port, protocol));
             if ours.is_some_and(|ours| [*ours, mode] != [PublishMode::Host; 2]) {
                 return Err(CommandError::PortTaken {
@@ -227,6 +227,25 @@ fn check_ports(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandE
         }
     }
     Ok(())
+}
+
+/// Ports that only single tasks of a service have.
+fn of_tasks(draft: &Draft, service: &Service) -> Vec<(Port, Protocol, PublishMode)> {
+    if !service
+        .endpoint
+        .ports
+        .iter()
+        .any(crate::object::Published::is_per_task)
+    {
+        return Vec::new();
+    }
+    let tasks = draft
+        .tasks_of(service.id)
+        .filter(|it| !it.status.state.has_ended());
+    tasks
+        .flat_map(|it| service.own_ports(&it.endpoint))
+        .map(|(it, port)| (port, it.spec.protocol, it.spec.mode))
+        .collect()
 }
 
 /// Ports that a service publishes, or is about to.

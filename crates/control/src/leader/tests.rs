@@ -243,6 +243,33 @@ fn a_rolling_update_replaces_all_and_never_takes_more_than_it_may() {
 }
 
 #[test]
+fn tasks_that_share_a_node_get_host_ports_of_their_own_and_one_keeps_that_of_the_service() {
+    let (mut lab, mut web) = (Lab::new(1), spec("web", 3));
+    lab.command(|draft| draft.raise(Format::NEWEST));
+    web.endpoint.ports.push(model::spec::PublishSpec {
+        published: None,
+        mode: model::PublishMode::Host,
+        ..crate::testing::port(80)
+    });
+    let id = lab.command(|draft| command::create_service(draft, web).unwrap());
+    for generation in 1..=2 {
+        lab.pass(Duration::from_secs(30));
+        let tasks = lab
+            .running(id)
+            .into_iter()
+            .filter(|it| it.generation == generation);
+        let ports = BTreeSet::from_iter(tasks.map(|it| it.endpoint.ports[0].port.get()));
+        assert_eq!((ports.len(), ports.first()), (3, Some(&30_000)));
+        lab.command(|draft| {
+            draft.change(id, |it: &mut crate::Service| {
+                it.spec.task.force += 1;
+                it.generation += 1;
+            })
+        });
+    }
+}
+
+#[test]
 fn nothing_is_left_of_a_service_that_was_removed() {
     let mut lab = Lab::new(2);
     let web = lab.command(|draft| command::create_service(draft, spec("web", 3)).unwrap());

@@ -64,6 +64,28 @@ impl Service {
         }
     }
 
+    /// Its ports for which the endpoint of a task has another number, each with that.
+    pub fn own_ports<'a>(
+        &'a self,
+        task: &'a Endpoint,
+    ) -> impl Iterator<Item = (&'a Published, Port)> {
+        task.ports
+            .iter()
+            .filter(|it| it.is_per_task())
+            .filter_map(|own| {
+                let key = |it: &Published| (it.spec.target, it.spec.protocol);
+                let alike = || {
+                    self.endpoint
+                        .ports
+                        .iter()
+                        .filter(|it| it.is_per_task() && key(it) == key(own))
+                };
+                alike()
+                    .all(|it| it.port != own.port)
+                    .then_some((alike().next()?, own.port))
+            })
+    }
+
     /// Its VIPs on the networks that its spec has left.
     pub(crate) fn former_vips(&self) -> impl Iterator<Item = &Vip> {
         let networks = &self.spec.task.networks;
@@ -102,6 +124,13 @@ pub struct Published {
     pub spec: PublishSpec,
     /// The port for clients.
     pub port: Port,
+}
+
+impl Published {
+    /// Whether each task may have another number: it is in host mode, and states none.
+    pub(crate) fn is_per_task(&self) -> bool {
+        self.spec.mode == model::PublishMode::Host && self.spec.published.is_none()
+    }
 }
 
 /// Progress or result of an update.

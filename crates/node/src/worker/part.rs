@@ -67,6 +67,7 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
             services: assignment
                 .all::<Service>()
                 .flat_map(|it| steering(assignment, it))
+                .chain(tasks.iter().filter_map(|it| own_steering(assignment, it)))
                 .collect(),
         },
         policies: policies.collect(),
@@ -90,6 +91,20 @@ fn steering(assignment: &Assignment, service: &Service) -> Vec<(String, ServiceS
     let homes = homes(assignment, &service.spec.task.networks).into_iter();
     let names = homes.map(|home| home.call(service.spec.name.as_str()).0);
     names.map(|name| (name, settings.clone())).collect()
+}
+
+/// The rates of the ports that only this task has.
+fn own_steering(assignment: &Assignment, task: &Task) -> Option<(String, ServiceSteering)> {
+    let service = assignment.get::<Service>(task.service)?;
+    let rates = service
+        .own_ports(&task.endpoint)
+        .filter_map(|(it, port)| Some(((port, it.spec.protocol), service.spec.rate(&it.spec)?)));
+    let settings = ServiceSteering {
+        generation: service.meta.version,
+        prefer: Prefer::default(),
+        rates: rates.collect(),
+    };
+    (!settings.rates.is_empty()).then(|| (full_name(assignment, task), settings))
 }
 
 /// Names of a task's endpoints, one per network.
@@ -144,11 +159,7 @@ struct Home<'a> {
 /// The networks in use; without any, a single entry with no network.
 fn homes<'a>(assignment: &'a Assignment, uses: &'a [NetworkUse]) -> Vec<Home<'a>> {
     if uses.is_empty() {
-        return vec![Home {
-            network: None,
-            aliases: &[],
-            is_first: true,
-        }];
+        return vec![Home::NONE];
     }
     let known = |(index, it): (usize, &'a NetworkUse)| {
         Some(Home {
@@ -161,6 +172,12 @@ fn homes<'a>(assignment: &'a Assignment, uses: &'a [NetworkUse]) -> Vec<Home<'a>
 }
 
 impl Home<'_> {
+    const NONE: Self = Self {
+        network: None,
+        aliases: &[],
+        is_first: true,
+    };
+
     /// The name and aliases of `name` on this network.
     fn call(&self, name: &str) -> (String, Vec<Alias>) {
         let aliases = self.aliases.iter().cloned();
@@ -241,7 +258,29 @@ impl View<'_> {
         let services = all
             .into_iter()
             .filter_map(|home| self.service(service, &working, home));
-        services.collect()
+        services
+            .chain(working.iter().filter_map(|it| self.own_ports(service, it)))
+            .collect()
+    }
+
+    /// All nodes describe a service alike, so the ports that only one task has form a service with that task's name.
+    fn own_ports(self, service: &Service, task: &Task) -> Option<PartService> {
+        let published = Vec::from_iter(
+            service
+                .own_ports(&task.endpoint)
+                .map(|(it, port)| (port, with_clients(service, it))),
+        );
+        (!published.is_empty() && self.ingress.is_some()).then(|| PartService {
+            name: full_name(self.assignment, task),
+            network: None,
+            generation: service.meta.version,
+            aliases: Vec::new(),
+            mode: service.spec.endpoint.mode,
+            vips: Vec::new(),
+            balancing: service.spec.endpoint.balancing,
+            published,
+            backends: vec![self.backend(task, Home::NONE)],
+        })
     }
 
     fn service(self, service: &Service, tasks: &[&Task], home: Home<'_>) -> Option<PartService> {
@@ -258,15 +297,7 @@ impl View<'_> {
         let ports = service.endpoint.ports.iter();
         let ports = ports.filter(|_| home.is_first && self.ingress.is_some());
         let published: Vec<_> = ports
-            .map(|it| {
-                (
-                    it.port,
-                    PublishSpec {
-                        from: service.spec.clients(&it.spec),
-                        ..it.spec.clone()
-                    },
-                )
-            })
+            .map(|it| (it.port, with_clients(service, it)))
             .collect();
         let is_reached = match id {
             Some(_) => endpoint.mode == EndpointMode::RoundRobin || !vips.is_empty(),
@@ -332,6 +363,13 @@ impl View<'_> {
         let own = own.find(|it| it.id() == home.id());
         let (name, _) = own.unwrap_or(home).call(&full_name(self.assignment, task));
         (name, state)
+    }
+}
+
+fn with_clients(service: &Service, port: &Published) -> PublishSpec {
+    PublishSpec {
+        from: service.spec.clients(&port.spec),
+        ..port.spec.clone()
     }
 }
 

@@ -7,6 +7,7 @@
 //! | endpoint of a service's task | `SERVICE.SLOT.ID`, on further networks with `.NETWORK` |
 //! | endpoint of a container | `NAME.ID`, likewise |
 //! | service | `SERVICE`, likewise |
+//! | service with the host ports of one task | that of the task's first endpoint |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

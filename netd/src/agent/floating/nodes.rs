@@ -112,7 +112,13 @@ pub(super) fn offer(topology: &Topology, node: &NodeName) -> Offer {
             .filter(|it| it.slot.is_some())
             .flat_map(|it| &it.endpoints),
     );
-    let ports = topology.services.values().flat_map(|service| {
+    // No other node could offer the ports of a single task.
+    let shared = topology.services.iter().filter(|(name, it)| {
+        it.endpoints
+            .first()
+            .is_none_or(|it| it.endpoint.as_str() != name.as_str())
+    });
+    let ports = shared.flat_map(|(_, service)| {
         let ports = service.published.iter().filter(|it| {
             it.scope.mode == PublishMode::Host
                 && it.scope.addresses.is_empty()

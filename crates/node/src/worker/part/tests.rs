@@ -182,6 +182,37 @@ fn a_service_that_leaves_a_network_keeps_its_names_there_and_the_numbers_of_its_
 }
 
 #[test]
+fn each_host_port_leads_to_the_task_that_has_it() {
+    let mut world = world();
+    let ports = |number: i64| {
+        let mut it = published();
+        (it.spec.mode, it.port) = (PublishMode::Host, number.try_into().unwrap());
+        vec![it]
+    };
+    world.change(|draft| {
+        draft.change(service().id, |it: &mut Service| {
+            it.endpoint.ports = ports(30_000)
+        });
+        draft.change(Id::new(21), |it: &mut Task| {
+            Arc::make_mut(&mut it.endpoint).ports = ports(30_001)
+        });
+    });
+    let (topology, mut found) = (topology(&world, TaskState::Running), Vec::new());
+    for (name, service) in &topology.services {
+        assert!(!service.published[0].scope.from.is_empty());
+        let frontend = service.frontends.last().unwrap();
+        for id in topology.nearest(name, frontend, &"n1".parse().unwrap()) {
+            found.push(format!(
+                "{} {}",
+                frontend.port.unwrap().0,
+                topology.backends[&id].address
+            ));
+        }
+    }
+    assert_eq!(found, ["30000 10.0.0.20", "30001 10.0.0.21"]);
+}
+
+#[test]
 fn a_task_goes_by_its_host_name() {
     let mut world = world();
     world.change(|draft| {

@@ -1,0 +1,50 @@
+//! Finds the tasks that need numbers of their own for their automatic ports in host mode.
+
+use std::sync::Arc;
+
+use formats::Format;
+use model::Id;
+
+use super::fit::misfit;
+use super::node_info::NodeInfo;
+use crate::object::{Task, TaskState, is_placed};
+use crate::state::State;
+
+const SINCE: Format = Format::new(9);
+
+/// Those of a group of equal tasks that have found no node only because other tasks keep their numbers.
+pub(super) fn crowded(state: &State, hosts: &[NodeInfo], group: &[Arc<Task>]) -> Vec<Id> {
+    let first = group.first().filter(|_| state.format() >= SINCE);
+    let Some((first, port)) =
+        first.and_then(|it| Some((it, it.endpoint.ports.iter().find(|it| it.is_per_task())?)))
+    else {
+        return Vec::new();
+    };
+    let mut free = Task::clone(first);
+    Arc::make_mut(&mut free.endpoint)
+        .ports
+        .retain(|it| !it.is_per_task());
+    let fitting = hosts.iter().filter(|it| misfit(&free, it).is_none());
+    let holders = fitting.flat_map(|it| state.tasks_on(it.node.id));
+    let holders = Vec::from_iter(holders.filter(|it| {
+        it.service == first.service
+            && is_placed(it)
+            && it.endpoint.ports.iter().any(|it| it.port == port.port)
+    }));
+    let is_crowded = |task: &&Arc<Task>| {
+        let mut holders = holders
+            .iter()
+            .filter(|it| task.node.is_none() || it.node == task.node)
+            .peekable();
+        // A task that ends, or stops for this one, passes the service's number on.
+        holders.peek().is_some()
+            && holders.all(|it| {
+                it.is_wanted() && (it.slot != task.slot || task.desired == TaskState::Running)
+            })
+    };
+    let left = group
+        .iter()
+        .filter_map(|it| state.get::<Task>(it.id))
+        .filter(|it| !is_placed(it));
+    left.filter(is_crowded).map(|it| it.id).collect()
+}
