@@ -86,7 +86,8 @@ impl Pace {
                 self.silent = false;
                 Ok(Some(answer))
             }
-            Err(error) if self.answered => {
+            // A revoked token does not return.
+            Err(error) if self.answered && error.status() != Some(401) => {
                 if !self.silent {
                     // The watch is worth more than this message.
                     let _ = writeln!(io::stderr(), "netctl: {error}; waiting for netd");

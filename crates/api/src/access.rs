@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 use crate::Timestamp;
 
 words! {
-    /// The rights of a client. Each role includes those before it.
+    /// The rights of a client. Each role includes those before it, except that `discover` gets no metrics.
     #[derive(PartialOrd, Ord)]
     AccessRole {
+        /// Reads `/metrics` and `/metrics/targets`, and nothing else.
+        Metrics "metrics",
         /// Lists and inspects objects, without environment, arguments and options of mounts.
         #[default]
         Discover "discover",
@@ -24,7 +26,13 @@ words! {
 
 impl AccessRole {
     /// All roles; `role as usize` is the index of each.
-    pub const ALL: [Self; 4] = [Self::Discover, Self::Read, Self::Operate, Self::Admin];
+    pub const ALL: [Self; 5] = [
+        Self::Metrics,
+        Self::Discover,
+        Self::Read,
+        Self::Operate,
+        Self::Admin,
+    ];
 }
 
 /// A token to create.

@@ -400,6 +400,9 @@ pub struct Usage {
     pub disk_read: u64,
     #[serde(default)]
     pub disk_written: u64,
+    /// Processes that the kernel has killed for want of memory.
+    #[serde(default)]
+    pub oom_kills: u64,
 }
 
 /// What an interface has carried.

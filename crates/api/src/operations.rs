@@ -189,6 +189,8 @@ macro_rules! operations {
         fn update_service(path name: &'a str, json change: &'a Change<ServiceSpec>) -> json Accepted = POST "/services/{name}/update" Slow;
         /// Gives a service more or fewer tasks.
         fn scale(path name: &'a str, json scale: &'a Scale) -> json Accepted = POST "/services/{name}/scale" Usual;
+        /// Replaces the tasks of a service, and keeps its previous spec.
+        fn restart_service(path name: &'a str) -> json Accepted = POST "/services/{name}/restart" Usual;
         /// Gives a service its previous spec.
         fn roll_back(path name: &'a str) -> json Accepted = POST "/services/{name}/rollback" Usual;
         /// Logs of a service.

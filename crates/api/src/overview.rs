@@ -48,10 +48,19 @@ pub struct ServiceSummary {
     pub running: u64,
     /// Tasks that are to run; of a job those that it has started.
     pub desired: u64,
-    /// Tasks that have failed in the last ten minutes, as far as the task history has them.
+    /// Tasks that have failed in the last ten minutes; above 100, as far as the task history has them.
     pub recent_failures: u64,
-    /// The latest error of these tasks, or of one that waits; empty for none.
+    /// Tasks that have failed since its creation.
+    #[serde(default)]
+    pub failures: u64,
+    /// Tasks that have replaced one which had ended by itself.
+    #[serde(default)]
+    pub restarts: u64,
+    /// Why it lacks tasks, or else the latest recent error; empty for none.
     pub reason: String,
+    /// The next command for that reason.
+    #[serde(default)]
+    pub remedy: String,
     /// State of its last update; empty without one.
     pub update: String,
     /// Its published ports.

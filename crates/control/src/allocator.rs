@@ -156,7 +156,8 @@ impl Allocator {
             | Kind::StackHistory
             | Kind::Edge
             | Kind::NodeContainers
-            | Kind::NodeVolumes => Ok(()),
+            | Kind::NodeVolumes
+            | Kind::TaskEndings => Ok(()),
         };
         let freed = self.ledger.trim(holder, &claims::of(draft, holder));
         // An object that gets nothing releases what it has tried to get: retrying others for that would never end.

@@ -95,7 +95,8 @@ impl Assignment {
                 Object::ApiToken(_)
                 | Object::StackHistory(_)
                 | Object::NodeContainers(_)
-                | Object::NodeVolumes(_) => {}
+                | Object::NodeVolumes(_)
+                | Object::TaskEndings(_) => {}
             }
         }
         Some(nodes)

@@ -43,7 +43,8 @@ pub use node::{
 };
 pub use policy::{change_network_clients, network_warnings};
 pub use service::{
-    BadAddress, Rollback, create_service, remove_service, roll_back_service, update_service,
+    BadAddress, Rollback, adjust_service, create_service, remove_service, roll_back_service,
+    update_service,
 };
 pub use stack::{
     DeployStep, HoldRequest, RollbackScope, StackMember, StackRefusal, StackRemarks, VERSION_LABEL,

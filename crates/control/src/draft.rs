@@ -105,6 +105,11 @@ impl Draft {
         self.replace((T::KIND, id), None);
     }
 
+    /// The state before this decision.
+    pub(crate) const fn base(&self) -> &State {
+        &self.base
+    }
+
     /// Raises the format of stored and sent data.
     pub(crate) fn raise(&mut self, format: Format) {
         self.format = Some(format).filter(|format| *format > self.base.format());

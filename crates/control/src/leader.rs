@@ -148,6 +148,7 @@ impl Leader {
         for task in self.scheduler.take_crowded() {
             self.allocator.give_own_ports(&mut draft, task);
         }
+        crate::endings::decide(&mut draft);
         self.reaper.decide(&mut draft);
         ownership::grant(&mut draft);
         self.rest = parts::of(draft.finish()?, state.format());

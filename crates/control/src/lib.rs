@@ -20,6 +20,7 @@ pub mod command;
 mod draft;
 mod encoded;
 mod encryption;
+mod endings;
 mod enforcer;
 mod hosts;
 mod keys;
@@ -53,6 +54,7 @@ pub use draft::Draft;
 pub use encryption::{ENCRYPTION_SINCE, EncryptingNode, Encryption};
 pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
+pub use new_tasks::takes_task;
 pub use nodes::{Faults, GossipState};
 pub use object::{
     ApiToken, Arrival, Attachment, BadGenericResource, CONTAINERS_SINCE, Cluster, Config,
@@ -60,7 +62,7 @@ pub use object::{
     MoveFailure, MoveProgress, MoveState, Network, Node, NodeContainers, NodeCopy, NodeState,
     NodeStatus, NodeVolumes, Object, Origin, Published, Reachability, RemovedService, Revision,
     STACK_LABEL, Secret, Service, Slot, StackHistory, StackHold, StandaloneContainer,
-    StandalonePort, Stored, Table, Task, TaskState, TaskStatus, TokenRole, TunnelEnd,
+    StandalonePort, Stored, Table, Task, TaskEndings, TaskState, TaskStatus, TokenRole, TunnelEnd,
     UnnamedVolumes, Update, UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport,
     VolumeUser, stack_of,
 };

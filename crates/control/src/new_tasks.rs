@@ -58,7 +58,8 @@ impl NewTasks {
 }
 
 /// Whether a node is eligible for a task of a global service.
-pub(crate) fn takes_task(node: &Node, service: &Service) -> bool {
+#[must_use]
+pub fn takes_task(node: &Node, service: &Service) -> bool {
     node.status.state == NodeState::Ready
         && node.spec.availability == Availability::Active
         && meets(node, &service.spec.task.placement.constraints)

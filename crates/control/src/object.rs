@@ -28,7 +28,7 @@ pub use report::TunnelEnd;
 pub use service::{Endpoint, Published, Service, Update, UpdateState, Vip};
 pub use stack::{Revision, STACK_LABEL, StackHistory, StackHold, UnnamedVolumes, stack_of};
 pub use standalone::{CONTAINERS_SINCE, NodeContainers, StandaloneContainer, StandalonePort};
-pub use task::{Attachment, Slot, Task, TaskState, TaskStatus};
+pub use task::{Attachment, Slot, Task, TaskEndings, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
 pub use token::{ApiToken, TokenRole};
 pub use volume::{
@@ -202,6 +202,8 @@ objects! {
     Edge edges "list of addresses and blocks" |_| None;
     /// The names of a node's volumes.
     NodeVolumes inventories "list of volumes" |_| None;
+    /// The failures and restarts of a service's tasks.
+    TaskEndings endings "list of endings" |_| None;
 }
 
 /// Settings of the whole cluster.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use model::Id;
 
 use crate::draft::Draft;
+use crate::endings::ends_now;
 use crate::object::{
     Kind, Node, NodeContainers, NodeState, Service, Slot, StackHistory, Task, TaskState, stack_of,
 };
@@ -38,7 +39,8 @@ impl Reaper {
                 || !task.slot.has_service() && task.status.state.has_ended();
             if is_of_no_use && !is_under_way(task) {
                 draft.remove::<Task>(id);
-            } else if !task.is_wanted() {
+            } else if !task.is_wanted() && !ends_now(draft, task) {
+                // Its ending is committed first: the history is made from the log.
                 slots.insert((task.service, task.slot));
             }
         }

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::object::{
     ApiToken, Cluster, Config, Edge, Kind, Meta, Network, Node, NodeContainers, NodeVolumes,
-    Object, ObjectTables, Secret, Service, Slot, StackHistory, Stored, Table, Task, Volume,
+    Object, ObjectTables, Secret, Service, Slot, StackHistory, Stored, Table, Task, TaskEndings,
+    Volume,
 };
 use crate::time::Time;
 
@@ -144,6 +145,7 @@ impl State {
             .chain(each(&self.tables.containers))
             .chain(each(&self.tables.edges))
             .chain(each(&self.tables.inventories))
+            .chain(each(&self.tables.endings))
     }
 
     /// The cluster's settings, once it is created.
@@ -271,6 +273,7 @@ impl State {
             Kind::NodeContainers => self.get(id).cloned().map(NodeContainers::wrap),
             Kind::Edge => self.get(id).cloned().map(Edge::wrap),
             Kind::NodeVolumes => self.get(id).cloned().map(NodeVolumes::wrap),
+            Kind::TaskEndings => self.get(id).cloned().map(TaskEndings::wrap),
         }
     }
 
@@ -302,6 +305,7 @@ impl State {
             Object::NodeContainers(_) => drop(self.tables.containers.remove(&id)),
             Object::Edge(_) => drop(self.tables.edges.remove(&id)),
             Object::NodeVolumes(_) => drop(self.tables.inventories.remove(&id)),
+            Object::TaskEndings(_) => drop(self.tables.endings.remove(&id)),
             Object::Task(task) => {
                 self.tables.tasks.remove(&id);
                 self.tasks_of_services
@@ -331,6 +335,7 @@ impl State {
             Object::NodeContainers(it) => drop(self.tables.containers.insert(id, it.clone())),
             Object::Edge(it) => drop(self.tables.edges.insert(id, it.clone())),
             Object::NodeVolumes(it) => drop(self.tables.inventories.insert(id, it.clone())),
+            Object::TaskEndings(it) => drop(self.tables.endings.insert(id, it.clone())),
             Object::Task(task) => {
                 self.tables.tasks.insert(id, task.clone());
                 self.tasks_of_services.insert((task.service, task.slot, id));
@@ -402,7 +407,8 @@ impl From<State> for Contents {
             .chain(each(state.tables.stacks))
             .chain(each(state.tables.containers))
             .chain(each(state.tables.edges))
-            .chain(each(state.tables.inventories));
+            .chain(each(state.tables.inventories))
+            .chain(each(state.tables.endings));
         Self {
             objects: objects.collect(),
             recent,

@@ -24,7 +24,7 @@ pub(crate) fn of_container(it: &api::Container) -> Vec<String> {
             id: it.id.clone(),
             name: it.name.clone(),
             image: it.image.clone(),
-            image_id: it.image_id.clone(),
+            image_id: it.image_digest.clone(),
             command: settings
                 .entrypoint
                 .iter()

@@ -122,7 +122,7 @@ pub(crate) async fn prune(
     };
     let deleted = (freed > 0).then_some(["buildah"]);
     Ok(Json(
-        json!({"CachesDeleted": crate::json::or_null(deleted), "SpaceReclaimed": freed}),
+        json!({"CachesDeleted": deleted, "SpaceReclaimed": freed}),
     ))
 }
 

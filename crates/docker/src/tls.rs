@@ -120,7 +120,7 @@ impl TlsServer {
     }
 
     /// Answers until the process ends, each client by the role in its certificate. `all` has the routes of [`AccessRole::ALL`].
-    pub async fn serve(self, all: [Router; 4]) {
+    pub async fn serve(self, all: [Router; AccessRole::ALL.len()]) {
         let unknown = Router::new().fallback(async || {
             let message = "the client's certificate names no known role: its OU has to be \
                 netd:discover, netd:read, netd:operate or netd:admin";

@@ -125,13 +125,10 @@ impl Events {
         let mut attributes = container.spec.task.labels;
         attributes.insert("name".to_owned(), container.name);
         attributes.insert("image".to_owned(), container.image);
-        let label = |name| attributes.get(name).cloned().unwrap_or_default();
-        self.publish(Event {
-            service: label(SERVICE_LABEL),
-            stack: label(STACK_LABEL),
+        self.publish(labelled(
+            Event::now("container", action, &container.id),
             attributes,
-            ..Event::now("container", action, &container.id)
-        });
+        ));
     }
 
     /// The same with further attributes.
@@ -161,6 +158,22 @@ impl Events {
         }
     }
 
+    /// Notes that a container or task lives on after the kernel has killed one of its processes.
+    pub(crate) fn oom_kill(
+        &self,
+        (kind, id): (&str, &str),
+        name: &str,
+        mut labels: BTreeMap<String, String>,
+    ) {
+        labels.insert("name".to_owned(), name.to_owned());
+        let message = format!("a process of {name} was killed: out of memory");
+        self.publish(Event {
+            message,
+            is_warning: true,
+            ..labelled(Event::now(kind, "oom", id), labels)
+        });
+    }
+
     /// Notes that a container's process has ended.
     pub(crate) fn die(&self, mut container: api::Container) {
         if container.out_of_memory {
@@ -185,6 +198,17 @@ impl Events {
             attributes: BTreeMap::from([("name".to_owned(), name.to_owned())]),
             ..Event::now(kind, action, id)
         });
+    }
+}
+
+/// An event with these attributes, and with the service and the stack that they name.
+fn labelled(event: Event, attributes: BTreeMap<String, String>) -> Event {
+    let label = |name| attributes.get(name).cloned().unwrap_or_default();
+    Event {
+        service: label(SERVICE_LABEL),
+        stack: label(STACK_LABEL),
+        attributes,
+        ..event
     }
 }
 

@@ -11,6 +11,7 @@ mod health;
 mod log_reader;
 mod logging;
 mod merge;
+mod oom;
 mod running;
 mod settings;
 mod signal;

@@ -18,6 +18,8 @@ pub struct Usage {
     pub memory_limit: Option<u64>,
     /// Processes and threads.
     pub pids: u64,
+    /// Processes that the kernel has killed for want of memory.
+    pub oom_kills: u64,
     /// Bytes that it has read from disks, and written.
     pub disk: (u64, u64),
     /// Its interfaces; none if it has the host's.
@@ -176,6 +178,7 @@ fn usage(groups: &[PathBuf]) -> Usage {
         // Version 1 has a very large number for none.
         memory_limit: limit.filter(|limit| *limit < 1 << 60),
         pids: number("pids.current").unwrap_or_default(),
+        oom_kills: shim::cgroup::oom_kills(groups),
         disk: text("io.stat").map(|it| disk(&it)).unwrap_or_default(),
         interfaces: BTreeMap::new(),
     }
@@ -215,6 +218,7 @@ mod tests {
             memory: 4000,
             memory_limit: None,
             pids: 3,
+            oom_kills: 0,
             disk: (6, 10),
             interfaces: BTreeMap::new(),
         };

@@ -313,6 +313,7 @@ pub(crate) fn wire_usage(name: String, usage: runtime::Usage) -> api::Usage {
         memory: usage.memory,
         memory_limit: usage.memory_limit,
         pids: usage.pids,
+        oom_kills: usage.oom_kills,
         disk_read: usage.disk.0,
         disk_written: usage.disk.1,
         interfaces: usage.interfaces.into_iter().map(traffic).collect(),

@@ -56,8 +56,8 @@ use crate::managed::node::{
 use crate::managed::overview::{node_work, show as overview};
 use crate::managed::policy::{denials, rules as policy_rules};
 use crate::managed::service::{
-    create as create_service, list as services, roll_back, scale, show as service,
-    update as update_service,
+    create as create_service, list as services, restart as restart_service, roll_back, scale,
+    show as service, update as update_service,
 };
 use crate::managed::stack::{
     apply as apply_stack, history as stack_history, hold as hold_stack, list as stacks,

@@ -39,7 +39,7 @@ pub struct ThisNode {
     /// Shared by all tabs of the UI and all scrapes of metrics.
     pub(crate) summaries: Arc<Mutex<Summaries>>,
     /// Whether a manager answers from its own state, without a quorum.
-    allows_stale: bool,
+    pub(crate) allows_stale: bool,
 }
 
 impl ThisNode {

@@ -102,19 +102,20 @@ fn enable(group: &Path) {
     }
 }
 
-/// Whether the kernel has killed a process of these groups for want of memory.
+/// The number of processes of these groups that the kernel has killed for want of memory.
 #[must_use]
-pub fn out_of_memory(groups: &[PathBuf]) -> bool {
+pub fn oom_kills(groups: &[PathBuf]) -> u64 {
     let files = ["memory.events", "memory.oom_control"];
     groups
         .iter()
         .flat_map(|group| files.map(|file| group.join(file)))
         .filter_map(|file| fs::read_to_string(file).ok())
-        .any(|text| {
+        .filter_map(|text| {
             text.lines()
-                .filter_map(|line| line.strip_prefix("oom_kill "))
-                .any(|count| count != "0")
+                .find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
         })
+        .max()
+        .unwrap_or(0)
 }
 
 /// Kills all processes of these groups.

@@ -93,7 +93,7 @@ pub(crate) fn execute(directory: &Path) -> Result<()> {
     status.end = Some(End {
         time: SystemTime::now(),
         exit,
-        out_of_memory: cgroup::out_of_memory(&status.groups),
+        out_of_memory: cgroup::oom_kills(&status.groups) > 0,
     });
     let removed = match &mut supervisor {
         Ok(supervisor) => supervisor.workload.remove(),

@@ -45,21 +45,14 @@ async fn attempt(api: &dyn NodeApi, action: &Action) -> Result<Vec<String>, Clie
                     name,
                     &Scale {
                         replicas: *replicas,
+                        keep_previous: true,
                     },
                 )
                 .await?
                 .warnings);
         }
         Action::Rollback { name } => return Ok(api.roll_back(name).await?.warnings),
-        Action::Restart { name } => {
-            let service = api.service(name).await?;
-            let (version, mut spec) = (service.version, service.spec);
-            spec.task.force = spec.task.force.wrapping_add(1);
-            return Ok(api
-                .update_service(&service.id, &Change { version, spec })
-                .await?
-                .warnings);
-        }
+        Action::Restart { name } => return Ok(api.restart_service(name).await?.warnings),
         Action::Availability { name, availability } => {
             let node = api.node(name).await?;
             let (version, mut spec) = (node.version, node.spec);

@@ -18,9 +18,10 @@ query() {
 docker network create --driver overlay back
 create web --network back --replicas 2 --limit-memory 64m --label 'com.docker.stack.namespace=a"b\c' web:1
 create client --network back web:1 sh -c 'while sleep 0.5; do wget -qO- web:8080; done'
+create greedy --limit-memory 16m --constraint node.hostname==n1 web:1 sh -c 'while sleep 5; do tail /dev/zero; done'
 create stuck --constraint node.hostname==nowhere web:1
 
-netctl token create prometheus --role read >token
+netctl token create prometheus --role metrics >token
 prints 401 outside --output /dev/null --write-out '%{http_code}' "$NODE:9323/metrics"
 cp "$CONTRIB"/prometheus/alerts.yml .
 sed "s|manager1|$NODE|; /manager[23]/d; s|/etc/prometheus/netd.token|$PWD/token|; s|interval: .*|interval: 1s|" \
@@ -35,6 +36,9 @@ eventually prints 2 query 'netd_service_tasks_running{service="web", stack="a\"b
 eventually prints '67108864 67108864' query 'netd_task_memory_limit_bytes{service="web", slot=~"1|2"}'
 eventually prints 1 query 'sum(netd_edge_connections_total{client="client", server="web", port="8080"}) > bool 2'
 eventually prints 1 query 'ALERTS{alertname="NetdServiceIncomplete", service="stuck"}'
+eventually prints 1 query 'netd_task_oom_kills_total{service="greedy"} > bool 0'
+eventually prints '*was killed: out of memory*' netctl events --warnings --service greedy
+docker service rm greedy
 prints 3 query 'netd_nodes{state="ready"}'
 for node in n1 n2 n3; do
     api $node /metrics --fail | tee -a all.txt | "$TOOLS/usr/bin/promtool" check metrics >&2

@@ -278,7 +278,7 @@ start_first_keeps_the_old_task_until_the_new_one_is_healthy() {
 
 constraints_and_limits_leave_tasks_pending() {
     create picky --replicas 2 --replicas-max-per-node 1 --constraint node.labels.disk==ssd web:1
-    eventually prints '*no suitable node (scheduling constraints not satisfied on 3 nodes)*' tasks picky '{{.Status.Err}}'
+    eventually prints '*no suitable node (scheduling constraints not satisfied on 3 nodes: node.labels.disk*ssd)*' tasks picky '{{.Status.Err}}'
     update_node n3 --label-add disk=ssd
     eventually prints n3 running picky '{{.Node}}'
     eventually prints '*max replicas per node limit exceed*' tasks picky '{{.Status.Err}}'

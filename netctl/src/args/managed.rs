@@ -278,6 +278,19 @@ pub(crate) enum ServiceVerb {
         /// Service and its desired number of tasks
         #[arg(required = true, value_name = "NAME=REPLICAS", value_parser = pair::<u64>)]
         scales: Vec<Pair<u64>>,
+        /// Let a rollback undo the last update, instead of this change
+        #[arg(long)]
+        keep_previous: bool,
+        #[command(flatten)]
+        detach: Detach,
+    },
+    /// Replace the tasks of a service, at the pace of its update policy
+    ///
+    /// Unlike after `update --force`, a rollback still undoes the last update.
+    Restart {
+        /// Name, ID or ID prefix
+        #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+        name: String,
         #[command(flatten)]
         detach: Detach,
     },

@@ -12,8 +12,9 @@ use super::{FormatArg, ListArgs};
 pub(crate) enum TokenVerb {
     /// Create a token, and print its secret
     ///
-    /// The secret is shown only once: managers store its hash. Each role includes those before it:
+    /// The secret is shown only once: managers store its hash. From `read` on, each role includes those before it:
     ///
+    ///   metrics   the metrics for Prometheus, and nothing else
     ///   discover  list and inspect, without environment, arguments and options of mounts
     ///   read      whole specifications, logs, statistics; no files, data of configs or keys
     ///   operate   scale, restart, roll back, drain
@@ -23,7 +24,7 @@ pub(crate) enum TokenVerb {
         /// Token name, unique in the cluster
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// Role of its clients: discover, read, operate or admin
+        /// Role of its clients: metrics, discover, read, operate or admin
         #[arg(long)]
         role: AccessRole,
         /// Time until the token expires, such as 30d or 12h [default: never]

@@ -37,7 +37,16 @@ pub(super) async fn execute(
         ServiceVerb::Ps(it) => return list_tasks(client, &it, out).await,
         ServiceVerb::Logs(it) => return logs::show(client, Origin::Service, &it, out).await,
         ServiceVerb::Rm(of) => return remove_each(client, Resource::Service, &of.names, out).await,
-        ServiceVerb::Scale { scales, detach } => return scale(client, &scales, detach, out).await,
+        ServiceVerb::Scale {
+            scales,
+            keep_previous,
+            detach,
+        } => return scale(client, (&scales, keep_previous), detach, out).await,
+        ServiceVerb::Restart { name, detach } => (
+            detach,
+            Goal::NewSpec,
+            accepted(client.restart_service(&name).await?),
+        ),
         ServiceVerb::Create(it) => (it.detach, Goal::NewSpec, create(client, *it).await?),
         ServiceVerb::Update(it) => (it.detach, Goal::NewSpec, update(client, &it).await?),
         ServiceVerb::Rollback { name, detach } => (
@@ -66,7 +75,7 @@ async fn list_tasks(client: &Client, args: &Tasks, out: &mut impl Write) -> Resu
 
 async fn scale(
     client: &Client,
-    scales: &[Pair<u64>],
+    (scales, keep_previous): (&[Pair<u64>], bool),
     detach: Detach,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
@@ -74,7 +83,17 @@ async fn scale(
     let scale = async |name: &str| {
         let wanted = scales.iter().rfind(|it| it.name == name);
         let replicas = wanted.map_or(0, |it| it.value);
-        accepted(client.scale(name, &Scale { replicas }).await?);
+        accepted(
+            client
+                .scale(
+                    name,
+                    &Scale {
+                        replicas,
+                        keep_previous,
+                    },
+                )
+                .await?,
+        );
         Ok(format!("{name} scaled to {replicas}"))
     };
     each(&names, scale).await?.report(out)?;

@@ -91,4 +91,7 @@ pub struct UpdateStatus {
 pub struct Scale {
     /// So many; of a job, so many that succeed.
     pub replicas: u64,
+    /// Whether a rollback is to undo the last update, instead of this change.
+    #[serde(default)]
+    pub keep_previous: bool,
 }

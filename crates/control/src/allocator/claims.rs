@@ -27,7 +27,8 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
         | Kind::StackHistory
         | Kind::Edge
         | Kind::NodeContainers
-        | Kind::NodeVolumes => Vec::new(),
+        | Kind::NodeVolumes
+        | Kind::TaskEndings => Vec::new(),
     }
 }
 

@@ -213,6 +213,7 @@ fn move_user(
         | Kind::StackHistory
         | Kind::Edge
         | Kind::NodeContainers
-        | Kind::NodeVolumes => {}
+        | Kind::NodeVolumes
+        | Kind::TaskEndings => {}
     }
 }

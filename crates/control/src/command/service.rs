@@ -9,7 +9,7 @@ pub(super) mod log;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{discriminant, replace};
 
-use model::spec::{DataFile, ServiceSpec};
+use model::spec::{DataFile, FailureAction, ServiceSpec};
 use model::{Id, Port, Protocol, PublishMode};
 
 use super::network::ingress;
@@ -20,6 +20,9 @@ use crate::template;
 use crate::volumes::{directories, unnamed};
 
 pub use addresses::BadAddress;
+
+/// First format with [`Service::adjusted`].
+const ADJUSTED_SINCE: formats::Format = formats::Format::new(9);
 
 /// Source of the new spec in an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +105,38 @@ pub fn update_service(
         }
         service.generation += 1;
         service.previous = Some(Box::new(replace(&mut service.spec, spec)));
+    });
+    Ok(())
+}
+
+/// Restarts or scales a service, so that a rollback still undoes its last update.
+///
+/// # Errors
+/// As for [`update_service`].
+pub fn adjust_service(draft: &mut Draft, id: Id, spec: ServiceSpec) -> Result<(), CommandError> {
+    let before = draft.existing::<Service>(id)?;
+    update_service(draft, id, before.meta.version, spec, Rollback::None)?;
+    let is_releasing = before.adjusted != before.generation
+        && before
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state == UpdateState::Updating);
+    // Only an unfinished release may still be rolled back automatically.
+    let needs_guard = before.spec.update.failure_action == FailureAction::Rollback && !is_releasing;
+    if needs_guard && draft.format() < ADJUSTED_SINCE {
+        return Ok(());
+    }
+    draft.change(id, |service: &mut Service| {
+        service.previous.clone_from(&before.previous);
+        if service.spec.mode != before.spec.mode {
+            service
+                .previous
+                .iter_mut()
+                .for_each(|it| it.mode = service.spec.mode);
+        }
+        if needs_guard {
+            service.adjusted = service.generation;
+        }
     });
     Ok(())
 }

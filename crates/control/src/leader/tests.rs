@@ -269,6 +269,68 @@ fn tasks_that_share_a_node_get_host_ports_of_their_own_and_one_keeps_that_of_the
     }
 }
 
+/// Lets the first running task of a service fail.
+fn crash(lab: &mut Lab, service: Id) {
+    let task = lab.running(service).remove(0);
+    let status = TaskStatus {
+        state: TaskState::Failed,
+        ..TaskStatus::default()
+    };
+    lab.leader
+        .handle_status(task.node.unwrap(), task.id, status);
+    lab.decide();
+}
+
+#[test]
+fn failures_and_restarts_are_counted_with_any_limit_of_the_history() {
+    for limit in [0, 1, 5] {
+        let mut lab = Lab::new(1);
+        let id = lab.command(|draft| {
+            draft.raise(Format::NEWEST);
+            draft.change(cluster().id, |it: &mut crate::Cluster| {
+                it.spec.task_history = limit
+            });
+            command::create_service(draft, spec("web", 1)).unwrap()
+        });
+        for _ in 0..7 {
+            lab.pass(Duration::from_secs(7));
+            crash(&mut lab, id);
+        }
+        let counts = |lab: &Lab| {
+            lab.state
+                .get::<crate::TaskEndings>(id)
+                .map(|it| (it.failures, it.restarts, it.failed_at.len()))
+        };
+        assert_eq!(counts(&lab), Some((7, 7, 7)));
+        assert_eq!(lab.state.tasks_of(id).count().try_into(), Ok(limit.max(1)));
+        lab.command(|draft| command::remove_service(draft, id).unwrap());
+        lab.decide();
+        assert_eq!(counts(&lab), None);
+    }
+}
+
+#[test]
+fn a_restart_keeps_the_previous_spec_and_does_not_fall_back_to_it() {
+    let (mut lab, mut web) = (Lab::new(1), service(10, "web", 1));
+    web.spec.update.failure_action = model::spec::FailureAction::Rollback;
+    web.previous = Some(spec("web", 1).into());
+    lab.command(|draft| {
+        draft.raise(Format::NEWEST);
+        draft.put(web.clone());
+    });
+    lab.pass(Duration::from_secs(2));
+    web.spec.task.force += 1;
+    lab.command(|draft| command::adjust_service(draft, web.id, web.spec.clone()).unwrap());
+    lab.pass(Duration::from_secs(2));
+    crash(&mut lab, web.id);
+    let now = lab.state.get::<crate::Service>(web.id).unwrap();
+    assert_eq!(
+        now.update.as_ref().unwrap().state,
+        crate::UpdateState::Paused
+    );
+    assert_eq!((&now.spec, &now.previous), (&web.spec, &web.previous));
+}
+
 #[test]
 fn nothing_is_left_of_a_service_that_was_removed() {
     let mut lab = Lab::new(2);

@@ -41,6 +41,9 @@ pub struct Service {
     /// ports of before, and lead to tasks with the policy of before.
     #[serde(default)]
     pub restricted_after: u64,
+    /// The last generation that has kept an older [`Self::previous`]. If its tasks fail, that is no reason to go back there.
+    #[serde(default)]
+    pub adjusted: u64,
 }
 
 impl Service {
@@ -61,6 +64,7 @@ impl Service {
             passed_until: 0,
             data_dirs: Vec::new(),
             restricted_after: 0,
+            adjusted: 0,
         }
     }
 

@@ -151,6 +151,24 @@ impl TaskStatus {
     pub const IMPORTING: &str = "stopped for an import";
 }
 
+/// How the tasks of a service have ended by themselves, whatever the limit of the task history. It is no part of the service,
+/// whose version clients compare and nodes publish.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TaskEndings {
+    /// Identifier of the service.
+    pub id: Id,
+    pub meta: Meta,
+    /// Tasks that have failed or were rejected.
+    pub failures: u64,
+    /// Tasks that have replaced one which had ended by itself.
+    pub restarts: u64,
+    /// Times of the latest failures, the oldest first.
+    pub failed_at: Vec<Time>,
+    /// Status and generation of the task that has ended last.
+    pub last: TaskStatus,
+    pub generation: u64,
+}
+
 /// States of a task in order: it never goes back. The numbers are Swarm's.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

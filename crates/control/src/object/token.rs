@@ -33,4 +33,5 @@ pub enum TokenRole {
     Read,
     Operate,
     Admin,
+    Metrics,
 }

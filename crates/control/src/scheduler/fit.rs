@@ -83,7 +83,10 @@ pub(super) fn explain(task: &Task, hosts: &[NodeInfo]) -> String {
                 format!("insufficient resources on {count} {nodes}: {kinds}")
             }
             Misfit::Constraints => {
-                format!("scheduling constraints not satisfied on {count} {nodes}")
+                format!(
+                    "scheduling constraints not satisfied on {count} {nodes}: {}",
+                    unmet_constraints(task, hosts)
+                )
             }
             Misfit::Platform => format!("unsupported platform on {count} {nodes}"),
             Misfit::HostPort => format!("host-mode port already in use on {count} {nodes}"),
@@ -95,6 +98,22 @@ pub(super) fn explain(task: &Task, hosts: &[NodeInfo]) -> String {
         }
     });
     texts.collect::<Vec<_>>().join("; ")
+}
+
+/// The constraints that exclude any of the available nodes.
+fn unmet_constraints(task: &Task, hosts: &[NodeInfo]) -> String {
+    let hosts = Vec::from_iter(
+        hosts
+            .iter()
+            .filter(|it| misfit(task, it) == Some(Misfit::Constraints)),
+    );
+    let all = task.spec.placement.constraints.iter();
+    let unmet = all.filter(|it| {
+        hosts
+            .iter()
+            .any(|host| !meets(&host.node, std::slice::from_ref(it)))
+    });
+    Vec::from_iter(unmet.map(ToString::to_string)).join(", ")
 }
 
 /// The kinds of resources that the available nodes lack.

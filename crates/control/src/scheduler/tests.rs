@@ -128,7 +128,8 @@ fn what_is_set_aside_is_free_again_when_the_task_has_ended() {
 fn nodes_that_do_not_meet_the_constraints_are_left_out() {
     let mut web = service(10, "web", 1);
     web.spec.task.placement.constraints = vec![constraint("node.hostname", "n2")];
-    let why = "no suitable node (scheduling constraints not satisfied on 1 node)";
+    let why =
+        "no suitable node (scheduling constraints not satisfied on 1 node: node.hostname==n2)";
     assert_eq!(refusal(&mut web, |_| {}), why);
 }
 
@@ -224,7 +225,7 @@ fn what_holds_for_most_nodes_is_told_first() {
     web.spec.task.placement.constraints = vec![constraint("node.hostname", "n4")];
     add(&mut world, &web, 1);
     schedule(&mut world);
-    let why = "no suitable node (scheduling constraints not satisfied on 2 nodes; \
+    let why = "no suitable node (scheduling constraints not satisfied on 2 nodes: node.hostname==n4; \
                insufficient resources on 1 node: CPU)";
     assert_eq!(errors(&world, &web), [why]);
 }

@@ -42,6 +42,14 @@ impl Object {
                 change(&mut status.since);
                 status.running.as_mut().map(change);
             }
+            Self::TaskEndings(endings) => {
+                let endings = Arc::make_mut(endings);
+                endings
+                    .failed_at
+                    .iter_mut()
+                    .chain([&mut endings.last.since])
+                    .for_each(change);
+            }
             Self::Volume(volume) => {
                 if let Some(failure) = &mut Arc::make_mut(volume).failure {
                     change(&mut failure.time);

@@ -140,7 +140,10 @@ impl<'a> ServiceUpdate<'a> {
         let (state, what) = match (is_rollback, may_roll_back) {
             (true, true) => (RollbackPaused, "rollback paused"),
             (true, false) => (RollbackPaused, "update paused"),
-            (false, true) if self.service.previous.is_some() => {
+            (false, true)
+                if self.service.previous.is_some()
+                    && self.service.adjusted != self.service.generation =>
+            {
                 (RollbackStarted, "update rolled back")
             }
             (false, _) => (Paused, "update paused"),

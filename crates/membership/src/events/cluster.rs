@@ -94,7 +94,8 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
         | Object::StackHistory(_)
         | Object::Edge(_)
         | Object::NodeContainers(_)
-        | Object::NodeVolumes(_) => return None,
+        | Object::NodeVolumes(_)
+        | Object::TaskEndings(_) => return None,
         Object::Volume(now) => {
             let before = before
                 .and_then(Volume::unwrap)

@@ -77,6 +77,14 @@ impl Containers {
 }
 
 impl Steps for ContainerSteps {
+    fn note_oom_kill(&self) {
+        let it = self.container.stored();
+        self.containers
+            .0
+            .events
+            .oom_kill(("container", &it.id), &it.name, it.spec.task.labels);
+    }
+
     fn id(&self) -> Id {
         self.container.id
     }

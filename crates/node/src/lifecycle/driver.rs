@@ -61,6 +61,8 @@ pub(crate) trait Steps: Send + Sync + 'static {
     fn restart(&self) -> Restart {
         Restart::default()
     }
+    /// The kernel has killed a process other than the first.
+    fn note_oom_kill(&self);
     /// The life cycle does not go on until this returns.
     fn report(&self, status: Status) -> impl Future<Output = ()> + Send;
 }
@@ -173,7 +175,7 @@ async fn run(step: Step, steps: &impl Steps, image: &Mutex<Option<Image>>) -> Re
             running.let_go().await?;
         }
         Step::Abort => listening(steps).await.signal(Signal::KILL).await?,
-        Step::AwaitExit => return Ok(exit(&process(steps)).await.unwrap_or_else(lost)),
+        Step::AwaitExit => return Ok(exit(steps).await.unwrap_or_else(lost)),
         Step::AwaitRevocation => steps.await_revocation().await,
         Step::Drain => steps.drain().await,
         Step::Clean => {
@@ -246,8 +248,12 @@ async fn listening(steps: &impl Steps) -> Running {
     running
 }
 
-async fn exit(running: &Running) -> Result<Input> {
-    let exit = running.wait().await?;
+async fn exit(steps: &impl Steps) -> Result<Input> {
+    let running = process(steps);
+    let exit = tokio::select! {
+        exit = running.wait() => exit?,
+        never = running.watch_oom_kills(|| steps.note_oom_kill()) => match never {},
+    };
     let is_oom = running.status()?.end.is_some_and(|it| it.out_of_memory);
     Ok(Input::Exited { exit, is_oom })
 }

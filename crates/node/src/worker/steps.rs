@@ -64,6 +64,21 @@ pub(super) struct TaskSteps {
 }
 
 impl Steps for TaskSteps {
+    fn note_oom_kill(&self) {
+        let assignment = self.host.assigned.get();
+        if let Some(task) = assignment.get::<Task>(self.id) {
+            let (kind, id) = match task.spec.process.container {
+                Some(_) => ("container", task.id.container_id()),
+                None => ("task", task.id.to_string()),
+            };
+            self.host.events.oom_kill(
+                (kind, &id),
+                &super::part::full_name(&assignment, task),
+                super::assigned::labels(&assignment, task),
+            );
+        }
+    }
+
     fn id(&self) -> Id {
         self.id
     }

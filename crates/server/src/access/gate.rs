@@ -14,6 +14,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use membership::Membership;
 
 use super::refusal;
+use super::restricted::Grant;
 use crate::ThisNode;
 use cache::Cache;
 
@@ -28,8 +29,10 @@ impl Gate {
     /// A gate for the listener at `local`. Needs a tokio runtime.
     #[must_use]
     pub fn new(node: &ThisNode, local: SocketAddr) -> Self {
-        let node = node.clone();
-        let tokens = Cache::start(move |secret| {
+        let (node, own) = (node.clone(), node.clone());
+        let alone =
+            Box::new(move |secret: &TokenSecret| crate::managed::token::check_alone(&own, secret));
+        let tokens = Cache::start(alone, move |secret| {
             let status = node.membership.as_ref().map(Membership::status);
             // No manager would ever revoke the tokens of a former cluster.
             let has_left = status.is_some_and(|it| it.is_none_or(|it| it.is_removed));
@@ -51,12 +54,15 @@ impl Gate {
     /// without one gets `discover`.
     ///
     /// # Errors
-    /// 401 for a missing or invalid token; 429 or 503 if a token that is new here cannot be checked now.
+    /// 401 for a missing or invalid token; 403 for the role `metrics`; 429 or 503 if a token that is new here cannot be checked now.
     pub async fn admit(&self, headers: &HeaderMap, uri: &Uri) -> Result<AccessRole, ClientError> {
-        Ok(self.identify(headers, uri).await?.0)
+        let (role, _) = self.identify(headers, uri).await?;
+        Grant::Role(role)
+            .require(AccessRole::Discover, uri.path())
+            .map(|()| role)
     }
 
-    /// The same with the client's identity.
+    /// The same for any role, with the client's identity.
     pub(super) async fn identify(
         &self,
         headers: &HeaderMap,

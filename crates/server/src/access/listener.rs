@@ -45,7 +45,7 @@ pub async fn serve_tokens(listener: impl Listener, local: SocketAddr, node: This
 async fn answer(
     request: Request<Incoming>,
     gate: Gate,
-    routers: Arc<[Router; 4]>,
+    routers: Arc<[Router; AccessRole::ALL.len()]>,
     admitted: Admitted,
 ) -> Result<Response, Infallible> {
     let (head, body) = request.into_parts();

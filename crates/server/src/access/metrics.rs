@@ -30,8 +30,8 @@ pub async fn serve_metrics(listener: TcpListener, local: SocketAddr, node: ThisN
     let respond = move |head: Parts| {
         let (gate, routes) = (gate.clone(), routes.clone());
         let answer = async move {
-            let role = gate.admit(&head.headers, &head.uri).await?;
-            if !is_local {
+            let (role, _) = gate.identify(&head.headers, &head.uri).await?;
+            if !is_local && role != AccessRole::Metrics {
                 Grant::Role(role).require(AccessRole::Read, head.uri.path())?;
             }
             let Ok(response) = routes

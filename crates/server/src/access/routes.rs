@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::AccessRole::{self, Admin, Discover, Operate, Read};
+use api::AccessRole::{self, Admin, Discover, Metrics, Operate, Read};
 use api::path::PREFIX;
 use axum::Router;
 use axum::body::Body;
@@ -27,7 +27,12 @@ pub(super) fn router_for(node: &ThisNode, grant: Grant) -> Router {
     let api = grant.restrict(Arc::new(node.clone()));
     let stale = grant.restrict(Arc::new(node.allow_stale()));
     let docker = docker::Routes::new(api.clone());
-    let metrics = crate::metrics::router(node, stale.clone());
+    let scraper = if grant == Grant::Role(Metrics) {
+        Grant::Role(Read)
+    } else {
+        grant
+    };
+    let metrics = crate::metrics::router(node, scraper.restrict(Arc::new(node.allow_stale())));
     let routes = crate::routes::router(api, stale)
         .merge(metrics)
         .fallback_service(docker);
@@ -52,7 +57,7 @@ fn guard_for(routes: Router, grant: Grant) -> Router {
     }))
 }
 
-/// Refuses a write of Docker's API before its first step. Otherwise a client would get the ID of an exec that cannot start,
+/// Refuses a request of Docker's API before its first step. Otherwise a client would get the ID of an exec that cannot start,
 /// a prune that removes nothing, or the refusal in the middle of a stream.
 fn refuse_early(request: &Request, grant: Grant) -> Option<Response> {
     // The routes refuse a version that they do not have.
@@ -64,6 +69,8 @@ fn refuse_early(request: &Request, grant: Grant) -> Option<Response> {
     let parts: Vec<_> = path.split('/').skip(1).collect();
     let needed = match (method, &parts[..]) {
         (_, ["containers", _, "attach", ..] | ["exec", ..]) => Admin,
+        (&Method::GET | &Method::HEAD, ["metrics", ..]) => Metrics,
+        (&Method::GET, ["containers", _, "stats"]) => Read,
         (&Method::GET | &Method::HEAD, _) => Discover,
         (&Method::POST, ["containers", _, "wait"]) => Read,
         (&Method::POST, ["containers", _, "restart"] | ["services" | "nodes", _, "update"]) => {

@@ -32,7 +32,7 @@ pub(super) const RULES: Rules = rules! {
         container_logs container_size wait_for_container processes usage;
     // `updates` limits the last two.
     Operate:
-        scale roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node;
+        scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node;
     // `process_table` runs ps(1) as root, and a plan shows the data of configs.
     Admin:
         watch send collect rotate_key leave

@@ -105,7 +105,7 @@ async fn each_role_has_its_operations_and_no_others() {
         node_audits node_denials denials policy_rules suggest_policy node_traffic traffic addresses blocks \
         cluster_trace history node_history node_metrics task_usage service_usage overview node_work task_container \
         volume_size cluster_volumes volume_owner check_volume stack_history container_logs container_size wait_for_container processes usage";
-    let changes = "volume_claims scale roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
+    let changes = "volume_claims scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
     for (grant, refused, passed) in [
         (Grant::Role(Discover), &[secrets, details][..], ""),
         (
@@ -131,6 +131,10 @@ async fn admin_has_all_operations_and_a_node_has_three() {
         (passed, refused.len())
     };
     assert_eq!(passed(Grant::Role(Admin)).await.1, 0);
+    assert_eq!(
+        passed(Grant::Role(api::AccessRole::Metrics)).await.0,
+        names(&[])
+    );
     assert_eq!(
         passed(Grant::Node).await.0,
         names(&["catalog catalog_changes check_token volume_claims"])

@@ -1,6 +1,6 @@
 //! The updates that the role `operate` may make. Clients send a whole specification, so the difference decides.
 
-use api::cluster::{Change, NodeSpec, Reference, References, ServiceSpec};
+use api::cluster::{Change, Mode, NodeSpec, Reference, References, ServiceSpec};
 use api::{Accepted, ClientError, NodeApi, Reason};
 use axum::http::StatusCode;
 
@@ -15,7 +15,12 @@ pub(super) async fn service(
     let current = api.service(name).await?;
     check_version(current.version, change.version)?;
     let mut spec = current.spec;
-    spec.mode = change.spec.mode;
+    spec.mode = match (spec.mode, change.spec.mode) {
+        (Mode::ReplicatedJob { concurrent, .. }, Mode::ReplicatedJob { total, .. }) => {
+            Mode::ReplicatedJob { concurrent, total }
+        }
+        (_, mode) => mode,
+    };
     spec.task.force = change.spec.task.force;
     let references = api.references().await?;
     if normalised(&spec, &references) != normalised(&change.spec, &references) {

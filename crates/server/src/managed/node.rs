@@ -21,7 +21,46 @@ const ROLE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Node>, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    Ok(all(&manager, &state).into_iter().map(|it| it.1).collect())
+    let dead = if agent.allows_stale {
+        dead(agent).await
+    } else {
+        Vec::new()
+    };
+    Ok(all(&manager, &state)
+        .into_iter()
+        .map(|it| corrected(it.1, &dead))
+        .collect())
+}
+
+/// The names of the nodes that gossip no longer hears from. Without a quorum, the state does not say so.
+pub(super) async fn dead(agent: &ThisNode) -> Vec<String> {
+    let members = crate::member::list(agent)
+        .await
+        .unwrap_or_default()
+        .into_iter();
+    members
+        .filter(|it| {
+            !matches!(
+                it.state,
+                api::MemberState::Alive | api::MemberState::Suspect
+            )
+        })
+        .map(|it| it.name)
+        .collect()
+}
+
+/// A node of a stale state, as down if it is among the `dead`.
+pub(super) fn corrected(mut node: Node, dead: &[String]) -> Node {
+    if node.state != "down" && dead.contains(&node.name) {
+        (node.state, node.message) = (
+            "down".to_owned(),
+            "it does not answer this manager".to_owned(),
+        );
+        if !node.manager_status.is_empty() {
+            "unreachable".clone_into(&mut node.manager_status);
+        }
+    }
+    node
 }
 
 /// All nodes, by name.

@@ -1,12 +1,15 @@
 //! Summaries of the cluster, without the specifications that make lists of services and tasks expensive.
 
+mod trouble;
+
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 use std::time::Duration;
 
 use api::{NodeSummary, NodeWork, Overview, ServiceSummary};
 use control::{
-    Node, NodeState, Service, State, Task, TaskState, Time, Volume, VolumeUsers, stack_of,
+    Node, NodeState, Service, State, Task, TaskEndings, TaskState, Time, Volume, VolumeUsers,
+    stack_of,
 };
 use model::Id;
 use model::spec::Mode;
@@ -19,12 +22,15 @@ use crate::this_node::Summaries;
 
 /// Time for a quorum to confirm the state. An election is shorter.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for which a failure of a task is recent.
-const RECENT: Duration = Duration::from_secs(600);
 
 pub(crate) async fn show(agent: &ThisNode) -> Result<Overview, Refusal> {
     let manager = crate::this_node::manager(agent)?;
     let has_quorum = matches!(timeout(QUORUM_TIMEOUT, manager.latest()).await, Ok(Ok(_)));
+    let dead = if has_quorum {
+        Vec::new()
+    } else {
+        node::dead(agent).await
+    };
     let mut known = agent
         .summaries
         .lock()
@@ -37,7 +43,7 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<Overview, Refusal> {
     let count = |id: &Id| state.tasks_on(*id).filter(|it| runs(&state, it)).count() as u64;
     let node = |(id, node)| NodeSummary {
         running: *running.entry(id).or_insert_with_key(count),
-        node,
+        node: node::corrected(node, &dead),
     };
     let services = state.all::<Service>().map(|it| {
         services
@@ -66,6 +72,9 @@ fn forget_changed(known: &mut Summaries, state: &State) {
     }
     for service in state.changed_since::<Service>(&old) {
         known.services.remove(&service.id);
+    }
+    for endings in state.changed_since::<TaskEndings>(&old) {
+        known.services.remove(&endings.id);
     }
     for task in state.changed_since::<Task>(&old) {
         known.services.remove(&task.service);
@@ -139,16 +148,16 @@ fn summary(state: &State, it: &Service, now: Time) -> ServiceSummary {
     } else {
         service::task_counts(state, it)
     };
-    let has_failed = |task: &Task| {
-        matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
-            && task.status.since.after(RECENT) > now
-    };
-    let waits = |task: &Task| task.desired <= TaskState::Complete && !task.status.state.has_ended();
-    let tasks = || state.tasks_of(it.id);
-    // The error of a job that has given up does not age.
-    let counts = |task: &Task| has_failed(task) || waits(task) || (is_job && running < desired);
-    let troubled = tasks().filter(|it| !it.status.error.is_empty() && counts(it));
-    let reason = troubled.max_by_key(|it| (waits(it), it.status.since));
+    let given_up = trouble::given_up(state, it);
+    // Only its tasks say how many a global service is to have.
+    let desired = desired
+        + given_up
+            .iter()
+            .filter(|task| it.spec.mode == Mode::Global && task.status.state != TaskState::Complete)
+            .count() as u64;
+    let (reason, remedy) =
+        trouble::explain(state, it, (running < desired, now)).unwrap_or_default();
+    let endings = state.get::<TaskEndings>(it.id);
     let container = it.spec.task.process.container.as_ref();
     let mode = match it.spec.mode {
         Mode::Replicated { .. } => "replicated",
@@ -163,10 +172,11 @@ fn summary(state: &State, it: &Service, now: Time) -> ServiceSummary {
         image: container.map(|it| it.image.clone()).unwrap_or_default(),
         running,
         desired,
-        recent_failures: tasks().filter(|it| has_failed(it)).count() as u64,
-        reason: reason
-            .map(|it| ::node::events::failure(&it.status))
-            .unwrap_or_default(),
+        recent_failures: trouble::recent_failures(state, it, now),
+        failures: endings.map_or(0, |it| it.failures),
+        restarts: endings.map_or(0, |it| it.restarts),
+        reason,
+        remedy,
         update: it
             .update
             .as_ref()

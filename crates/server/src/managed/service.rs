@@ -269,19 +269,51 @@ pub(crate) async fn scale(
         let mut spec = now.spec.clone();
         spec.mode = mode;
         let before = State::clone(draft);
-        command::update_service(
-            draft,
-            now.id,
-            now.meta.version,
-            spec.clone(),
-            Rollback::None,
-        )?;
+        if scale.keep_previous {
+            command::adjust_service(draft, now.id, spec.clone())?;
+        } else {
+            command::update_service(
+                draft,
+                now.id,
+                now.meta.version,
+                spec.clone(),
+                Rollback::None,
+            )?;
+        }
         existing.apply(draft, now.id)?;
         command::check_obstacles(&before, draft, &spec)?;
         Ok(conclude(draft, &before, now.id))
     });
     let mut accepted = scaling.await?;
     accepted.warnings.extend(existing.into_warnings());
+    Ok(accepted)
+}
+
+pub(crate) async fn restart(agent: &ThisNode, name: &str) -> Result<Accepted, Refusal> {
+    let manager = agent.manager()?;
+    let state = manager.latest().await?;
+    let found = state.find::<control::Service>(name)?;
+    let existing = existing::find(agent, &state, &[&found.spec]).await;
+    let restarting = manager.command(|draft| {
+        let now = draft.find::<control::Service>(&found.id.to_string())?;
+        let (before, mut spec) = (State::clone(draft), now.spec.clone());
+        spec.task.force = spec.task.force.wrapping_add(1);
+        command::adjust_service(draft, now.id, spec.clone())?;
+        existing.apply(draft, now.id)?;
+        command::check_obstacles(&before, draft, &spec)?;
+        Ok(conclude(draft, &before, now.id))
+    });
+    let mut accepted = restarting.await?;
+    let moved = found
+        .spec
+        .task
+        .process
+        .container
+        .as_ref()
+        .and_then(|it| moved_tag(agent, &it.image));
+    accepted
+        .warnings
+        .extend(moved.into_iter().chain(existing.into_warnings()));
     Ok(accepted)
 }
 

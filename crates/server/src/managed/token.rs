@@ -39,6 +39,7 @@ pub(crate) async fn create(agent: &ThisNode, spec: &TokenSpec) -> Result<TokenSe
     let token = NewToken {
         name: spec.name.clone(),
         role: match spec.role {
+            AccessRole::Metrics => TokenRole::Metrics,
             AccessRole::Discover => TokenRole::Discover,
             AccessRole::Read => TokenRole::Read,
             AccessRole::Operate => TokenRole::Operate,
@@ -64,11 +65,25 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<Token, Refusa
 
 pub(crate) async fn check(agent: &ThisNode, secret: &TokenSecret) -> Result<Token, Refusal> {
     let manager = agent.manager()?;
-    let (state, hash) = (manager.latest().await?, hash(secret));
+    manager.latest().await?;
+    find(&manager, secret).ok_or(Refusal::Token(INVALID))
+}
+
+/// Checks a token without a quorum. Other managers may have revoked it, so it permits no changes.
+pub(crate) fn check_alone(agent: &ThisNode, secret: &TokenSecret) -> Option<Token> {
+    let token = find(&agent.manager().ok()?, secret)?;
+    Some(Token {
+        role: token.role.min(AccessRole::Read),
+        ..token
+    })
+}
+
+fn find(manager: &raft::Manager, secret: &TokenSecret) -> Option<Token> {
+    let (state, hash) = (manager.state(), hash(secret));
     // The time of a comparison of hashes says nothing about a secret.
     let found = state.all::<ApiToken>().find(|it| it.hash == hash);
     let valid = found.filter(|it| !it.has_expired(manager.now()));
-    valid.map(|it| wire(it)).ok_or(Refusal::Token(INVALID))
+    valid.map(|it| wire(it))
 }
 
 pub(crate) fn hash(secret: &TokenSecret) -> [u8; 32] {
@@ -85,6 +100,7 @@ fn wire(token: &ApiToken) -> Token {
     Token {
         name: token.name.clone(),
         role: match token.role {
+            TokenRole::Metrics => AccessRole::Metrics,
             TokenRole::Discover => AccessRole::Discover,
             TokenRole::Read => AccessRole::Read,
             TokenRole::Operate => AccessRole::Operate,

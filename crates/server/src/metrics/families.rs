@@ -48,7 +48,9 @@ const NODE: [Family<Scrape>; 10] = [
 ];
 
 #[rustfmt::skip]
-const SERVICE: [Family<ServiceSummary>; 4] = [
+const SERVICE: [Family<ServiceSummary>; 6] = [
+    (Counter, "service_task_failures", "Tasks that have failed", |it| count(it.failures)),
+    (Counter, "service_task_restarts", "Tasks that have replaced one which had ended by itself", |it| count(it.restarts)),
     (Gauge, "service_tasks_desired", "Tasks that are to run", |it| count(it.desired)),
     (Gauge, "service_tasks_running", "Tasks that run", |it| count(it.running)),
     (Gauge, "service_recent_task_failures", "Tasks that have failed in the last ten minutes", |it| positive(it.recent_failures)),
@@ -56,7 +58,8 @@ const SERVICE: [Family<ServiceSummary>; 4] = [
 ];
 
 #[rustfmt::skip]
-const TASK: [Family<api::Usage>; 6] = [
+const TASK: [Family<api::Usage>; 7] = [
+    (Counter, "task_oom_kills", "Processes that the kernel has killed for want of memory", |it| count(it.oom_kills)),
     (Counter, "task_cpu_seconds", "CPU time", |it| Some(it.cpu_ns as f64 / 1e9)),
     (Gauge, "task_memory_bytes", "Memory, without inactive files", |it| count(it.memory)),
     (Gauge, "task_memory_limit_bytes", "Memory limit", |it| count(it.memory_limit?)),

@@ -123,7 +123,16 @@ async fn a_service_is_made_scaled_and_removed() {
         "back"
     );
 
-    client.scale("web", &Scale { replicas: 3 }).await.unwrap();
+    client
+        .scale(
+            "web",
+            &Scale {
+                replicas: 3,
+                keep_previous: false,
+            },
+        )
+        .await
+        .unwrap();
     cluster.until(|| assigned(3)).await;
     client.roll_back("web").await.unwrap();
     let mode = client.service("web").await.unwrap().spec.mode;
@@ -292,7 +301,13 @@ async fn a_refusal_has_swarms_status() {
     assert_eq!(
         status(
             &client
-                .scale("web", &Scale { replicas: 2 })
+                .scale(
+                    "web",
+                    &Scale {
+                        replicas: 2,
+                        keep_previous: false
+                    }
+                )
                 .await
                 .unwrap_err()
         ),

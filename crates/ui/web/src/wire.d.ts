@@ -34,6 +34,7 @@ interface ServiceSummary {
   Desired: number;
   RecentFailures: number;
   Reason: string;
+  Remedy: string;
   Update: string;
   Ports: Port[];
 }

@@ -155,12 +155,18 @@ await step("actions do what their commands say", async () => {
   const warning = "loses the restriction netd.allow.from";
   assert.equal(await act("Roll back", "", page, warning), "netctl service rollback web");
   assert.deepEqual(Object.keys((await json("service", "inspect", "web"))[0].Spec.Labels), ["note"]);
-  assert.equal(await act("Scale", "3"), "netctl service scale web=3");
+  assert.equal(await act("Scale", "3"), "netctl service scale --keep-previous web=3");
   await eventually(async () => assert.equal((await running("web")).length, 3));
   const old = new Set((await running("web")).map((it) => it.ID));
-  assert.equal(await act("Restart"), "netctl service update --force web");
+  assert.equal(await act("Restart"), "netctl service restart web");
+  assert.ok((await json("service", "inspect", "web"))[0].PreviousSpec.Labels["netd.allow.from"]);
   await eventually(async () => assert.equal((await running("web")).filter((it) => !old.has(it.ID)).length, 3));
   await shows("completed", "Rollout");
+  await netctl("service", "update", "--env-add=PASSWORD=swordfish", "web");
+  const variable = page.getByRole("row", { name: "Task.Environment.PASSWORD" });
+  assert.doesNotMatch(await variable.innerText(), /swordfish/);
+  await variable.getByText("Show").click();
+  assert.match(await variable.innerText(), /swordfish/);
   await go(page, "node?node=n2");
   assert.equal(await act("Drain"), "netctl node update --availability drain n2");
   assert.equal((await json("node", "inspect", "n2"))[0].Spec.Availability, "drain");
@@ -217,6 +223,7 @@ await step("a job that has given up is a problem", async () => {
   await create("once", "exit 3", "--detach", "--mode=replicated-job", "--restart-condition=none");
   await shows("The job once is incomplete", "Problems");
   await shows("non-zero exit (3)", "Problems");
+  await shows("netctl service restart once", "Problems");
   await netctl("service", "rm", "once");
 });
 
@@ -224,8 +231,14 @@ await step("a lost node, a lost quorum and a restart of netd each have their sta
   await lose("n3");
   await shows("Node n3 is down", "Problems");
   await shows(/node n3 is down: \w/, "Recent events");
+  const late = { authorization: `Bearer ${await token("late", "--role=operate")}` };
   await daemon("kill", "n2");
   await shows("No quorum.");
+  await shows("Node n2 is down", "Problems");
+  const view = await send("api/view?screen=nodes", late);
+  view.destroy();
+  const restart = await send("api/action", late, { kind: "restart", name: "web" });
+  assert.deepEqual([view.statusCode, restart.statusCode], [200, 403]);
   await daemon("kill", "n1");
   await shows("Not live:");
   await daemon("start", "n1");

@@ -30,11 +30,14 @@ const QUEUE: Duration = Duration::from_secs(2);
 pub(super) const CAPACITY: usize = 4096;
 
 type Ask = Box<dyn Fn(TokenSecret) -> Pending<'static, Token> + Send + Sync>;
+type Fallback = Box<dyn Fn(&TokenSecret) -> Option<Token> + Send + Sync>;
 /// Locked while managers are asked.
 type SharedEntry = Arc<tokio::sync::Mutex<Entry>>;
 
 pub(super) struct Cache {
     ask: Ask,
+    /// For new tokens, while no manager answers.
+    fallback: Fallback,
     /// By the hash of the secret. Locked only to look one up.
     entries: Mutex<BTreeMap<[u8; 32], SharedEntry>>,
     next_turn: Mutex<Instant>,
@@ -49,10 +52,12 @@ struct Entry {
 
 impl Cache {
     pub(super) fn start(
+        fallback: Fallback,
         ask: impl Fn(TokenSecret) -> Pending<'static, Token> + Send + Sync + 'static,
     ) -> Arc<Self> {
         let cache = Arc::new(Self {
             ask: Box::new(ask),
+            fallback,
             entries: Mutex::default(),
             next_turn: Mutex::new(Instant::now()),
         });
@@ -136,7 +141,8 @@ impl Cache {
             Err(_) if is_valid => entry.until = Instant::now() + RETRY,
             Err(reason) => {
                 let message = format!("the token cannot be checked: {reason}");
-                entry.verdict = Err((StatusCode::SERVICE_UNAVAILABLE, message));
+                entry.verdict = (self.fallback)(&entry.secret)
+                    .ok_or((StatusCode::SERVICE_UNAVAILABLE, message));
             }
         }
     }

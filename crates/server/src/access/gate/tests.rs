@@ -21,7 +21,7 @@ struct Managers {
 impl Managers {
     fn gate(self: &Arc<Self>, is_on_loopback: bool) -> Gate {
         let managers = self.clone();
-        let tokens = Cache::start(move |secret| {
+        let tokens = Cache::start(Box::new(|_| None), move |secret| {
             managers.questions.fetch_add(1, Ordering::Relaxed);
             let unknown = (secret != numbered(1)).then_some(StatusCode::UNAUTHORIZED);
             let answer = match managers.refusal.lock().unwrap().or(unknown) {

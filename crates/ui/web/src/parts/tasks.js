@@ -19,7 +19,11 @@ export function Tasks({ part, overview, columns }) {
   /** @type {import("./basics.js").Column<Task>[]} */
   const all = [
     ["Task", (it) => html`<span title=${it.ID}>${it.Name}</span>`, "name"],
-    ["State", (it) => html`<${Badge} text=${isLost(it) ? "unknown" : it.State} />`],
+    [
+      "State",
+      (it) =>
+        html`<${Badge} text=${isLost(it) ? "unknown" : it.State} tone=${it.State === "ready" ? "warn" : undefined} />`,
+    ],
     ["Since", (it) => html`<${Time} time=${it.Since} />`, "wide"],
     ...columns,
     ["Reason", reason, "text"],

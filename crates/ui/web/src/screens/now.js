@@ -1,26 +1,38 @@
 // What is wrong now.
 
-import { count, counted } from "../format.js";
+import { command, count, counted } from "../format.js";
 import { html } from "../html.js";
 import { Card, usePaged } from "../parts/basics.js";
 import { RecentEvents } from "../parts/events.js";
 import { link } from "../route.js";
 import { isJob } from "./services.js";
 
-/** @typedef {{tone: Tone, title: string, reason: string, href?: string, time?: string}} Problem */
+/** @typedef {{tone: Tone, title: string, reason: string, href?: string, remedy?: string}} Problem */
 
 /** The problems of nodes and services, the serious ones first. @param {Overview} overview @returns {Problem[]} */
 export function problems({ HasQuorum, Nodes, Services }) {
   /** @type {Problem[]} */
   const all = [];
   if (!HasQuorum) {
-    const reason = "More than half of the managers have to run and reach each other. Start them again.";
-    all.push({ tone: "bad", title: "The managers have no quorum", reason });
+    const lost = Nodes.filter((it) => it.ManagerStatus === "unreachable").map((it) => it.Name);
+    const reason = `More than half of the managers have to run and reach each other. Start ${lost.join(", ") || "them"} again. Only if they are lost for good:`;
+    all.push({
+      tone: "bad",
+      title: "The managers have no quorum",
+      reason,
+      remedy: "netctl cluster init --force-new-cluster",
+    });
   }
   for (const { Name, State, Message: reason, ManagerStatus } of Nodes) {
     const href = link("node", { node: Name });
     if (State !== "ready") {
-      all.push({ tone: "bad", title: `Node ${Name} is ${State === "down" ? "down" : "not ready"}`, reason, href });
+      all.push({
+        tone: "bad",
+        title: `Node ${Name} is ${State === "down" ? "down" : "not ready"}`,
+        reason,
+        href,
+        remedy: command("node", "inspect", Name),
+      });
     } else if (ManagerStatus === "unreachable") {
       all.push({ tone: "bad", title: `Manager ${Name} is unreachable`, reason, href });
     } else if (reason) {
@@ -28,16 +40,17 @@ export function problems({ HasQuorum, Nodes, Services }) {
     }
   }
   for (const service of Services) {
-    const { Name, Running, Desired, Update, RecentFailures, Reason } = service;
+    const { Name, Running, Desired, Update, RecentFailures, Reason, Remedy: remedy } = service;
     /** @param {Tone} tone @param {string} title @param {string} reason */
-    const add = (tone, title, reason) => all.push({ tone, title, reason, href: link("service", { service: Name }) });
+    const add = (tone, title, reason) =>
+      all.push({ tone, title, reason, remedy, href: link("service", { service: Name }) });
     if (Update.endsWith("paused")) {
       add("bad", `The ${Update === "paused" ? "update" : "rollback"} of ${Name} is paused`, Reason);
     } else if (Running < Desired) {
       const title = isJob(service)
         ? `The job ${Name} is incomplete`
         : `${Name} runs ${Running} of ${counted(Desired, "task")}`;
-      add(Running === 0 ? "bad" : "warn", title, Reason || "No task reports an error yet.");
+      add(Running === 0 ? "bad" : "warn", title, Reason);
     } else if (RecentFailures > 0) {
       add("warn", `${counted(RecentFailures, "task")} of ${Name} failed in the last ten minutes`, Reason);
     }
@@ -70,7 +83,7 @@ export function Now({ view, parts, overview }) {
   </a>`;
   /** @param {Problem} it */
   const item = (it) => html`<li class=${it.tone}>
-    <b>${it.href ? html`<a href=${it.href}>${it.title}</a>` : it.title}</b><span class="muted">${it.reason}</span>
+    <b>${it.href ? html`<a href=${it.href}>${it.title}</a>` : it.title}</b><span class="muted">${it.reason} ${it.remedy && html`<code>${it.remedy}</code>`}</span>
   </li>`;
   return html`<h1>Now</h1>
     <div class="grid tiles">

@@ -10,6 +10,10 @@ import { Tasks } from "../parts/tasks.js";
 import { Charts, useUsage } from "../parts/usage.js";
 import { Replicas } from "./services.js";
 
+const ABSENT = "–";
+/** The parts of a specification that often hold passwords. */
+const SENSITIVE = /^Task\.(Environment|Container\.(Mounts|LogOptions))/;
+
 /** @param {ScreenProps} props */
 export function ServiceScreen({ view, parts, overview, canOperate }) {
   const usage = useUsage(parts.usage?.value?.Tasks);
@@ -62,11 +66,11 @@ function Actions({ summary: { Name: name, Mode, Desired }, service, canOperate }
   const unless = (isPossible, reason) => (canOperate ? (isPossible ? undefined : reason) : NEEDS_OPERATE);
   /** @param {number} replicas */
   const scale = (replicas) => ({
-    command: command("service", "scale", `${name}=${replicas}`),
+    command: command("service", "scale", "--keep-previous", `${name}=${replicas}`),
     request: { kind: "scale", name, replicas },
   });
   const restart = () => ({
-    command: command("service", "update", "--force", name),
+    command: command("service", "restart", name),
     request: { kind: "restart", name },
   });
   const rollBack = () => ({ command: command("service", "rollback", name), request: { kind: "rollback", name } });
@@ -100,7 +104,10 @@ function Rollout({ service, summary, tasks }) {
   /** @type {import("../parts/basics.js").Column<string[]>[]} */
   const columns = ["Last change", "Before", "Now"].map((title, index) => [
     title,
-    (it) => html`<code>${it[index]}</code>`,
+    (it) =>
+      index > 0 && it[index] !== ABSENT && SENSITIVE.test(it[0] ?? "")
+        ? html`<details><summary>Show</summary><code>${it[index]}</code></details>`
+        : html`<code>${it[index]}</code>`,
     "name",
   ]);
   return html`<${Card} title="Rollout" aside=${html`<${Badge} text=${State} />`}>
@@ -113,14 +120,23 @@ function Rollout({ service, summary, tasks }) {
 function differences(before, now, path) {
   /** @param {unknown} it @returns {it is object} */
   const isRecord = (it) => typeof it === "object" && it !== null && !Array.isArray(it);
+  if (path === "Task.Environment" && [before, now].some(Array.isArray))
+    return differences(variables(before), variables(now), path);
   if (isRecord(before) && isRecord(now)) {
     const [old, fresh] = [new Map(Object.entries(before)), new Map(Object.entries(now))];
     // `Docker` repeats the specification for Docker's clients.
     const keys = [...new Set([...old.keys(), ...fresh.keys()])].filter((it) => path || it !== "Docker");
     return keys.flatMap((key) => differences(old.get(key), fresh.get(key), path ? `${path}.${key}` : key));
   }
-  const [old = "", fresh = ""] = [before, now].map((it) => JSON.stringify(it) ?? "–");
+  const [old = "", fresh = ""] = [before, now].map((it) => JSON.stringify(it) ?? ABSENT);
   return old === fresh ? [] : [[path, old, fresh]];
+}
+
+/** A list of `NAME=VALUE` by name. @param {unknown} list */
+function variables(list) {
+  return Object.fromEntries(
+    (Array.isArray(list) ? list : []).map((it) => [it.split("=")[0], it.slice(it.indexOf("=") + 1)]),
+  );
 }
 
 /** The cell with a task's part of the new connections, as this manager balances them. @param {Values["vip"] | undefined} vip */

@@ -1,0 +1,170 @@
+//! Why a service lacks tasks, and the command that leads on.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::{
+    Node, Service, Slot, State, Task, TaskEndings, TaskState, TaskStatus, Time, UpdateState, Volume,
+};
+use node::events::failure;
+
+/// Time for which a failure of a task is recent.
+const RECENT: Duration = Duration::from_secs(600);
+
+/// Before format 9 only the task history has them.
+pub(super) fn recent_failures(state: &State, service: &Service, now: Time) -> u64 {
+    let kept = state
+        .tasks_of(service.id)
+        .filter(|it| is_recent_failure(&it.status, now));
+    let times = state
+        .get::<TaskEndings>(service.id)
+        .into_iter()
+        .flat_map(|it| &it.failed_at);
+    kept.count()
+        .max(times.filter(|it| it.after(RECENT) > now).count()) as u64
+}
+
+/// The last tasks of the slots that the restart policy leaves empty. The reaper keeps these.
+pub(super) fn given_up<'a>(state: &'a State, service: &Service) -> Vec<&'a Arc<Task>> {
+    let mut slots = BTreeMap::<_, &Arc<Task>>::new();
+    for task in state
+        .tasks_of(service.id)
+        .filter(|it| it.iteration == service.iteration)
+    {
+        let last = slots.entry(task.slot).or_insert(task);
+        *last = std::cmp::max_by_key(*last, task, |it| (it.is_wanted(), it.meta.created));
+    }
+    let has_place = |task: &Task| match task.slot {
+        Slot::Node(id) => state
+            .get::<Node>(id)
+            .is_some_and(|it| control::takes_task(it, service)),
+        Slot::Number(_) | Slot::Attachment | Slot::Container => true,
+    };
+    slots
+        .into_values()
+        .filter(|it| {
+            it.desired == TaskState::Shutdown && has_ended_by_itself(&it.status) && has_place(it)
+        })
+        .collect()
+}
+
+/// The reason and the command. A service that is not short of tasks has them only for an error.
+pub(super) fn explain(
+    state: &State,
+    service: &Service,
+    (is_short, now): (bool, Time),
+) -> Option<(String, String)> {
+    let is_paused = service
+        .update
+        .as_ref()
+        .is_some_and(|it| it.state == UpdateState::Paused);
+    of_waiting(state, service)
+        .or_else(|| is_short.then(|| of_empty_slots(state, service)).flatten())
+        .or_else(|| of_endings(state, service, (is_short || is_paused, now)))
+        .or_else(|| {
+            is_short.then(|| {
+                (
+                    "its tasks have yet to start".to_owned(),
+                    command("ps", service),
+                )
+            })
+        })
+}
+
+fn of_waiting(state: &State, service: &Service) -> Option<(String, String)> {
+    let waiting = state
+        .tasks_of(service.id)
+        .filter(|it| it.desired <= TaskState::Complete && !it.status.state.has_ended());
+    let task = waiting
+        .filter(|it| !it.status.error.is_empty())
+        .max_by_key(|it| it.status.since)?;
+    let is_lost = |it: &&Arc<Volume>| {
+        it.services
+            .iter()
+            .any(|it| it == service.spec.name.as_str())
+            && it.owner.is_some_and(|it| state.is_down(it))
+    };
+    let remedy = match state.all::<Volume>().find(is_lost) {
+        Some(volume) => format!("netctl volume recover {} NODE", volume.name),
+        None if task.status.state == TaskState::Pending => "netctl node ls".to_owned(),
+        None => command("ps", service),
+    };
+    Some((failure(&task.status), remedy))
+}
+
+fn of_empty_slots(state: &State, service: &Service) -> Option<(String, String)> {
+    if let Some(task) = given_up(state, service)
+        .into_iter()
+        .max_by_key(|it| it.status.since)
+    {
+        return Some((
+            format!(
+                "{}; its restart policy allows no further attempt",
+                ending(&task.status)
+            ),
+            command("restart", service),
+        ));
+    }
+    let node = state
+        .tasks_of(service.id)
+        .find(|it| state.is_stranded(it))?
+        .node?;
+    Some((
+        format!("node {} is down", state.node_name(node)),
+        "netctl node ls".to_owned(),
+    ))
+}
+
+/// While it `is_troubled`, the last ending of the present spec does not age.
+fn of_endings(
+    state: &State,
+    service: &Service,
+    (is_troubled, now): (bool, Time),
+) -> Option<(String, String)> {
+    let recorded = state
+        .get::<TaskEndings>(service.id)
+        .map(|it| (&it.last, it.generation));
+    let all = state
+        .tasks_of(service.id)
+        .map(|it| (&it.status, it.generation))
+        .chain(recorded);
+    let counts = |(status, generation): &(&TaskStatus, u64)| {
+        let is_success = status.state == TaskState::Complete && service.spec.mode.is_job();
+        is_recent_failure(status, now)
+            || is_troubled
+                && *generation == service.generation
+                && has_ended_by_itself(status)
+                && !is_success
+    };
+    let (last, _) = all.filter(counts).max_by_key(|(it, _)| it.since)?;
+    let verb = if last.state == TaskState::Rejected {
+        "ps"
+    } else {
+        "logs"
+    };
+    Some((ending(last), command(verb, service)))
+}
+
+fn ending(status: &TaskStatus) -> String {
+    if status.state == TaskState::Complete {
+        return "its command has ended with status 0: that of a service has to stay in the foreground".to_owned();
+    }
+    failure(status)
+}
+
+fn command(verb: &str, service: &Service) -> String {
+    format!("netctl service {verb} {}", service.spec.name)
+}
+
+const fn has_ended_by_itself(status: &TaskStatus) -> bool {
+    matches!(
+        status.state,
+        TaskState::Complete | TaskState::Failed | TaskState::Rejected
+    )
+}
+
+fn is_recent_failure(status: &TaskStatus, now: Time) -> bool {
+    matches!(status.state, TaskState::Failed | TaskState::Rejected)
+        && status.since.after(RECENT) > now
+}
