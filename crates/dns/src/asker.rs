@@ -21,10 +21,20 @@ impl Asker {
 
     /// Look-up of a name, with its network. Each network is searched for the whole name first.
     pub(super) fn find(&self, name: &[u8]) -> Option<(&Zone, &Named)> {
-        let whole = self
+        let mut all = self
             .zones
             .iter()
-            .find_map(|it| Some((&**it, it.find(name)?)));
+            .filter_map(|it| Some((&**it, it.find(name)?)));
+        let mut whole = all.next();
+        // A service that joins a network has its tasks on others at first. Another service with that name is no substitute.
+        if let Some(service) = whole
+            .filter(|it| it.1.lacks_tasks)
+            .and_then(|it| it.0.service(name))
+        {
+            whole = all
+                .find(|(zone, it)| !it.lacks_tasks && zone.service(name).as_ref() == Some(&service))
+                .or(whole);
+        }
         whole.or_else(|| {
             let mut zones = self.zones.iter();
             zones.find_map(|it| Some((&**it, it.find_full(name)?)))

@@ -49,6 +49,9 @@ pub(super) struct Named {
     pub(super) addresses: Vec<IpAddr>,
     /// Ports of the services or tasks with the name.
     pub(super) offers: Vec<Arc<Offer>>,
+    /// Whether it is that of one service, which has no task on this network.
+    #[serde(skip)]
+    pub(super) lacks_tasks: bool,
 }
 
 /// Ports with the names that have them.
@@ -90,7 +93,7 @@ impl Zone {
         zone.own(&owner, &network.gateways);
         let gateways = Named {
             addresses: network.gateways.iter().copied().collect(),
-            offers: Vec::new(),
+            ..Named::default()
         };
         add(&mut zone.tasks, GATEWAY, &owner, &gateways.into());
         zone
@@ -113,6 +116,7 @@ impl Zone {
         let tasks = Named {
             addresses: addresses.flat_map(|it| [it.v4, it.v6]).flatten().collect(),
             offers: offers(ports::at_tasks(service), targets),
+            lacks_tasks: picked.is_empty(),
         };
         let itself = if service.vips.is_empty() {
             tasks.clone()
@@ -120,6 +124,7 @@ impl Zone {
             Named {
                 addresses: service.vips.iter().copied().collect(),
                 offers: offers(ports::at_vip(service), vec![(name.to_string(), 1)]),
+                lacks_tasks: picked.is_empty(),
             }
         };
         let (owner, itself, tasks) = (name.as_str().into(), itself.into(), tasks.into());
@@ -148,7 +153,7 @@ impl Zone {
         let addresses = endpoint.addresses.iter().filter(|_| !is_leaving);
         let named = Named {
             addresses: addresses.copied().collect(),
-            offers: Vec::new(),
+            ..Named::default()
         };
         let (owner, named) = (name.as_str().into(), named.into());
         self.own(&owner, &endpoint.addresses);
@@ -217,6 +222,14 @@ impl Zone {
         self.find(name.strip_suffix(suffix).or_else(stated)?)
     }
 
+    /// The identity of the only service with a name.
+    pub(super) fn service(&self, name: &[u8]) -> Option<String> {
+        let [(owner, _)] = &self.services.get(name)?.parts[..] else {
+            return None;
+        };
+        Some(topology::service_identity(&owner.parse().ok()?))
+    }
+
     /// The full name of a service or task in this network.
     pub(super) fn full_name(&self, name: &str) -> String {
         format!("{name}.{}.", self.network)
@@ -242,7 +255,7 @@ impl Zone {
                     name.clone(),
                     named.map(|it| Merged {
                         named: it.into(),
-                        parts: Vec::new(),
+                        parts: coming.map(|it| it.parts.clone()).unwrap_or_default(),
                     }),
                 );
             }
@@ -263,8 +276,12 @@ impl Zone {
 
 impl Named {
     fn between(&self, coming: &Self) -> Self {
+        let lacks_tasks = self.lacks_tasks || coming.lacks_tasks;
         if self.addresses == coming.addresses {
-            return coming.clone();
+            return Self {
+                lacks_tasks,
+                ..coming.clone()
+            };
         }
         let now: BTreeSet<&IpAddr> = self.addresses.iter().collect();
         let both = coming.addresses.iter().filter(|it| now.contains(it));
@@ -276,6 +293,7 @@ impl Named {
                 both
             },
             offers: coming.offers.clone(),
+            lacks_tasks,
         }
     }
 }
@@ -329,6 +347,7 @@ fn change(
                     .filter(|it| seen.insert(*it))
                     .collect(),
                 offers: all.flat_map(|it| &it.offers).cloned().collect(),
+                lacks_tasks: false,
             }))
         }
     };

@@ -83,7 +83,12 @@ impl Row for Vip {
         } else {
             cell::list(&self.addresses)
         };
-        let all = [&self.backends[..], &self.published].concat();
+        let published = if self.addresses.is_empty() {
+            &self.published[..]
+        } else {
+            &[]
+        };
+        let all = [&self.backends[..], published].concat();
         vec![
             self.id.clone(),
             self.service.clone(),

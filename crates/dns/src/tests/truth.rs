@@ -46,6 +46,21 @@ fn a_task_without_weight_is_found_by_its_own_name_only() {
 }
 
 #[test]
+fn a_name_leads_to_the_network_on_which_its_own_service_has_tasks() {
+    for (other, expected) in [("db.old", "10.0.2.99"), ("another", "10.0.1.99")] {
+        let mut cluster = Cluster::default();
+        cluster.service("db", &[]).vips = vec!["10.0.1.99".into()];
+        let other = cluster.service(other, &["relic"]);
+        (other.network, other.aliases, other.vips) =
+            ("old".into(), vec!["db".into()], vec!["10.0.2.99".into()]);
+        assert_eq!(
+            told(&cluster.index().on_all_networks(), "db", RecordType::A),
+            known(&[expected])
+        );
+    }
+}
+
+#[test]
 fn services_that_share_a_name_are_found_by_it() {
     let mut cluster = Cluster::default();
     cluster.service("green", &["web-1"]).aliases = vec!["www".into(), "green".into()];

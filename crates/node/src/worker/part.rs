@@ -299,8 +299,16 @@ impl View<'_> {
         let published: Vec<_> = ports
             .map(|it| (it.port, with_clients(service, it)))
             .collect();
+        // A former network gets no new VIP, so there the name leads to the tasks.
+        let is_former =
+            id.is_some_and(|id| service.spec.task.networks.iter().all(|it| it.network != id));
+        let mode = if is_former && vips.is_empty() {
+            EndpointMode::RoundRobin
+        } else {
+            endpoint.mode
+        };
         let is_reached = match id {
-            Some(_) => endpoint.mode == EndpointMode::RoundRobin || !vips.is_empty(),
+            Some(_) => mode == EndpointMode::RoundRobin || !vips.is_empty(),
             None => !published.is_empty(),
         };
         if !is_reached {
@@ -324,7 +332,7 @@ impl View<'_> {
             // Unlike the service's own count, it goes on when a service takes the name of another that is gone.
             generation: service.meta.version,
             aliases,
-            mode: endpoint.mode,
+            mode,
             vips,
             balancing: endpoint.balancing,
             published,

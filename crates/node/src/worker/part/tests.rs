@@ -179,6 +179,12 @@ fn a_service_that_leaves_a_network_keeps_its_names_there_and_the_numbers_of_its_
         Vec::from_iter(former.aliases.iter().map(Alias::as_str)),
         ["web", "www"]
     );
+    world.change(|draft| draft.change(service().id, |web: &mut Service| web.endpoint.vips.clear()));
+    let services = topology(&world, TaskState::Running).services;
+    assert_eq!(
+        services[&"web.app".parse::<model::ServiceName>().unwrap()].endpoint_mode,
+        EndpointMode::RoundRobin
+    );
 }
 
 #[test]
