@@ -6,7 +6,7 @@ use model::Id;
 use model::spec::Availability;
 
 use crate::draft::Draft;
-use crate::object::{Kind, Node, Service, Task, TaskState, is_placed, is_wanted};
+use crate::object::{Kind, Node, Service, Task, TaskState, UpdateState, is_placed, is_wanted};
 use crate::scheduler::{Room, meets};
 
 /// Checks running tasks against their nodes.
@@ -42,8 +42,17 @@ fn misplaced(draft: &Draft, node: Id) -> Vec<Id> {
         // A service whose constraints alone have changed keeps its tasks.
         let service = draft.get::<Service>(task.service);
         let spec = service.map_or(&*task.spec, |service| &service.spec.task);
+        // An unfinished update replaces the tasks that its constraints exclude, at its own pace.
+        let is_updating = service.and_then(|it| it.update.as_ref()).is_some_and(|it| {
+            !matches!(
+                it.state,
+                UpdateState::Completed | UpdateState::RollbackCompleted
+            )
+        });
+        let awaits_update = is_updating && meets(node, &task.spec.placement.constraints);
         // One whose volume has an owner leaves with that volume.
-        let may_stay = meets(node, &spec.placement.constraints) || draft.is_pinned(task.id);
+        let may_stay =
+            meets(node, &spec.placement.constraints) || awaits_update || draft.is_pinned(task.id);
         let fits = may_stay && room.has(&task.spec.resources);
         if fits {
             room.take(&task.spec.resources);
@@ -133,6 +142,27 @@ mod tests {
             node.spec.availability = Availability::Pause;
         });
         assert_eq!(ended(&mut world), []);
+    }
+
+    #[test]
+    fn new_constraints_end_no_task_until_their_update_is_over() {
+        for (state, count) in [(UpdateState::Updating, 0), (UpdateState::Completed, 2)] {
+            let mut world = world();
+            let update = crate::Update {
+                state,
+                started: world.time,
+                ended: None,
+                message: String::new(),
+            };
+            world.decide(|draft| {
+                draft.change(Id::new(10), |it: &mut Service| {
+                    (it.update, it.spec.task.placement.constraints[0].value) =
+                        (Some(update), "east".to_owned());
+                })
+            });
+            change(&mut world, |node| node.description.nano_cpus *= 2);
+            assert_eq!(ended(&mut world).len(), count);
+        }
     }
 
     #[test]
