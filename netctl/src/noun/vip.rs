@@ -83,12 +83,13 @@ impl Row for Vip {
         } else {
             cell::list(&self.addresses)
         };
-        let published = if self.addresses.is_empty() {
-            &self.published[..]
+        let all = [&self.backends[..], &self.published].concat();
+        // Tasks on a former network back only the published ports.
+        let backends = if self.addresses.is_empty() {
+            &all
         } else {
-            &[]
+            &self.backends
         };
-        let all = [&self.backends[..], published].concat();
         vec![
             self.id.clone(),
             self.service.clone(),
@@ -96,7 +97,7 @@ impl Row for Vip {
             addresses,
             cell::shorten(ports(self), width),
             algorithms(self),
-            endpoints(&all).to_string(),
+            endpoints(backends).to_string(),
             cell::optional(active(&all)),
         ]
     }
