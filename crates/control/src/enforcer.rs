@@ -49,7 +49,14 @@ fn misplaced(draft: &Draft, node: Id) -> Vec<Id> {
                 UpdateState::Completed | UpdateState::RollbackCompleted
             )
         });
-        let awaits_update = is_updating && meets(node, &task.spec.placement.constraints);
+        let previous = service
+            .and_then(|it| it.previous.as_ref())
+            .map(|it| &it.task);
+        let awaits_update = is_updating
+            && previous
+                .into_iter()
+                .chain([&*task.spec])
+                .all(|it| meets(node, &it.placement.constraints));
         // One whose volume has an owner leaves with that volume.
         let may_stay =
             meets(node, &spec.placement.constraints) || awaits_update || draft.is_pinned(task.id);

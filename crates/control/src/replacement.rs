@@ -86,8 +86,8 @@ fn has_same_ports(one: &Endpoint, other: &Endpoint) -> bool {
             ..
         } = &it.spec;
         (
-            (!it.is_per_task()).then_some(it.port),
-            *published,
+            it.stands_for()
+                .map_or((it.port, *published), |port| (port, None)),
             *target,
             *protocol,
             *mode,

@@ -17,7 +17,7 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
         Kind::Service => state.get(id).map(|it| of_service(it)).unwrap_or_default(),
         Kind::Task => {
             let task = state.get(id).filter(|task| has_addresses(state, task));
-            task.map(|it| of_task(state, it)).unwrap_or_default()
+            task.map(|it| of_task(it)).unwrap_or_default()
         }
         Kind::Cluster
         | Kind::Secret
@@ -56,13 +56,14 @@ fn of_service(service: &Service) -> Vec<Claim> {
     vips.chain(ports).collect()
 }
 
-fn of_task(state: &State, task: &Task) -> Vec<Claim> {
-    let own = state
-        .get::<Service>(task.service)
-        .into_iter()
-        .flat_map(|it| it.own_ports(&task.endpoint));
+fn of_task(task: &Task) -> Vec<Claim> {
+    let own = task
+        .endpoint
+        .ports
+        .iter()
+        .filter(|it| it.stands_for().is_some());
     attached(&task.attachments)
-        .chain(own.map(|(it, number)| port(it.spec.protocol, number)))
+        .chain(own.map(|it| port(it.spec.protocol, it.port)))
         .collect()
 }
 

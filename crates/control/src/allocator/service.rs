@@ -8,7 +8,7 @@ use model::{EndpointMode, Id, Port, PublishMode};
 use super::ledger::{Holder, Space};
 use super::ranges::Range;
 use super::{Allocator, Shortage, claims};
-use crate::{Draft, Endpoint, Kind, Published, Service, State, Task, Vip};
+use crate::{Draft, Endpoint, Kind, Network, Published, Service, State, Task, TaskState, Vip};
 
 /// Ports for services that request no particular one.
 const PORTS: Range = (30_000, 32_767);
@@ -52,7 +52,10 @@ impl Allocator {
         let (holder, mut endpoint) = ((Kind::Task, id), Endpoint::clone(&task.endpoint));
         let mut own = endpoint.ports.iter_mut().filter(|it| it.is_per_task());
         if own
-            .try_for_each(|it| self.any_port(holder, &it.spec).map(|port| it.port = port))
+            .try_for_each(|it| {
+                self.any_port(holder, &it.spec)
+                    .map(|port| (it.spec.published, it.port) = (Some(it.port), port))
+            })
             .is_some()
         {
             draft.change(id, |task: &mut Task| {
@@ -91,7 +94,17 @@ impl Allocator {
                 Err(shortage) => outcome = Err(shortage),
             }
         }
-        let has_tasks = |vip: &&Vip| state.tasks_of(service.id).any(|it| it.uses(vip.network));
+        // Also a task that drains: connections to a VIP can end with it.
+        let lives = |it: &Task| {
+            it.status.state == TaskState::Running && !it.node.is_some_and(|it| state.is_down(it))
+        };
+        let is_on = |it: &Task, id| {
+            it.uses(id) || lives(it) && it.attachments.iter().any(|it| it.network == id)
+        };
+        let has_tasks = |vip: &&Vip| {
+            state.get::<Network>(vip.network).is_some()
+                && state.tasks_of(service.id).any(|it| is_on(it, vip.network))
+        };
         vips.extend(service.former_vips().filter(has_tasks));
         (vips, outcome)
     }

@@ -109,11 +109,15 @@ pub fn update_service(
     Ok(())
 }
 
-/// Restarts or scales a service, so that a rollback still undoes its last update.
+/// Restarts or scales a service, so that a rollback still undoes its last update. Returns a warning where it cannot.
 ///
 /// # Errors
 /// As for [`update_service`].
-pub fn adjust_service(draft: &mut Draft, id: Id, spec: ServiceSpec) -> Result<(), CommandError> {
+pub fn adjust_service(
+    draft: &mut Draft,
+    id: Id,
+    spec: ServiceSpec,
+) -> Result<Option<String>, CommandError> {
     let before = draft.existing::<Service>(id)?;
     update_service(draft, id, before.meta.version, spec, Rollback::None)?;
     let is_releasing = before.adjusted != before.generation
@@ -124,7 +128,10 @@ pub fn adjust_service(draft: &mut Draft, id: Id, spec: ServiceSpec) -> Result<()
     // Only an unfinished release may still be rolled back automatically.
     let needs_guard = before.spec.update.failure_action == FailureAction::Rollback && !is_releasing;
     if needs_guard && draft.format() < ADJUSTED_SINCE {
-        return Ok(());
+        return Ok(Some(format!(
+            "service {} rolls back by itself, so until all nodes are upgraded a rollback undoes only this change",
+            before.spec.name
+        )));
     }
     draft.change(id, |service: &mut Service| {
         service.previous.clone_from(&before.previous);
@@ -134,11 +141,19 @@ pub fn adjust_service(draft: &mut Draft, id: Id, spec: ServiceSpec) -> Result<()
                 .iter_mut()
                 .for_each(|it| it.mode = service.spec.mode);
         }
+        // A rollback of labels alone is not to replace the tasks.
+        if let Some(previous) = service
+            .previous
+            .as_mut()
+            .filter(|it| it.task == before.spec.task)
+        {
+            previous.task.force = service.spec.task.force;
+        }
         if needs_guard {
             service.adjusted = service.generation;
         }
     });
-    Ok(())
+    Ok(None)
 }
 
 /// Whether a spec only scales a service whose update is unfinished. A new update would forget the failures of that, stop

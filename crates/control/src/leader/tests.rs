@@ -314,6 +314,7 @@ fn a_restart_keeps_the_previous_spec_and_does_not_fall_back_to_it() {
     let (mut lab, mut web) = (Lab::new(1), service(10, "web", 1));
     web.spec.update.failure_action = model::spec::FailureAction::Rollback;
     web.previous = Some(spec("web", 1).into());
+    web.spec.task.process.environment = vec!["RELEASE=2".to_owned()];
     lab.command(|draft| {
         draft.raise(Format::NEWEST);
         draft.put(web.clone());

@@ -73,21 +73,15 @@ impl Service {
         &'a self,
         task: &'a Endpoint,
     ) -> impl Iterator<Item = (&'a Published, Port)> {
-        task.ports
-            .iter()
-            .filter(|it| it.is_per_task())
-            .filter_map(|own| {
-                let key = |it: &Published| (it.spec.target, it.spec.protocol);
-                let alike = || {
-                    self.endpoint
-                        .ports
-                        .iter()
-                        .filter(|it| it.is_per_task() && key(it) == key(own))
-                };
-                alike()
-                    .all(|it| it.port != own.port)
-                    .then_some((alike().next()?, own.port))
-            })
+        task.ports.iter().filter_map(|own| {
+            let key = (own.stands_for()?, own.spec.protocol);
+            let found = self
+                .endpoint
+                .ports
+                .iter()
+                .find(|it| it.is_per_task() && (it.port, it.spec.protocol) == key);
+            Some((found?, own.port))
+        })
     }
 
     /// Its VIPs on the networks that its spec has left.
@@ -131,6 +125,13 @@ pub struct Published {
 }
 
 impl Published {
+    /// The service's number, if this is a task's own. The spec of such a port states the number that it replaces.
+    pub(crate) fn stands_for(&self) -> Option<Port> {
+        self.spec
+            .published
+            .filter(|it| self.spec.mode == model::PublishMode::Host && *it != self.port)
+    }
+
     /// Whether each task may have another number: it is in host mode, and states none.
     pub(crate) fn is_per_task(&self) -> bool {
         self.spec.mode == model::PublishMode::Host && self.spec.published.is_none()

@@ -241,6 +241,7 @@ impl View<'_> {
 
     /// Without those that have no address yet, or nothing by which they are reached.
     fn services(self, service: &Service, mut working: Vec<&Task>) -> Vec<PartService> {
+        let own = Vec::from_iter(working.iter().filter_map(|it| self.own_ports(service, it)));
         working.retain(|it| !self.clashes(service, it));
         let mut all = homes(self.assignment, &service.spec.task.networks);
         // It stays on a former network until its tasks there are replaced.
@@ -258,9 +259,7 @@ impl View<'_> {
         let services = all
             .into_iter()
             .filter_map(|home| self.service(service, &working, home));
-        services
-            .chain(working.iter().filter_map(|it| self.own_ports(service, it)))
-            .collect()
+        services.chain(own).collect()
     }
 
     /// All nodes describe a service alike, so the ports that only one task has form a service with that task's name.

@@ -269,8 +269,9 @@ pub(crate) async fn scale(
         let mut spec = now.spec.clone();
         spec.mode = mode;
         let before = State::clone(draft);
+        let mut warning = None;
         if scale.keep_previous {
-            command::adjust_service(draft, now.id, spec.clone())?;
+            warning = command::adjust_service(draft, now.id, spec.clone())?;
         } else {
             command::update_service(
                 draft,
@@ -282,9 +283,10 @@ pub(crate) async fn scale(
         }
         existing.apply(draft, now.id)?;
         command::check_obstacles(&before, draft, &spec)?;
-        Ok(conclude(draft, &before, now.id))
+        Ok((conclude(draft, &before, now.id), warning))
     });
-    let mut accepted = scaling.await?;
+    let (mut accepted, warning) = scaling.await?;
+    accepted.warnings.extend(warning);
     accepted.warnings.extend(existing.into_warnings());
     Ok(accepted)
 }
@@ -298,12 +300,13 @@ pub(crate) async fn restart(agent: &ThisNode, name: &str) -> Result<Accepted, Re
         let now = draft.find::<control::Service>(&found.id.to_string())?;
         let (before, mut spec) = (State::clone(draft), now.spec.clone());
         spec.task.force = spec.task.force.wrapping_add(1);
-        command::adjust_service(draft, now.id, spec.clone())?;
+        let warning = command::adjust_service(draft, now.id, spec.clone())?;
         existing.apply(draft, now.id)?;
         command::check_obstacles(&before, draft, &spec)?;
-        Ok(conclude(draft, &before, now.id))
+        Ok((conclude(draft, &before, now.id), warning))
     });
-    let mut accepted = restarting.await?;
+    let (mut accepted, warning) = restarting.await?;
+    accepted.warnings.extend(warning);
     let moved = found
         .spec
         .task

@@ -193,6 +193,7 @@ fn each_host_port_leads_to_the_task_that_has_it() {
     let ports = |number: i64| {
         let mut it = published();
         (it.spec.mode, it.port) = (PublishMode::Host, number.try_into().unwrap());
+        it.spec.published = 30_000.try_into().ok().filter(|port| *port != it.port);
         vec![it]
     };
     world.change(|draft| {
