@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use syslog::{Facility, Formatter3164, LogFormat, Severity};
 
-/// What stands before each line.
+/// The text before each line.
 #[derive(Clone, Debug)]
 pub(crate) struct Header {
     fields: Formatter3164,

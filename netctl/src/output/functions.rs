@@ -1,4 +1,4 @@
-//! What Docker's template functions do to headers.
+//! The effect of Docker's template functions on headers.
 
 use templates::{Func, FuncError, Value};
 
