@@ -26,7 +26,7 @@ impl Asker {
             .iter()
             .filter_map(|it| Some((&**it, it.find(name)?)));
         let mut whole = all.next();
-        // A service that joins a network has its tasks on others at first. Another service with that name is no substitute.
+        // A service that joins or leaves a network has its tasks on others. Another service with that name is no substitute.
         if let Some(service) = whole
             .filter(|it| it.1.lacks_tasks)
             .and_then(|it| it.0.service(name))

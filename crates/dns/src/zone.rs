@@ -49,7 +49,7 @@ pub(super) struct Named {
     pub(super) addresses: Vec<IpAddr>,
     /// Ports of the services or tasks with the name.
     pub(super) offers: Vec<Arc<Offer>>,
-    /// Whether it is that of one service, which has no task on this network.
+    /// Whether it is that of one service, which has no ready task on this network.
     #[serde(skip)]
     pub(super) lacks_tasks: bool,
 }
@@ -113,10 +113,11 @@ impl Zone {
             .iter()
             .map(|it| (it.endpoint.to_string(), it.weight))
             .collect();
+        let lacks_tasks = picked.iter().all(|it| it.state != BackendState::Ready);
         let tasks = Named {
             addresses: addresses.flat_map(|it| [it.v4, it.v6]).flatten().collect(),
             offers: offers(ports::at_tasks(service), targets),
-            lacks_tasks: picked.is_empty(),
+            lacks_tasks,
         };
         let itself = if service.vips.is_empty() {
             tasks.clone()
@@ -124,7 +125,7 @@ impl Zone {
             Named {
                 addresses: service.vips.iter().copied().collect(),
                 offers: offers(ports::at_vip(service), vec![(name.to_string(), 1)]),
-                lacks_tasks: picked.is_empty(),
+                lacks_tasks,
             }
         };
         let (owner, itself, tasks) = (name.as_str().into(), itself.into(), tasks.into());

@@ -49,7 +49,8 @@ fn a_task_without_weight_is_found_by_its_own_name_only() {
 fn a_name_leads_to_the_network_on_which_its_own_service_has_tasks() {
     for (other, expected) in [("db.old", "10.0.2.99"), ("another", "10.0.1.99")] {
         let mut cluster = Cluster::default();
-        cluster.service("db", &[]).vips = vec!["10.0.1.99".into()];
+        cluster.service("db", &["web-1"]).vips = vec!["10.0.1.99".into()];
+        cluster.drain("db", "web-1");
         let other = cluster.service(other, &["relic"]);
         (other.network, other.aliases, other.vips) =
             ("old".into(), vec!["db".into()], vec!["10.0.2.99".into()]);
