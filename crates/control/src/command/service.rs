@@ -264,9 +264,13 @@ fn check_ports(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandE
         return Ok(());
     }
     for other in draft.all::<Service>().filter(|other| other.id != id) {
-        for (port, protocol, mode) in published(other).chain(of_tasks(draft, other)) {
+        let unshared = of_tasks(draft, other);
+        for (port, protocol, mode) in published(other).chain(unshared.iter().copied()) {
             let ours = wanted.get(&(port, protocol));
-            if ours.is_some_and(|ours| [*ours, mode] != [PublishMode::Host; 2]) {
+            if ours.is_some_and(|ours| {
+                [*ours, mode] != [PublishMode::Host; 2]
+                    || unshared.contains(&(port, protocol, mode))
+            }) {
                 return Err(CommandError::PortTaken {
                     port,
                     name: other.spec.name.clone(),
@@ -279,7 +283,7 @@ fn check_ports(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandE
     Ok(())
 }
 
-/// Ports that only single tasks of a service have.
+/// Ports that only single tasks of a service have, and the service's that these replace: their nodes answer on both.
 fn of_tasks(draft: &Draft, service: &Service) -> Vec<(Port, Protocol, PublishMode)> {
     if !service
         .endpoint
@@ -294,7 +298,7 @@ fn of_tasks(draft: &Draft, service: &Service) -> Vec<(Port, Protocol, PublishMod
         .filter(|it| !it.status.state.has_ended());
     tasks
         .flat_map(|it| service.own_ports(&it.endpoint))
-        .map(|(it, port)| (port, it.spec.protocol, it.spec.mode))
+        .flat_map(|(it, own)| [it.port, own].map(|port| (port, it.spec.protocol, it.spec.mode)))
         .collect()
 }
 

@@ -260,6 +260,16 @@ fn tasks_that_share_a_node_get_host_ports_of_their_own_and_one_keeps_that_of_the
             .filter(|it| it.generation == generation);
         let ports = BTreeSet::from_iter(tasks.map(|it| it.endpoint.ports[0].port.get()));
         assert_eq!((ports.len(), ports.first()), (3, Some(&30_000)));
+        let mut rival = spec("rival", 1);
+        rival.endpoint.ports.push(model::spec::PublishSpec {
+            mode: model::PublishMode::Host,
+            ..crate::testing::port(30_000)
+        });
+        let refusal = lab.command(|draft| command::create_service(draft, rival));
+        assert!(matches!(
+            refusal,
+            Err(command::CommandError::PortTaken { .. })
+        ));
         lab.command(|draft| {
             draft.change(id, |it: &mut crate::Service| {
                 it.spec.task.force += 1;

@@ -7,7 +7,7 @@ use model::Id;
 
 use super::fit::misfit;
 use super::node_info::NodeInfo;
-use crate::object::{Task, TaskState, is_placed};
+use crate::object::{Service, Task, TaskState, is_placed};
 use crate::state::State;
 
 const SINCE: Format = Format::new(9);
@@ -20,6 +20,27 @@ pub(super) fn crowded(state: &State, hosts: &[NodeInfo], group: &[Arc<Task>]) ->
     else {
         return Vec::new();
     };
+    let left = Vec::from_iter(
+        group
+            .iter()
+            .filter_map(|it| state.get::<Task>(it.id))
+            .filter(|it| !is_placed(it)),
+    );
+    // Its node would still answer on the service's number, which only its holders reserve against other services.
+    let has = |port| {
+        first
+            .endpoint
+            .ports
+            .iter()
+            .any(|it| it.is_per_task() && Some(it.port) == port)
+    };
+    let mut others = state
+        .all::<Service>()
+        .filter(|it| it.id != first.service)
+        .flat_map(|it| &it.spec.endpoint.ports);
+    if left.is_empty() || others.any(|it| has(it.published)) {
+        return Vec::new();
+    }
     let mut free = Task::clone(first);
     Arc::make_mut(&mut free.endpoint)
         .ports
@@ -42,9 +63,8 @@ pub(super) fn crowded(state: &State, hosts: &[NodeInfo], group: &[Arc<Task>]) ->
                 it.is_wanted() && (it.slot != task.slot || task.desired == TaskState::Running)
             })
     };
-    let left = group
-        .iter()
-        .filter_map(|it| state.get::<Task>(it.id))
-        .filter(|it| !is_placed(it));
-    left.filter(is_crowded).map(|it| it.id).collect()
+    left.into_iter()
+        .filter(is_crowded)
+        .map(|it| it.id)
+        .collect()
 }
