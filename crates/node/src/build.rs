@@ -41,6 +41,8 @@ pub use dockerfile::BadDockerfile;
 
 const DIRECTORY: &str = "build";
 const CACHE: &str = "cache";
+/// In [`CACHE`]: a link to the directory that has replaced the others there.
+const CURRENT: &str = "current";
 const WORK: &str = "running";
 /// Files of one build, in its directory.
 const CONTEXT: &str = "context";
@@ -161,7 +163,7 @@ impl Builder {
                 let part = frame.map_err(BuildError::Context)?.into_data();
                 file.write_all(&part.unwrap_or_default())?;
             }
-            let buildah = Buildah::find(&self.directory.join(CACHE), &work.path)?;
+            let buildah = Buildah::find(&work.cache(spec.skips_cache)?, &work.path)?;
             let options = buildah::options(&spec, &self.runtime?.program)?;
             let tags = spec
                 .tags
@@ -332,10 +334,35 @@ impl Work {
         })
     }
 
+    /// The directory of the cache. buildah takes the oldest layer that matches, so after a build without the cache the
+    /// next one would return to the old result, unless that build has begun a new cache.
+    fn cache(&self, is_new: bool) -> io::Result<PathBuf> {
+        let all = self.parent.join(CACHE);
+        if is_new {
+            let (name, link) = (format!("{:x}", random() >> 96), self.path.join(CURRENT));
+            fs::create_dir(all.join(&name))?;
+            std::os::unix::fs::symlink(name, &link)?;
+            fs::rename(link, all.join(CURRENT))?;
+        }
+        Ok(fs::read_link(all.join(CURRENT))
+            .map(|it| all.join(it))
+            .unwrap_or(all))
+    }
+
     /// Ends the use of the cache, and empties it if it is too large and no other build runs; returns whether it has.
     fn limit_cache(&self, bytes: u64) -> io::Result<bool> {
         let cache = self.parent.join(CACHE);
-        let is_over = size(&cache) > bytes && self.lock.try_lock().is_ok();
+        if self.lock.try_lock().is_err() {
+            return Ok(false);
+        }
+        if let Ok(current) = fs::read_link(cache.join(CURRENT)) {
+            for entry in fs::read_dir(&cache)?.flatten() {
+                if entry.file_type()?.is_dir() && entry.file_name() != current {
+                    mounts::remove_tree(&entry.path())?;
+                }
+            }
+        }
+        let is_over = size(&cache) > bytes;
         if is_over {
             mounts::remove_tree(&cache)?;
         }
