@@ -39,8 +39,7 @@ impl Reaper {
                 || !task.slot.has_service() && task.status.state.has_ended();
             if is_of_no_use && !is_under_way(task) {
                 draft.remove::<Task>(id);
-            } else if !task.is_wanted() && !ends_now(draft, task) {
-                // Its ending is committed first: the history is made from the log.
+            } else if !task.is_wanted() || has_waited(draft, task) {
                 slots.insert((task.service, task.slot));
             }
         }
@@ -119,6 +118,15 @@ fn remove_histories(draft: &mut Draft) {
     }
 }
 
+/// Whether a prepared task may start from this decision on.
+fn has_waited(draft: &Draft, task: &Task) -> bool {
+    task.desired == TaskState::Running
+        && draft
+            .base()
+            .get::<Task>(task.id)
+            .is_some_and(|it| it.desired == TaskState::Ready)
+}
+
 /// Whether a process of the task may still run.
 fn is_under_way(task: &Task) -> bool {
     let state = task.status.state;
@@ -139,11 +147,15 @@ fn cut_history(draft: &mut Draft, service: Id, slot: Slot) {
     let counts = |task: &Task| task.update.is_some() && task.update == generation;
     let surplus = tasks.len().saturating_sub(limit);
     tasks.sort_unstable_by_key(|task| task.age());
-    tasks.pop();
+    // The restart delay of a prepared task counts from the end of the one before it.
+    if tasks.pop().is_some_and(|it| it.desired == TaskState::Ready) {
+        tasks.pop();
+    }
     let (lost, tasks): (Vec<_>, Vec<_>) = tasks
         .into_iter()
         .filter(|task| !task.is_wanted() && !is_under_way(task) && !counts(task))
-        .filter(|task| !is_only_trace(draft, task))
+        // An ending is committed first: the history is made from the log.
+        .filter(|task| !is_only_trace(draft, task) && !ends_now(draft, task))
         .partition(|task| task.status.state == TaskState::Orphaned);
     let surplus = surplus.saturating_sub(lost.len());
     for task in lost.iter().chain(tasks.iter().take(surplus)) {

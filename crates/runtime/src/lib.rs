@@ -28,7 +28,7 @@ pub use executor::{Executor, File, Keeping, TaskFiles};
 pub use files::{Files, FilesError, LayerReader};
 pub use health::{Condition, HealthCheck, HealthLog, HealthTest};
 pub use log_reader::{LogLine, LogReader};
-pub use logging::check_log_tag;
+pub use logging::{check_log_patterns, check_log_tag};
 pub use merge::with_image;
 pub use running::Running;
 pub use settings::NodeSettings;

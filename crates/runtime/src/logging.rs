@@ -21,13 +21,22 @@ type Fields = BTreeMap<String, String>;
 pub(crate) fn complete(stated: &LogSpec, default: &LogSpec) -> Result<LogSpec, BadLog> {
     let spec = stated.or(default);
     spec.check_complete()?;
+    check_log_patterns(&spec)?;
+    Ok(spec)
+}
+
+/// Checks the regular expressions in log options.
+///
+/// # Errors
+/// When one is invalid.
+pub fn check_log_patterns(spec: &LogSpec) -> Result<(), BadLog> {
     for option in ["labels-regex", "env-regex"] {
         if let Some(value) = spec.option(option).filter(|it| Regex::new(it).is_err()) {
             let (option, value) = (option.to_owned(), value.to_owned());
             return Err(BadLog::Value { option, value });
         }
     }
-    Ok(spec)
+    Ok(())
 }
 
 /// `link` is Docker's path of the file.

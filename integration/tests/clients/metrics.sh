@@ -39,6 +39,22 @@ eventually prints 1 query 'ALERTS{alertname="NetdServiceIncomplete", service="st
 eventually prints 1 query 'netd_task_oom_kills_total{service="greedy"} > bool 0'
 eventually prints '*was killed: out of memory*' netctl events --warnings --service greedy
 docker service rm greedy
+
+# Each way of being down has a reason and a command.
+docker swarm update --task-history-limit 1
+create daemon --restart-delay 1h web:1 true
+create spent --restart-condition none web:1 false
+create nowhere --mode global --constraint node.labels.a==b web:1
+trouble() {
+    api n1 /netd/v1/overview | python3 -c '
+import json, sys
+[print(it["Reason"], it["Remedy"]) for it in json.load(sys.stdin)["Services"] if it["Name"] == sys.argv[1]]' "$1"
+}
+eventually prints '*foreground netctl service logs daemon' trouble daemon
+eventually prints '*exit (1)*no further attempt netctl service restart spent' trouble spent
+prints '*node.labels.a==b netctl node ls' trouble nowhere
+prints '*node.hostname==nowhere* netctl node ls' trouble stuck
+
 prints 3 query 'netd_nodes{state="ready"}'
 for node in n1 n2 n3; do
     api $node /metrics --fail | tee -a all.txt | "$TOOLS/usr/bin/promtool" check metrics >&2

@@ -305,7 +305,10 @@ fn failures_and_restarts_are_counted_with_any_limit_of_the_history() {
         for _ in 0..7 {
             lab.pass(Duration::from_secs(7));
             crash(&mut lab, id);
+            lab.pass(Duration::from_secs(3));
+            assert_eq!(lab.running(id), [], "within the restart delay");
         }
+        lab.pass(Duration::from_secs(7));
         let counts = |lab: &Lab| {
             lab.state
                 .get::<crate::TaskEndings>(id)

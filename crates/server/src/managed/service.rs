@@ -40,6 +40,10 @@ pub(super) fn accept(
 ) -> Result<model::spec::ServiceSpec, Refusal> {
     let mut spec = spec::service(state, wanted)?;
     own_ports::check(agent, state, &spec)?;
+    if let Some(container) = &spec.task.process.container {
+        runtime::check_log_patterns(&container.log)
+            .map_err(|error| Refusal::Unusable(error.to_string()))?;
+    }
     // Every stack labels its volumes, and has to deploy during an upgrade, too.
     if state.format() < VOLUME_LABELS_SINCE
         && let Some(container) = &mut spec.task.process.container

@@ -7,6 +7,7 @@ use std::time::Duration;
 use control::{
     Node, Service, Slot, State, Task, TaskEndings, TaskState, TaskStatus, Time, UpdateState, Volume,
 };
+use model::spec::Mode;
 use node::events::failure;
 
 /// Time for which a failure of a task is recent.
@@ -60,6 +61,7 @@ pub(super) fn explain(
         .as_ref()
         .is_some_and(|it| it.state == UpdateState::Paused);
     of_waiting(state, service)
+        .or_else(|| of_nodes(state, service))
         .or_else(|| is_short.then(|| of_empty_slots(state, service)).flatten())
         .or_else(|| of_endings(state, service, (is_short || is_paused, now)))
         .or_else(|| {
@@ -91,6 +93,32 @@ fn of_waiting(state: &State, service: &Service) -> Option<(String, String)> {
         None => command("ps", service),
     };
     Some((failure(&task.status), remedy))
+}
+
+/// A global service has no tasks that could wait for a node.
+fn of_nodes(state: &State, service: &Service) -> Option<(String, String)> {
+    let is_empty =
+        service.spec.mode == Mode::Global && state.tasks_of(service.id).all(|it| !it.is_wanted());
+    (is_empty
+        && state
+            .all::<Node>()
+            .all(|it| !control::takes_task(it, service)))
+    .then(|| {
+        let constraints = service
+            .spec
+            .task
+            .placement
+            .constraints
+            .iter()
+            .map(|it| format!(" with {it}"));
+        (
+            format!(
+                "there is no active node{}",
+                Vec::from_iter(constraints).join(" and")
+            ),
+            "netctl node ls".to_owned(),
+        )
+    })
 }
 
 fn of_empty_slots(state: &State, service: &Service) -> Option<(String, String)> {
@@ -138,11 +166,7 @@ fn of_endings(
                 && !is_success
     };
     let (last, _) = all.filter(counts).max_by_key(|(it, _)| it.since)?;
-    let verb = if last.state == TaskState::Rejected {
-        "ps"
-    } else {
-        "logs"
-    };
+    let verb = if last.exit.is_none() { "ps" } else { "logs" };
     Some((ending(last), command(verb, service)))
 }
 

@@ -51,6 +51,8 @@ export function problems({ HasQuorum, Nodes, Services }) {
         ? `The job ${Name} is incomplete`
         : `${Name} runs ${Running} of ${counted(Desired, "task")}`;
       add(Running === 0 ? "bad" : "warn", title, Reason);
+    } else if (service.Mode === "global" && Desired === 0 && Reason) {
+      add("warn", `${Name} runs on no node`, Reason);
     } else if (RecentFailures > 0) {
       add("warn", `${counted(RecentFailures, "task")} of ${Name} failed in the last ten minutes`, Reason);
     }
