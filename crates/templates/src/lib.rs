@@ -1,5 +1,7 @@
 //! The one engine for Go templates: those of services, secrets and configs, log tags, `--format` and `netctl watch`.
 
+#![forbid(unsafe_code)]
+
 mod bounded;
 mod docker;
 mod log_tag;

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use gtmpl_ng::{Func, FuncError, Value};
+use gtmpl_ng::{Template, Value};
 
 use crate::bounded::{NO_FIELD, parse, render};
 use crate::docker::DOCKER_FUNCTIONS;
 
 /// Characters of an ID that stand for it.
 const SHORT: usize = 12;
-/// The key of [`LogOrigin::attributes`], which no template can write.
-const ATTRIBUTES: &str = "";
 
 /// The container that a log belongs to.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +43,7 @@ impl LogOrigin {
     pub fn tag(&self, default: &str) -> Result<String, String> {
         let stated = self.options.get("tag").filter(|it| !it.is_empty());
         render(
-            &parse(stated.map_or(default, String::as_str), DOCKER_FUNCTIONS)?,
+            &parse_tag(stated.map_or(default, String::as_str))?,
             self.fields(),
         )
     }
@@ -88,19 +86,18 @@ impl LogOrigin {
             ("Hostname", Value::from(&self.hostname)),
             // Collectors have rules for this name.
             ("DaemonName", "docker".into()),
-            ("ExtraAttributes", Value::from(attributes as Func)),
-            (ATTRIBUTES, map(&self.attributes)),
+            ("ExtraAttributes", map(&self.attributes)),
         ];
         Value::Object(fields.map(|(name, it)| (name.to_owned(), it)).into())
     }
 }
 
-/// The method `.ExtraAttributes nil`.
-fn attributes(arguments: &[Value]) -> Result<Value, FuncError> {
-    let [Value::Object(origin), ..] = arguments else {
-        return Err(FuncError::Generic("ExtraAttributes is a method".into()));
-    };
-    Ok(origin.get(ATTRIBUTES).cloned().unwrap_or(Value::NoValue))
+/// The engine calls no methods, so the only one with an argument is a field here.
+fn parse_tag(text: &str) -> Result<Template, String> {
+    parse(
+        &text.replace(".ExtraAttributes nil", ".ExtraAttributes"),
+        DOCKER_FUNCTIONS,
+    )
 }
 
 /// Finds the faults of a tag that do not depend on the container.
@@ -108,10 +105,7 @@ fn attributes(arguments: &[Value]) -> Result<Value, FuncError> {
 /// # Errors
 /// The reason, when it is malformed or has an unknown field.
 pub fn check_log_tag(text: &str) -> Result<(), String> {
-    match render(
-        &parse(text, DOCKER_FUNCTIONS)?,
-        LogOrigin::default().fields(),
-    ) {
+    match render(&parse_tag(text)?, LogOrigin::default().fields()) {
         Ok(_) => Ok(()),
         Err(reason) if reason.starts_with(NO_FIELD) => Err(reason),
         Err(_) => Ok(()),

@@ -15,7 +15,7 @@ const TARGETS: &[&str] = &[
     "status/leader",
     "status/peers",
     "agent/members",
-    "catalog/node-services/n2",
+    "catalog/node-services/n2?filter=Service==web",
     "catalog/service/%77eb?passing&near=_agent&max_stale=5s",
     "catalog/services?tag=none",
     "agent/checks",

@@ -87,13 +87,25 @@ fn a_published_port_replaces_all() {
 }
 
 #[test]
-fn going_without_a_vip_replaces_all() {
-    let address = [10, 0, 0, 2].into();
-    let network = Id::new(7);
-    assert_eq!(
-        replaced(|it| it.endpoint.vips.push(Vip { network, address })),
-        3
-    );
+fn a_first_vip_outdates_the_tasks_on_its_network() {
+    let (network, address) = (Id::new(7), [10, 0, 0, 2].into());
+    for is_on_it in [true, false] {
+        let mut web = service(100, "web", 1);
+        web.spec
+            .task
+            .networks
+            .extend(is_on_it.then(|| model::spec::NetworkUse {
+                network,
+                aliases: Vec::new(),
+            }));
+        let task = task(200, &web, 1);
+        web.generation += 1;
+        web.endpoint.vips.push(Vip { network, address });
+        assert_eq!(
+            crate::is_outdated(&crate::State::default(), &web, &task),
+            is_on_it
+        );
+    }
 }
 
 #[test]
