@@ -47,7 +47,11 @@ enum Task {
     },
     /// Builds packages for installation, into target/package: for Debian and Ubuntu, and an archive
     /// for other systems.
-    Package,
+    Package {
+        /// The architecture of the machines, whichever this one has.
+        #[arg(long, value_enum, default_value_t)]
+        arch: package::Architecture,
+    },
     /// Sets up, builds and runs the tests (as root); the last line is `N passed, M failed`, with
     /// `, K skipped` if tests could not run.
     ///
@@ -67,7 +71,8 @@ enum Task {
         /// Run a selection of tests on Debian's Linux 6.1, in an emulated virtual machine, for up
         /// to an hour: the programs' instruction counts, the data plane's tests of classic tc
         /// and of flows, reachability, restart, upgrade, names, random packets, and the Debian
-        /// package on a Debian with systemd (`package`).
+        /// package on a Debian with systemd (`package`), beside a swarm (`takeover`), and for `arm64`.
+        /// NETD_PACKAGE names a package to test instead of a new one.
         #[arg(long, conflicts_with_all = ["long", "mutants"])]
         vm: bool,
     },
@@ -134,7 +139,7 @@ fn execute(task: Task) -> Result<ExitCode> {
             let toolchain = setup::Toolchain::ensure()?;
             binaries::build(&workspace, &toolchain, profile)?;
         }
-        Task::Package => package::execute(&workspace)?,
+        Task::Package { arch } => package::execute(&workspace, arch)?,
         Task::Test {
             filter,
             mutants: true,

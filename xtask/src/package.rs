@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::binaries::Profile;
+use crate::binaries::{self, Profile};
 use crate::object;
-use crate::process::{cargo, command, output, print, run, run_cargo};
-use crate::setup::Toolchain;
+use crate::process::{command, output, print, run, run_cargo};
+use crate::setup::{self, Toolchain};
 use crate::workspace::Workspace;
 
 /// What is copied as it is, with where it goes and its permissions.
@@ -31,6 +31,39 @@ const COMPLETIONS: [(&str, &str); 3] = [
 const UNITS: [&str; 2] = ["netd.service", "netd-shutdown.service"];
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The oldest glibc that the programs run with: that of RHEL 9. Ubuntu 22.04 has 2.35.
+const GLIBC: &str = "2.34";
+
+/// An architecture of packages; the default is this machine's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Architecture {
+    #[cfg_attr(not(target_arch = "aarch64"), default)]
+    #[value(aliases = ["x86_64", "x86-64"])]
+    Amd64,
+    #[cfg_attr(target_arch = "aarch64", default)]
+    #[value(alias = "aarch64")]
+    Arm64,
+}
+
+impl Architecture {
+    /// Debian's name.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Amd64 => "amd64",
+            Self::Arm64 => "arm64",
+        }
+    }
+
+    /// The name in Rust and QEMU.
+    pub(crate) const fn processor(self) -> &'static str {
+        match self {
+            Self::Amd64 => "x86_64",
+            Self::Arm64 => "aarch64",
+        }
+    }
+}
+
 /// The built packages.
 #[derive(Debug)]
 pub(crate) struct Packages {
@@ -44,8 +77,8 @@ pub(crate) struct Packages {
 ///
 /// # Errors
 /// As [`build`].
-pub(crate) fn execute(workspace: &Workspace) -> Result<()> {
-    let packages = build(workspace)?;
+pub(crate) fn execute(workspace: &Workspace, architecture: Architecture) -> Result<()> {
+    let packages = build(workspace, architecture)?;
     print(&text(&packages.debian));
     print(&text(&packages.archive));
     Ok(())
@@ -55,31 +88,38 @@ pub(crate) fn execute(workspace: &Workspace) -> Result<()> {
 ///
 /// # Errors
 /// When something cannot be built or written.
-pub(crate) fn build(workspace: &Workspace) -> Result<Packages> {
-    object::ensure(workspace, &Toolchain::ensure()?)?;
-    let mut build = cargo(workspace.root());
-    // With the features of the whole workspace, these are the programs that benchmarks measure.
-    build.args(["build", "--release", "--workspace"]);
-    for (program, _) in PROGRAMS {
-        build.args(["--bin", program]);
-    }
+pub(crate) fn build(workspace: &Workspace, architecture: Architecture) -> Result<Packages> {
+    let toolchain = Toolchain::ensure()?;
+    object::ensure(workspace, &toolchain)?;
+    let target = format!("{}-unknown-linux-gnu", architecture.processor());
+    let mut build = setup::zigbuild(workspace, &target)?;
+    // With the features of the whole workspace, as the programs that benchmarks measure.
+    build.args([
+        "--release",
+        "--workspace",
+        "--target",
+        &format!("{target}.{GLIBC}"),
+    ]);
+    build
+        .args(PROGRAMS.map(|(program, _)| format!("--bin={program}")))
+        .env("CARGO_PROFILE_RELEASE_STRIP", "true");
     run_cargo(&mut build)?;
-    let built = Profile::Release.directory(workspace);
+    let built = workspace.target().join(target).join("release");
+    let runnable = if architecture == Architecture::default() {
+        built.clone()
+    } else {
+        binaries::build(workspace, &toolchain, Profile::Dev)?;
+        Profile::Dev.directory(workspace)
+    };
     let place = workspace.target().join("package");
     let root = place.join("root");
     if root.exists() {
         fs::remove_dir_all(&root).context("remove the last package")?;
     }
     fill(workspace, &built, &root)?;
+    document(&runnable, &root)?;
 
-    let version = output(command(&text(&built.join("netctl"))).arg("--version"))?;
-    let version = version
-        .split_whitespace()
-        .last()
-        .unwrap_or_default()
-        .to_owned();
-    let architecture = output(command("dpkg").arg("--print-architecture"))?;
-    let name = format!("netd_{version}_{}", architecture.trim());
+    let name = format!("netd_{VERSION}_{}", architecture.name());
     let archive = place.join(format!("{name}.tar.gz"));
     run(command("tar")
         .args(["--create", "--gzip", "--owner=0", "--group=0", "--file"])
@@ -87,10 +127,10 @@ pub(crate) fn build(workspace: &Workspace) -> Result<Packages> {
         .arg("--directory")
         .arg(&root)
         .args(["etc", "usr"]))?;
-    describe(workspace, &root, &version, architecture.trim())?;
+    describe(workspace, &root, architecture.name())?;
     let debian = place.join(format!("{name}.deb"));
     run(command("dpkg-deb")
-        .args(["--root-owner-group", "--build"])
+        .args(["--root-owner-group", "-Zxz", "--build"])
         .args([&root, &debian]))?;
     Ok(Packages { debian, archive })
 }
@@ -100,7 +140,6 @@ fn fill(workspace: &Workspace, built: &Path, root: &Path) -> Result<()> {
     for (program, to) in PROGRAMS {
         let content = fs::read(built.join(program)).with_context(|| format!("read {program}"))?;
         write(&root.join(to), &content, 0o755)?;
-        run(command("strip").arg(root.join(to)))?;
     }
     for (from, to, mode) in FILES {
         write(&root.join(to), &workspace.bytes(Path::new(from))?, mode)?;
@@ -111,27 +150,30 @@ fn fill(workspace: &Workspace, built: &Path, root: &Path) -> Result<()> {
         let to = root.join("usr/lib/systemd/system").join(name);
         write(&to, unit.as_bytes(), 0o644)?;
     }
-    let netctl = text(&root.join("usr/bin/netctl"));
+    Ok(())
+}
+
+/// Adds the completions and manual pages, which programs for this machine write.
+fn document(programs: &Path, root: &Path) -> Result<()> {
+    let netctl = text(&programs.join("netctl"));
     for (shell, to) in COMPLETIONS {
         let script = output(command(&netctl).args(["completion", shell]))?;
         write(&root.join(to), script.as_bytes(), 0o644)?;
     }
     let manual = root.join("usr/share/man/man1");
     fs::create_dir_all(&manual)?;
-    for program in [netctl, text(&root.join("usr/sbin/netd"))] {
+    for program in [netctl, text(&programs.join("netd"))] {
         run(command(&program).arg("manual").arg(&manual))?;
     }
     Ok(())
 }
 
 /// Adds what dpkg has to know.
-fn describe(workspace: &Workspace, root: &Path, version: &str, architecture: &str) -> Result<()> {
-    let programs = PROGRAMS.map(|(_, to)| root.join(to));
-    let library = library(&programs)?;
+fn describe(workspace: &Workspace, root: &Path, architecture: &str) -> Result<()> {
     // Not docker.io for the client: it has dockerd, which would take Docker's socket.
     let control = format!(
-        "Package: netd\nVersion: {version}\nArchitecture: {architecture}\nMaintainer: netd\nSection: net\n\
-         Priority: optional\nDepends: libc6 (>= {library}), ca-certificates, nftables, passwd, rsync, tar, crun | runc\n\
+        "Package: netd\nVersion: {VERSION}\nArchitecture: {architecture}\nMaintainer: netd\nSection: net\n\
+         Priority: optional\nDepends: libc6 (>= {GLIBC}), ca-certificates, nftables, passwd, rsync, tar, crun | runc\n\
          Recommends: buildah (>= 1.28), catatonit, docker-cli | docker-ce-cli, nfs-common, procps, restic (>= 0.14)\n\
          Description: Docker-Swarm-compatible clusters with a network in the kernel\n \
          Managers place tasks and replace lost ones; eBPF programs carry overlay networks,\n \
@@ -150,23 +192,6 @@ fn describe(workspace: &Workspace, root: &Path, version: &str, architecture: &st
     Ok(())
 }
 
-/// The oldest glibc that has all that programs need of it.
-fn library(programs: &[PathBuf]) -> Result<String> {
-    const SYMBOL: &[u8] = b"GLIBC_2.";
-    let mut newest = 0;
-    for program in programs {
-        let content = fs::read(program)?;
-        let symbols = content.windows(SYMBOL.len()).enumerate();
-        for (start, _) in symbols.filter(|(_, window)| *window == SYMBOL) {
-            let rest = &content[start + SYMBOL.len()..];
-            let digits = rest.iter().take_while(|byte| byte.is_ascii_digit());
-            let number = digits.fold(0, |number, digit| number * 10 + u32::from(digit - b'0'));
-            newest = newest.max(number);
-        }
-    }
-    Ok(format!("2.{newest}"))
-}
-
 fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {
     let written = || {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -178,18 +203,4 @@ fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {
 
 fn text(path: &Path) -> String {
     path.display().to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_newest_symbol_says_which_library_is_needed() {
-        let directory = tempfile::tempdir().unwrap();
-        let [one, other] = ["one", "other"].map(|name| directory.path().join(name));
-        fs::write(&one, b"x GLIBC_2.9\0GLIBC_2.34\0").unwrap();
-        fs::write(&other, b"GLIBC_2.17\0GLIBC_2.").unwrap();
-        assert_eq!(library(&[one, other]).unwrap(), "2.34");
-    }
 }

@@ -54,10 +54,12 @@ pub(super) const TESTS: &[Tool] = &[
 
 /// Programs for emulating a machine and creating its image.
 pub(super) const MACHINE: &[Tool] = &[
+    ("cpio", "cpio"),
     ("depmod", "kmod"),
     ("mke2fs", "e2fsprogs"),
     ("mmdebstrap", "mmdebstrap"),
     ("ps", "procps"),
+    ("qemu-system-aarch64", "qemu-system-arm"),
     ("qemu-system-x86_64", "qemu-system-x86"),
 ];
 

@@ -5,6 +5,7 @@
 //! `host` for running nodes in network namespaces, and `web` for checking the web UI.
 
 mod apt;
+mod cross;
 mod host;
 mod toolchain;
 mod web;
@@ -14,6 +15,7 @@ use anyhow::Result;
 use crate::process::say;
 use crate::workspace::Workspace;
 
+pub(crate) use cross::zigbuild;
 pub(crate) use toolchain::{Toolchain, ensure_nextest as nextest};
 pub(crate) use web::{browser, npm};
 

@@ -5,11 +5,21 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use crate::package::Architecture;
 use crate::process::{command, output, say};
 use crate::workspace::Workspace;
 
-/// Packages in addition to those of every Debian installation.
-const PACKAGES: &str = "linux-image-cloud-amd64,initramfs-tools,apparmor,buildah,ca-certificates,catatonit,crun,busybox-static,rsync";
+/// The contents of a system.
+#[derive(Debug)]
+pub(super) struct System {
+    pub(super) name: &'static str,
+    pub(super) architecture: Architecture,
+    /// In addition to those of every Debian installation.
+    pub(super) packages: &'static str,
+}
+
+/// Makes a system for arm64 an initial file system. Its packages are only unpacked, since their scripts cannot run here.
+const UNPACKED: &str = include_str!("unpacked.sh");
 
 /// Settings of apt that package sources may need.
 const APT: &[&str] = &[
@@ -40,16 +50,16 @@ impl Debian {
     ///
     /// # Errors
     /// When the package sources of this host are not Debian's, or the installation fails.
-    pub(super) fn ensure(workspace: &Workspace) -> Result<Self> {
-        let root = workspace.target().join("vm/debian");
+    pub(super) fn ensure(workspace: &Workspace, system: &System) -> Result<Self> {
+        let root = workspace.target().join("vm/debian").join(system.name);
         let packages = root.with_extension("packages");
-        if !root.exists() || !fs::read_to_string(&packages).is_ok_and(|it| it == PACKAGES) {
+        if !root.exists() || !fs::read_to_string(&packages).is_ok_and(|it| it == system.packages) {
             drop(fs::remove_dir_all(&root));
             let incomplete = root.with_extension("incomplete");
             drop(fs::remove_dir_all(&incomplete));
-            install(&incomplete)?;
+            install(&incomplete, system)?;
             fs::rename(&incomplete, &root).context("keep the installed Debian")?;
-            fs::write(&packages, PACKAGES).context("note the installed packages")?;
+            fs::write(&packages, system.packages).context("note the installed packages")?;
         }
         Ok(Self { root })
     }
@@ -69,6 +79,16 @@ impl Debian {
         write(&self.root, path, content)
     }
 
+    /// Packs an unpacked system into its initial file system.
+    pub(super) fn pack(&self) -> Result<()> {
+        output(
+            command("bash")
+                .args(["-c", UNPACKED])
+                .current_dir(&self.root),
+        )
+        .map(drop)
+    }
+
     /// Writes the disk.
     pub(super) fn disk(&self, to: &Path) -> Result<()> {
         let mut make = command("mke2fs");
@@ -78,7 +98,7 @@ impl Debian {
     }
 }
 
-fn install(root: &Path) -> Result<()> {
+fn install(root: &Path, system: &System) -> Result<()> {
     let (release, source) = source()?;
     say(&format!("vm: installing Debian ({release})"));
     fs::create_dir_all(root).context("make a directory for Debian")?;
@@ -91,8 +111,21 @@ fn install(root: &Path) -> Result<()> {
     let installed = output(
         command("unshare")
             .args(["--mount", "mmdebstrap"])
-            .args(["--mode=root", "--variant=important", "--quiet"])
-            .arg(format!("--include={PACKAGES}"))
+            .args(["--mode=root", "--quiet"])
+            .args(match system.architecture {
+                Architecture::Amd64 => ["--variant=important"].as_slice(),
+                Architecture::Arm64 => &[
+                    "--variant=extract",
+                    "--skip=check/qemu,cleanup/apt/cache",
+                    "--include=?essential",
+                ],
+            })
+            .arg(format!("--architectures={}", system.architecture.name()))
+            .arg(format!(
+                "--include=linux-image-cloud-{},{}",
+                system.architecture.name(),
+                system.packages
+            ))
             .arg(format!("--aptopt={}", settings.display()))
             .arg(&release)
             .arg(root)
@@ -124,5 +157,7 @@ fn source() -> Result<(String, String)> {
 
 fn write(root: &Path, path: &str, content: &[u8]) -> Result<()> {
     let path = root.join(path);
-    fs::write(&path, content).with_context(|| format!("write {}", path.display()))
+    fs::create_dir_all(path.with_file_name(""))
+        .and_then(|()| fs::write(&path, content))
+        .with_context(|| format!("write {}", path.display()))
 }

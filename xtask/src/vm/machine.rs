@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::package::Architecture;
 use crate::process::{command, print, say};
 use crate::testing::{Limits, Outcome, Output, Tally, program};
 use crate::workspace::Workspace;
@@ -24,6 +25,7 @@ const COMMAND_LINE: &str = "console=ttyS0 quiet loglevel=4 panic=0 mitigations=o
 #[derive(Debug)]
 pub(super) struct Machine {
     directory: PathBuf,
+    pub(super) architecture: Architecture,
 }
 
 /// The kernel to start, and its surroundings.
@@ -46,7 +48,10 @@ impl Machine {
         let directory = workspace.target().join("vm/run").join(name);
         drop(fs::remove_dir_all(&directory));
         fs::create_dir_all(&directory).context("make a directory for the virtual machine")?;
-        Ok(Self { directory })
+        Ok(Self {
+            directory,
+            architecture: Architecture::Amd64,
+        })
     }
 
     /// The directory for temporary files, removed together with the machine.
@@ -91,15 +96,31 @@ impl Machine {
     }
 
     fn command(&self, boot: &Boot<'_>) -> Command {
-        let port = |name| format!("file:{}", self.file(name).display());
-        let mut qemu = command("qemu-system-x86_64");
+        let port = |name| format!("file,path={}", self.file(name).display());
+        let mut qemu = command(&format!("qemu-system-{}", self.architecture.processor()));
+        let (machine, processor, serial) = match self.architecture {
+            Architecture::Amd64 => ("q35", "max", "isa-serial"),
+            // That of a Raspberry Pi 4.
+            Architecture::Arm64 => ("virt", "cortex-a72", "pci-serial"),
+        };
+        for (index, backend) in [port("console"), "stdio".to_owned(), port("record")]
+            .iter()
+            .enumerate()
+        {
+            qemu.args([
+                "-chardev",
+                &format!("{backend},id=port{index}"),
+                "-device",
+                &format!("{serial},chardev=port{index}"),
+            ]);
+        }
         qemu.args([
             "-machine",
-            "q35",
+            machine,
             "-accel",
             "tcg,thread=multi",
             "-cpu",
-            "max",
+            processor,
         ])
         .args(["-smp", PROCESSORS, "-m", MEMORY])
         .args(["-nodefaults", "-no-user-config", "-no-reboot"])
@@ -109,8 +130,6 @@ impl Machine {
         .arg("-initrd")
         .arg(boot.initial_file_system)
         .args(["-append", &format!("{COMMAND_LINE} {}", boot.parameters)])
-        .args(["-serial", &port("console"), "-serial", "stdio"])
-        .args(["-serial", &port("record")])
         .args(boot.devices);
         qemu
     }

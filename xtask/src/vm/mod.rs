@@ -21,9 +21,6 @@ use crate::workspace::Workspace;
 
 pub(crate) use bench::bench;
 
-/// Selects the test of the Debian package.
-const PACKAGE: &str = "package";
-
 /// Runs the tests whose package or label contains `filter`, and prints `N passed, M failed`.
 ///
 /// # Errors
@@ -36,8 +33,11 @@ pub(crate) fn execute(workspace: &Workspace, filter: Option<&str>) -> Result<Exi
     if programs::matches(filter) {
         tally.add(programs::run(workspace, &toolchain, filter)?);
     }
-    if PACKAGE.contains(filter) {
-        tally.add(package::run(workspace)?);
+    for test in package::TESTS
+        .iter()
+        .filter(|it| it.0.name.contains(filter))
+    {
+        tally.add(package::run(workspace, test)?);
     }
     if tally == Tally::default() {
         say("no test matches");

@@ -1,15 +1,14 @@
-//! Installs, upgrades and removes the Debian package on a Debian with systemd, where netd is an
-//! ordinary service and control groups are of version 2.
+//! Tests the package on a Debian with systemd, where netd is an ordinary service and control groups are of version 2.
 
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
+use std::{env, fs};
 
 use anyhow::{Context, Result};
 
-use super::debian::Debian;
+use super::debian::{Debian, System};
 use super::machine::{Boot, Machine};
-use crate::package;
+use crate::package::{self, Architecture};
 use crate::process::{command, find, output, say};
 use crate::testing::Tally;
 use crate::workspace::Workspace;
@@ -17,44 +16,85 @@ use crate::workspace::Workspace;
 /// Time limit of the machine: a busy host with two cores needs a third of it.
 const LIMIT: Duration = Duration::from_secs(30 * 60);
 
-const SCRIPT: &str = include_str!("package.sh");
+/// The systems, each with its script.
+pub(super) const TESTS: [(System, &str); 3] = [
+    (
+        System {
+            name: "package",
+            architecture: Architecture::Amd64,
+            packages: "initramfs-tools,apparmor,buildah,ca-certificates,catatonit,crun,busybox-static,rsync",
+        },
+        include_str!("package.sh"),
+    ),
+    (
+        System {
+            name: "takeover",
+            architecture: Architecture::Amd64,
+            packages: "initramfs-tools,apparmor,ca-certificates,docker.io,busybox-static,rsync",
+        },
+        include_str!("takeover.sh"),
+    ),
+    (
+        System {
+            name: "arm64",
+            architecture: Architecture::Arm64,
+            packages: "systemd,dbus,kmod,iproute2,ca-certificates,crun,busybox-static,nftables,passwd,rsync",
+        },
+        include_str!("arm64.sh"),
+    ),
+];
+
+const PRELUDE: &str = include_str!("prelude.sh");
 const SERVICE: &str = "[Service]\nExecStart=/bin/bash /srv/script\n";
 const NETWORK: &str = "auto lo eth0\niface lo inet loopback\niface eth0 inet dhcp\n";
 
-const PARAMETERS: &str = "root=/dev/vda rw net.ifnames=0 systemd.wants=package.service";
+const PARAMETERS: &str =
+    "root=/dev/vda rootfstype=ext4,tmpfs rw net.ifnames=0 systemd.wants=package.service";
 
-/// Builds and tests the package.
+/// Runs one of [`TESTS`].
 ///
 /// # Errors
 /// When something cannot be built or installed.
-pub(super) fn run(workspace: &Workspace) -> Result<Tally> {
-    let package = package::build(workspace)?.debian;
-    let debian = Debian::ensure(workspace)?;
-    let machine = Machine::new(workspace, "package")?;
-    let later = machine.directory().join("later.deb");
-    rebuild(&package, &later)?;
-    let docker = find("docker").context("find Docker's client")?;
-    for (path, content) in [
-        ("srv/script", SCRIPT.as_bytes()),
-        ("srv/docker", &read(&docker)?),
-        ("srv/netd.deb", &read(&package)?),
-        ("srv/later.deb", &read(&later)?),
-        ("etc/systemd/system/package.service", SERVICE.as_bytes()),
-        ("etc/network/interfaces", NETWORK.as_bytes()),
-    ] {
-        debian.write(path, content)?;
-    }
-    let disk = machine.directory().join("disk");
-    debian.disk(&disk)?;
-    say("vm: starting Debian");
-    let drive = format!("file={},format=raw,if=virtio", disk.display());
+pub(super) fn run(workspace: &Workspace, (system, script): &(System, &str)) -> Result<Tally> {
+    let package = match env::var_os("NETD_PACKAGE") {
+        Some(given) => given.into(),
+        None => package::build(workspace, system.architecture)?.debian,
+    };
+    let debian = Debian::ensure(workspace, system)?;
+    let mut machine = Machine::new(workspace, system.name)?;
+    machine.architecture = system.architecture;
+    debian.write("srv/script", [PRELUDE, script].concat().as_bytes())?;
+    debian.write("srv/netd.deb", &read(&package)?)?;
+    debian.write("etc/systemd/system/package.service", SERVICE.as_bytes())?;
     // An isolated network, with addresses by DHCP.
-    let network = "user,restrict=on,model=virtio-net-pci";
+    let mut devices = vec![
+        "-nic".to_owned(),
+        "user,restrict=on,model=virtio-net-pci".to_owned(),
+    ];
+    match system.architecture {
+        Architecture::Amd64 => {
+            let [later, disk] = ["later.deb", "disk"].map(|it| machine.directory().join(it));
+            rebuild(&package, &later)?;
+            debian.write("srv/later.deb", &read(&later)?)?;
+            debian.write(
+                "srv/docker",
+                &read(&find("docker").context("find Docker's client")?)?,
+            )?;
+            debian.write("etc/network/interfaces", NETWORK.as_bytes())?;
+            debian.disk(&disk)?;
+            devices.extend([
+                "-drive".to_owned(),
+                format!("file={},format=raw,if=virtio", disk.display()),
+            ]);
+        }
+        Architecture::Arm64 => debian.pack()?,
+    }
+    say(&format!("vm: starting Debian for `{}`", system.name));
     machine.run(&Boot {
         kernel: &debian.kernel(),
         initial_file_system: &debian.initial_file_system(),
         parameters: PARAMETERS,
-        devices: &["-drive", &drive, "-nic", network].map(ToOwned::to_owned),
+        devices: &devices,
         time: LIMIT,
     })
 }

@@ -1,11 +1,4 @@
-#!/bin/bash
-# What users do with the package, in this order: each check needs the ones before. systemd starts this
-# at boot, with the packages beside it.
-stty -F /dev/ttyS1 raw -echo
-stty -F /dev/ttyS2 raw -echo
-exec </dev/null >/dev/ttyS1 2>&1
-export HOME=/root DEBIAN_FRONTEND=noninteractive
-cd "${0%/*}" || exit
+# What users do with the package, in this order.
 KEPT=/var/lib/netd/default/volumes/kept/_data
 
 installation_starts_netd() {
@@ -197,39 +190,6 @@ is_out_of_memory() {
     netctl service ps "$1" | grep 'out of memory'
 }
 
-# Tries a command for two minutes.
-soon() {
-    local end=$((SECONDS + 120))
-    until "$@"; do
-        [ $SECONDS -lt $end ]
-        sleep 1
-    done
-}
-
-same() {
-    [ "$1" = "$2" ]
-}
-
-# As a function, since `set -e` ignores the `!` of a command.
-not() {
-    ! "$@"
-}
-
-passed=${1:-0} failed=${2:-0}
-check() {
-    # Not as a condition, for which `set -e` would not apply.
-    (set -ex; "$1") >log 2>&1
-    local result=$?
-    if [ $result = 0 ]; then
-        passed=$((passed + 1))
-        echo "test $1 ... ok"
-    else
-        failed=$((failed + 1))
-        sed 's/^/    /' log
-        echo "test $1 ... FAILED"
-    fi
-}
-
 if [ $# = 0 ]; then
     echo 'running 14 tests'
     for name in installation_starts_netd docker_works_for_root_and_its_group cluster_is_created memory_of_tasks_is_limited \
@@ -244,9 +204,4 @@ if [ $# = 0 ]; then
     sed 's/^/    /' log
 fi
 check power_off_stops_containers_before_the_network
-if [ $failed != 0 ]; then
-    journalctl --unit=netd --unit=netd-shutdown --no-pager --lines=200 | sed 's/^/    /'
-fi
-echo "test result: $passed passed; $failed failed"
-echo end >/dev/ttyS2
-echo o >/proc/sysrq-trigger
+report
