@@ -21,6 +21,17 @@ pub struct AddressSpec {
     /// Placement constraints for the nodes that may hold it.
     #[serde(default)]
     pub constraints: Vec<String>,
+    /// As in [`AddressUpdate`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports: Option<Vec<String>>,
+}
+
+/// A change of a floating address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub struct AddressUpdate {
+    /// The ports in host mode whose tasks it follows, as `443` or `53/udp`, the most important first; `null` for those of all services.
+    pub ports: Option<Vec<String>>,
 }
 
 /// The number of nodes that hold a floating address.
@@ -46,6 +57,12 @@ pub struct FloatingAddress {
     pub interface: Option<String>,
     /// As in [`AddressSpec`].
     pub constraints: Vec<String>,
+    /// The ports in host mode whose tasks it follows, the most important first.
+    #[serde(default)]
+    pub ports: Vec<String>,
+    /// Whether managers add the ports of services to those.
+    #[serde(default)]
+    pub has_automatic_ports: bool,
     /// The live nodes that have it.
     pub holders: Vec<String>,
     /// The live nodes that can take it.

@@ -39,7 +39,7 @@ pub use crate::cluster::{
     UnlockKey,
 };
 pub use crate::{
-    Accepted, AddressSpec, Block, BlockSpec, BuildEvent, BuildSpec, Denial, Denials,
+    Accepted, AddressSpec, AddressUpdate, Block, BlockSpec, BuildEvent, BuildSpec, Denial, Denials,
     FloatingAddress, Host, NodeAudit, PolicyRule, PolicySuggestion, TrafficMap, TrafficRow,
 };
 pub use crate::{
@@ -258,6 +258,8 @@ macro_rules! operations {
         fn create_address(json spec: &'a AddressSpec) -> json FloatingAddress = POST "/addresses/create" Slow;
         /// Has a node take a floating address, and waits until it has.
         fn move_address(path name: &'a str, text node: &'a str) -> json FloatingAddress = POST "/addresses/{name}/move" Slow;
+        /// Changes a floating address.
+        fn update_address(path name: &'a str, json update: &'a AddressUpdate) -> json FloatingAddress = POST "/addresses/{name}/update" Slow;
         /// Removes a floating address.
         fn remove_address(path name: &'a str) -> json Accepted = POST "/addresses/{name}/remove" Usual;
         /// The clients that published ports ignore.

@@ -169,6 +169,7 @@ impl Assignment {
                 interface: it.interface.clone(),
                 exclusion: exclusion.map(str::to_owned),
                 move_term: moved.map_or(0, |(_, term)| term),
+                ports: it.ports.clone(),
             };
             (*address, floating)
         });

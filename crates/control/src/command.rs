@@ -30,6 +30,7 @@ pub use data::{
     create_config, create_secret, remove_config, remove_secret, update_config, update_secret,
 };
 pub use disruptions::{disruption_warnings, unready_warnings};
+pub use edge::ports::{automatic_ports, set_address_ports, unpublished_ports};
 pub use edge::{
     BadEdge, block, create_address, move_address, remove_address, unblock, vacated_addresses,
 };
@@ -79,6 +80,7 @@ pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec
     [
         policy::warnings(state, spec, coming),
         steering::warnings(state, spec),
+        edge::ports::warnings(state, spec, coming),
         labels::warnings(spec),
         upkeep::warnings(spec),
         service::log::of(spec)

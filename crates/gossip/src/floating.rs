@@ -2,21 +2,20 @@
 //!
 //! Each node publishes a [`Claim`] per address. Without a live holder, the live standby with the best rank takes the
 //! address with the next term. Of two holders, as after a partition, the higher term stays. A node that returns
-//! does not take the address back. A node whose [`Offer`] exceeds that of another goes before it.
+//! does not take the address back. A node whose [`Offer`] has earlier ports of the address goes first.
 
 mod offer;
-mod served;
 
 use std::net::IpAddr;
 
 use model::NodeName;
+use model::edge::Floating;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh64::xxh64;
 
 use crate::{Body, Table};
 
-pub use offer::{Offer, PassedOver, Side};
-pub use served::Served;
+pub use offer::{Offer, Side};
 
 /// Prefix of the records' keys, followed by the address.
 const PREFIX: &str = "address/";
@@ -109,18 +108,18 @@ impl Claim {
         terms.fold(self.term, u64::max)
     }
 
-    /// Decides for the node that has this claim. `move_term` is that of [`model::edge::Floating`].
+    /// Decides for the node that has this claim.
     #[must_use]
     pub fn step(
         &self,
         (node, address): (&NodeName, IpAddr),
         offer: Option<&Offer>,
-        move_term: u64,
+        spec: &Floating,
         peers: &[Peer<'_>],
     ) -> Step {
         let highest = self.highest_term(peers);
-        if move_term > highest {
-            return Step::Take(move_term);
+        if spec.move_term > highest {
+            return Step::Take(spec.move_term);
         }
         let rank = |name: &NodeName| {
             (
@@ -142,14 +141,14 @@ impl Claim {
         let candidates = standbys
             .map(|it| (it.name, it.offer))
             .chain([(node, offer)]);
+        let worth = |offer: Option<&Offer>| {
+            offer
+                .filter(|_| has_offers)
+                .map(|it| it.serves(&spec.ports.order))
+        };
         let best = candidates
-            .map(|(name, offer)| (name, offer.filter(|_| has_offers)))
-            .filter(|(_, offer)| {
-                holders
-                    .iter()
-                    .all(|it| offer.zip(it.offer).is_some_and(|(own, it)| own.exceeds(it)))
-            })
-            .max_by_key(|(name, offer)| (offer.map(|it| it.host_ports.len()), rank(name)));
+            .filter(|(_, offer)| holders.iter().all(|it| worth(*offer) > worth(it.offer)))
+            .max_by_key(|(name, offer)| (worth(*offer), rank(name)));
         if best.is_none_or(|(name, _)| name != node) {
             return Step::Wait;
         }
@@ -180,14 +179,21 @@ mod tests {
                 offer: None,
             });
             let peers: Vec<_> = peers.collect();
-            let (term, stance) =
-                match own.step((&node, [192, 0, 2, 50].into()), None, move_term, &peers) {
-                    Step::Keep => return,
-                    Step::Take(term) | Step::Probe(term) | Step::Relieve(term) => {
-                        (term, Stance::Holder(String::new()))
-                    }
-                    Step::Wait => (own.highest_term(&peers), Stance::Standby),
-                };
+            let (term, stance) = match own.step(
+                (&node, [192, 0, 2, 50].into()),
+                None,
+                &Floating {
+                    move_term,
+                    ..Floating::default()
+                },
+                &peers,
+            ) {
+                Step::Keep => return,
+                Step::Take(term) | Step::Probe(term) | Step::Relieve(term) => {
+                    (term, Stance::Holder(String::new()))
+                }
+                Step::Wait => (own.highest_term(&peers), Stance::Standby),
+            };
             self.0[index].2 = Claim { term, stance };
         }
 
@@ -199,10 +205,18 @@ mod tests {
     }
 
     #[test]
-    fn an_address_goes_to_more_ports_but_never_trades_one_for_another() {
+    fn an_address_goes_to_its_earliest_ports_and_ignores_others() {
+        let port = |it: &str| {
+            (
+                it.parse::<i64>().unwrap().try_into().unwrap(),
+                model::Protocol::Tcp,
+            )
+        };
+        let mut spec = Floating::default();
+        spec.ports.order = ["80", "443", "53", "5432"].map(port).into();
         let offer = |ports: &str| Offer {
             has_tasks: true,
-            host_ports: ports.split_whitespace().map(str::to_owned).collect(),
+            host_ports: ports.split_whitespace().map(port).collect(),
         };
         let claim = |stance| Claim { term: 1, stance };
         let holder = || Stance::Holder(String::new());
@@ -211,6 +225,9 @@ mod tests {
             ("80", Some("80"), holder(), Step::Wait),
             ("53 5432", Some("80"), holder(), Step::Wait),
             ("80", None, holder(), Step::Wait),
+            ("80", Some("53 5432"), holder(), Step::Relieve(2)),
+            ("25", Some(""), holder(), Step::Wait),
+            ("53 5432", Some("80"), Stance::Standby, Step::Wait),
             ("80", Some(""), Stance::Standby, Step::Take(2)),
             ("", Some("80"), Stance::Standby, Step::Wait),
         ] {
@@ -225,7 +242,7 @@ mod tests {
             let taken = claim(Stance::Standby).step(
                 (&node, [192, 0, 2, 50].into()),
                 Some(&offer(own)),
-                0,
+                &spec,
                 &peers,
             );
             assert_eq!(taken, step, "{own} against {other:?}");

@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
+use crate::{Port, Protocol};
+
 /// A node's part of the edge. Nodes store it as JSON, so later releases only add fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edge {
@@ -29,9 +31,37 @@ pub struct Floating {
     pub exclusion: Option<String>,
     /// The term with which this node takes the address from its holder, unless a term has reached that; 0 for none.
     pub move_term: u64,
+    #[serde(default)]
+    pub ports: FollowedPorts,
 }
 
 impl Floating {
     /// The exclusion with which a holder waits for a successor.
     pub const DRAINED: &str = "it is drained";
+}
+
+/// A port that is published in host mode.
+pub type HostPort = (Port, Protocol);
+
+/// The ports in host mode whose tasks an address follows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FollowedPorts {
+    /// Each is worth more than all later ones.
+    pub order: Vec<HostPort>,
+    /// Whether managers add the ports of services.
+    pub is_automatic: bool,
+}
+
+impl FollowedPorts {
+    pub const MAX: usize = 64;
+    /// Ports of one service that are added: a range must leave room for other services.
+    pub const PER_SERVICE: usize = 4;
+}
+
+/// Ports as `80/tcp`.
+pub fn port_names<'a, I: IntoIterator<Item = &'a HostPort>>(ports: I) -> Vec<String> {
+    ports
+        .into_iter()
+        .map(|(port, protocol)| format!("{port}/{protocol}"))
+        .collect()
 }

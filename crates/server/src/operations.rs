@@ -37,6 +37,7 @@ use crate::local::{
 };
 use crate::managed::address::{
     create as create_address, list as addresses, move_to as move_address, remove as remove_address,
+    update as update_address,
 };
 use crate::managed::backup::restore::{cluster as restore_cluster, volumes as restore_volumes};
 use crate::managed::backup::status::show as backup_status;

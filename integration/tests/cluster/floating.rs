@@ -399,6 +399,18 @@ fn an_address_leaves_a_broken_path_and_returns_to_its_port() -> Result<()> {
     lab.start("n1")?;
     run_in(&lab, "soon netctl node update --availability active n2")?;
     wait_holders(&lab, &address, &["n2"])?;
+    run_in(
+        &lab,
+        &format!(
+            "V4={}
+        netctl address move $V4 n1 2>&1 | grep 'no task for 82/tcp'
+        netctl address ls | grep 'one  *n1 .*81/tcp, *82/tcp'
+        netctl address update $V4 --port 82 | grep 'is on n2'
+        netctl address move $V4 n1 2>&1 | grep 'would not stay'
+        netctl address update $V4 --port http 2>&1 | grep 'not a port'",
+            address[0]
+        ),
+    )?;
     lab.down()
 }
 

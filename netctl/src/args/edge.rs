@@ -27,6 +27,9 @@ pub(crate) enum AddressVerb {
         /// Only nodes that meet this placement constraint, such as node.labels.edge==yes
         #[arg(long, value_name = "CONSTRAINT")]
         constraint: Vec<String>,
+        /// Ports in host mode whose tasks it follows, the most important first, such as 443,53/udp; or none; auto takes those of all services
+        #[arg(long, value_delimiter = ',', default_value = "auto")]
+        port: Vec<String>,
         #[command(flatten)]
         format: FormatArg,
     },
@@ -43,6 +46,16 @@ pub(crate) enum AddressVerb {
         /// Name or ID of the node
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         node: String,
+        #[command(flatten)]
+        format: FormatArg,
+    },
+    /// Change the ports in host mode that an address follows
+    Update {
+        /// The floating address
+        address: IpAddr,
+        /// The ports, the most important first, such as 443,53/udp; or none; auto takes those of all services
+        #[arg(long, value_delimiter = ',', required = true)]
+        port: Vec<String>,
         #[command(flatten)]
         format: FormatArg,
     },

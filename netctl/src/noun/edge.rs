@@ -18,6 +18,8 @@ impl Shown for FloatingAddress {
             standbys: vec![String::new()],
             faults: Vec::new(),
             is_settling: false,
+            ports: vec![String::new()],
+            has_automatic_ports: true,
             notes: vec![String::new()],
             warnings: vec![String::new()],
         }
@@ -25,7 +27,14 @@ impl Shown for FloatingAddress {
 }
 
 impl Row for FloatingAddress {
-    const HEADERS: &'static [&'static str] = &["ADDRESS", "MODE", "HOLDER", "STANDBY", "NOTES"];
+    const HEADERS: &'static [&'static str] = &[
+        "ADDRESS",
+        "MODE",
+        "HOLDER",
+        "STANDBY",
+        "NOTES",
+        "HOST PORTS",
+    ];
 
     fn cells(&self, width: Width) -> Vec<String> {
         let mode = match self.mode {
@@ -38,6 +47,7 @@ impl Row for FloatingAddress {
             cell::shorten(cell::list(&self.holders), width),
             cell::shorten(cell::list(&self.standbys), width),
             cell::shorten(cell::text(&self.notes.join("; ")), width),
+            cell::shorten(cell::list(&self.ports), width),
         ]
     }
 

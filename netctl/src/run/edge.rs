@@ -2,7 +2,9 @@
 
 use std::io::Write;
 
-use api::{AddressMode, AddressSpec, BlockSpec, Client, FloatingAddress, NodeApi as _};
+use api::{
+    AddressMode, AddressSpec, AddressUpdate, BlockSpec, Client, FloatingAddress, NodeApi as _,
+};
 
 use super::each::each;
 use super::print::{self, say, warn};
@@ -22,6 +24,7 @@ pub(super) async fn addresses(
             mode,
             interface,
             constraint,
+            port,
             format,
         } => {
             let spec = AddressSpec {
@@ -33,6 +36,7 @@ pub(super) async fn addresses(
                 },
                 interface,
                 constraints: constraint,
+                ports: ports(port),
             };
             held(&client.create_address(&spec).await?, &format, out)
         }
@@ -45,6 +49,18 @@ pub(super) async fn addresses(
             let moved = client.move_address(&address.to_string(), &node).await?;
 
             held(&moved, &format, out)
+        }
+        AddressVerb::Update {
+            address,
+            port,
+            format,
+        } => {
+            let update = AddressUpdate { ports: ports(port) };
+            held(
+                &client.update_address(&address.to_string(), &update).await?,
+                &format,
+                out,
+            )
         }
         AddressVerb::Rm { addresses } => {
             let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
@@ -83,6 +99,14 @@ pub(super) async fn blocks(
             let remove = async |prefix: &str| Ok(client.remove_block(prefix).await?.id);
             each(&prefixes, remove).await?.report(out)
         }
+    }
+}
+
+fn ports(words: Vec<String>) -> Option<Vec<String>> {
+    match &words[..] {
+        [word] if word == "auto" => None,
+        [word] if word == "none" => Some(Vec::new()),
+        _ => Some(words),
     }
 }
 

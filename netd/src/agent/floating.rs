@@ -6,10 +6,10 @@
 mod address;
 mod hook;
 mod nodes;
+mod paths;
 mod probe;
 mod replies;
 mod round;
-mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -18,8 +18,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dataplane::floating::{FloatingError, Holders, Host};
-use gossip::floating::{Claim, Offer, Served};
-use model::edge::Floating;
+use gossip::floating::{Claim, Offer};
+use model::edge::{Floating, HostPort};
 use model::{NodeName, chain};
 use swim::{Cluster, Snapshot};
 use tokio::sync::{Notify, watch};
@@ -29,8 +29,8 @@ use tracing::{error, warn};
 
 use self::address::Address;
 use self::nodes::Nodes;
+use self::paths::Paths;
 use self::round::Round;
-use self::service::Paths;
 use super::answer::DataplaneView;
 
 /// Interval at which interfaces are checked, and leases and announcements are repeated if due.
@@ -64,7 +64,7 @@ pub(super) async fn run(
             addresses: BTreeMap::new(),
             tick: Instant::now(),
             offer: None,
-            offer_source: Weak::new(),
+            offer_source: (Weak::new(), BTreeSet::new()),
             probed: Arc::default(),
             paths: Paths::default(),
             holders: watch::Sender::default(),
@@ -118,8 +118,8 @@ struct Holder {
     tick: Instant,
     /// This node's offer as of that look; none before its first topology.
     offer: Option<Offer>,
-    /// The topology of the offer: an idle node does not visit its services again.
-    offer_source: Weak<Topology>,
+    /// The topology and the ports of the offer: an idle node does not visit its services again.
+    offer_source: (Weak<Topology>, BTreeSet<HostPort>),
     /// Notified at the end of a probe.
     probed: Arc<Notify>,
     paths: Paths,
@@ -139,9 +139,16 @@ impl Holder {
             self.tick = Instant::now() + TICK;
             self.host.observe().await?;
             let source = topology.map(Arc::downgrade).unwrap_or_default();
-            if !source.ptr_eq(&self.offer_source) {
-                self.offer_source = source;
-                self.offer = topology.map(|it| nodes::offer(it, &wanted.node));
+            let ports = BTreeSet::from_iter(
+                wanted
+                    .addresses
+                    .values()
+                    .flat_map(|it| &it.ports.order)
+                    .copied(),
+            );
+            if !source.ptr_eq(&self.offer_source.0) || ports != self.offer_source.1 {
+                self.offer = topology.map(|it| nodes::offer(it, &wanted.node, &ports));
+                self.offer_source = (source, ports);
             }
         }
         let leased = self.host.leased();
@@ -208,11 +215,8 @@ impl Holder {
             .iter()
             .flat_map(|it| it.entries())
             .map(|(key, ..)| key);
-        let gone = keys.filter(|key| {
-            Claim::address(key)
-                .or_else(|| key.strip_prefix(Served::PREFIX)?.parse().ok())
-                .is_some_and(|it| !self.addresses.contains_key(&it))
-        });
+        let gone = keys
+            .filter(|key| Claim::address(key).is_some_and(|it| !self.addresses.contains_key(&it)));
         let mut changes: Vec<_> = gone.map(|key| (key.to_owned(), None)).collect();
         let offer = self
             .offer
@@ -223,11 +227,7 @@ impl Holder {
             .addresses
             .iter()
             .map(|(address, it)| (Claim::key(*address), Some(it.claim().encode())));
-        let served = self
-            .addresses
-            .iter()
-            .map(|(address, it)| (Served::key(*address), it.served.encode()));
-        let records = claims.chain(served).chain([(Offer::KEY.to_owned(), offer)]);
+        let records = claims.chain([(Offer::KEY.to_owned(), offer)]);
         changes.extend(
             records.filter(|(key, body)| table.and_then(|it| it.get(key)) != body.as_ref()),
         );

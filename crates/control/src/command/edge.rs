@@ -1,5 +1,7 @@
 //! Floating addresses, and blocks of clients.
 
+pub(super) mod ports;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;

@@ -45,12 +45,13 @@ pub fn create_service(draft: &mut Draft, spec: ServiceSpec) -> Result<Id, Comman
     check(draft, id, &spec)?;
     draft.check_name((Kind::Service, id), spec.name.as_str())?;
     let earlier = unnamed::left_for(draft, &spec).cloned();
-    let mut service = Service::new(id, spec);
+    let mut service = Service::new(id, spec.clone());
     service.runs = runs::of(draft, None, &service.spec)?;
     if let Some(earlier) = earlier {
         (service.predecessor, service.unnamed_volumes) = (Some(earlier.holder), earlier.paths);
     }
     draft.put(service);
+    super::edge::ports::follow(draft, None, &spec);
     Ok(id)
 }
 
@@ -123,6 +124,8 @@ pub fn update_service(
         service.generation += 1;
         service.previous = Some(Box::new(replace(&mut service.spec, spec)));
     });
+    let after = draft.existing::<Service>(id)?;
+    super::edge::ports::follow(draft, Some(&before.spec), &after.spec);
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
 use model::Id;
+use model::edge::FollowedPorts;
 use model::spec::Constraint;
 use serde::{Deserialize, Serialize};
 
@@ -39,4 +40,6 @@ pub struct FloatingAddress {
     pub constraints: Vec<Constraint>,
     /// During a move its target, and the term with which that takes the address.
     pub moved: Option<(Id, u64)>,
+    #[serde(default)]
+    pub ports: FollowedPorts,
 }

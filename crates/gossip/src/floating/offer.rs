@@ -1,8 +1,8 @@
 //! The use of a node to the clients of floating addresses, and that of its side of a partition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use model::NodeName;
+use model::edge::{HostPort, port_names};
 use serde::{Deserialize, Serialize};
 
 use crate::{Body, Table};
@@ -13,13 +13,13 @@ use crate::{Body, Table};
 pub struct Offer {
     /// Whether it has such a task.
     pub has_tasks: bool,
-    /// The ports in host mode that have a task there, as `80/tcp`; at most [`Self::MAX_PORTS`].
-    pub host_ports: BTreeSet<String>,
+    /// The ports in host mode that have a task there; at most [`Self::MAX_PORTS`].
+    pub host_ports: BTreeSet<HostPort>,
 }
 
 impl Offer {
     pub const KEY: &str = "offer";
-    pub const MAX_PORTS: usize = 64;
+    pub const MAX_PORTS: usize = 256;
 
     /// The offer in a node's table.
     #[must_use]
@@ -31,45 +31,32 @@ impl Offer {
     #[must_use]
     pub fn encode(&self) -> Body {
         let bytes = postcard::to_allocvec(self);
-        bytes.expect("strings have an encoding").into()
+        bytes.expect("numbers have an encoding").into()
     }
 
-    /// Whether it has all ports of the other, and more. Otherwise a move would trade one port for another.
+    /// Whether it has each of these ports. The greater list serves clients better.
     #[must_use]
-    pub fn exceeds(&self, other: &Self) -> bool {
-        self.host_ports.len() > other.host_ports.len()
-            && self.host_ports.is_superset(&other.host_ports)
+    pub fn serves(&self, ports: &[HostPort]) -> Vec<bool> {
+        ports
+            .iter()
+            .map(|it| self.host_ports.contains(it))
+            .collect()
     }
 
-    /// A note on the ports that only other nodes have, if there are any.
-    pub fn lack<'a>(&'a self, others: impl IntoIterator<Item = &'a Self>) -> Option<String> {
-        let all = others.into_iter().flat_map(|it| &it.host_ports);
-        let missing = BTreeSet::from_iter(
-            all.filter(|it| !self.host_ports.contains(*it))
-                .map(String::as_str),
-        );
-        let missing = Vec::from_iter(missing).join(", ");
+    /// A note on those of `ports` that only other nodes have, if there are any.
+    pub fn lack<'a>(
+        &'a self,
+        ports: &[HostPort],
+        others: impl IntoIterator<Item = &'a Self>,
+    ) -> Option<String> {
+        let offered = BTreeSet::from_iter(others.into_iter().flat_map(|it| &it.host_ports));
+        let missing = port_names(
+            ports
+                .iter()
+                .filter(|it| offered.contains(it) && !self.host_ports.contains(it)),
+        )
+        .join(", ");
         (!missing.is_empty()).then(|| format!("it has no task for {missing} in host mode"))
-    }
-}
-
-/// The ports of each node that an address has not served, since its holder had others. They do not attract it when the holder
-/// loses those, as in an update: it would never return.
-#[derive(Debug, Default)]
-pub struct PassedOver(BTreeMap<NodeName, BTreeSet<String>>);
-
-impl PassedOver {
-    /// Notes a node's offer beside that of the holder; returns whether the node has only such ports to add.
-    pub fn observe(&mut self, node: &NodeName, offer: &Offer, holder: &Offer) -> bool {
-        let known = self.0.entry(node.clone()).or_default();
-        let extra = || offer.host_ports.difference(&holder.host_ports);
-        known.retain(|it| !holder.host_ports.contains(it));
-        if !offer.host_ports.is_superset(&holder.host_ports) {
-            known.extend(extra().cloned());
-        } else if !holder.host_ports.is_empty() {
-            return false;
-        }
-        extra().all(|it| known.contains(it))
     }
 }
 
@@ -110,28 +97,6 @@ impl Side {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ports_that_were_passed_over_do_not_take_the_address_during_an_update() {
-        let offer = |ports: &str| Offer {
-            has_tasks: true,
-            host_ports: ports.split_whitespace().map(str::to_owned).collect(),
-        };
-        let (mut known, node) = (PassedOver::default(), "n3".parse().unwrap());
-        for (own, holder, stays) in [
-            ("82", "", false),
-            ("82", "81", true),
-            ("82", "", true),
-            ("81 82", "", false),
-            ("81 82", "81", false),
-        ] {
-            assert_eq!(
-                known.observe(&node, &offer(own), &offer(holder)),
-                stays,
-                "{own} beside {holder}"
-            );
-        }
-    }
 
     #[test]
     fn at_most_one_side_is_stronger_and_never_one_that_lacks_the_tasks() {

@@ -1,28 +1,25 @@
 //! Floating addresses: managers keep the list, and gossip tells who holds them.
 
-use std::collections::BTreeMap;
+mod claims;
+
 use std::net::IpAddr;
 use std::time::Duration;
 
-use api::{Accepted, AddressMode, AddressSpec, FloatingAddress};
+use api::{Accepted, AddressMode, AddressSpec, AddressUpdate, FloatingAddress};
 use control::{Edge, Node, Service, State, command};
 use dataplane::floating::reaches_any;
-use gossip::floating::{Claim, Offer, Stance};
+use gossip::floating::Stance;
+use model::edge::{FollowedPorts, port_names};
 use model::steering::Prefer;
 use model::{Algorithm, PublishMode};
-use swim::Presence;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
+use self::claims::Claims;
 use crate::refusal::Refusal;
 use crate::{Handle, ThisNode};
 
-/// Time for an address to get its holder.
-const HOLDER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Further time while the hook of that runs: a call may take a minute.
-const HOOK_TIMEOUT: Duration = Duration::from_secs(60);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Lead of a move's term: failovers that this node has not heard of yet do not outrun it.
 const MOVE_LEAD: u64 = 16;
 
@@ -53,6 +50,12 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
             .into_iter()
             .filter(|it| !it.ends_with(Stance::HOOK_RUNS))
             .chain(vacancy)
+            .chain(
+                claims
+                    .lacks(&spec.ports)
+                    .into_iter()
+                    .filter(move |_| !spec.ports.order.is_empty()),
+            )
             .map(move |it| (address, it))
     });
     faults.collect()
@@ -75,6 +78,46 @@ pub(crate) async fn move_to(
     to_the_end(async move { hand_over(&agent, address, &node).await }).await
 }
 
+pub(crate) async fn update(
+    agent: &ThisNode,
+    name: &str,
+    update: &AddressUpdate,
+) -> Result<FloatingAddress, Refusal> {
+    let (manager, address) = (agent.manager()?, read(name)?);
+    let (given, before) = (
+        update.ports.as_deref().map(read_ports).transpose()?,
+        Claims::of(agent, address),
+    );
+    let setting = manager.command(|draft| {
+        let mut ports = given
+            .clone()
+            .unwrap_or_else(|| command::automatic_ports(draft));
+        if let [holder] = before.holder_names()[..] {
+            before.favour(holder, &mut ports);
+        }
+        command::set_address_ports(draft, address, ports)
+    });
+    let stored = setting.await?;
+    let is_settled = |claims: &Claims| {
+        !claims.awaits_hook()
+            && claims.holder_names().iter().all(|it| {
+                claims
+                    .lack_against_candidates(it, &stored.ports.order)
+                    .is_none()
+            })
+    };
+    let claims = Claims::wait(agent, address, is_settled).await;
+    let warnings = [
+        claims.lacks(&stored.ports),
+        command::unpublished_ports(&manager.state(), &stored.ports),
+    ]
+    .concat();
+    claims.confirm(FloatingAddress {
+        warnings,
+        ..wire(address, &stored, &claims)
+    })
+}
+
 /// Runs the second command of an operation also when its client has gone.
 async fn to_the_end(
     operation: impl Future<Output = Result<FloatingAddress, Refusal>> + Send + 'static,
@@ -91,13 +134,23 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
         is_on_all: spec.mode == AddressMode::All,
         interface: spec.interface.clone(),
         constraints: constraints.map_err(|it| Refusal::Unusable(it.to_string()))?,
-        moved: None,
+        ..control::FloatingAddress::default()
     };
     // No node asks a link about an address for `lo`. Anycast, and a move from another server, begin with one that is in use.
     let is_in_use = (stored.is_on_all || spec.interface.as_deref() == Some("lo"))
         && answers_pings(address).await;
-    let creating = manager.command(|draft| command::create_address(draft, address, stored.clone()));
-    creating.await?;
+    let ports = spec.ports.as_deref().map(read_ports).transpose()?;
+    let creating = manager.command(|draft| {
+        command::create_address(draft, address, stored.clone())?;
+        command::set_address_ports(
+            draft,
+            address,
+            ports
+                .clone()
+                .unwrap_or_else(|| command::automatic_ports(draft)),
+        )
+    });
+    let stored = creating.await?;
     let is_settled = |it: &Claims| {
         it.is_complete && !it.awaits_hook() && (it.holders().next().is_some() || it.is_hopeless())
     };
@@ -119,7 +172,12 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
         "another machine answers pings to {address}, and nodes do not reach it any more: unless that is intended, run `netctl address rm {address}`"
     );
     claims.confirm(FloatingAddress {
-        warnings: Vec::from_iter(is_in_use.then_some(warning)),
+        warnings: [
+            Vec::from_iter(is_in_use.then_some(warning)),
+            claims.lacks(&stored.ports),
+            command::unpublished_ports(&manager.state(), &stored.ports),
+        ]
+        .concat(),
         ..wire(address, &stored, &claims)
     })
 }
@@ -138,16 +196,28 @@ async fn hand_over(
 ) -> Result<FloatingAddress, Refusal> {
     let manager = agent.manager()?;
     let before = Claims::of(agent, address);
-    if let Ok(target) = manager.state().find::<Node>(node)
-        && let Some(lack) = before.lack_against_candidates(&target.description.hostname)
-    {
-        return Err(Refusal::Busy(format!(
-            "address {address} would not stay on node {node}: {lack}"
-        )));
+    let state = manager.latest().await?;
+    let known = state
+        .all::<Edge>()
+        .find_map(|it| it.addresses.get(&address))
+        .filter(|it| !it.is_on_all);
+    let former = known.map(|it| it.ports.clone()).unwrap_or_default();
+    let mut ports = former.clone();
+    if let Ok(target) = state.find::<Node>(node) {
+        let name = &target.description.hostname;
+        before.favour(name, &mut ports);
+        if let Some(lack) = before.lack_against_candidates(name, &ports.order) {
+            return Err(Refusal::Busy(format!(
+                "address {address} would not stay on node {node}: {lack}; see `netctl address update --help`"
+            )));
+        }
     }
     let term = before.highest_term.saturating_add(MOVE_LEAD);
     let moving = manager.command(|draft| {
         let node = draft.find::<Node>(node)?.id;
+        if ports != former {
+            command::set_address_ports(draft, address, ports.clone())?;
+        }
         Ok((
             draft.node_name(node),
             command::move_address(draft, address, Some((node, term)))?,
@@ -158,10 +228,20 @@ async fn hand_over(
     let claims = Claims::wait(agent, address, |it| has_moved(it) && !it.awaits_hook()).await;
     // Otherwise the node would take the address whenever it can, or after all nodes have restarted.
     manager
-        .command(|draft| command::move_address(draft, address, None))
+        .command(|draft| {
+            if ports != former && !has_moved(&claims) {
+                command::set_address_ports(draft, address, former.clone())?;
+            }
+            command::move_address(draft, address, None)
+        })
         .await?;
     let now = FloatingAddress {
-        warnings: Vec::from_iter(resets(&manager.state())),
+        warnings: Vec::from_iter(
+            claims
+                .lacks(&ports)
+                .into_iter()
+                .chain(resets(&manager.state())),
+        ),
         ..wire(address, &stored, &claims)
     };
     if has_moved(&claims) && now.holders.contains(&target) {
@@ -247,154 +327,22 @@ fn read(text: &str) -> Result<IpAddr, Refusal> {
     text.parse().map_err(refusal)
 }
 
-/// The claims of the nodes for one address.
-#[derive(Default)]
-struct Claims {
-    /// Those of live nodes, by their names.
-    alive: Vec<(String, Claim)>,
-    /// The nodes whose last word is that they hold it, alive or not.
-    last_holders: Vec<String>,
-    /// The offers of live nodes.
-    offers: BTreeMap<String, Offer>,
-    /// Whether every live node has one.
-    is_complete: bool,
-    highest_term: u64,
-}
-
-impl Claims {
-    fn of(agent: &Handle, address: IpAddr) -> Self {
-        let Some(snapshots) = agent
-            .cluster
-            .borrow()
-            .as_ref()
-            .map(swim::Cluster::snapshots)
-        else {
-            return Self::default();
-        };
-        let (snapshot, own) = (
-            snapshots.borrow().clone(),
-            agent.state.borrow().node.clone(),
-        );
-        let alive = snapshot
-            .liveness
-            .iter()
-            .filter(|(_, it)| it.presence == Presence::Alive);
-        let mut claims = Self {
-            // A node that has published nothing yet has no table.
-            is_complete: alive
-                .map(|it| it.0)
-                .chain([&own])
-                .all(|it| snapshot.tables.contains_key(it)),
-            ..Self::default()
-        };
-        for (name, table) in snapshot.tables.iter() {
-            let claim = Claim::read(table, &Claim::key(address));
-            claims.highest_term = claims
-                .highest_term
-                .max(claim.as_ref().map_or(0, |it| it.term));
-            claims.last_holders.extend(
-                claim
-                    .iter()
-                    .filter(|it| it.is_holder())
-                    .map(|_| name.to_string()),
-            );
-            let presence = snapshot.liveness.get(name).map(|it| it.presence);
-            if *name == own || presence == Some(Presence::Alive) {
-                claims.is_complete &= claim.is_some();
-                claims
-                    .offers
-                    .extend(Offer::read(table).map(|it| (name.to_string(), it)));
-                claims.alive.extend(claim.map(|it| (name.to_string(), it)));
-            }
-        }
-        claims
-    }
-
-    async fn wait(agent: &ThisNode, address: IpAddr, is_done: impl Fn(&Self) -> bool) -> Self {
-        let end = Instant::now() + HOLDER_TIMEOUT;
-        loop {
-            let claims = Self::of(agent, address);
-            if is_done(&claims)
-                || Instant::now() >= end + HOOK_TIMEOUT * claims.awaits_hook().into()
-            {
-                return claims;
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    fn holders(&self) -> impl Iterator<Item = &Claim> {
-        self.alive
-            .iter()
-            .map(|it| &it.1)
-            .filter(|it| it.is_holder())
-    }
-
-    /// The ports for which another node would take the address from this one.
-    fn lack_against_candidates(&self, node: &str) -> Option<String> {
-        let has_offers = self
-            .alive
-            .iter()
-            .all(|(name, _)| self.offers.contains_key(name));
-        let own = self.offers.get(node).filter(|_| has_offers)?;
-        let fit = self
-            .alive
-            .iter()
-            .filter(|(_, it)| it.is_holder() || it.stance == Stance::Standby);
-        own.lack(
-            fit.filter_map(|(name, _)| self.offers.get(name))
-                .filter(|it| it.exceeds(own)),
-        )
-    }
-
-    /// Faults of the holders.
-    fn faults(&self, is_on_all: bool) -> Vec<String> {
-        let (mut faults, mut holders) = (Vec::new(), Vec::new());
-        for (node, claim) in &self.alive {
-            if let Stance::Holder(fault) = &claim.stance {
-                holders.push(node.as_str());
-                faults.extend((!fault.is_empty()).then(|| format!("{node}: {fault}")));
-            }
-        }
-        if holders.len() > 1 && !is_on_all {
-            faults.push(format!("several holders: {}", holders.join(", ")));
-        }
-        faults
-    }
-
-    fn awaits_hook(&self) -> bool {
-        self.holders()
-            .any(|it| matches!(&it.stance, Stance::Holder(text) if text == Stance::HOOK_RUNS))
-    }
-
-    /// Fails if the holder has a fault, with which clients may not reach it.
-    fn confirm(&self, address: FloatingAddress) -> Result<FloatingAddress, Refusal> {
-        let faults = self.faults(true);
-        if !faults.is_empty() {
-            return Err(Refusal::Busy(format!(
-                "address {} stays, but has a holder with a fault: {}",
-                address.address,
-                faults.join("; ")
-            )));
-        }
-
-        Ok(address)
-    }
-
-    fn is_hopeless(&self) -> bool {
-        self.alive
-            .iter()
-            .all(|it| matches!(it.1.stance, Stance::Unfit(_)))
-    }
-
-    fn conflict(&self) -> Option<&str> {
-        self.alive
-            .iter()
-            .find_map(|(_, claim)| match &claim.stance {
-                Stance::Conflict(owner) => Some(owner.as_str()),
-                Stance::Holder(_) | Stance::Standby | Stance::Unfit(_) => None,
-            })
-    }
+fn read_ports(texts: &[String]) -> Result<FollowedPorts, Refusal> {
+    let port = |text: &str| {
+        let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        Some((
+            number.parse::<i64>().ok()?.try_into().ok()?,
+            protocol.parse().ok()?,
+        ))
+    };
+    let ports = texts.iter().map(|it| {
+        port(it)
+            .ok_or_else(|| Refusal::Unusable(format!("`{it}` is not a port such as 443 or 53/udp")))
+    });
+    Ok(FollowedPorts {
+        order: ports.collect::<Result<_, _>>()?,
+        is_automatic: false,
+    })
 }
 
 fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> FloatingAddress {
@@ -409,21 +357,16 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         constraints: stored.constraints.iter().map(ToString::to_string).collect(),
         holders: Vec::new(),
         standbys: Vec::new(),
-        notes: claims.faults(stored.is_on_all),
+        notes: [claims.faults(stored.is_on_all), claims.lacks(&stored.ports)].concat(),
+        ports: port_names(&stored.ports.order),
+        has_automatic_ports: stored.ports.is_automatic,
         warnings: Vec::new(),
         is_settling: claims.awaits_hook(),
         faults: claims.faults(true),
     };
     for (node, claim) in &claims.alive {
         match &claim.stance {
-            Stance::Holder(_) => {
-                wire.holders.push(node.clone());
-                let lack = claims
-                    .offers
-                    .get(node)
-                    .and_then(|it| it.lack(claims.offers.values()));
-                wire.notes.extend(lack.map(|it| format!("{node}: {it}")));
-            }
+            Stance::Holder(_) => wire.holders.push(node.clone()),
             Stance::Standby => wire.standbys.push(node.clone()),
             Stance::Unfit(reason) => wire.notes.push(format!("{node}: {reason}")),
             Stance::Conflict(owner) => wire

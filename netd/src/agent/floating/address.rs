@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use dataplane::floating::{Choice, FloatingError, Interface};
-use gossip::floating::{Claim, Offer, PassedOver, Peer, Served, Side, Stance, Step};
-use model::edge::Floating;
+use gossip::floating::{Claim, Offer, Peer, Side, Stance, Step};
+use model::edge::{Floating, FollowedPorts};
 use model::{NodeName, chain};
 use swim::{Presence, Snapshot};
 
@@ -18,10 +18,9 @@ use tracing::{info, warn};
 
 use super::TICK;
 use super::hook::Hook;
-use super::nodes::{candidates, has_heir, holders_offers, relief_delay};
+use super::nodes::{has_heir, holders_offers, relief_delay};
 use super::probe::{Pending, Probe, Question};
 use super::round::{Round, is_forgotten};
-use super::service::check_ports;
 
 /// Time in which a node hears of the others' claims before it takes an address that is new to it.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -69,8 +68,7 @@ pub(super) struct Address {
     rival: Option<String>,
     /// Since when the address is due to move because of ports in host mode.
     relieves_since: Option<Instant>,
-    passed_over: PassedOver,
-    pub(super) served: Served,
+
     /// The live nodes with a claim, and whether each is a holder. A change calls for announcements.
     company: Vec<(NodeName, bool)>,
     /// Index and Ethernet address of the interface, likewise.
@@ -113,8 +111,7 @@ impl Address {
             probe_due: now,
             rival: None,
             relieves_since: None,
-            passed_over: PassedOver::default(),
-            served: Served::default(),
+
             company: Vec::new(),
             ethernet: None,
             announcements: 0,
@@ -234,18 +231,6 @@ impl Address {
         round: &mut Round<'_>,
         peers: &[Peer<'_>],
     ) -> Result<(Interface, u64), Stance> {
-        let ports = if self.known_since.elapsed() < WARM_UP {
-            self.served =
-                Served::latest(&round.nodes.snapshot.tables, self.address).unwrap_or_default();
-            Ok(())
-        } else {
-            check_ports(
-                &mut self.served,
-                (&round.wanted.node, &self.claim),
-                round.nodes,
-                peers,
-            )
-        };
         if round.host.has_foreign(self.address) {
             return Err(Stance::Conflict(format!("node {}", round.wanted.node)));
         }
@@ -300,13 +285,13 @@ impl Address {
         self.setback = None;
         if spec.is_on_all {
             return self
-                .share(round.nodes.offer, peers)
+                .share(&spec.ports, round.nodes.offer, peers)
                 .map(|()| (interface, 1));
         }
-        ports?;
+
         round
             .paths
-            .check(round.nodes, peers)
+            .check(&spec.ports.order, round.nodes, peers)
             .map_err(|it| self.fail(it))?;
         let term = self.elect(spec, &interface, round, peers).await?;
         Ok((interface, term))
@@ -321,10 +306,10 @@ impl Address {
         peers: &[Peer<'_>],
     ) -> Result<u64, Stance> {
         let (node, nodes) = (&round.wanted.node, round.nodes);
-        let (fit, is_passed) = candidates(&mut self.passed_over, (node, nodes.offer), peers);
+
         let step = self
             .claim
-            .step((node, self.address), nodes.offer, spec.move_term, &fit);
+            .step((node, self.address), nodes.offer, spec, peers);
         let relieves_since = self.relieves_since.take();
         match step {
             Step::Keep => {
@@ -333,13 +318,17 @@ impl Address {
             }
             Step::Take(term) if self.claim.is_holder() => Ok(term),
             _ if self.known_since.elapsed() < WARM_UP => Err(Stance::Standby),
-            Step::Relieve(_) if is_passed => Err(Stance::Standby),
+
             Step::Relieve(term) => {
                 let since = self
                     .relieves_since
                     .insert(relieves_since.unwrap_or_else(Instant::now));
                 holders_offers(peers)
-                    .all(|it| since.elapsed() >= relief_delay(it))
+                    .all(|it| {
+                        nodes.offer.is_some_and(|own| {
+                            since.elapsed() >= relief_delay(&spec.ports.order, it, own)
+                        })
+                    })
                     .then_some(term)
                     .ok_or(Stance::Standby)
             }
@@ -357,19 +346,29 @@ impl Address {
         }
     }
 
-    /// With `--mode all`, leaves the address if at least half of the nodes hold it with more ports.
-    fn share(&mut self, offer: Option<&Offer>, peers: &[Peer<'_>]) -> Result<(), Stance> {
+    /// With `--mode all`, leaves the address to better nodes. For a port that no one has asked for, half of them have to be.
+    fn share(
+        &mut self,
+        ports: &FollowedPorts,
+        offer: Option<&Offer>,
+        peers: &[Peer<'_>],
+    ) -> Result<(), Stance> {
         let since = self.relieves_since.take().unwrap_or_else(Instant::now);
         let Some(own) = offer else { return Ok(()) };
-        let (better, others): (Vec<_>, Vec<_>) =
-            holders_offers(peers).partition(|it| it.exceeds(own));
-        if better.len() <= others.len() {
+        let (better, others): (Vec<_>, Vec<_>) = holders_offers(peers)
+            .partition(|it| it.serves(&ports.order) > own.serves(&ports.order));
+        let delay = better
+            .iter()
+            .map(|it| relief_delay(&ports.order, own, it))
+            .min();
+        let Some(delay) = delay.filter(|_| !ports.is_automatic || better.len() > others.len())
+        else {
             return Ok(());
-        }
+        };
         self.relieves_since = Some(since);
         let lack = own
-            .lack(better)
-            .filter(|_| !self.claim.is_holder() || since.elapsed() >= relief_delay(own));
+            .lack(&ports.order, better)
+            .filter(|_| !self.claim.is_holder() || since.elapsed() >= delay);
         lack.map_or(Ok(()), |it| Err(Stance::Unfit(it)))
     }
 

@@ -5,18 +5,16 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use gossip::floating::{Claim, Offer, PassedOver, Peer, Side, Stance};
+use gossip::floating::{Claim, Offer, Peer, Side, Stance};
+use model::edge::{FollowedPorts, HostPort};
 use model::{NodeName, PublishMode};
 use swim::{Presence, Snapshot};
 use topology::{TaskId, Topology};
 
-/// Time for which a holder may lack all ports in host mode.
+/// Time for which a holder may lack the first port that a better node has.
 const RELIEF: Duration = Duration::from_secs(2);
-/// Time for which it may lack some. It outlasts the restart of a task, since a move resets connections to the others.
+/// Time for which it may lack later ones. It outlasts the restart of a task, since a move resets connections to the others.
 const LATE_RELIEF: Duration = Duration::from_secs(30);
-
-/// Ports of one service in an offer: a range must leave room for other services.
-const PORTS_PER_SERVICE: usize = 4;
 
 pub(super) struct Nodes<'a> {
     pub(super) snapshot: &'a Snapshot,
@@ -112,7 +110,7 @@ impl<'a> Nodes<'a> {
 }
 
 /// A node's offer. The ports of standalone containers, which have no slot, attract no address. A draining task still counts.
-pub(super) fn offer(topology: &Topology, node: &NodeName) -> Offer {
+pub(super) fn offer(topology: &Topology, node: &NodeName, followed: &BTreeSet<HostPort>) -> Offer {
     let first = TaskId {
         node: node.clone(),
         namespace: PathBuf::new(),
@@ -139,17 +137,24 @@ pub(super) fn offer(topology: &Topology, node: &NodeName) -> Offer {
                 && it.scope.addresses.is_empty()
                 && it.scope.includes(node)
         });
-        ports.take(PORTS_PER_SERVICE).filter(|_| {
+        let ports = ports
+            .map(|it| (it.mapping.port, it.mapping.protocol))
+            .enumerate();
+        let ports = ports.filter_map(|(index, it)| {
+            (index < FollowedPorts::PER_SERVICE || followed.contains(&it)).then_some(it)
+        });
+        ports.filter(|_| {
             service
                 .endpoints
                 .iter()
                 .any(|it| endpoints.contains(&&it.endpoint))
         })
     });
-    let ports = ports.map(|it| format!("{}/{}", it.mapping.port, it.mapping.protocol));
+    let mut ports = Vec::from_iter(ports);
+    ports.sort_by_key(|it| !followed.contains(it));
     Offer {
         has_tasks: !own.is_empty(),
-        host_ports: ports.take(Offer::MAX_PORTS).collect(),
+        host_ports: ports.into_iter().take(Offer::MAX_PORTS).collect(),
     }
 }
 
@@ -160,12 +165,13 @@ pub(super) fn has_heir(peers: &[Peer<'_>]) -> bool {
         .any(|it| it.is_alive && (it.claim.is_holder() || it.claim.stance == Stance::Standby))
 }
 
-/// The time for which a holder with this offer may lack ports.
-pub(super) fn relief_delay(offer: &Offer) -> Duration {
-    if offer.host_ports.is_empty() {
-        RELIEF
-    } else {
+/// The time for which a holder may lack ports of a better node.
+pub(super) fn relief_delay(ports: &[HostPort], holder: &Offer, better: &Offer) -> Duration {
+    let first = ports.iter().find(|it| better.host_ports.contains(it));
+    if first.is_some_and(|it| holder.host_ports.contains(it)) {
         LATE_RELIEF
+    } else {
+        RELIEF
     }
 }
 
@@ -174,28 +180,4 @@ pub(super) fn holders_offers<'a>(peers: &[Peer<'a>]) -> impl Iterator<Item = &'a
         .iter()
         .filter(|it| it.is_alive && it.claim.is_holder())
         .filter_map(|it| it.offer)
-}
-
-/// The peers, with those standbys as unfit that are passed over; and whether this node is.
-pub(super) fn candidates<'a>(
-    known: &mut PassedOver,
-    (node, own): (&NodeName, Option<&Offer>),
-    peers: &[Peer<'a>],
-) -> (Vec<Peer<'a>>, bool) {
-    let holder = holders_offers(peers).next();
-    let mut is_passed = |name, offer: Option<&Offer>| {
-        offer
-            .zip(holder)
-            .is_some_and(|(offer, holder)| known.observe(name, offer, holder))
-    };
-    let mut peers = peers.to_vec();
-    for peer in peers
-        .iter_mut()
-        .filter(|it| it.claim.stance == Stance::Standby)
-    {
-        if is_passed(peer.name, peer.offer) {
-            peer.claim.stance = Stance::Unfit(String::new());
-        }
-    }
-    (peers, is_passed(node, own))
 }

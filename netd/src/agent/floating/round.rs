@@ -9,8 +9,8 @@ use tokio::sync::Notify;
 
 use super::Wanted;
 use super::nodes::Nodes;
+use super::paths::Paths;
 use super::probe::{self, Question};
-use super::service::Paths;
 
 pub(super) struct Round<'a> {
     pub(super) host: &'a mut Host,

@@ -1,12 +1,12 @@
-//! Reasons for which a node that could hold an address leaves it to one that serves its clients better.
+//! A node that cannot reach all backends leaves addresses to one that can.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip::floating::{Claim, Peer, Served, Stance};
-use model::NodeName;
+use gossip::floating::{Peer, Stance};
+use model::edge::HostPort;
 use tokio::time::Instant;
 
 use super::nodes::Nodes;
@@ -16,50 +16,6 @@ use super::probe::{Pending, Probe};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Lost pings in a row that show a broken path. Gossip finds a dead node sooner.
 const LOSSES: u32 = 5;
-
-/// Fails while the address is due to go to a standby with earlier ports in host mode.
-pub(super) fn check_ports(
-    served: &mut Served,
-    (node, claim): (&NodeName, &Claim),
-    nodes: &Nodes<'_>,
-    peers: &[Peer<'_>],
-) -> Result<(), Stance> {
-    let own = Peer {
-        name: node,
-        is_alive: true,
-        claim: claim.clone(),
-        offer: nodes.offer,
-    };
-    let all = || {
-        peers
-            .iter()
-            .chain([&own])
-            .filter(|it| it.is_alive)
-            .filter_map(|it| Some((it, it.offer?)))
-    };
-    let standbys = || all().filter(|(it, _)| it.claim.stance == Stance::Standby);
-    let holder = match Vec::from_iter(all().filter(|(it, _)| it.claim.is_holder()))[..] {
-        [] => None,
-        [(holder, offer)] => {
-            served.observe((holder.claim.term, holder.name.as_str()), offer, |name| {
-                Some(standbys().find(|it| it.0.name.as_str() == name)?.1)
-            });
-            Some(offer)
-        }
-        _ => return Ok(()),
-    };
-    served.note_common(&Vec::from_iter(all().map(|it| it.1)));
-    let better = standbys().find(|(_, offer)| {
-        nodes.offer.is_some_and(|own| served.prefers(offer, own))
-            && holder.is_none_or(|it| served.prefers(offer, it))
-    });
-    better.map_or(Ok(()), |(it, _)| {
-        Err(Stance::Unfit(format!(
-            "{} has the ports in host mode that the address has served first",
-            it.name
-        )))
-    })
-}
 
 /// A watch of the paths to the nodes with tasks. Gossip keeps a node alive as long as a third one reaches it.
 #[derive(Default)]
@@ -111,7 +67,12 @@ impl Paths {
     }
 
     /// Fails if a node with tasks does not answer, and another can hold the address without the loss of a port or a backend.
-    pub(super) fn check(&self, nodes: &Nodes<'_>, peers: &[Peer<'_>]) -> Result<(), Stance> {
+    pub(super) fn check(
+        &self,
+        ports: &[HostPort],
+        nodes: &Nodes<'_>,
+        peers: &[Peer<'_>],
+    ) -> Result<(), Stance> {
         let mut cut = self
             .losses
             .iter()
@@ -128,7 +89,7 @@ impl Paths {
                 && (it.claim.is_holder() || it.claim.stance == Stance::Standby)
                 && it
                     .offer
-                    .is_some_and(|it| it.host_ports.is_superset(&own.host_ports))
+                    .is_some_and(|it| it.serves(ports) >= own.serves(ports))
                 && !(own.has_tasks && nodes.underlay(it.name) == Some(node))
         };
         if peers.iter().any(is_heir) {

@@ -1,0 +1,201 @@
+//! The ports in host mode that addresses follow. Only commands change their order, so a failure never does.
+
+use std::net::IpAddr;
+
+use formats::Format;
+use model::PublishMode;
+use model::edge::{FollowedPorts, HostPort, port_names};
+use model::spec::{Mode, ServiceSpec};
+
+use super::{BadEdge, change};
+use crate::command::CommandError;
+use crate::draft::Draft;
+use crate::object::{Edge, FloatingAddress, Service};
+use crate::state::{Refusal, State};
+
+const SINCE: Format = Format::new(9);
+
+/// The ports of all services: HTTP and HTTPS first, then by the age of the service.
+#[must_use]
+pub fn automatic_ports(state: &State) -> FollowedPorts {
+    if state.format() < SINCE {
+        return FollowedPorts::default();
+    }
+    let mut services = Vec::from_iter(state.all::<Service>());
+    services.sort_by_key(|it| (!host_ports(&it.spec).any(is_web), it.meta.created));
+    let mut order = Vec::new();
+    for service in services {
+        add(&mut order, None, &service.spec);
+    }
+    tidy(state, &mut order);
+    FollowedPorts {
+        order,
+        is_automatic: true,
+    }
+}
+
+/// Replaces the ports of an address, and returns that.
+///
+/// # Errors
+/// When it does not exist, there are too many ports, or a node is not upgraded.
+pub fn set_address_ports(
+    draft: &mut Draft,
+    address: IpAddr,
+    ports: FollowedPorts,
+) -> Result<FloatingAddress, CommandError> {
+    if ports != FollowedPorts::default() && draft.format() < SINCE {
+        return Err(Refusal::Format {
+            what: "a port of a floating address".to_owned(),
+        }
+        .into());
+    }
+    if ports.order.len() > FollowedPorts::MAX {
+        return Err(CommandError::Limit {
+            owner: "an address",
+            limit: FollowedPorts::MAX as u64,
+            what: "ports",
+            wanted: ports.order.len() as u64,
+        });
+    }
+    change(draft, |edge| {
+        let it = edge
+            .addresses
+            .get_mut(&address)
+            .ok_or(BadEdge::NoAddress(address))?;
+        it.ports = ports;
+        Ok(it.clone())
+    })
+}
+
+/// Adds the new ports of a stored service to the automatic lists.
+pub(in crate::command) fn follow(
+    draft: &mut Draft,
+    before: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) {
+    let Some(edge) = draft
+        .get::<Edge>(Edge::ID)
+        .filter(|_| has_new_ports(before, spec))
+    else {
+        return;
+    };
+    let mut addresses = edge.addresses.clone();
+    for it in addresses.values_mut().filter(|it| it.ports.is_automatic) {
+        add(&mut it.ports.order, before, spec);
+        tidy(draft, &mut it.ports.order);
+    }
+    if addresses != edge.addresses {
+        draft.change(Edge::ID, |it: &mut Edge| it.addresses = addresses);
+    }
+}
+
+/// A warning for each address whose automatic list has to choose between this service and another.
+pub(in crate::command) fn warnings(
+    state: &State,
+    spec: &ServiceSpec,
+    coming: &[ServiceSpec],
+) -> Vec<String> {
+    let own = Vec::from_iter(host_ports(spec));
+    if own.is_empty() || is_everywhere(spec) {
+        return Vec::new();
+    }
+    let others = state
+        .all::<Service>()
+        .map(|it| &it.spec)
+        .chain(coming)
+        .filter(|it| it.name != spec.name && !is_everywhere(it));
+    let Some(rival) = others
+        .into_iter()
+        .find(|it| host_ports(it).any(|it| !own.contains(&it)))
+    else {
+        return Vec::new();
+    };
+    let addresses = state
+        .all::<Edge>()
+        .flat_map(|it| &it.addresses)
+        .filter(|it| it.1.ports.is_automatic);
+    addresses
+        .map(|(address, _)| format!(
+            "address {address} serves only one of {} and {} where no node has both: choose with `netctl address update {address} --port {}`",
+            spec.name, rival.name, port_names(&own).join(",")
+        ))
+        .collect()
+}
+
+/// A warning for each port of a given list that no service publishes in host mode.
+#[must_use]
+pub fn unpublished_ports(state: &State, ports: &FollowedPorts) -> Vec<String> {
+    let is_published = |port: &HostPort| {
+        state
+            .all::<Service>()
+            .flat_map(|it| &it.endpoint.ports)
+            .any(|it| it.spec.mode == PublishMode::Host && (it.port, it.spec.protocol) == *port)
+    };
+    let names = port_names(
+        ports
+            .order
+            .iter()
+            .filter(|it| !ports.is_automatic && !is_published(it)),
+    );
+    names
+        .iter()
+        .map(|it| format!("no service publishes {it} in host mode yet"))
+        .collect()
+}
+
+/// New ports go behind those that their service has had, or to the end. So they take no address from another service.
+fn add(order: &mut Vec<HostPort>, before: Option<&ServiceSpec>, spec: &ServiceSpec) {
+    let own = Vec::from_iter(before.into_iter().chain([spec]).flat_map(host_ports));
+    let place = order
+        .iter()
+        .rposition(|it| own.contains(it))
+        .map_or(order.len(), |it| it + 1);
+    let new = Vec::from_iter(host_ports(spec).filter(|it| !order.contains(it)));
+    order.splice(place..place, new);
+}
+
+/// Puts the ports of agents last. The port of a removed service keeps its place for a successor, while there is room.
+fn tidy(state: &State, order: &mut Vec<HostPort>) {
+    let specs = || state.all::<Service>().map(|it| &it.spec);
+    let agents = Vec::from_iter(
+        specs()
+            .filter(|it| is_everywhere(it) && !host_ports(it).any(is_web))
+            .flat_map(host_ports),
+    );
+    order.sort_by_key(|it| agents.contains(it));
+    if order.len() > FollowedPorts::MAX {
+        let published = Vec::from_iter(specs().flat_map(host_ports));
+        order.retain(|it| published.contains(it));
+        order.truncate(FollowedPorts::MAX);
+    }
+}
+
+fn has_new_ports(before: Option<&ServiceSpec>, spec: &ServiceSpec) -> bool {
+    host_ports(spec).any(|port| !before.into_iter().flat_map(host_ports).any(|it| it == port))
+}
+
+/// The first ports in host mode that clients can know and reach.
+fn host_ports(spec: &ServiceSpec) -> impl Iterator<Item = HostPort> {
+    let ports = spec.endpoint.ports.iter().filter(|it| {
+        it.mode == PublishMode::Host
+            && !spec.mode.is_job()
+            && (it.from.is_empty() || it.from.iter().any(|it| !it.ip().is_loopback()))
+    });
+    ports
+        .filter_map(|it| Some((it.published?, it.protocol)))
+        .take(FollowedPorts::PER_SERVICE)
+}
+
+fn is_everywhere(spec: &ServiceSpec) -> bool {
+    spec.mode == Mode::Global
+        && spec
+            .task
+            .placement
+            .constraints
+            .iter()
+            .all(|it| it.to_string().starts_with("node.platform.os"))
+}
+
+const fn is_web((port, _): HostPort) -> bool {
+    matches!(port.get(), 80 | 443)
+}

@@ -1,0 +1,212 @@
+//! An address as gossip shows it to this node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use api::FloatingAddress;
+use gossip::floating::{Claim, Offer, Stance};
+use model::edge::{FollowedPorts, HostPort};
+use swim::Presence;
+use tokio::time::{Instant, sleep};
+
+use crate::refusal::Refusal;
+use crate::{Handle, ThisNode};
+
+/// Time for an address to get its holder.
+const HOLDER_TIMEOUT: Duration = Duration::from_secs(15);
+/// Further time while the hook of that runs: a call may take a minute.
+const HOOK_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The claims of the nodes for one address.
+#[derive(Default)]
+pub(super) struct Claims {
+    /// Those of live nodes, by their names.
+    pub(super) alive: Vec<(String, Claim)>,
+    /// The nodes whose last word is that they hold it, alive or not.
+    pub(super) last_holders: Vec<String>,
+    /// The offers of live nodes.
+    offers: BTreeMap<String, Offer>,
+    /// Whether every live node has one.
+    pub(super) is_complete: bool,
+    pub(super) highest_term: u64,
+}
+
+impl Claims {
+    pub(super) fn of(agent: &Handle, address: IpAddr) -> Self {
+        let Some(snapshots) = agent
+            .cluster
+            .borrow()
+            .as_ref()
+            .map(swim::Cluster::snapshots)
+        else {
+            return Self::default();
+        };
+        let (snapshot, own) = (
+            snapshots.borrow().clone(),
+            agent.state.borrow().node.clone(),
+        );
+        let alive = snapshot
+            .liveness
+            .iter()
+            .filter(|(_, it)| it.presence == Presence::Alive);
+        let mut claims = Self {
+            // A node that has published nothing yet has no table.
+            is_complete: alive
+                .map(|it| it.0)
+                .chain([&own])
+                .all(|it| snapshot.tables.contains_key(it)),
+            ..Self::default()
+        };
+        for (name, table) in snapshot.tables.iter() {
+            let claim = Claim::read(table, &Claim::key(address));
+            claims.highest_term = claims
+                .highest_term
+                .max(claim.as_ref().map_or(0, |it| it.term));
+            claims.last_holders.extend(
+                claim
+                    .iter()
+                    .filter(|it| it.is_holder())
+                    .map(|_| name.to_string()),
+            );
+            let presence = snapshot.liveness.get(name).map(|it| it.presence);
+            if *name == own || presence == Some(Presence::Alive) {
+                claims.is_complete &= claim.is_some();
+                claims
+                    .offers
+                    .extend(Offer::read(table).map(|it| (name.to_string(), it)));
+                claims.alive.extend(claim.map(|it| (name.to_string(), it)));
+            }
+        }
+        claims
+    }
+
+    pub(super) async fn wait(
+        agent: &ThisNode,
+        address: IpAddr,
+        is_done: impl Fn(&Self) -> bool,
+    ) -> Self {
+        let end = Instant::now() + HOLDER_TIMEOUT;
+        loop {
+            let claims = Self::of(agent, address);
+            if is_done(&claims)
+                || Instant::now() >= end + HOOK_TIMEOUT * claims.awaits_hook().into()
+            {
+                return claims;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn holders(&self) -> impl Iterator<Item = &Claim> {
+        self.alive
+            .iter()
+            .map(|it| &it.1)
+            .filter(|it| it.is_holder())
+    }
+
+    pub(super) fn holder_names(&self) -> Vec<&str> {
+        self.alive
+            .iter()
+            .filter(|it| it.1.is_holder())
+            .map(|it| it.0.as_str())
+            .collect()
+    }
+
+    /// The ports for which another node would take the address from this one.
+    pub(super) fn lack_against_candidates(&self, node: &str, ports: &[HostPort]) -> Option<String> {
+        let own = self.offers.get(node)?;
+        let fit = self
+            .alive
+            .iter()
+            .filter(|(_, it)| it.is_holder() || it.stance == Stance::Standby);
+        own.lack(
+            ports,
+            fit.filter_map(|(name, _)| self.offers.get(name))
+                .filter(|it| it.serves(ports) > own.serves(ports)),
+        )
+    }
+
+    /// A note for each holder that lacks ports of other nodes. Without a list, all ports count.
+    pub(super) fn lacks(&self, ports: &FollowedPorts) -> Vec<String> {
+        let offered = Vec::from_iter(BTreeSet::from_iter(
+            self.offers.values().flat_map(|it| &it.host_ports).copied(),
+        ));
+        let ports = if ports.order.is_empty() {
+            &offered
+        } else {
+            &ports.order
+        };
+        self.holder_names()
+            .into_iter()
+            .filter_map(|node| {
+                Some(format!(
+                    "{node}: {}",
+                    self.offers.get(node)?.lack(ports, self.offers.values())?
+                ))
+            })
+            .collect()
+    }
+
+    /// Puts the ports that only some nodes have, this one among them, first in an automatic list.
+    pub(super) fn favour(&self, node: &str, ports: &mut FollowedPorts) {
+        if let Some(own) = self.offers.get(node).filter(|_| ports.is_automatic)
+            && self.lack_against_candidates(node, &ports.order).is_some()
+        {
+            ports.order.sort_by_key(|port| {
+                !own.host_ports.contains(port)
+                    || self.offers.values().all(|it| it.host_ports.contains(port))
+            });
+        }
+    }
+
+    /// Faults of the holders.
+    pub(super) fn faults(&self, is_on_all: bool) -> Vec<String> {
+        let (mut faults, mut holders) = (Vec::new(), Vec::new());
+        for (node, claim) in &self.alive {
+            if let Stance::Holder(fault) = &claim.stance {
+                holders.push(node.as_str());
+                faults.extend((!fault.is_empty()).then(|| format!("{node}: {fault}")));
+            }
+        }
+        if holders.len() > 1 && !is_on_all {
+            faults.push(format!("several holders: {}", holders.join(", ")));
+        }
+        faults
+    }
+
+    pub(super) fn awaits_hook(&self) -> bool {
+        self.holders()
+            .any(|it| matches!(&it.stance, Stance::Holder(text) if text == Stance::HOOK_RUNS))
+    }
+
+    /// Fails if the holder has a fault, with which clients may not reach it.
+    pub(super) fn confirm(&self, address: FloatingAddress) -> Result<FloatingAddress, Refusal> {
+        let faults = self.faults(true);
+        if !faults.is_empty() {
+            return Err(Refusal::Busy(format!(
+                "address {} stays, but has a holder with a fault: {}",
+                address.address,
+                faults.join("; ")
+            )));
+        }
+
+        Ok(address)
+    }
+
+    pub(super) fn is_hopeless(&self) -> bool {
+        self.alive
+            .iter()
+            .all(|it| matches!(it.1.stance, Stance::Unfit(_)))
+    }
+
+    pub(super) fn conflict(&self) -> Option<&str> {
+        self.alive
+            .iter()
+            .find_map(|(_, claim)| match &claim.stance {
+                Stance::Conflict(owner) => Some(owner.as_str()),
+                Stance::Holder(_) | Stance::Standby | Stance::Unfit(_) => None,
+            })
+    }
+}
