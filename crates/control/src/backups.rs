@@ -23,7 +23,7 @@ use crate::timers::Timers;
 use crate::volumes::claim::{self, data_mounts};
 pub use restore::{RestoreSource, inherit, left_out, lost_group, new_owner};
 
-/// `false` leaves a volume out; `allow-empty` accepts one that has lost all its files.
+/// `false` leaves a volume out; `allow-empty` accepts one that has lost all its files, and `owned` that other files are not covered.
 pub const LABEL: &str = "netd.backup";
 /// A command whose output is stored instead of the files.
 pub const COMMAND: &str = "netd.backup.command";
@@ -475,6 +475,30 @@ fn own_label<'a>(service: &'a Service, volume: &Volume, name: &str) -> Option<&'
     of_mount.or_else(|| service.spec.any_label(name))
 }
 
+/// A warning for each volume whose backups a new spec of its service ends.
+pub(crate) fn exclusions(state: &State, spec: &ServiceSpec) -> Vec<String> {
+    if state.backups().is_none() {
+        return Vec::new();
+    }
+    let service = state.service_with(spec);
+    let claims = claim::of_all_slots(&service)
+        .into_iter()
+        .filter(|it| it.writes);
+    let volumes = claims
+        .filter_map(|it| state.named::<Volume>(&it.name))
+        .filter(|it| it.backup.last.is_some() && covers(state, it));
+    volumes
+        .filter(|volume| {
+            writers(state, volume)
+                .map(AsRef::as_ref)
+                .filter(|it| it.spec.name != spec.name)
+                .chain([&service])
+                .all(|it| own_label(it, volume, LABEL) == Some("false"))
+        })
+        .map(|it| format!("{LABEL}=false ends the backups of volume {}", it.name))
+        .collect()
+}
+
 /// A sentence for each volume whose command is not used.
 #[must_use]
 pub fn unused_commands(state: &State) -> Vec<String> {
@@ -496,8 +520,13 @@ pub fn unused_commands(state: &State) -> Vec<String> {
 pub fn uncovered(state: &State) -> Vec<String> {
     let of_service = |service: &Arc<Service>| {
         let task = &service.spec.task;
-        let mounts = data_mounts(task)
-            .filter(|it| it.writes && it.labels.get(LABEL).is_none_or(|it| it != "false"));
+        let mounts = data_mounts(task).filter(|it| {
+            it.writes
+                && it
+                    .labels
+                    .get(LABEL)
+                    .is_none_or(|it| it != "false" && it != "owned")
+        });
         let volumes = mounts.filter(|it| {
             let owner = it
                 .name_in(service, Slot::Number(1))
@@ -518,12 +547,13 @@ pub fn uncovered(state: &State) -> Vec<String> {
                 .chain(unnamed),
         )
         .join(", ");
-        (!places.is_empty() && service.spec.any_label(LABEL) != Some("false")).then(|| {
-            format!(
-                "backups cover only volumes with an owner, and not these files of {}: {places}",
-                service.spec.name
-            )
-        })
+        (!places.is_empty() && !matches!(service.spec.any_label(LABEL), Some("false" | "owned")))
+            .then(|| {
+                format!(
+                    "backups cover only volumes with an owner, and not these files of {}: {places}",
+                    service.spec.name
+                )
+            })
     };
     state.all::<Service>().filter_map(of_service).collect()
 }

@@ -27,6 +27,11 @@ prints one restic dump --quiet --host data latest /_data/row
 refuses 'opens the repository' netctl secret rm password
 refuses 'password does not open' netctl backup enable --password-secret wrong
 
+label() { netctl service update --detach "$@" db 2>&1; }
+prints '*ends the backups of volume data*' label --label-add netd.backup=false
+prints '*has ended its backups*' netctl doctor
+label --label-add netd.backup=owned >&2
+
 first=$(date -u +%FT%T.%NZ)
 write two
 netctl backup now data >&2

@@ -303,6 +303,7 @@ pub(super) async fn restore_cluster(
         String::new(),
     ];
     lines.extend(status.items.iter().filter(|it| !it.node.is_empty()).map(|it| match (&it.name, &it.node) {
+        (name, _) if it.state == "excluded" && it.last.is_some() => format!("Volume {name} is left out of backups, and has an earlier one: see `netctl volume recover {name}`."),
         (name, _) if it.state == "excluded" => format!("Volume {name} is left out of backups: see `netctl volume recover {name} NODE --empty`."),
         (name, node) => format!("Volume {name} waits for a node named {node}, or goes to another a minute after the last join."),
     }));

@@ -19,6 +19,7 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         return warnings;
     };
     warnings.extend(lost_list(state, &old.spec, spec));
+    warnings.extend(crate::backups::exclusions(state, spec));
     let running = Vec::from_iter(
         state
             .tasks_of(old.id)

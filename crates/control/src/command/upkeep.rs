@@ -69,7 +69,7 @@ pub(super) fn check_labels(spec: &ServiceSpec) -> Result<(), UpkeepRefusal> {
         }
     }
     let all: [(_, &[_]); 2] = [
-        (backups::LABEL, &["true", "false", "allow-empty"]),
+        (backups::LABEL, &["true", "false", "allow-empty", "owned"]),
         (rebalancer::LABEL, &["true", "false"]),
     ];
     for (label, known) in all {

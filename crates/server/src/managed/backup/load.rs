@@ -21,6 +21,7 @@ use crate::refusal::Refusal;
 const START_TIMEOUT: Duration = Duration::from_mins(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const INCOMPLETE: &str = "is incomplete, so repeat the restore";
 
 /// Starts the loads that are due, while this manager is the leader.
 pub(super) async fn lead(agent: &ThisNode, manager: &Manager) {
@@ -87,7 +88,9 @@ async fn run(
     let result = session
         .ask(node, BackupStep::Load(name.clone(), command))
         .await;
-    let error = result.err().map(|it| format!("volume {name} is incomplete, so repeat the restore; any earlier files are kept as {name}.old-…: {it}"));
+    let error = result.err().map(|it| {
+        format!("volume {name} {INCOMPLETE}; any earlier files are kept as {name}.old-…: {it}")
+    });
     let end = |it: &mut BackupRecord, now| {
         // Otherwise another restore has begun.
         if it.load == LoadState::Running {
@@ -96,7 +99,12 @@ async fn run(
             } else {
                 LoadState::Done
             };
-            it.answer(0, error.as_deref().map_or(Ok(()), Err), now);
+            // Only a backup ends the failure of another.
+            if error.is_some() || it.error.contains(INCOMPLETE) || it.error.is_empty() {
+                it.answer(0, error.as_deref().map_or(Ok(()), Err), now);
+            } else {
+                it.progress.clear();
+            }
         }
     };
     if let Err(error) = session.record(&[subject], end).await {

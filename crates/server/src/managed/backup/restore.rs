@@ -211,7 +211,7 @@ async fn pick(
                 format!("{it}: see `netctl backup ls` and --snapshot")
             })
         })?;
-        if request.snapshot.is_none() && !request.recover {
+        if request.snapshot.is_none() && required.contains(name) {
             check_choice(&all, snapshot, request.at)?;
         }
         if snapshot.is_dump && request.new_name.is_none() {
@@ -242,7 +242,7 @@ fn check_choice(
         .max_by_key(|it| it.time);
     match with_data.filter(|_| newest.bytes == 0 && at.is_none()) {
         Some(it) => Err(Refusal::Unusable(format!(
-            "the newest backup of {} is empty, and {} of {} is not: choose with --snapshot or --at",
+            "the newest backup of {} is empty, and {} of {} is not: choose with --at, or with --snapshot of `backup restore`",
             it.name, it.id, it.time
         ))),
         None => Ok(()),
@@ -333,8 +333,8 @@ fn warnings(
         let partners = volume.into_iter().flat_map(|it| backups::group(state, it));
         for other in partners.map(|it| it.name.clone()) {
             match picks.iter().find(|(it, _)| *it == other) {
-        None if request.recover => {}
-        None => all.push(format!("the task of {name} keeps the present files of {other}: name both to get them from one moment")),
+        None if request.volumes.contains(&other) => {}
+        None => all.push(format!("the task of {name} keeps the present files of {other}: `netctl backup restore {name} {other}` gets them from one moment")),
         Some((_, it)) if it.time > snapshot.time => all.push(format!("the backup of {name} is older than that of {other}")),
         Some(_) => {}
     }

@@ -13,6 +13,11 @@ use crate::ThisNode;
 use crate::managed::timestamp;
 use crate::refusal::Refusal;
 
+/// Time after its last backup for which `doctor` names a volume that is left out.
+const NEW_EXCLUSION: Duration = Duration::from_secs(30 * 24 * 3600);
+const UNFINISHED_LOAD: &str = "the restore of its dump has not ended: repeat it unless it still runs; if it has replaced no files, `netctl backup now` succeeds";
+const EXCLUDED_BY_NODE: &str = "it was removed, or created with netd.backup=false, which netd.backup=true on its service overrides";
+
 pub(crate) async fn show(agent: &ThisNode) -> Result<BackupStatus, Refusal> {
     let state = agent.manager()?.latest().await?;
     Ok(BackupStatus {
@@ -102,17 +107,36 @@ pub(crate) fn item(state: &State, subject: Subject) -> Option<BackupItem> {
             awaited(state, it),
             format!("netctl volume recover {}", it.name),
         ),
-        Some(it) if record.load == LoadState::Due => ("incomplete", format!("its dump is loaded as soon as a task with the label {} runs", backups::LOAD), it.services.first().map_or("netctl service ls".to_owned(), |it| format!("netctl service ps {it}"))),
-Some(it) if record.load != LoadState::Done => (
+        Some(it) if record.load == LoadState::Due => (
+            "incomplete",
+            format!(
+                "its dump is loaded as soon as a task with the label {} runs",
+                backups::LOAD
+            ),
+            it.services
+                .first()
+                .map_or("netctl service ls".to_owned(), |it| {
+                    format!("netctl service ps {it}")
+                }),
+        ),
+        Some(it) if record.load != LoadState::Done => (
             "incomplete",
             if record.error.is_empty() {
-                "the restore of its dump has not ended: repeat it unless it still runs; if it has replaced no files, `netctl backup now` succeeds".to_owned()
+                UNFINISHED_LOAD.to_owned()
             } else {
                 record.error.clone()
             },
             format!("netctl backup restore {}", it.name),
         ),
-        Some(it) if !backups::covers(state, it) => ("excluded", String::new(), String::new()),
+        Some(it) if !backups::covers(state, it) => {
+            let is_new = record
+                .last
+                .as_ref()
+                .is_some_and(|it| now().since(it.time) < NEW_EXCLUSION);
+            let reason =
+                is_new.then(|| "the label netd.backup=false has ended its backups".to_owned());
+            ("excluded", reason.unwrap_or_default(), String::new())
+        }
         _ if record.last.is_some() && state.backups().is_none() => {
             ("disabled", String::new(), String::new())
         }
@@ -124,12 +148,7 @@ Some(it) if record.load != LoadState::Done => (
         ),
         _ if !record.progress.is_empty() => ("running", record.progress.clone(), String::new()),
         _ if record.is_pending() => ("pending", String::new(), String::new()),
-        _ if record.is_excluded => (
-            "excluded",
-            "it was removed, or created with netd.backup=false, which netd.backup=true on its service overrides"
-                .to_owned(),
-            String::new(),
-        ),
+        _ if record.is_excluded => ("excluded", EXCLUDED_BY_NODE.to_owned(), String::new()),
         _ if record.last.is_none() && subject != Subject::Retention => {
             ("none", String::new(), String::new())
         }
@@ -209,7 +228,7 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
             Some(_) | None => finding(it.name, Verdict::Warn, last, format!("see `{first}`")),
         })
     };
-    let advice = "keep them in a volume of a single task, or label the service netd.backup=false";
+    let advice = "keep them in a volume of a single task, or accept that with the label netd.backup=owned on the service";
     let uncovered = status.spec.iter().flat_map(|_| backups::uncovered(state));
     let uncovered =
         uncovered.map(|it| finding(String::new(), Verdict::Warn, it, advice.to_owned()));
