@@ -15,6 +15,7 @@ use model::spec::{DataFile, FailureAction, ServiceSpec};
 use model::{Id, Port, Protocol, PublishMode};
 
 use super::network::ingress;
+use super::stack::copy_restrictions;
 use super::{CommandError, check_releases, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Network, Secret, Service, Stored, Update, UpdateState};
@@ -106,6 +107,17 @@ pub fn update_service(
         });
         return Ok(());
     }
+    if rollback == Rollback::None && only_restricts_release(draft, &before, &spec) {
+        draft.change(id, |service: &mut Service| {
+            service
+                .previous
+                .iter_mut()
+                .for_each(|it| copy_restrictions(it, &before.spec, &spec));
+            service.spec = spec;
+        });
+        return Ok(());
+    }
+    super::stack::note_ports(draft, &before.spec, Some(&spec));
     unnamed::follow_update(draft, &before, &spec);
     draft.change(id, |service: &mut Service| {
         service.update = update;
@@ -194,6 +206,29 @@ fn leaves_update_alone(before: &Service, spec: &ServiceSpec) -> bool {
             || unnamed::passes_on(spec) == unnamed::passes_on(&before.spec))
 }
 
+/// Whether a spec only restricts a service whose new tasks may still be rolled back automatically. The rollback then has to
+/// undo those, and keep the restriction.
+fn only_restricts_release(draft: &Draft, before: &Service, spec: &ServiceSpec) -> bool {
+    let mut restricted = ServiceSpec {
+        docker: spec.docker.clone(),
+        ..before.spec.clone()
+    };
+    copy_restrictions(&mut restricted, &before.spec, spec);
+    before
+        .update
+        .as_ref()
+        .is_some_and(|it| it.state == UpdateState::Updating)
+        && before.spec.update.failure_action == FailureAction::Rollback
+        && before
+            .previous
+            .as_ref()
+            .is_some_and(|it| it.task != spec.task)
+        && super::changes_access(&before.spec, spec)
+        && restricted == *spec
+        && (crate::lost::restricts(draft, before, spec)
+            || super::update_losses(&before.spec, spec, true).is_empty())
+}
+
 /// Gives a service its spec before the last change.
 ///
 /// # Errors
@@ -224,7 +259,7 @@ pub fn remove_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
 pub(super) fn remove(draft: &mut Draft, service: &Service) {
     unnamed::note_removal(draft, service);
     directories::note_removal(draft, service);
-    super::stack::note_ports(draft, &service.spec);
+    super::stack::note_ports(draft, &service.spec, None);
     draft.remove::<Service>(service.id);
 }
 

@@ -38,6 +38,7 @@ pub use data::VERSION_LABEL;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
 pub(super) use inheritance::{forget_ports, note_ports};
 pub use inheritance::{inherit, inherit_ports};
+pub(super) use losses::copy_restrictions;
 pub use losses::{changes_access, is_changing_access, update_losses};
 pub use places::check_docker_deploy;
 pub use refusal::StackRefusal;

@@ -47,8 +47,9 @@ impl ServiceSpec {
         {
             merged.docker = sent.docker;
         }
+        let stated = merged.ports.clone();
         for port in &mut merged.ports {
-            inherit(port, &current.ports);
+            inherit(port, &current.ports, &stated);
         }
         Ok(merged)
     }
@@ -99,7 +100,7 @@ fn merge(current: &Value, shown: &Value, sent: Value) -> Value {
 }
 
 /// A port that gets another number, target or mode stays the same port: above all it keeps its list of allowed clients.
-fn inherit(port: &mut wire::Publish, current: &[wire::Publish]) {
+fn inherit(port: &mut wire::Publish, current: &[wire::Publish], stated: &[wire::Publish]) {
     if current.contains(port) {
         return;
     }
@@ -110,7 +111,13 @@ fn inherit(port: &mut wire::Publish, current: &[wire::Publish]) {
     let alike = current
         .iter()
         .filter(|it| key(it) == key(port) || has_number(it));
-    if let Some(known) = alike.max_by_key(|it| (it.port == port.port, !it.from.is_empty())) {
+    if let Some(known) = alike.max_by_key(|it| {
+        (
+            it.port == port.port,
+            !stated.contains(it),
+            !it.from.is_empty(),
+        )
+    }) {
         *port = if key(known) == key(port) {
             wire::Publish {
                 port: port.port,

@@ -162,7 +162,7 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     let stated = wanted;
     let mut wanted = accept(agent, &state, stated)?;
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
-    command::inherit_ports(&state, &mut wanted);
+    let inherited = command::inherit_ports(&state, &mut wanted);
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
     let existing = existing::find(agent, &manager.state(), &[&wanted]).await;
@@ -181,6 +181,7 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
         .warnings
         .extend(command::service_warnings(&manager.state(), &wanted, &[]));
     accepted.warnings.extend(existing.into_warnings());
+    accepted.warnings.extend(inherited);
     Ok(accepted)
 }
 
@@ -229,7 +230,7 @@ pub(crate) async fn update(
     }
     keep_login(&mut wanted, &found.spec);
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
-    command::inherit_ports(&state, &mut wanted);
+    let inherited = command::inherit_ports(&state, &mut wanted);
     let kept = command::keep_completed(&state, &found, &mut wanted);
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
     let existing = existing::find(agent, &state, &[&wanted]).await;
@@ -259,6 +260,7 @@ pub(crate) async fn update(
         .warnings
         .extend(command::update_losses(&found.spec, &wanted, replaces_all));
     accepted.warnings.extend(existing.into_warnings());
+    accepted.warnings.extend(inherited);
     Ok(accepted)
 }
 

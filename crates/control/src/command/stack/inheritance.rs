@@ -44,19 +44,28 @@ pub fn inherit(state: &State, stack: &str, specs: &mut [ServiceSpec]) {
 }
 
 /// Restricts the ports that a service takes over from removed ones of its stack, as in a rename by `docker stack deploy --prune`.
-pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) {
+/// Returns a warning for each.
+pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
     if let Some(now) = state.named::<Service>(spec.name.as_str()) {
         pin_ports(spec, now);
     }
+    let stated = spec.endpoint.ports.clone();
     if let Some(history) = stack_of(&spec.labels).and_then(|it| state.named::<StackHistory>(it)) {
         restrict_new_ports(state, spec, &history.removed_ports);
         if !spec.has_default_clients() {
             restrict_new_ports(state, spec, &history.removed_labelled_ports);
         }
     }
+    let changed = spec
+        .endpoint
+        .ports
+        .iter()
+        .filter(|it| !stated.contains(it))
+        .filter_map(|it| it.published);
+    changed.map(|it| format!("port {it} keeps the restrictions that it has had in its stack: see `netctl port ls`")).collect()
 }
 
-/// Refuses a new service that lacks a restriction of one that its client has just removed, with the same program .
+/// Refuses a new service that lacks a restriction of one that its client has just removed, with the same program.
 /// `docker stack deploy --prune` renames that way, and shows no warning of a new service.
 pub(super) fn check_rename(
     draft: &Draft,
@@ -142,12 +151,23 @@ fn pin_ports(spec: &mut ServiceSpec, now: &Service) {
     }
 }
 
-/// Notes the restrictions of a service that is removed from its stack.
-pub(in crate::command) fn note_ports(draft: &mut Draft, spec: &ServiceSpec) {
+/// Notes the restrictions of the ports that the `next` spec of a service lacks; all of one that is removed from its stack.
+pub(in crate::command) fn note_ports(
+    draft: &mut Draft,
+    spec: &ServiceSpec,
+    next: Option<&ServiceSpec>,
+) {
     let Some(stack) = stack_of(&spec.labels).filter(|_| draft.format() >= HOLDS_SINCE) else {
         return;
     };
-    let removed = outline(draft, spec);
+    let mut spec = spec.clone();
+    spec.endpoint
+        .ports
+        .retain(|port| next.is_none_or(|it| port.published.is_some() && !publishes(it, port)));
+    if next.is_some() && spec.endpoint.ports.is_empty() {
+        return;
+    }
+    let (spec, removed) = (&spec, outline(draft, &spec));
     let mut history = match draft.named::<StackHistory>(stack).cloned() {
         Some(known) => Arc::unwrap_or_clone(known),
         None if removed.restrictions.is_empty() => return,
@@ -180,7 +200,7 @@ pub(in crate::command) fn note_ports(draft: &mut Draft, spec: &ServiceSpec) {
         .retain(|it| removed.time.since(it.time) <= DEPLOY);
     history
         .removed_restrictions
-        .extend(Some(removed).filter(|it| !it.restrictions.is_empty()));
+        .extend(Some(removed).filter(|it| next.is_none() && !it.restrictions.is_empty()));
     draft.put(history);
 }
 
@@ -234,13 +254,19 @@ fn restrict_new_ports(state: &State, spec: &mut ServiceSpec, known: &[PublishSpe
 
 /// A port of one service stays the same one if it keeps its number or its target.
 fn keep_restrictions(spec: &mut ServiceSpec, now: &ServiceSpec) {
+    let stated = spec.endpoint.ports.clone();
+    let is_given_up = |old| !stated.iter().any(|it| has_same_number(it, old));
     for port in &mut spec.endpoint.ports {
         let alike = now.endpoint.ports.iter().filter(|it| {
             (it.target, it.protocol) == (port.target, port.protocol) || has_same_number(it, port)
         });
-        if let Some(known) =
-            alike.max_by_key(|it| (it.published == port.published, !it.from.is_empty()))
-        {
+        if let Some(known) = alike.max_by_key(|it| {
+            (
+                it.published == port.published,
+                is_given_up(*it),
+                !it.from.is_empty(),
+            )
+        }) {
             restrict(port, known);
         }
     }

@@ -1,8 +1,11 @@
 //! Warnings of what a stack or a service loses although no file or option says so.
 
+use std::sync::Arc;
+
 use model::spec::{PublishSpec, ServiceSpec, policy};
 
 use super::{Transition, stack_members};
+
 use crate::command::unknown_volumes;
 use crate::command::volume::{data_paths, has_tasks, is_twin};
 use crate::lost::covers;
@@ -71,14 +74,9 @@ pub fn update_losses(now: &ServiceSpec, spec: &ServiceSpec, replaces_all: bool) 
             )
         }));
     }
-    let has_new_port = spec
-        .endpoint
-        .ports
-        .iter()
-        .any(|it| !now.endpoint.ports.contains(it));
     [
         label_losses(now, spec, replaces_all),
-        port_losses(now, spec, has_new_port),
+        port_losses(now, spec, true),
         wider_lists(now, spec).filter(|_| replaces_all).collect(),
     ]
     .concat()
@@ -161,6 +159,39 @@ pub fn changes_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
             .any(|it| label(old, it) != label(new, it))
 }
 
+/// Gives `spec` the restrictions in which `new` differs from `old`.
+pub(in crate::command) fn copy_restrictions(
+    spec: &mut ServiceSpec,
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+) {
+    for name in LABELS
+        .into_iter()
+        .chain([policy::MODE])
+        .filter(|it| old.labels.get(*it) != new.labels.get(*it))
+    {
+        spec.labels.remove(name);
+        spec.labels
+            .extend(new.labels.get(name).map(|it| (name.to_owned(), it.clone())));
+    }
+    let key = |it: &PublishSpec| (it.published.ok_or(it.target), it.protocol);
+    for changed in new
+        .endpoint
+        .ports
+        .iter()
+        .filter(|it| !old.endpoint.ports.contains(it))
+    {
+        for port in spec
+            .endpoint
+            .ports
+            .iter_mut()
+            .filter(|it| key(it) == key(changed))
+        {
+            (port.from, port.rate) = (changed.from.clone(), changed.rate);
+        }
+    }
+}
+
 /// As [`label_losses`] for ports, which may pass to another service.
 fn port_losses(now: &ServiceSpec, spec: &ServiceSpec, is_successor: bool) -> Vec<String> {
     let (name, mut warnings) = (&spec.name, Vec::new());
@@ -208,6 +239,7 @@ impl Transition<'_> {
             stack_members::<Service>(&self.draft, self.name),
             self.surplus(),
         );
+        self.warn_of_network_lists(&surplus);
         present.retain(|it| is_restricted(&it.spec));
         for (spec, now) in specs
             .iter()
@@ -225,6 +257,26 @@ impl Transition<'_> {
                 warnings.extend(wider_lists(&now.spec, spec));
             }
             warnings.into_iter().for_each(|it| self.warn(it));
+        }
+    }
+
+    /// The lists of networks that leave the files together with their services, as in a rename of both.
+    fn warn_of_network_lists(&mut self, surplus: &[Arc<Service>]) {
+        for network in stack_members::<Network>(&self.draft, self.name) {
+            let list = policy::Policy::of_network(&network.spec).ok().flatten();
+            let is_kept = self.wanted.networks.iter().any(|it| {
+                it.spec.name == network.spec.name
+                    || policy::Policy::of_network(&it.spec).ok().flatten() == list
+            });
+            if list.is_some()
+                && !is_kept
+                && surplus
+                    .iter()
+                    .flat_map(|it| &it.spec.task.networks)
+                    .any(|it| it.network == network.id)
+            {
+                self.warn(format!("the stack loses the list of clients of network {}: no network of its files has it", network.spec.name));
+            }
         }
     }
 

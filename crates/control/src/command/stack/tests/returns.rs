@@ -469,3 +469,37 @@ fn a_renamed_job_does_not_start_beside_its_old_run() {
     start(&mut world, &new, &whole(&new));
     assert!(world.state.named::<Service>("schema").is_some());
 }
+
+#[test]
+fn a_port_that_returns_has_its_list_of_clients() {
+    let (mut world, mut other) = (restricted(), [spec("other")]);
+    deploy(&mut world, &release("first"));
+    other[0].endpoint.ports.push(port(80));
+    inherit(&world.state, SHOP, &mut other);
+    assert_eq!(other[0].endpoint.ports[0].from.to_string(), "192.0.2.0/24");
+}
+
+#[test]
+fn a_restriction_during_a_release_is_not_what_its_rollback_undoes() {
+    let mut world = restricted();
+    let good = web(&world);
+    change_web(&mut world, |it| {
+        it.task.force += 1;
+        it.update.failure_action = model::spec::FailureAction::Rollback;
+    });
+    world.decide(|draft| {
+        let update = Update {
+            state: UpdateState::Updating,
+            started: draft.time(),
+            ended: None,
+            message: String::new(),
+        };
+        draft.change(good.id, |it: &mut Service| it.update = Some(update));
+    });
+    change_web(&mut world, |it| {
+        it.endpoint.ports[0].from = "192.0.2.0/25".parse().unwrap()
+    });
+    let previous = web(&world).previous.clone().unwrap();
+    assert_eq!(previous.task, good.spec.task);
+    assert_eq!(previous.endpoint.ports[0].from.to_string(), "192.0.2.0/25");
+}
