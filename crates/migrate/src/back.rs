@@ -70,6 +70,21 @@ impl Migration {
                 .map(|(name, _)| format!("only netd has {name} now: remove it there, too"))
                 .collect(),
         )?;
+        let foreign = survey.own.iter().filter(|it| {
+            group.phase == Phase::Starting
+                && group.services.contains_key(it.name())
+                && it.spec["Labels"][spec::MOVED].is_null()
+        });
+        refuse(
+            foreign
+                .map(|it| {
+                    format!(
+                        "netd's {} has been deployed since the move began: remove it there",
+                        it.name()
+                    )
+                })
+                .collect(),
+        )?;
         let is_untouched = |it: &Member| {
             survey
                 .service(&it.id)

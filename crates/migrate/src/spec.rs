@@ -16,7 +16,7 @@ const UNNAMED: &str = "netd.migrate.unnamed";
 /// The label with the constraints that a return has added.
 const PINS: &str = "netd.migrate.pins";
 
-/// The label of a service in netd whose move has ended.
+/// The label of a service in netd: `false` from its creation, and `true` once its move has ended.
 pub(crate) const MOVED: &str = "moved-from-swarm";
 
 pub(crate) fn container(spec: &Value) -> &Value {
