@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use integration::lab::{Lab, Spec, TIMEOUT};
 use integration::load::{self, Mode, Plan, Report};
-use integration::{command, image, netns, wait};
+use integration::{command, image, netns, script, wait};
 
 use super::containers::{compared, timed};
 use super::progress;
@@ -33,6 +33,7 @@ pub(super) fn run() -> Result<Vec<Row>> {
     let database = under_load(&lab, DATABASE, || moving("db"))?;
     lab.down()?;
     Ok(vec![
+        add_nodes()?,
         Row::absolute(NAME, "total", seconds, "s"),
         Row::absolute(NAME, "failed", web.errors as f64, "requests"),
         Row::absolute(
@@ -47,6 +48,25 @@ pub(super) fn run() -> Result<Vec<Row>> {
             ("restart", &[restart.longest_gap_ms]),
         )?,
     ])
+}
+
+/// `node add` for three machines, against the installation alone.
+fn add_nodes() -> Result<Row> {
+    let lab = Lab::started(Spec {
+        mode: integration::lab::Mode::Plain,
+        ..Spec::new(&Spec::unique_name("add"), 3)
+    })?;
+    let printed = script::run(&lab, "add-time")?;
+    lab.down()?;
+    let (apt, ours) = printed
+        .trim()
+        .split_once('\n')
+        .with_context(|| printed.clone())?;
+    compared(
+        (NAME, "node-add"),
+        &[ours.parse()?],
+        ("apt", &[apt.parse()?]),
+    )
 }
 
 fn swarm(lab: &Lab, line: &str) -> Result<String> {

@@ -24,6 +24,7 @@ pub mod probe;
 pub mod process;
 pub mod registry;
 pub mod resolver;
+pub mod script;
 pub mod serve;
 pub mod shop;
 pub mod testrun;

@@ -1,47 +1,6 @@
-# `node add` and `cluster upgrade` with Debian's sshd, apt and dpkg. Each node has a package database of its own. In place
-# of systemd, a package asks this script to restart the node's daemon.
-source "$(dirname "$0")/prelude.sh"
-need ssh ssh-keygen apt-get dpkg-deb
-source "$HERE/sshd.sh"
+# `node add` and `cluster upgrade` with Debian's sshd, apt and dpkg. source "$(dirname "$0")/prelude.sh"
+source "$HERE/packages.sh"
 
-cat >machine <<END
-set -e
-hostname \$1
-for path in /etc/apt /var/lib/apt /var/lib/dpkg /var/cache/apt /var/log; do
-    mkdir -p $PWD/root-\$1\$path
-    mount --bind $PWD/root-\$1\$path \$path
-done
-mkdir -p /var/log/apt /var/lib/dpkg/updates /var/lib/dpkg/info
-touch /var/lib/dpkg/status
-export SETUP="mkdir -p /run/systemd/system /run/netd; ln -s $PWD/\$1.sock /run/netd/netd.sock"
-exec \$(cat $PWD/\$1.personality 2>/dev/null) sh $PWD/server -i -q
-END
-ssh_through "nsenter --net=/run/netns/$LAB-%h unshare --mount --uts sh $PWD/machine %h"
-
-release=$("$PROGRAMS/netctl" --version | cut -d ' ' -f 2)
-mkdir -p package/DEBIAN
-for revision in 1 2 3; do
-    printf '%s\n' 'Package: netd' "Version: $release-$revision" "Architecture: $(dpkg --print-architecture)" 'Maintainer: netd' \
-        'Description: test' >package/DEBIAN/control
-    printf '%s\n' '#!/bin/sh' "cd $PWD; touch \$(hostname).busy; echo \$(hostname) $revision >requests" \
-        "timeout $PATIENCE sh -c 'while test -e \$(hostname).busy; do sleep 0.1; done'" >package/DEBIAN/postinst
-    chmod -R 755 package
-    mkdir "v$revision"
-    dpkg-deb --build package "v$revision" >/dev/null
-done
-stop() {
-    [[ ! -e $1.sock ]] || daemon kill "$1"
-    rm -f "$1.sock"
-}
-# The daemon of revision 3 does not start.
-mkfifo requests
-while read -r node revision; do
-    echo "$node" >>installed
-    stop "$node"
-    ((revision == 3)) || daemon start "$node" </dev/null
-    rm "$node.busy"
-done <>requests &>init.log &
-trap "kill $!" EXIT
 installs() {
     touch installed
     prints "$1" paste -sd ' ' installed

@@ -5,7 +5,7 @@ use std::io::Write as _;
 
 use anyhow::Result;
 use integration::lab::Lab;
-use integration::{binaries, can_make_labs, command};
+use integration::{can_make_labs, script};
 
 use crate::docker::nodes;
 
@@ -18,19 +18,7 @@ fn run(name: &str) -> Result<()> {
 
 /// Runs a script of this directory, and removes the lab.
 pub(crate) fn run_in_lab(lab: Lab, name: &str) -> Result<()> {
-    let programs = binaries::find("netd")?.with_file_name("");
-    let tools = programs.join("clients").join(name);
-    std::fs::create_dir_all(&tools)?;
-    let words = [
-        format!("--chdir={}", lab.file("").display()),
-        format!("TOOLS={}", tools.display()),
-        format!("PROGRAMS={}", programs.display()),
-        format!("LAB={}", lab.name()),
-        format!("NODE={}", lab.underlay().node(0)[0]),
-        "bash".to_owned(),
-        format!("{}/tests/clients/{name}.sh", env!("CARGO_MANIFEST_DIR")),
-    ];
-    std::io::stdout().write_all(command::run("env", &words)?.as_bytes())?;
+    std::io::stdout().write_all(script::run(&lab, name)?.as_bytes())?;
     lab.down()
 }
 

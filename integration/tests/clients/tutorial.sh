@@ -1,6 +1,8 @@
-# examples/https gets its certificates from Debian's pebble, and keeps them through a drain.
+# The commands of docs/tutorial.md. examples/https gets its certificates from Debian's pebble, and keeps them through a drain.
 source "$(dirname "$0")/prelude.sh"
-need openssl
+need openssl restic
+source "$HERE/packages.sh"
+TOOLS=$TOOLS/pebble
 install_once from_debian pebble usr/bin/pebble usr/bin/pebble-challtestsrv
 
 ca=$(outside_address)
@@ -13,7 +15,6 @@ outside "$TOOLS/usr/bin/pebble-challtestsrv" -defaultIPv4 "$NODE" -defaultIPv6 '
 outside env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 "$TOOLS/usr/bin/pebble" -config pebble.json -dnsserver 127.0.0.1:8053 &>pebble.log &
 eventually outside curl -fsS --noproxy '*' --cacert pebble.pem "https://$ca:15000/roots/0" -o root.pem
 
-netctl image load traefik.tar >/dev/null
 cat >test.yaml <<END
 services:
   proxy:
@@ -26,19 +27,31 @@ services:
   blog: {image: "web:1", stop_signal: KILL, command: "sh -c 'echo blog >index.html; exec httpd -f'"}
   docs: {image: "web:1", stop_signal: KILL, command: "sh -c 'echo docs >index.html; exec httpd -f'"}
 END
-DOMAIN=example.test netctl stack deploy sites -c "$HERE/../../../examples/https/compose.yaml" -c test.yaml >&2
 
-site() {
-    outside curl -fsSL --noproxy '*' --max-time 5 --cacert root.pem --connect-to "::$NODE:" "http://$1.example.test/"
-}
+printf '%s\n' AWS_ACCESS_KEY_ID=operator7 AWS_SECRET_ACCESS_KEY=swordfish >keys
+mkdir store
+nsenter --net="/run/netns/$LAB-client" env $(<keys) ./weed mini -dir=store -ip=127.0.0.1 -ip.bind=0.0.0.0 -admin.ui=false -webdav=false &>weed.log &
+
+# The reader's values, which are the first block.
+N1=n1 N2=n2 N3=n3 PACKAGE=$(echo v1/*) REPOSITORY=s3:http://$ca:8333/backups CREDENTIALS=keys PASSWORD_FILE=password
+export DOMAIN=example.test COMPOSE_FILE=$HERE/../../../examples/https/compose.yaml:test.yaml
+awk '/^```$/ { file = "" } file { print >file } /^```sh$/ { file = "block" ++count }' "$HERE/../../../docs/tutorial.md"
+prints 'block1 block2 block3 block4 block5 block6' echo block*
+netctl() { "$PROGRAMS/netctl" "$@"; }
+curl() { outside curl -sS --noproxy '*' --cacert root.pem --connect-to "::$NODE:" "$@"; }
 certificate() {
     outside openssl s_client -connect "$NODE:443" -servername blog.example.test </dev/null 2>/dev/null | openssl x509 -noout -serial
 }
-eventually prints blog site blog
-eventually prints docs site docs
-before=$(certificate) node=$(running sites_proxy '{{.Node}}')
-netctl node update --availability drain "$node" >&2
-eventually prints blog site blog
-eventually prints docs site docs
+
+for node in n1 n2 n3; do stop $node; done
+source block2 >&2
+for image in traefik web; do netctl image load $image.tar >/dev/null; done
+source block3 >&2
+eventually prints docs curl -L http://docs.example.test/
+before=$(certificate)
+source block4 >&2
 prints "$before" certificate
 [[ $(running sites_proxy '{{.Node}}') != "$node" ]]
+source block5 >&2
+source block6 >&2
+grep -qr blog.example.test $(find . -path '*/volumes/rehearsal/_data') /dev/null

@@ -54,15 +54,16 @@ fn a_destroyed_cluster_returns_on_new_nodes_from_s3() -> Result<()> {
 }
 
 #[test]
-fn the_example_for_https_keeps_its_certificates_through_a_drain() -> Result<()> {
+fn the_tutorial_leads_from_empty_machines_to_https_and_backups() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let Some(traefik) = conda::traefik()? else {
-        report_skip("neither Traefik nor micromamba is there");
+    let Some((traefik, weed)) = conda::traefik()?.zip(conda::seaweedfs()?) else {
+        report_skip("neither Traefik and SeaweedFS nor micromamba are there");
         return Ok(());
     };
-    let lab = cluster("https")?;
+    let lab = nodes("tutorial", 3)?;
+    symlink(&weed, lab.file("weed"))?;
     image::write_program("traefik:v3", &lab.file("traefik.tar"), &traefik)?;
-    run_in_lab(lab, "https")
+    run_in_lab(lab, "tutorial")
 }
