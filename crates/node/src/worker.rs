@@ -6,9 +6,9 @@
 
 mod assigned;
 mod attachments;
+mod departures;
 mod dependencies;
 mod files;
-mod handover;
 mod part;
 mod policy;
 mod steps;
@@ -41,6 +41,7 @@ use crate::lifecycle::{Lifecycle, Owner, Request, Stop, Workload, driver};
 pub use assigned::Assigned;
 pub(crate) use assigned::Interruption;
 pub use attachments::Attachments;
+pub use departures::{Departure, Departures};
 pub(crate) use files::etc;
 pub use files::open_owned;
 pub use files::volumes;
@@ -348,6 +349,7 @@ impl Worker {
             last_check: Mutex::default(),
             unnamed_volumes: Mutex::default(),
             had_volumes: false.into(),
+            departure: None.into(),
             attaching: self.attaching.clone(),
             permit: Mutex::default(),
             statuses: self.statuses.clone(),

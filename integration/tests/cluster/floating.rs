@@ -482,3 +482,11 @@ fn a_routed_address_stays_while_all_hooks_fail() -> Result<()> {
     wait_holders(&lab, &[address], &["n2"])?;
     lab.down()
 }
+
+#[test]
+fn an_address_stays_with_the_task_of_its_port() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    crate::clients::run_in_lab(crate::docker::nodes("hostaddr", 3)?, "host-address")
+}

@@ -170,7 +170,10 @@ async fn look(
 impl Rest {
     /// A cloud routes an address to the node until the hook of its next holder has succeeded.
     fn add_address(&mut self, node: &str, it: &api::FloatingAddress) {
-        let is_due = !it.standbys.is_empty() && it.holders.iter().all(|it| it == node);
+        // It stays with a task that is stuck.
+        let is_due = self.stuck.is_empty()
+            && !it.standbys.is_empty()
+            && it.holders.iter().all(|it| it == node);
         if is_due || it.is_settling {
             self.moving.push(format!("address {} moves", it.address));
         } else if !it.faults.is_empty() {

@@ -4,6 +4,7 @@
 //! needs no pass: it adds the address to an interface and announces it.
 
 mod address;
+mod departures;
 mod hook;
 mod nodes;
 mod paths;
@@ -21,6 +22,7 @@ use dataplane::floating::{FloatingError, Holders, Host};
 use gossip::floating::{Claim, Offer};
 use model::edge::{Floating, HostPort};
 use model::{NodeName, chain};
+use node::worker::{Departure, Departures};
 use swim::{Cluster, Snapshot};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -56,6 +58,7 @@ pub(super) async fn run(
     mut wanted: watch::Receiver<Wanted>,
     mut cluster: watch::Receiver<Option<Cluster>>,
     view: watch::Receiver<Arc<DataplaneView>>,
+    departures: Departures,
 ) {
     let mut holder = match Host::open(&instance) {
         Ok(host) => Holder {
@@ -64,6 +67,7 @@ pub(super) async fn run(
             addresses: BTreeMap::new(),
             tick: Instant::now(),
             offer: None,
+            full_offer: None,
             offer_source: (Weak::new(), BTreeSet::new()),
             probed: Arc::default(),
             paths: Paths::default(),
@@ -80,11 +84,13 @@ pub(super) async fn run(
         let mut snapshots = gossip.as_ref().map(Cluster::snapshots);
         let snapshot = snapshots.as_mut().map(|it| it.borrow_and_update().clone());
         let topology = view.borrow().topology.clone();
+        let mut departing = departures.all();
         if let Err(error) = holder
             .round(
                 &now,
                 gossip.as_ref().zip(snapshot.as_deref()),
                 topology.as_ref(),
+                &mut departing,
             )
             .await
         {
@@ -93,6 +99,9 @@ pub(super) async fn run(
         if let Some((gossip, snapshot)) = gossip.as_ref().zip(snapshot) {
             holder.publish(gossip, &snapshot, &now.node).await;
         }
+        departing
+            .into_iter()
+            .for_each(|it| it.released.notify_one());
         drop((gossip, topology));
         sleep(PAUSE).await;
         let is_busy = !now.addresses.is_empty();
@@ -117,6 +126,8 @@ struct Holder {
     /// The time of the next look at the host.
     tick: Instant,
     /// This node's offer as of that look; none before its first topology.
+    full_offer: Option<Offer>,
+    /// The same without departing tasks, as other nodes get it.
     offer: Option<Offer>,
     /// The topology and the ports of the offer: an idle node does not visit its services again.
     offer_source: (Weak<Topology>, BTreeSet<HostPort>),
@@ -127,12 +138,13 @@ struct Holder {
 }
 
 impl Holder {
-    /// Without gossip, as right after the start, leases only run out.
+    /// Without gossip, as right after the start, leases only run out. Leaves in `departing` the tasks that may stop.
     async fn round(
         &mut self,
         wanted: &Wanted,
         gossip: Option<(&Cluster, &Snapshot)>,
         topology: Option<&Arc<Topology>>,
+        departing: &mut Vec<Arc<Departure>>,
     ) -> Result<(), FloatingError> {
         let is_tick = Instant::now() >= self.tick;
         if is_tick {
@@ -147,10 +159,14 @@ impl Holder {
                     .copied(),
             );
             if !source.ptr_eq(&self.offer_source.0) || ports != self.offer_source.1 {
-                self.offer = topology.map(|it| nodes::offer(it, &wanted.node, &ports));
+                self.full_offer = topology.map(|it| nodes::offer(it, &wanted.node, &ports));
                 self.offer_source = (source, ports);
             }
         }
+        self.offer = self
+            .full_offer
+            .as_ref()
+            .map(|it| departures::remaining(it, wanted, departing));
         let leased = self.host.leased();
         let removed = self
             .addresses
@@ -200,6 +216,13 @@ impl Holder {
             let others = others
                 .map(|it| it.offer.and(nodes.underlay(it.name)))
                 .collect::<Option<_>>();
+            if leased.contains(address) {
+                let first = self
+                    .full_offer
+                    .as_ref()
+                    .and_then(|it| it.first(&spec.ports.order));
+                departing.retain(|it| !departures::waits(it, spec, first, &peers));
+            }
             state.step(spec, &mut round, peers).await;
             let here = round.host.leased_to(*address);
             all.extend(others.map(|others| (*address, Holders { here, others })));

@@ -43,6 +43,15 @@ impl Offer {
             .collect()
     }
 
+    /// The first of these ports that it has.
+    #[must_use]
+    pub fn first(&self, ports: &[HostPort]) -> Option<HostPort> {
+        ports
+            .iter()
+            .find(|it| self.host_ports.contains(it))
+            .copied()
+    }
+
     /// A note on those of `ports` that only other nodes have, if there are any.
     pub fn lack<'a>(
         &'a self,

@@ -37,6 +37,7 @@ pub struct Assigned {
     shutdown: watch::Sender<bool>,
     api_sockets: Arc<ApiSockets>,
     volumes: Volumes,
+    pub departures: super::Departures,
     /// Tasks that netd stops for a client or an import, not for managers.
     interrupted: Arc<Mutex<BTreeMap<Id, Interruption>>>,
 }
@@ -51,6 +52,7 @@ impl Assigned {
             api_sockets: Arc::new(ApiSockets::open(state)),
             volumes: Volumes::new(state),
             interrupted: Arc::default(),
+            departures: super::Departures::default(),
         }
     }
 

@@ -136,9 +136,8 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
         constraints: constraints.map_err(|it| Refusal::Unusable(it.to_string()))?,
         ..control::FloatingAddress::default()
     };
-    // No node asks a link about an address for `lo`. Anycast, and a move from another server, begin with one that is in use.
-    let is_in_use = (stored.is_on_all || spec.interface.as_deref() == Some("lo"))
-        && answers_pings(address).await;
+    // No node asks a link about a routed address. Anycast, and a move from another server, begin with one that is in use.
+    let is_in_use = answers_pings(address).await;
     let ports = spec.ports.as_deref().map(read_ports).transpose()?;
     let creating = manager.command(|draft| {
         command::create_address(draft, address, stored.clone())?;

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use super::TICK;
 use super::hook::Hook;
-use super::nodes::{has_heir, holders_offers, relief_delay};
+use super::nodes::{better_lost_holder, has_heir, holders_offers, relief_delay};
 use super::probe::{Pending, Probe, Question};
 use super::round::{Round, is_forgotten};
 
@@ -235,7 +235,7 @@ impl Address {
             return Err(Stance::Conflict(format!("node {}", round.wanted.node)));
         }
         // A drained node still serves the mesh.
-        let is_last = self.was_last_holder && !has_heir(peers);
+        let is_last = self.was_last_holder && !round.nodes.has_equal_heir(&spec.ports.order, peers);
         if let Some(reason) = spec
             .exclusion
             .as_ref()
@@ -264,15 +264,7 @@ impl Address {
             (self.known_since, self.was_cut_off) = (Instant::now(), true);
             Stance::Unfit(reason)
         })?;
-        // Unlike ARP, neighbour discovery answers only for the addresses of its interface.
-        if self.address.is_ipv6()
-            && spec.interface.as_deref() == Some("lo")
-            && round.host.is_on_link(self.address)
-        {
-            return Err(Stance::Unfit(
-                "its neighbours cannot find the address on lo".to_owned(),
-            ));
-        }
+
         let is_holder = self.claim.is_holder();
         let is_warm = self.known_since.elapsed() >= WARM_UP;
         if !is_holder && !round.wanted.answered.contains(&self.address) {
@@ -338,7 +330,8 @@ impl Address {
                 if (is_new || self.was_cut_off) && is_forgotten(round, peers) {
                     return Err(Stance::Standby);
                 }
-                self.check_takeover(is_new, interface, round)
+                let better = better_lost_holder(&spec.ports.order, nodes.offer, peers);
+                self.check_takeover((is_new, better), interface, round)
                     .await
                     .map(|()| term)
             }
@@ -375,16 +368,23 @@ impl Address {
     /// Succeeds once a probe has shown that the node may take an address without a live holder.
     async fn check_takeover(
         &mut self,
-        is_new: bool,
+        (is_new, better): (bool, Option<NodeName>),
         interface: &Interface,
         round: &mut Round<'_>,
     ) -> Result<(), Stance> {
         if self.probe.is_none() {
             let is_stronger = self.side == Side::Stronger;
+            let is_free = is_stronger
+                && if self.hook.is_some() {
+                    !is_new || !round.host.is_on_link(self.address)
+                } else {
+                    !is_new && !self.was_cut_off
+                };
             let owner = match &self.hook {
                 // Otherwise it would answer itself.
-                Some(hook) => (!is_stronger && !hook.may_be_routed()).then_some(Question::Ping),
-                None if is_stronger && !is_new && !self.was_cut_off => None,
+                Some(hook) if hook.may_be_routed() => None,
+                _ if is_free && better.is_none() => None,
+                Some(_) => Some(Question::Ping),
                 None => Some(round.link(interface).await?),
             };
             // The kernel of a node without netd still serves its tasks.
@@ -394,6 +394,7 @@ impl Address {
                     witnesses: Some(round.gossip.clone()),
                     needed,
                     owner,
+                    only_if_up: better.filter(|_| is_free),
                 },
                 round,
             );
@@ -460,6 +461,10 @@ impl Address {
             return known.clone();
         }
         let choice = match &spec.interface {
+            // Neighbours would hear of no takeover.
+            Some(name) if name == "lo" && round.host.is_on_link(self.address) => {
+                Choice::Subnet(self.address)
+            }
             Some(name) => Choice::Named(name),
             None if spec.is_on_all => Choice::Named("lo"),
             None => Choice::Subnet(self.address),
@@ -505,11 +510,12 @@ impl Address {
         let (now, is_new) = (Instant::now(), !self.claim.is_holder());
         let alive = || peers.iter().filter(|it| it.is_alive);
 
-        let (lease, renewal) = if has_heir(peers) && !spec.is_on_all {
-            (SHORT_LEASE, RETRY)
-        } else {
-            (LONG_LEASE, REMINDER)
-        };
+        let (lease, renewal) =
+            if round.nodes.has_equal_heir(&spec.ports.order, peers) && !spec.is_on_all {
+                (SHORT_LEASE, RETRY)
+            } else {
+                (LONG_LEASE, REMINDER)
+            };
         if is_new
             || lease != self.lease
             || now >= self.due

@@ -12,7 +12,7 @@ use swim::{Presence, Snapshot};
 use topology::{TaskId, Topology};
 
 /// Time for which a holder may lack the first port that a better node has.
-const RELIEF: Duration = Duration::from_secs(2);
+const RELIEF: Duration = Duration::from_secs(1);
 /// Time for which it may lack later ones. It outlasts the restart of a task, since a move resets connections to the others.
 const LATE_RELIEF: Duration = Duration::from_secs(30);
 
@@ -78,6 +78,11 @@ impl<'a> Nodes<'a> {
             })
         });
         peers.collect()
+    }
+
+    /// Whether another node can take an address without the loss of its first port.
+    pub(super) fn has_equal_heir(&self, ports: &[HostPort], peers: &[Peer<'_>]) -> bool {
+        has_heir_for(self.offer.and_then(|it| it.first(ports)), peers)
     }
 
     pub(super) fn has_lost(&self) -> bool {
@@ -160,15 +165,37 @@ pub(super) fn offer(topology: &Topology, node: &NodeName, followed: &BTreeSet<Ho
 
 /// Whether another live node has the address or can take it.
 pub(super) fn has_heir(peers: &[Peer<'_>]) -> bool {
-    peers
+    has_heir_for(None, peers)
+}
+
+/// Whether such a node also has this port.
+pub(super) fn has_heir_for(port: Option<HostPort>, peers: &[Peer<'_>]) -> bool {
+    let mut heirs = peers
         .iter()
-        .any(|it| it.is_alive && (it.claim.is_holder() || it.claim.stance == Stance::Standby))
+        .filter(|it| it.is_alive && (it.claim.is_holder() || it.claim.stance == Stance::Standby));
+    heirs.any(|it| {
+        port.zip(it.offer)
+            .is_none_or(|(port, it)| it.host_ports.contains(&port))
+    })
+}
+
+/// A lost holder that has had a first port which this offer lacks.
+pub(super) fn better_lost_holder(
+    ports: &[HostPort],
+    own: Option<&Offer>,
+    peers: &[Peer<'_>],
+) -> Option<NodeName> {
+    let mut lost = peers
+        .iter()
+        .filter(|it| !it.is_alive && it.claim.is_holder());
+    lost.find_map(|it| {
+        (!own?.host_ports.contains(&it.offer?.first(ports)?)).then(|| it.name.clone())
+    })
 }
 
 /// The time for which a holder may lack ports of a better node.
 pub(super) fn relief_delay(ports: &[HostPort], holder: &Offer, better: &Offer) -> Duration {
-    let first = ports.iter().find(|it| better.host_ports.contains(it));
-    if first.is_some_and(|it| holder.host_ports.contains(it)) {
+    if holder.first(ports) == better.first(ports) {
         LATE_RELIEF
     } else {
         RELIEF

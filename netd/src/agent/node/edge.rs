@@ -13,7 +13,7 @@ use crate::agent::saved::now_ms;
 
 impl NodeAgent {
     /// Starts the task that holds floating addresses. It ends with the agent.
-    pub(in crate::agent) fn hold_addresses(&self) {
+    pub(in crate::agent) fn hold_addresses(&self, departures: node::worker::Departures) {
         let settings = (
             self.config.instance.clone(),
             self.config.address_hook.clone(),
@@ -23,6 +23,7 @@ impl NodeAgent {
             self.floating.subscribe(),
             self.cluster(),
             self.views(),
+            departures,
         ));
     }
 
