@@ -109,6 +109,7 @@ impl Migration {
             if group.stops_first {
                 self.remove_services(survey, group).await?;
                 self.park(survey, group).await?;
+                self.remove_guards(group).await?;
                 self.give_volumes(survey, group).await?;
                 let (now, mut remarks) = (self.survey().await?, Remarks::default());
                 for it in group
@@ -203,14 +204,11 @@ impl Migration {
             self.set_ports(survey, group, Some(Handover::Active))
                 .await?;
         }
-        for service in self
-            .services(swarm, group)
-            .await?
-            .iter()
-            .filter(|it| !spec::is_job(&it.spec))
-        {
+        for service in self.services(swarm, group).await? {
             let member = &group.services[service.name()];
-            if spec::is_parked(&service.spec) || !member.volumes.is_empty() {
+            if spec::is_parked(&service.spec)
+                || !member.volumes.is_empty() && !spec::is_job(&service.spec)
+            {
                 self.update(swarm, &service.id, |it| spec::resume(it, survey, member))
                     .await?;
             }

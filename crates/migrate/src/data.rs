@@ -15,9 +15,9 @@ const SLOT: &str = "{{.Task.Slot}}";
 const OF_SYSTEM: [&str; 7] = [
     "/dev",
     "/proc",
-    "/run",
+    "/run/docker.sock",
     "/sys",
-    "/var/run",
+    "/var/run/docker.sock",
     "/etc/localtime",
     "/etc/timezone",
 ];

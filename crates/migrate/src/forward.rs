@@ -167,6 +167,7 @@ impl Migration {
     ) -> Result<()> {
         if group.stops_first {
             self.restart(journal, survey, group).await?;
+            self.add_guards(survey, group).await?;
         } else {
             self.await_tasks(Side::Netd, group).await?;
             (self.report)(format!("{}: switching the ports", group.name()));

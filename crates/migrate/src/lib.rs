@@ -19,6 +19,7 @@ mod engine;
 mod error;
 mod finish;
 mod forward;
+mod guards;
 mod journal;
 #[cfg(target_os = "linux")]
 mod node;

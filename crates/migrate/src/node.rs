@@ -52,7 +52,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             )
         }
         Step::Pull(image) => json!(node.pull(&image).await?),
-        Step::Load { id, name } => json!(node.load(&id, name).await?),
+        Step::Load { id, name, replaces } => json!(node.load(&id, name, replaces).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
         Step::Give { name, former } => json!(node.give(&name, former).await?),
         Step::SaveSwarm => {
@@ -93,7 +93,7 @@ impl Daemons<'_> {
         Ok(Some("the pull has ended early".to_owned()))
     }
 
-    async fn load(&self, id: &str, name: String) -> Result<String> {
+    async fn load(&self, id: &str, name: String, replaces: bool) -> Result<String> {
         let image = match found(self.netd.image(id).await)? {
             Some(known) => known,
             None => {
@@ -111,7 +111,7 @@ impl Daemons<'_> {
             .to(&self.dockerd)
             .await?;
         if items(&original["RepoDigests"]).is_empty()
-            && found(self.netd.image(&name).await)?.is_none()
+            && (replaces || found(self.netd.image(&name).await)?.is_none())
         {
             self.netd.tag_image(&image.id, &ImageTag { name }).await?;
         }

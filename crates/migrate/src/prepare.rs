@@ -102,22 +102,17 @@ impl Migration {
             .await
     }
 
-    /// Once netd has services, a change could stop their tasks: no node is then drained, and labels are only added, until the first move.
+    /// Once netd has services, a change could stop their tasks: no node is then drained.
     async fn copy_node_specs(&self, survey: &Survey) -> Result<()> {
-        let has_moved = survey
-            .own
-            .iter()
-            .any(|own| survey.services.iter().any(|it| it.name() == own.name()));
         for (theirs, machine) in survey.members() {
             let own: Object = Call::get(format!("/nodes/{}", machine.node.id))
                 .to(&self.netd)
                 .await?;
             let mut spec = own.spec.clone();
+            spec["Labels"] = json!(survey.copied_labels(theirs, machine));
             for (label, value) in theirs.spec["Labels"].as_object().into_iter().flatten() {
-                let known = &own.spec["Labels"][label];
-                if known.is_null() && !has_moved || survey.own.is_empty() {
-                    spec["Labels"][label] = value.clone();
-                } else if known != value {
+                let known = &spec["Labels"][label];
+                if known != value {
                     (self.report)(format!(
                         "node {} keeps {label}={known} in netd, and has {value} in the swarm",
                         machine.node.name
@@ -188,9 +183,17 @@ impl Migration {
                 .await,
         )?;
         if let Some(own) = own.filter(|it| it["Name"] == name) {
-            let is_same = ["Driver", "Internal"]
-                .iter()
-                .all(|it| own[it] == network[it])
+            let subnets = |it: &Value| {
+                Vec::from_iter(
+                    items(&it["IPAM"]["Config"])
+                        .iter()
+                        .map(|it| it["Subnet"].clone()),
+                )
+            };
+            let is_same = subnets(network).iter().all(|it| subnets(&own).contains(it))
+                && ["Driver", "Internal", "Attachable"]
+                    .iter()
+                    .all(|it| own[it] == network[it])
                 && RESTRICTIONS
                     .iter()
                     .all(|it| network["Options"][it].is_null() || !own["Options"][it].is_null());
@@ -306,6 +309,9 @@ impl Migration {
                 Step::Load {
                     id: id.clone(),
                     name: tag.to_owned(),
+                    replaces: survey.own.iter().all(|it| {
+                        text(&spec::container(&it.spec)["Image"]).split('@').next() != Some(tag)
+                    }),
                 },
             )
         };

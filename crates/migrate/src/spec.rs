@@ -107,15 +107,17 @@ fn pins<'a>(
 }
 
 /// The constraints that a service gets in netd.
-pub(crate) fn added_constraints(survey: &Survey, member: &Member) -> Vec<String> {
-    pins(
+pub(crate) fn added_constraints(service: &Object, survey: &Survey, member: &Member) -> Vec<String> {
+    let mut all = pins(
         "node.hostname",
         &member.nodes,
         survey
             .machines
             .iter()
             .map(|it| (&it.node.name, &it.node.name)),
-    )
+    );
+    all.retain(|pin| constraints(&service.spec).all(|it| translate_constraint(it, survey) != *pin));
+    all
 }
 
 /// Undoes [`park`] in the swarm, which does not know where volumes are, and has no unnamed ones that last.
@@ -187,11 +189,7 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
     task["Networks"] = networks.into();
     let mut all =
         Vec::from_iter(constraints(&service.spec).map(|it| translate_constraint(it, survey)));
-    all.extend(Vec::from_iter(
-        added_constraints(survey, member)
-            .into_iter()
-            .filter(|it| !all.contains(it)),
-    ));
+    all.extend(added_constraints(service, survey, member));
     task["Placement"]["Constraints"] = all.into();
     let container = &mut task["ContainerSpec"];
     container["Mounts"] = mounts(&service.spec).cloned().collect();
@@ -223,6 +221,12 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
     }
     set_replicas(&mut spec, member.replicas);
     set_label(&mut spec, PINS, None);
+    let added = added_constraints(service, survey, member).join(",");
+    set_label(
+        &mut spec,
+        model::spec::ServiceSpec::ADDED_CONSTRAINTS,
+        Some(&*added).filter(|it| !it.is_empty()),
+    );
     if is_job(&spec) && spec["Labels"]["netd.schedule"].is_null() {
         set_label(&mut spec, "netd.schedule", Some("manual"));
     }

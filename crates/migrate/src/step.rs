@@ -33,8 +33,12 @@ pub(crate) enum Step {
     Secrets,
     /// Has netd pull an image that it lacks; returns the error, if any.
     Pull(api::ImagePull),
-    /// Copies the image with this ID from dockerd; returns its digest in netd.
-    Load { id: String, name: String },
+    /// Copies the image with this ID from dockerd; returns its digest in netd. It takes the name from another image only if it `replaces` that.
+    Load {
+        id: String,
+        name: String,
+        replaces: bool,
+    },
     /// Moves the files of dockerd's volume `from` to netd's volume `to`.
     Take { from: String, to: String },
     /// Gives dockerd the volume `name`: that of netd, or else its own volume `former`. Returns the place of files that were in the way.

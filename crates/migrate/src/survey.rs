@@ -84,6 +84,26 @@ impl Survey {
         })
     }
 
+    /// The labels that a node gets in netd. Once that has services, a change could stop their tasks: labels are then only added,
+    /// until the first move.
+    pub(crate) fn copied_labels(
+        &self,
+        theirs: &Object,
+        machine: &Machine,
+    ) -> BTreeMap<String, String> {
+        let has_moved = self
+            .own
+            .iter()
+            .any(|own| self.services.iter().any(|it| it.name() == own.name()));
+        let mut labels = machine.node.spec.labels.clone();
+        for (label, value) in theirs.spec["Labels"].as_object().into_iter().flatten() {
+            if !labels.contains_key(label) && !has_moved || self.own.is_empty() {
+                labels.insert(label.clone(), text(value).to_owned());
+            }
+        }
+        labels
+    }
+
     pub(crate) fn has_files(&self, node: &str, volume: &str) -> bool {
         self.machine(node)
             .is_ok_and(|it| it.volume(volume).is_some_and(|it| it.has_files))

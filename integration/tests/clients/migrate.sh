@@ -75,6 +75,7 @@ prints 'from an image' sort -u answers
 migrate move db >&2
 prints '1 1' sorted inside db cat /data/file /data/unnamed/file
 inside db sh -c 'echo 2 | tee /data/file /data/unnamed/file' >/dev/null
+refuses 'has-moved-to-netd' swarm run --rm --network none -v named:/data web:1 true
 swarm service update -d --replicas 1 --constraint-rm node.id==moved-to-netd db >/dev/null
 prints '*started db in the swarm again*' migrate status
 migrate move db >&2
@@ -90,7 +91,8 @@ prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
 # A move that fails is undone. netd's labels count once it has services.
 create idle --replicas 0 web:1
 netctl node update --label-add disk=slow n2 >/dev/null
-refuses 'undoing the move*the swarm runs these services again' migrate move db
+refuses 'placed by the label disk' migrate move db
+refuses 'undoing the move*the swarm runs these services again' migrate move db --ignore labels
 prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
 daemon kill n2
 refuses 'node n2' migrate move db

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use crate::data::names;
 use crate::engine::Call;
-use crate::error::{Result, refuse};
-use crate::journal::Group;
+use crate::error::{Result, found, refuse};
+use crate::journal::{Group, Member};
 use crate::objects::{Object, text};
 use crate::plan::Remarks;
 use crate::session::Migration;
@@ -34,6 +34,10 @@ impl Migration {
                 remarks.blockers.insert(format!(
                     "{name} has been removed from the swarm, and cannot return"
                 ));
+            } else if survey.service(&member.id).is_some_and(|it| {
+                spec::is_parked(&it.spec) && spec::origin(&it.spec) != member.origin
+            }) {
+                remarks.object(&self.options, name, format!("{name} has changed in the swarm, and would run with that spec: undo the change"));
             } else if own.map(|it| spec::fingerprint(&it.spec)) != member.fingerprint {
                 remarks.object(&self.options, name, format!("{name} has changed in netd, and the swarm would run its earlier spec and placement: undo the change"));
             }
@@ -58,6 +62,21 @@ impl Migration {
                 .iter()
                 .any(|it| it["Id"] == *id && it["Driver"] == "overlay")
         });
+        for network in listed.iter().filter(|it| used.contains(text(&it["Id"]))) {
+            let name = text(&network["Name"]);
+            let theirs = survey.networks.values().find(|it| it["Name"] == name);
+            for option in [model::spec::policy::FROM, "encrypted"] {
+                if !network["Options"][option].is_null()
+                    && theirs.is_some_and(|it| it["Options"][option].is_null())
+                {
+                    remarks.object(
+                        &self.options,
+                        name,
+                        format!("network {name} has the restriction {option} only in netd"),
+                    );
+                }
+            }
+        }
         for other in survey.own.iter().filter(|it| {
             all.iter()
                 .all(|group| !group.services.contains_key(it.name()))
@@ -83,6 +102,45 @@ impl Migration {
         }
         self.check_places(survey, group, &mut remarks).await?;
         refuse(remarks.blockers.into_iter().collect())
+    }
+
+    /// No other node can run a service with data, and dockerd copies no images.
+    async fn check_image(
+        &self,
+        survey: &Survey,
+        member: &Member,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        let Some(service) = survey
+            .service(&member.id)
+            .filter(|_| member.image.is_some())
+        else {
+            return Ok(());
+        };
+        let image = text(&spec::container(&service.spec)["Image"]);
+        for (_, machine) in survey.members() {
+            let node = &machine.node.name;
+            if (member.nodes.contains(node) || member.volumes.iter().any(|it| it.node == *node))
+                && found(
+                    self.dockerd::<Value>(
+                        &machine.node,
+                        Call::get(format!("/images/{image}/json")),
+                    )
+                    .await,
+                )?
+                .is_none()
+            {
+                remarks.object(
+                    &self.options,
+                    "images",
+                    format!(
+                        "dockerd on {node} lacks {image} for {}: pull or load it there",
+                        service.name()
+                    ),
+                );
+            }
+        }
+        Ok(())
     }
 
     /// The swarm has to run each service with the files that it has now.
@@ -119,14 +177,16 @@ impl Migration {
                     remarks.object(&self.options, node, format!("{name} has data on {node} now, which its constraints in the swarm may exclude: move it back"));
                 }
             }
+            self.check_image(survey, member, remarks).await?;
             let owned = all.iter().filter(|it| {
                 it.ownership
                     .as_ref()
                     .is_some_and(|it| it.services.contains(name))
             });
-            for volume in
-                owned.filter(|volume| member.volumes.iter().all(|it| it.name != volume.name))
-            {
+            for volume in owned.filter(|volume| {
+                !volume.name.contains(".old-")
+                    && member.volumes.iter().all(|it| it.name != volume.name)
+            }) {
                 remarks.object(
                     &self.options,
                     &volume.name,

@@ -51,6 +51,7 @@ pub(super) fn examine(
     };
     check.tasks();
     check.placement();
+    check.nodes();
     check.volumes(taken);
     check.neighbours();
     check.remarks
@@ -87,6 +88,12 @@ impl Check<'_> {
             self.block("the job runs: wait for its end");
         } else if spec::is_job(&service.spec) {
             self.note("the job does not run again by itself: it gets the label netd.schedule=manual, for `netctl service run`");
+        } else if self.has_finished_global_task() {
+            self.remarks.object(
+                self.options,
+                service.name(),
+                "netd would run its finished tasks again: remove it".to_owned(),
+            );
         } else if let Some(wanted) = self.member.replicas.filter(|it| *it > running) {
             let reason = format!(
                 "{running} of its {wanted} tasks are healthy, and netd would start all, finished ones too: wait, or scale it to {running}"
@@ -111,6 +118,23 @@ impl Check<'_> {
         }
     }
 
+    fn has_finished_global_task(&self) -> bool {
+        let (id, spec) = (&self.service.id, &self.service.spec);
+        let mut past = self
+            .survey
+            .containers()
+            .filter(|(_, it)| it.service() == Some(id));
+        spec::is_global(spec)
+            && ["none", "on-failure"]
+                .contains(&text(&spec["TaskTemplate"]["RestartPolicy"]["Condition"]))
+            && (self.member.running == 0
+                || past.any(|(machine, _)| {
+                    self.survey
+                        .tasks(id)
+                        .all(|it| it.0.node.id != machine.node.id)
+                }))
+    }
+
     fn placement(&mut self) {
         let (survey, spec) = (self.survey, &self.service.spec);
         let has = |key: &str| {
@@ -133,9 +157,53 @@ impl Check<'_> {
                 }
             }
         }
-        let added = list(spec::added_constraints(survey, &self.member));
+        let added = list(spec::added_constraints(self.service, survey, &self.member));
         if !added.is_empty() {
-            self.note(format!("it stays with its files and host ports by the constraint {added}: add that to its Compose file"));
+            self.note(format!("it stays with its files and host ports by the constraint {added}, which deploys keep"));
+        }
+    }
+
+    /// netd has to allow the same nodes.
+    fn nodes(&mut self) {
+        let (survey, service) = (self.survey, self.service);
+        let keys = spec::constraints(&service.spec).filter_map(|it| {
+            it.split(['=', '!'])
+                .next()?
+                .trim()
+                .strip_prefix("node.labels.")
+        });
+        let keys = Vec::from_iter(keys);
+        for (theirs, machine) in survey.members() {
+            let (name, labels) = (&machine.node.name, survey.copied_labels(theirs, machine));
+            for key in keys
+                .iter()
+                .filter(|it| json!(labels.get(**it)) != theirs.spec["Labels"][it])
+            {
+                self.remarks.object(self.options, "labels", format!("it is placed by the label {key}, which differs on {name} in netd: see `netctl node update`"));
+            }
+            let is_bound = spec::is_global(&service.spec)
+                || spec::constraints(&service.spec).next().is_some()
+                || !self.member.nodes.is_empty()
+                || !self.member.volumes.is_empty();
+            if is_bound
+                && json!(machine.node.spec.availability) != "active"
+                && (!survey.own.is_empty() || theirs.spec["Availability"] == "pause")
+                && survey.tasks(&service.id).any(|it| it.0.node.name == *name)
+            {
+                self.remarks.object(
+                    self.options,
+                    name,
+                    format!("it runs on {name}, which takes no tasks of netd: make it active"),
+                );
+            }
+        }
+        if self.member.nodes.is_empty()
+            && !spec::is_global(&service.spec)
+            && spec::constraints(&service.spec).next().is_none()
+            && survey.machines.len() > 1
+            && binds(&service.spec).any(|it| it["ReadOnly"] != true)
+        {
+            self.remarks.object(self.options, service.name(), "without a task it is not clear which node has the files of its binds: give it a constraint".to_owned());
         }
     }
 

@@ -48,6 +48,7 @@ pub fn inherit(state: &State, stack: &str, specs: &mut [ServiceSpec]) {
 pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
     if let Some(now) = state.named::<Service>(spec.name.as_str()) {
         pin_ports(spec, now);
+        keep_added_constraints(spec, &now.spec);
     }
     let stated = spec.endpoint.ports.clone();
     if let Some(history) = stack_of(&spec.labels).and_then(|it| state.named::<StackHistory>(it)) {
@@ -297,6 +298,27 @@ fn publishes(spec: &ServiceSpec, port: &PublishSpec) -> bool {
 
 fn has_same_number(one: &PublishSpec, other: &PublishSpec) -> bool {
     one.published.is_some() && (one.published, one.protocol) == (other.published, other.protocol)
+}
+
+/// Keeps the constraints of a takeover through deploys, until a file names the node itself.
+fn keep_added_constraints(spec: &mut ServiceSpec, now: &ServiceSpec) {
+    let name = ServiceSpec::ADDED_CONSTRAINTS;
+    let Some(label) = now
+        .labels
+        .get(name)
+        .filter(|_| !spec.labels.contains_key(name) && !spec.is_pinned())
+    else {
+        return;
+    };
+    let all = &mut spec.task.placement.constraints;
+    let added = now.task.placement.constraints.iter().filter(|own| {
+        !all.contains(own)
+            && label
+                .split(',')
+                .any(|it| it.parse().ok().as_ref() == Some(*own))
+    });
+    all.extend(Vec::from_iter(added.cloned()));
+    spec.labels.insert(name.to_owned(), label.clone());
 }
 
 /// Keeps a service on the node of its directories when the files name those by their absolute paths, as `stack config` does.

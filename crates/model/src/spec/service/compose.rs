@@ -13,6 +13,8 @@ impl ServiceSpec {
     pub const COMPOSE: &str = "netd.compose";
     /// The label of a service whose last constraint ties it to the node with its directories.
     pub const DATA_DIRS: &str = "netd.data-dirs";
+    /// The label with the constraints that a takeover has added, separated by commas.
+    pub const ADDED_CONSTRAINTS: &str = "moved-from-swarm.constraints";
     /// The label with [`Self::dependencies`].
     pub const DEPENDS_ON: &str = "netd.depends-on";
 

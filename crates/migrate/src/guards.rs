@@ -1,0 +1,69 @@
+//! Volumes of dockerd that cannot be mounted. Without them, a deploy to the swarm would start a moved database with empty files.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::engine::Call;
+use crate::error::{Result, found};
+use crate::journal::Group;
+use crate::session::Migration;
+use crate::survey::Survey;
+
+/// It does not exist, and dockerd's error names it.
+const DEVICE: &str = "/proc/this-volume-has-moved-to-netd";
+
+fn names(group: &Group) -> BTreeSet<&String> {
+    group
+        .volumes()
+        .into_iter()
+        .filter(|it| it.had_files && it.unnamed_at.is_none())
+        .map(|it| &it.source)
+        .collect()
+}
+
+impl Migration {
+    /// On the nodes without a volume of that name.
+    pub(crate) async fn add_guards(&self, survey: &Survey, group: &Group) -> Result<()> {
+        for (_, machine) in survey.members() {
+            for name in names(group)
+                .into_iter()
+                .filter(|it| machine.volume(it).is_none())
+            {
+                let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": DEVICE}});
+                self.dockerd::<Value>(&machine.node, Call::post("/volumes/create", spec))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// With the containers that have failed on them.
+    pub(crate) async fn remove_guards(&self, group: &Group) -> Result<()> {
+        for machine in self.machines().await? {
+            let is_guard = |name: &&String| {
+                machine
+                    .volume(name)
+                    .and_then(|it| it.options.get("device"))
+                    .is_some_and(|it| it == DEVICE)
+            };
+            for name in names(group).into_iter().filter(is_guard) {
+                let users = machine
+                    .facts
+                    .containers
+                    .iter()
+                    .filter(|it| it.volumes().any(|it| it.name == *name));
+                for path in users
+                    .map(|it| format!("/containers/{}", it.id))
+                    .chain([format!("/volumes/{name}")])
+                {
+                    found(
+                        self.dockerd::<Value>(&machine.node, Call::delete(path))
+                            .await,
+                    )?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
