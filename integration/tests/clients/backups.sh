@@ -49,6 +49,8 @@ netctl service create --name job --schedule manual --image web:1 --mount src=dat
     --stop-signal KILL sh -c 'echo run >>/lab/runs; until test -e /lab/end; do sleep 0.1; done' >&2
 netctl service run --detach job >&2
 eventually test -e runs
+tar -cf one.tar runs
+refuses 'job job runs' netctl volume import data -i one.tar
 # waiting_restore LOG PROGRESS VOLUME...
 waiting_restore() {
     "$PROGRAMS/netctl" --socket n1.sock backup restore "${@:3}" &>"$1" &
@@ -100,7 +102,9 @@ eventually netctl backup now
 prints 2 count netctl backup ls -q data
 netctl backup status >&2
 
-create dumped --constraint node.hostname==n3 --mount src=dumped,dst=/data --label 'netd.backup.load=cat >/data/loaded' web:1
+refuses 'needs a health check' create dumped --label netd.backup.load=cat web:1
+create dumped --constraint node.hostname==n3 --mount src=dumped,dst=/data --label 'netd.backup.load=cat >/data/loaded' \
+    --health-cmd true --health-interval 1s web:1
 runs dumped 1
 for case in 'echo half; exit 3=status: 3' 'false | gzip=status: 1' 'true=written nothing' 'sleep 99; true=has not ended'; do
     update dumped --label-add "netd.backup.command=${case%=*}"
@@ -117,6 +121,8 @@ refuses 'without reading' netctl backup restore dumped
 update dumped --label-add netd.backup.load=cat
 netctl backup restore dumped >&2
 update dumped --label-add 'netd.backup.command=seq 100000'
+refuses 'is empty' netctl backup now dumped
+inside dumped sh -c 'echo row >/data/row'
 netctl backup now dumped >&2
 update dumped --label-add netd.backup.load=false --constraint-rm node.hostname==n3
 refuses 'is incomplete' netctl backup restore dumped

@@ -37,6 +37,12 @@ pub enum UpkeepRefusal {
     NoBackups,
     #[error("the label {0} is empty: give it a command, or remove it")]
     NoCommand(&'static str),
+    #[error(
+        "the label netd.backup.load needs a health check in the service, so that no dump is loaded into a task that is still starting"
+    )]
+    NoHealth,
+    #[error("job {0} is running, and another mode would end that run: wait, or scale it to 0")]
+    ModeDuringRun(ServiceName),
     #[error("the label netd.backup=false leaves volume {0} out of backups")]
     Excluded(String),
     #[error(
@@ -68,6 +74,15 @@ pub(super) fn check_labels(spec: &ServiceSpec) -> Result<(), UpkeepRefusal> {
             return Err(UpkeepRefusal::NoCommand(label));
         }
     }
+    let is_checked = spec
+        .task
+        .process
+        .health
+        .as_ref()
+        .is_some_and(|it| it.test.first().is_some_and(|it| it != "NONE"));
+    if has_label(spec, backups::LOAD) && !is_checked {
+        return Err(UpkeepRefusal::NoHealth);
+    }
     let all: [(_, &[_]); 2] = [
         (backups::LABEL, &["true", "false", "allow-empty", "owned"]),
         (rebalancer::LABEL, &["true", "false"]),
@@ -90,12 +105,14 @@ pub(super) fn check_labels(spec: &ServiceSpec) -> Result<(), UpkeepRefusal> {
     Ok(())
 }
 
+fn has_label(spec: &ServiceSpec, label: &str) -> bool {
+    spec.any_label(label).is_some()
+        || data_mounts(&spec.task).any(|it| it.labels.contains_key(label))
+}
+
 pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
     let name = &spec.name;
-    let has = |label| {
-        spec.any_label(label).is_some()
-            || data_mounts(&spec.task).any(|it| it.labels.contains_key(label))
-    };
+    let has = |label| has_label(spec, label);
     let mut all = Vec::new();
     for (label, other, effect) in [
         (

@@ -173,7 +173,13 @@ impl Import {
             .blocking(move |_| staging.sync())
             .await?;
         let all = std::slice::from_ref(&self.replacement);
-        Replacement::install(all, Replacement::hold_all(all).await?).await
+        let holds = Replacement::hold_all(all).await?;
+        if let Some(job) = self.replacement.containers.running_job(all).await? {
+            return Err(VolumeError::Archive(format!(
+                "job {job} runs with the volume: wait for its end"
+            )));
+        }
+        Replacement::install(all, holds).await
     }
 }
 
@@ -181,7 +187,7 @@ impl Import {
 #[derive(Debug)]
 pub(super) struct Replacement {
     containers: Containers,
-    name: String,
+    pub(super) name: String,
     /// The copy that this node has owned at the beginning.
     copy: Option<Id>,
     pub(super) staging: Staging,

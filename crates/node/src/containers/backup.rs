@@ -126,8 +126,18 @@ impl Containers {
             begin
         };
         totals.extend(of_files);
-        for (Source { wanted, .. }, totals) in sources.iter().zip(&totals) {
-            if totals.bytes > 0 || wanted.label.as_deref() == Some("allow-empty") {
+        for (
+            Source {
+                wanted, directory, ..
+            },
+            totals,
+        ) in sources.iter().zip(&totals)
+        {
+            // The dump of nothing may have a header.
+            let (is_dump, directory) = (wanted.dump.is_some(), directory.clone());
+            let has_data = totals.bytes > 0
+                && (!is_dump || spawn_blocking(move || runtime::size_bytes(&directory)).await? > 0);
+            if has_data || wanted.label.as_deref() == Some("allow-empty") {
                 continue;
             }
             // Managers forget a volume that is removed, and the repository does not.

@@ -50,7 +50,7 @@ impl Containers {
             all.push(self.fetch(name, snapshot, repository).await?);
         }
         loop {
-            if let Some(job) = self.running_job(volumes).await? {
+            if let Some(job) = self.running_job(&all).await? {
                 let text = format!("waiting for the end of job {job}");
                 if *activity.borrow() != text {
                     activity.send_replace(text);
@@ -59,7 +59,7 @@ impl Containers {
                 continue;
             }
             let holds = Replacement::hold_all(&all).await?;
-            if self.running_job(volumes).await?.is_none() {
+            if self.running_job(&all).await?.is_none() {
                 *lock(&restore.fetched) = Some((all, holds));
                 return Ok(restore);
             }
@@ -137,13 +137,13 @@ impl Containers {
     }
 
     /// A job would start over after a stop.
-    async fn running_job(
+    pub(super) async fn running_job(
         &self,
-        volumes: &[(String, BackupSnapshot)],
-    ) -> Result<Option<ServiceName>> {
+        volumes: &[Replacement],
+    ) -> Result<Option<ServiceName>, VolumeError> {
         let mut users = Vec::new();
-        for (name, _) in volumes {
-            users.extend(self.running_users(name).await?);
+        for it in volumes {
+            users.extend(self.running_users(&it.name).await?);
         }
         let assignment = self.0.assigned.get();
         let mut services = users.iter().filter_map(|(it, _)| {

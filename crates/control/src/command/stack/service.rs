@@ -267,6 +267,9 @@ impl<'a> Transition<'a> {
             {
                 return Err(crate::command::UpkeepRefusal::Unscheduling(spec.name).into());
             }
+            if now.runs.is_some() && !now.is_idle() {
+                return Err(crate::command::UpkeepRefusal::ModeDuringRun(spec.name).into());
+            }
             let name = &spec.name;
             self.warn(format!(
                 "service {name} gets another mode, so it is removed and created again"

@@ -195,6 +195,16 @@ async fn pick(
         let last = volume
             .and_then(|it| it.backup.last.as_ref())
             .filter(|_| request.at.is_none());
+        if let Some(it) = last.filter(|last| {
+            request.snapshot.is_none()
+                && !request.recover
+                && all.iter().all(|it| it.id != last.snapshot)
+        }) {
+            return Err(Refusal::Unusable(format!(
+                "the repository lacks {}, the last backup of {name}: see `netctl backup ls`, and choose another with --snapshot",
+                it.snapshot
+            )));
+        }
         let last = last.and_then(|last| {
             all.iter()
                 .find(|it| it.id == last.snapshot && it.cluster == session.cluster)
