@@ -113,8 +113,9 @@ fn inherit(port: &mut wire::Publish, current: &[wire::Publish], stated: &[wire::
         .filter(|it| key(it) == key(port) || has_number(it));
     if let Some(known) = alike.max_by_key(|it| {
         (
-            it.port == port.port,
+            it.port == port.port && it.target == port.target,
             !stated.contains(it),
+            it.target == port.target,
             !it.from.is_empty(),
         )
     }) {

@@ -72,13 +72,14 @@ pub(crate) async fn plan(
 ) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let mut wanted = wanted::revision(agent, &state, name, step).await?;
+    let (mut wanted, inherited) = wanted::revision(agent, &state, name, step).await?;
     let lookups = if step.hold.is_some() {
         Lookups::All
     } else {
         Lookups::Requested
     };
     let mut report = images::pin(agent, &state, (&mut wanted, step), lookups).await?;
+    report.warnings.extend(inherited);
     let mut draft = Draft::new(&state, manager.now(), fastrand::u128(..));
     if step.finish {
         // A client finishes when the old tasks are gone, which would keep their secrets and networks.
@@ -126,8 +127,9 @@ pub(crate) async fn apply(
 ) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let mut wanted = wanted::revision(agent, &state, name, step).await?;
-    let pinned = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
+    let (mut wanted, inherited) = wanted::revision(agent, &state, name, step).await?;
+    let mut pinned = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
+    pinned.warnings.extend(inherited);
     let existing = existing(agent, &state, name, &wanted, step).await?;
     let hold = step.hold.as_deref().map(hold::id).transpose()?;
     let deploying = change(&manager, name, |draft| {

@@ -4,21 +4,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::spec::policy::{self, Policy};
 use model::spec::{Process, PublishSpec, ServiceSpec, Source};
 
 use super::losses::{is_audited, restrictions};
 use super::{HOLDS_SINCE, StackRefusal, stack_members};
 use crate::draft::Draft;
-use crate::object::{RemovedRestrictions, Service, StackHistory, stack_of};
+use crate::object::{Network, RemovedRestrictions, Service, StackHistory, stack_of};
 use crate::state::State;
 use crate::volumes::claim::{mounts, written_paths};
 
 /// Longest time from the removal of a service to the creation of its successor.
 const DEPLOY: Duration = Duration::from_secs(300);
 
-/// Adds them to all services of a stack's files.
-pub fn inherit(state: &State, stack: &str, specs: &mut [ServiceSpec]) {
-    let mut released = Vec::new();
+/// Adds them to all services of a stack's files. Returns warnings.
+pub fn inherit(state: &State, stack: &str, specs: &mut [ServiceSpec]) -> Vec<String> {
+    let (mut released, mut warnings) = (Vec::new(), Vec::new());
     for now in stack_members::<Service>(state, stack) {
         let next = specs.iter().find(|it| it.name == now.spec.name);
         let ports = now
@@ -39,8 +40,9 @@ pub fn inherit(state: &State, stack: &str, specs: &mut [ServiceSpec]) {
             keep_tie(spec, &now.spec);
         }
         restrict_new_ports(state, spec, &released);
-        inherit_ports(state, spec);
+        warnings.extend(inherit_ports(state, spec));
     }
+    warnings
 }
 
 /// Restricts the ports that a service takes over from removed ones of its stack, as in a rename by `docker stack deploy --prune`.
@@ -52,9 +54,18 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
     }
     let stated = spec.endpoint.ports.clone();
     if let Some(history) = stack_of(&spec.labels).and_then(|it| state.named::<StackHistory>(it)) {
-        restrict_new_ports(state, spec, &history.removed_ports);
+        // The note of a port that is in use again is outdated.
+        let members = stack_members::<Service>(state, &history.name);
+        let unused = |all: &[PublishSpec]| {
+            Vec::from_iter(
+                all.iter()
+                    .filter(|port| !members.iter().any(|it| publishes(&it.spec, port)))
+                    .cloned(),
+            )
+        };
+        restrict_new_ports(state, spec, &unused(&history.removed_ports));
         if !spec.has_default_clients() {
-            restrict_new_ports(state, spec, &history.removed_labelled_ports);
+            restrict_new_ports(state, spec, &unused(&history.removed_labelled_ports));
         }
     }
     let changed = spec
@@ -91,7 +102,7 @@ pub(super) fn check_rename(
             old,
             old.restrictions
                 .iter()
-                .find(|it| !new.restrictions.contains(it))?,
+                .find(|old| !new.restrictions.iter().any(|it| is_as_strict(it, old)))?,
         ))
     });
     match lacking.collect::<Option<Vec<_>>>().as_deref() {
@@ -104,7 +115,46 @@ pub(super) fn check_rename(
     }
 }
 
+/// Compares two restrictions of an outline, each a name, or `NAME=RULE,RULE`.
+fn is_as_strict(new: &str, old: &str) -> bool {
+    let [(name, rules), (old_name, old_rules)] =
+        [new, old].map(|it| it.split_once('=').unwrap_or((it, "")));
+    name == old_name
+        && rules
+            .split(',')
+            .map(str::trim)
+            .all(|rule| rule == "none" || old_rules.split(',').any(|it| it.trim() == rule))
+}
+
 fn outline(draft: &Draft, spec: &ServiceSpec) -> RemovedRestrictions {
+    let with_rules = |name: String| match spec
+        .any_label(&name)
+        .filter(|_| name.starts_with("netd.allow."))
+    {
+        Some(rules) => format!("{name}={rules}"),
+        None => name,
+    };
+    let networks = spec
+        .task
+        .networks
+        .iter()
+        .filter_map(|it| draft.get::<Network>(it.network));
+    let of_networks = networks
+        .filter(|it| {
+            matches!(Policy::of_network(&it.spec), Ok(Some(_)))
+                && spec.any_label(policy::FROM).is_none()
+        })
+        .map(|it| {
+            format!(
+                "{}={}",
+                policy::FROM,
+                it.spec
+                    .driver_options
+                    .get(policy::FROM)
+                    .or(it.spec.labels.get(policy::FROM))
+                    .map_or("none", String::as_str)
+            )
+        });
     RemovedRestrictions {
         name: spec.name.to_string(),
         program: spec.task.process.program().unwrap_or_default(),
@@ -117,6 +167,8 @@ fn outline(draft: &Draft, spec: &ServiceSpec) -> RemovedRestrictions {
         time: draft.time(),
         restrictions: restrictions(spec)
             .into_iter()
+            .map(with_rules)
+            .chain(of_networks)
             .filter(|it| !(is_audited(spec) && it.starts_with("netd.allow.")))
             .collect(),
     }
@@ -244,9 +296,8 @@ fn restrict_new_ports(state: &State, spec: &mut ServiceSpec, known: &[PublishSpe
             if port.from.is_empty() && !spec.docker.is_empty() {
                 port.from = known.from.clone();
             }
-            // A label is in charge, unless it only adds clients.
-            if !label.is_empty() && (label == port.from || !crate::lost::covers(&label, &port.from))
-            {
+            // A label takes over only if it adds no client.
+            if !label.is_empty() && crate::lost::covers(&port.from, &label) {
                 port.from = own;
             }
         }
@@ -256,15 +307,17 @@ fn restrict_new_ports(state: &State, spec: &mut ServiceSpec, known: &[PublishSpe
 /// A port of one service stays the same one if it keeps its number or its target.
 fn keep_restrictions(spec: &mut ServiceSpec, now: &ServiceSpec) {
     let stated = spec.endpoint.ports.clone();
-    let is_given_up = |old| !stated.iter().any(|it| has_same_number(it, old));
+    let numbers = |it: &PublishSpec| (it.published, it.target, it.protocol);
+    let is_given_up = |old| stated.iter().all(|it| numbers(it) != numbers(old));
     for port in &mut spec.endpoint.ports {
         let alike = now.endpoint.ports.iter().filter(|it| {
             (it.target, it.protocol) == (port.target, port.protocol) || has_same_number(it, port)
         });
         if let Some(known) = alike.max_by_key(|it| {
             (
-                it.published == port.published,
+                numbers(it) == numbers(port),
                 is_given_up(*it),
+                it.target == port.target,
                 !it.from.is_empty(),
             )
         }) {

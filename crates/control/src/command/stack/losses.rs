@@ -175,19 +175,21 @@ pub(in crate::command) fn copy_restrictions(
             .extend(new.labels.get(name).map(|it| (name.to_owned(), it.clone())));
     }
     let key = |it: &PublishSpec| (it.published.ok_or(it.target), it.protocol);
-    for changed in new
-        .endpoint
-        .ports
-        .iter()
-        .filter(|it| !old.endpoint.ports.contains(it))
-    {
-        for port in spec
-            .endpoint
-            .ports
-            .iter_mut()
-            .filter(|it| key(it) == key(changed))
-        {
-            (port.from, port.rate) = (changed.from.clone(), changed.rate);
+    let find = |all: &ServiceSpec, port: &PublishSpec| {
+        let ports = || all.endpoint.ports.iter();
+        ports()
+            .find(|it| key(it) == key(port))
+            .or_else(|| ports().find(|it| (it.target, it.protocol) == (port.target, port.protocol)))
+            .cloned()
+    };
+    for port in &mut spec.endpoint.ports {
+        if let Some((old, new)) = find(old, port).zip(find(new, port)) {
+            if old.from != new.from {
+                port.from = new.from;
+            }
+            if old.rate != new.rate {
+                port.rate = new.rate;
+            }
         }
     }
 }

@@ -14,13 +14,13 @@ use crate::managed::data::{config_spec, secret_spec};
 use crate::managed::{service, spec};
 use crate::refusal::Refusal;
 
-/// The whole stack of a step. Its images are not looked up yet.
+/// The whole stack of a step, and warnings. Its images are not looked up yet.
 pub(super) async fn revision(
     agent: &ThisNode,
     state: &State,
     name: &str,
     step: &StackStep,
-) -> Result<Revision, Refusal> {
+) -> Result<(Revision, Vec<String>), Refusal> {
     check(name, step)?;
     let stack = &step.spec;
     let own = |labels: &mut Labels| drop(labels.insert(STACK_LABEL.to_owned(), name.to_owned()));
@@ -70,8 +70,8 @@ pub(super) async fn revision(
         }
         revision.services.push(spec);
     }
-    command::inherit(state, name, &mut revision.services);
-    Ok(revision)
+    let warnings = command::inherit(state, name, &mut revision.services);
+    Ok((revision, warnings))
 }
 
 /// Puts an object into the draft in place of the one with its name.

@@ -503,3 +503,22 @@ fn a_restriction_during_a_release_is_not_what_its_rollback_undoes() {
     assert_eq!(previous.task, good.spec.task);
     assert_eq!(previous.endpoint.ports[0].from.to_string(), "192.0.2.0/25");
 }
+
+#[test]
+fn a_list_stays_with_its_target_when_two_ports_swap_numbers() {
+    let mut world = restricted();
+    let other = model::spec::PublishSpec {
+        target: 81.try_into().unwrap(),
+        ..port(81)
+    };
+    change_web(&mut world, |it| it.endpoint.ports.push(other.clone()));
+    let mut next = [spec("web")];
+    next[0].endpoint.ports = vec![port(80), other];
+    let ports = &mut next[0].endpoint.ports;
+    (ports[0].published, ports[1].published) = (ports[1].published, ports[0].published);
+    inherit(&world.state, SHOP, &mut next);
+    assert_eq!(
+        Vec::from_iter(next[0].endpoint.ports.iter().map(|it| it.from.is_empty())),
+        [false, true]
+    );
+}
