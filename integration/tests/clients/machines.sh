@@ -1,4 +1,5 @@
-# `node add` and `cluster upgrade` with Debian's sshd, apt and dpkg. source "$(dirname "$0")/prelude.sh"
+# `node add` and `cluster upgrade` with Debian's sshd, apt and dpkg. 
+source "$(dirname "$0")/prelude.sh"
 source "$HERE/packages.sh"
 
 installs() {

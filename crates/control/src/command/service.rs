@@ -113,6 +113,8 @@ pub fn update_service(
                 .previous
                 .iter_mut()
                 .for_each(|it| copy_restrictions(it, &before.spec, &spec));
+            service.has_audit_gap &=
+                Policy::of_service(&spec).ok() == Policy::of_service(&before.spec).ok();
             service.spec = spec;
         });
         return Ok(());

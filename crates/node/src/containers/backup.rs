@@ -200,7 +200,10 @@ impl Containers {
             settings,
             ..
         } = self.0.volumes.find(&wanted.name)?;
-        wanted.label = wanted.label.or_else(|| settings.labels.get(LABEL).cloned());
+        wanted.label = wanted
+            .label
+            .filter(|it| it != "owned")
+            .or_else(|| settings.labels.get(LABEL).cloned());
         if wanted.label.as_deref() == Some("false") {
             return Ok(None);
         }

@@ -54,7 +54,7 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
                 claims
                     .lacks(&spec.ports)
                     .into_iter()
-                    .filter(move |_| !spec.ports.order.is_empty()),
+                    .filter(move |_| !spec.ports.order.is_empty() && !spec.ports.is_automatic),
             )
             .map(move |it| (address, it))
     });
@@ -141,6 +141,9 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
     let ports = spec.ports.as_deref().map(read_ports).transpose()?;
     let creating = manager.command(|draft| {
         command::create_address(draft, address, stored.clone())?;
+        if ports.is_none() && draft.format() < command::ADDRESS_PORTS_SINCE {
+            return Ok(stored.clone());
+        }
         command::set_address_ports(
             draft,
             address,

@@ -185,10 +185,10 @@ pub(super) fn better_lost_holder(
     own: Option<&Offer>,
     peers: &[Peer<'_>],
 ) -> Option<NodeName> {
-    let mut lost = peers
+    let lost = peers
         .iter()
         .filter(|it| !it.is_alive && it.claim.is_holder());
-    lost.find_map(|it| {
+    lost.max_by_key(|it| it.claim.term).and_then(|it| {
         (!own?.host_ports.contains(&it.offer?.first(ports)?)).then(|| it.name.clone())
     })
 }

@@ -13,14 +13,12 @@ use crate::draft::Draft;
 use crate::object::{Edge, FloatingAddress, Service};
 use crate::state::{Refusal, State};
 
-const SINCE: Format = Format::new(9);
+/// The first format with them.
+pub const ADDRESS_PORTS_SINCE: Format = Format::new(9);
 
 /// The ports of all services: HTTP and HTTPS first, then by the age of the service.
 #[must_use]
 pub fn automatic_ports(state: &State) -> FollowedPorts {
-    if state.format() < SINCE {
-        return FollowedPorts::default();
-    }
     let mut services = Vec::from_iter(state.all::<Service>());
     services.sort_by_key(|it| (!host_ports(&it.spec).any(is_web), it.meta.created));
     let mut order = Vec::new();
@@ -43,7 +41,7 @@ pub fn set_address_ports(
     address: IpAddr,
     ports: FollowedPorts,
 ) -> Result<FloatingAddress, CommandError> {
-    if ports != FollowedPorts::default() && draft.format() < SINCE {
+    if ports != FollowedPorts::default() && draft.format() < ADDRESS_PORTS_SINCE {
         return Err(Refusal::Format {
             what: "a port of a floating address".to_owned(),
         }

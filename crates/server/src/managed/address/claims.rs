@@ -156,7 +156,10 @@ impl Claims {
         {
             ports.order.sort_by_key(|port| {
                 !own.host_ports.contains(port)
-                    || self.offers.values().all(|it| it.host_ports.contains(port))
+                    || self
+                        .offers
+                        .values()
+                        .all(|it| it.host_ports.is_empty() || it.host_ports.contains(port))
             });
         }
     }
