@@ -207,7 +207,7 @@ pub enum BackupStep {
 pub struct VolumeToSave {
     /// Its name.
     pub name: String,
-    /// The value of `netd.backup` in its services, which overrides that of the volume.
+    /// The value of `netd.backup` in its services. Only `true` overrides a `false` of the volume.
     pub label: Option<String>,
     /// Whether its last backup was not empty.
     pub had_data: bool,
@@ -223,17 +223,19 @@ pub struct TaskCommand {
     pub task: String,
     /// The text for `sh -c`.
     pub command: String,
+    /// For a dump the command that is to load it, which the shell has to support too.
+    pub load: String,
 }
 
 impl TaskCommand {
     /// The program and its arguments. A failure inside a pipe has to count.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
-        let script = r#"if (set -o pipefail) 2>/dev/null; then set -o pipefail; else case $0 in *[!\|]\|[!\|]*)
+        let script = r#"if (set -o pipefail) 2>/dev/null; then set -o pipefail; else case "$0 $1" in *[!\|]\|[!\|]*)
             command -v bash >/dev/null && exec bash -o pipefail -c "$0"
-            echo 'this shell cannot report a failure inside a pipe: do without one' >&2; exit 2
-        esac; fi; eval "$0""#;
-        ["sh", "-c", script, &self.command]
+            echo 'this shell cannot report a failure inside a pipe: do without one, in the dump and the load' >&2; exit 2
+        esac; fi; shift; eval "$0""#;
+        ["sh", "-c", script, &self.command, &self.load]
             .map(str::to_owned)
             .into()
     }

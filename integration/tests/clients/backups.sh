@@ -32,6 +32,12 @@ prints '*ends the backups of volume data*' label --label-add netd.backup=false
 prints '*has ended its backups*' netctl doctor
 label --label-add netd.backup=owned >&2
 
+netctl volume create --label netd.backup=false private >/dev/null
+create private --label netd.backup=owned --mount src=private,dst=/data web:1
+runs private 1
+prints '*excluded*' netctl backup now private
+netctl service rm private >/dev/null
+
 first=$(date -u +%FT%T.%NZ)
 write two
 netctl backup now data >&2

@@ -1,4 +1,4 @@
-# `node add` and `cluster upgrade` with Debian's sshd, apt and dpkg. 
+# `node add` and `cluster upgrade` with Debian's sshd, apt and dpkg.
 source "$(dirname "$0")/prelude.sh"
 source "$HERE/packages.sh"
 

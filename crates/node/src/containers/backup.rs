@@ -200,11 +200,9 @@ impl Containers {
             settings,
             ..
         } = self.0.volumes.find(&wanted.name)?;
-        wanted.label = wanted
-            .label
-            .filter(|it| it != "owned")
-            .or_else(|| settings.labels.get(LABEL).cloned());
-        if wanted.label.as_deref() == Some("false") {
+        if settings.labels.get(LABEL).is_some_and(|it| it == "false")
+            && wanted.label.as_deref() != Some("true")
+        {
             return Ok(None);
         }
         if wanted

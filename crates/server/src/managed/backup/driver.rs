@@ -240,6 +240,9 @@ fn to_save(state: &State, volume: &Arc<Volume>) -> VolumeToSave {
             Some(TaskCommand {
                 task: task?.to_string(),
                 command: command.to_owned(),
+                load: backups::label(state, volume, backups::LOAD)
+                    .map(|it| it.0.to_owned())
+                    .unwrap_or_default(),
             })
         }),
     }

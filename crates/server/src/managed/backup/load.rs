@@ -21,7 +21,8 @@ use crate::refusal::Refusal;
 const START_TIMEOUT: Duration = Duration::from_mins(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const INCOMPLETE: &str = "is incomplete, so repeat the restore";
+/// The advice in each error about a load, those of nodes too.
+const REPEAT: &str = "repeat the restore";
 
 /// Starts the loads that are due, while this manager is the leader.
 pub(super) async fn lead(agent: &ThisNode, manager: &Manager) {
@@ -33,6 +34,7 @@ pub(super) async fn lead(agent: &ThisNode, manager: &Manager) {
                 TaskCommand {
                     task: task.to_string(),
                     command: command.to_owned(),
+                    load: String::new(),
                 },
             )
         });
@@ -89,7 +91,7 @@ async fn run(
         .ask(node, BackupStep::Load(name.clone(), command))
         .await;
     let error = result.err().map(|it| {
-        format!("volume {name} {INCOMPLETE}; any earlier files are kept as {name}.old-…: {it}")
+        format!("volume {name} is incomplete, so {REPEAT}; any earlier files are kept as {name}.old-…: {it}")
     });
     let end = |it: &mut BackupRecord, now| {
         // Otherwise another restore has begun.
@@ -100,7 +102,7 @@ async fn run(
                 LoadState::Done
             };
             // Only a backup ends the failure of another.
-            if error.is_some() || it.error.contains(INCOMPLETE) || it.error.is_empty() {
+            if error.is_some() || it.error.contains(REPEAT) || it.error.is_empty() {
                 it.answer(0, error.as_deref().map_or(Ok(()), Err), now);
             } else {
                 it.progress.clear();

@@ -292,7 +292,7 @@ fn check_loadable(state: &State, name: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::Unusable(format!(
-        "that backup of {name} is a dump, which a task has to load: its service needs a replica and the label {}; `netctl backup restore {name} --as NAME` fetches it as a file",
+        "that backup of {name} is a dump, which a task has to load: its service needs a replica and the label {}; `netctl backup restore {name} --as NAME` fetches it as a file, and `netctl volume recover {name} NODE --empty` gives a lost volume up",
         backups::LOAD
     )))
 }
