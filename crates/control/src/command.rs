@@ -4,6 +4,7 @@
 //! and returns Swarm's text. Addresses, tasks and other consequences are decisions of the leader. A `version` is that
 //! of the object which the user has seen.
 
+mod access;
 mod cluster;
 mod data;
 mod disruptions;
@@ -24,6 +25,7 @@ mod volume;
 
 use std::sync::Arc;
 
+pub use access::{changes_access, update_losses};
 pub(crate) use cluster::existing;
 pub use cluster::{create_cluster, replace_ca, rotate_secret, rotate_unlock_key, update_cluster};
 pub use data::{
@@ -52,10 +54,9 @@ pub use service::{
 };
 pub use stack::{
     DeployStep, HoldRequest, RollbackScope, StackMember, StackRefusal, StackRemarks, VERSION_LABEL,
-    changes_access, check_docker_deploy, check_hold, check_successor, deploy_stack, has_job_failed,
-    hold_stack, inherit, inherit_ports, is_changing_access, keep_completed, note_other_client,
-    release_stack, remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack,
-    stack_members, update_losses,
+    check_docker_deploy, check_hold, check_successor, deploy_stack, has_job_failed, hold_stack,
+    inherit, inherit_ports, is_changing_access, keep_completed, note_other_client, release_stack,
+    remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack, stack_members,
 };
 pub use standalone::report_containers;
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};

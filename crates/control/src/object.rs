@@ -30,7 +30,7 @@ pub use report::TunnelEnd;
 pub use service::{
     EndedRun, Endpoint, Published, Rebalance, Runs, Service, TaskMove, Update, UpdateState, Vip,
 };
-pub(crate) use stack::RemovedRestrictions;
+pub(crate) use stack::PrunedService;
 pub use stack::{Revision, STACK_LABEL, StackHistory, StackHold, UnnamedVolumes, stack_of};
 pub use standalone::{CONTAINERS_SINCE, NodeContainers, StandaloneContainer, StandalonePort};
 pub use task::{Attachment, Slot, Task, TaskEndings, TaskState, TaskStatus};

@@ -107,18 +107,44 @@ pub enum BadRule {
     None,
 }
 
-impl Rule<Clients> {
+/// The other side of a [`Rule`].
+pub trait Peer {
+    /// Whether it stands for all that `other` does.
+    fn covers(&self, other: &Self) -> bool;
+}
+
+impl Peer for Clients {
+    fn covers(&self, other: &Self) -> bool {
+        other.0.iter().all(|it| self.matches(it))
+    }
+}
+
+impl Peer for Destination {
+    fn covers(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Prefix(own), Self::Prefix(it)) => {
+                own.prefix() <= it.prefix() && own.contains(it.network())
+            }
+            (_, Self::Name(name)) => self.has_name(name),
+            (Self::Name(_), Self::Prefix(_)) => false,
+        }
+    }
+}
+
+impl<P: Peer> Rule<P> {
     /// Whether it allows all that `other` does.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
-        other.peer.0.iter().all(|it| self.peer.matches(it))
+        self.peer.covers(&other.peer)
             && self.ports.is_none_or(|own| {
                 other.ports.is_some_and(|it| {
                     it.protocol == own.protocol && own.first <= it.first && it.last <= own.last
                 })
             })
     }
+}
 
+impl Rule<Clients> {
     /// Reads a rule of `netd.allow.from`. In a stack, a name is that of one of its services, or with `_` also a
     /// full name. The meaning thus does not depend on the services that exist.
     pub(crate) fn clients(text: &str, stack: Option<&str>) -> Result<Self, BadRule> {

@@ -120,6 +120,13 @@ pub struct BadRate;
 impl Rate {
     /// The highest count.
     pub const MAX: u32 = 1_000_000;
+
+    /// Whether it admits more connections than `other`, at once or over time.
+    #[must_use]
+    pub fn exceeds(self, other: Self) -> bool {
+        let per_minute = |it: Self| u64::from(it.count) * if it.is_per_minute { 1 } else { 60 };
+        self.count > other.count || per_minute(self) > per_minute(other)
+    }
 }
 
 impl FromStr for Rate {

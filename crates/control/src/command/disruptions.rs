@@ -8,7 +8,7 @@ use model::spec::policy::Policy;
 use model::spec::{Mode, ServiceSpec};
 
 use crate::lost::{RESTRICTIONS_SINCE, restricts};
-use crate::object::{Network, Node, NodeState, Service, TaskState};
+use crate::object::{Node, NodeState, Service, TaskState};
 use crate::state::State;
 
 /// Warnings for an update. `state` has the service as it was, and `spec` the identifiers of that state.
@@ -18,8 +18,12 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let Some(old) = state.named::<Service>(name.as_str()) else {
         return warnings;
     };
-    warnings.extend(lost_list(state, &old.spec, spec));
     warnings.extend(crate::backups::exclusions(state, spec));
+    if super::service::only_restricts_release(old, spec) {
+        warnings.push(format!(
+            "service {name} is being updated: a rollback undoes that update, and keeps this change"
+        ));
+    }
     let running = Vec::from_iter(
         state
             .tasks_of(old.id)
@@ -74,28 +78,6 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         warnings.push(format!("the first network of service {name} changes: until all nodes are upgraded, that interrupts its published ports"));
     }
     warnings
-}
-
-/// A warning if a service exchanges a network that has a list of clients for an open one.
-fn lost_list(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
-    let only_of = |own: &ServiceSpec, other: &ServiceSpec, has_list| {
-        let only = own.task.networks.iter().filter(|own| {
-            other
-                .task
-                .networks
-                .iter()
-                .all(|it| it.network != own.network)
-        });
-        only.filter_map(|it| state.get::<Network>(it.network))
-            .find(|it| matches!(Policy::of_network(&it.spec), Ok(Some(_))) == has_list)
-    };
-    let (left, joined) = (only_of(old, new, true)?, only_of(new, old, false)?);
-    Policy::of_service(new).ok()?.from.is_none().then(|| {
-        format!(
-            "service {} loses the list of clients of network {}: {} has none",
-            new.name, left.spec.name, joined.spec.name
-        )
-    })
 }
 
 /// Warnings for those of the `nodes` with tasks of `what` that cannot apply a new policy.

@@ -14,8 +14,8 @@ use model::spec::policy::Policy;
 use model::spec::{DataFile, FailureAction, ServiceSpec};
 use model::{Id, Port, Protocol, PublishMode};
 
+use super::access::copy_restrictions;
 use super::network::ingress;
-use super::stack::copy_restrictions;
 use super::{CommandError, check_releases, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Network, Secret, Service, Stored, Update, UpdateState};
@@ -107,7 +107,7 @@ pub fn update_service(
         });
         return Ok(());
     }
-    if rollback == Rollback::None && only_restricts_release(draft, &before, &spec) {
+    if rollback == Rollback::None && only_restricts_release(&before, &spec) {
         draft.change(id, |service: &mut Service| {
             service
                 .previous
@@ -208,9 +208,9 @@ fn leaves_update_alone(before: &Service, spec: &ServiceSpec) -> bool {
             || unnamed::passes_on(spec) == unnamed::passes_on(&before.spec))
 }
 
-/// Whether a spec only restricts a service whose new tasks may still be rolled back automatically. The rollback then has to
-/// undo those, and keep the restriction.
-fn only_restricts_release(draft: &Draft, before: &Service, spec: &ServiceSpec) -> bool {
+/// Whether a spec changes only the restrictions of a service whose new tasks may still be rolled back automatically. The rollback then has to
+/// undo those, and keep that change.
+pub(super) fn only_restricts_release(before: &Service, spec: &ServiceSpec) -> bool {
     let mut restricted = ServiceSpec {
         docker: spec.docker.clone(),
         ..before.spec.clone()
@@ -227,8 +227,6 @@ fn only_restricts_release(draft: &Draft, before: &Service, spec: &ServiceSpec) -
             .is_some_and(|it| it.task != spec.task)
         && super::changes_access(&before.spec, spec)
         && restricted == *spec
-        && (crate::lost::restricts(draft, before, spec)
-            || super::update_losses(&before.spec, spec, true).is_empty())
 }
 
 /// Gives a service its spec before the last change.

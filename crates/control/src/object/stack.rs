@@ -53,9 +53,8 @@ pub struct StackHistory {
     /// Those whose list has come from the label. A later label replaces it.
     #[serde(default)]
     pub removed_labelled_ports: Vec<PublishSpec>,
-    /// Of services that have just been removed.
     #[serde(default)]
-    pub removed_restrictions: Vec<RemovedRestrictions>,
+    pub removed_services: Vec<PrunedService>,
     /// The start of a deploy that has applied all its services, and whose client has not seen the outcome.
     #[serde(default)]
     pub applied_since: Option<Time>,
@@ -67,23 +66,17 @@ pub struct StackHistory {
     pub is_previous_unfinished: bool,
 }
 
-/// The names of the restrictions of a removed service, and the marks by which it is known under another name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RemovedRestrictions {
-    pub(crate) name: String,
-    pub(crate) program: String,
-    /// Of its published ports.
-    pub(crate) targets: std::collections::BTreeSet<u16>,
+/// A restricted service that has just been removed, and may return under another name.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PrunedService {
+    pub(crate) spec: ServiceSpec,
     pub(crate) time: Time,
-    pub(crate) restrictions: Vec<String>,
 }
 
 impl StackHistory {
     /// Whether it remembers any of removed services.
     pub(crate) const fn has_restrictions(&self) -> bool {
-        self.removed_ports.len()
-            + self.removed_labelled_ports.len()
-            + self.removed_restrictions.len()
+        self.removed_ports.len() + self.removed_labelled_ports.len() + self.removed_services.len()
             > 0
     }
 
@@ -102,7 +95,7 @@ impl StackHistory {
             removed_ties: BTreeMap::new(),
             removed_ports: Vec::new(),
             removed_labelled_ports: Vec::new(),
-            removed_restrictions: Vec::new(),
+            removed_services: Vec::new(),
             applied_since: None,
             was_forced: false,
             is_previous_unfinished: false,
@@ -116,7 +109,7 @@ impl StackHistory {
             removed_ties: self.removed_ties.clone(),
             removed_ports: self.removed_ports.clone(),
             removed_labelled_ports: self.removed_labelled_ports.clone(),
-            removed_restrictions: self.removed_restrictions.clone(),
+            removed_services: self.removed_services.clone(),
             ..Self::new(self.id, &self.name)
         }
     }

@@ -158,6 +158,7 @@ impl<'a> ServiceUpdate<'a> {
             .filter(|_| state == RollbackStarted)
         {
             message.extend(crate::command::update_losses(
+                self.draft,
                 &self.service.spec,
                 previous,
                 true,

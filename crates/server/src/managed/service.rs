@@ -256,9 +256,12 @@ pub(crate) async fn update(
     }
     // It may be a `docker stack deploy`, which replaces all labels.
     let replaces_all = change.spec.docker.is_some() && control::stack_of(&wanted.labels).is_some();
-    accepted
-        .warnings
-        .extend(command::update_losses(&found.spec, &wanted, replaces_all));
+    accepted.warnings.extend(command::update_losses(
+        &state,
+        &found.spec,
+        &wanted,
+        replaces_all,
+    ));
     accepted.warnings.extend(existing.into_warnings());
     accepted.warnings.extend(inherited);
     Ok(accepted)
@@ -362,7 +365,7 @@ pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Accepted, 
     if let Some(previous) = &found.previous {
         accepted
             .warnings
-            .extend(command::update_losses(&found.spec, previous, true));
+            .extend(command::update_losses(&state, &found.spec, previous, true));
         accepted
             .warnings
             .extend(command::disruption_warnings(&state, previous));

@@ -1,16 +1,16 @@
 //! The settings that files cannot state, and that pass from one release to the next: the restrictions of a port, which
 //! follow it to another service, and the node of a directory.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::spec::policy::{self, Policy};
 use model::spec::{Process, PublishSpec, ServiceSpec, Source};
 
-use super::losses::{is_audited, restrictions};
 use super::{HOLDS_SINCE, StackRefusal, stack_members};
+use crate::command::access::{Access, has_same_number, has_same_target};
 use crate::draft::Draft;
-use crate::object::{Network, RemovedRestrictions, Service, StackHistory, stack_of};
+use crate::object::{PrunedService, Service, StackHistory, stack_of};
 use crate::state::State;
 use crate::volumes::claim::{mounts, written_paths};
 
@@ -84,93 +84,31 @@ pub(super) fn check_rename(
     (stack, spec): (&str, &ServiceSpec),
     window: Duration,
 ) -> Result<(), StackRefusal> {
-    let (new, history) = (outline(draft, spec), draft.named::<StackHistory>(stack));
-    let mut twins = Vec::from_iter(
-        history
-            .iter()
-            .flat_map(|it| &it.removed_restrictions)
-            .filter(|it| {
-                new.time.since(it.time) <= window
-                    && Process::is_same_program(&it.program, &new.program)
-            }),
-    );
-    if twins.iter().any(|it| it.targets == new.targets) {
-        twins.retain(|it| it.targets == new.targets);
+    let (history, new) = (draft.named::<StackHistory>(stack), Access::of(draft, spec));
+    let program = |it: &ServiceSpec| it.task.process.program().unwrap_or_default();
+    let targets =
+        |it: &ServiceSpec| BTreeSet::from_iter(it.endpoint.ports.iter().map(|it| it.target));
+    let removed = history.iter().flat_map(|it| &it.removed_services);
+    let mut twins = Vec::from_iter(removed.filter(|it| {
+        draft.time().since(it.time) <= window
+            && Process::is_same_program(&program(&it.spec), &program(spec))
+    }));
+    if twins.iter().any(|it| targets(&it.spec) == targets(spec)) {
+        twins.retain(|it| targets(&it.spec) == targets(spec));
     }
     let lacking = twins.iter().map(|old| {
         Some((
             old,
-            old.restrictions
-                .iter()
-                .find(|old| !new.restrictions.iter().any(|it| is_as_strict(it, old)))?,
+            Access::of(draft, &old.spec).losses(&new).first()?.label,
         ))
     });
     match lacking.collect::<Option<Vec<_>>>().as_deref() {
         Some([(old, restriction), ..]) => Err(StackRefusal::Unrestricted {
-            old: old.name.clone(),
-            new: new.name,
-            restriction: (*restriction).clone(),
+            old: old.spec.name.to_string(),
+            new: spec.name.to_string(),
+            restriction,
         }),
         Some([]) | None => Ok(()),
-    }
-}
-
-/// Compares two restrictions of an outline, each a name, or `NAME=RULE,RULE`.
-fn is_as_strict(new: &str, old: &str) -> bool {
-    let [(name, rules), (old_name, old_rules)] =
-        [new, old].map(|it| it.split_once('=').unwrap_or((it, "")));
-    name == old_name
-        && rules
-            .split(',')
-            .map(str::trim)
-            .all(|rule| rule == "none" || old_rules.split(',').any(|it| it.trim() == rule))
-}
-
-fn outline(draft: &Draft, spec: &ServiceSpec) -> RemovedRestrictions {
-    let with_rules = |name: String| match spec
-        .any_label(&name)
-        .filter(|_| name.starts_with("netd.allow."))
-    {
-        Some(rules) => format!("{name}={rules}"),
-        None => name,
-    };
-    let networks = spec
-        .task
-        .networks
-        .iter()
-        .filter_map(|it| draft.get::<Network>(it.network));
-    let of_networks = networks
-        .filter(|it| {
-            matches!(Policy::of_network(&it.spec), Ok(Some(_)))
-                && spec.any_label(policy::FROM).is_none()
-        })
-        .map(|it| {
-            format!(
-                "{}={}",
-                policy::FROM,
-                it.spec
-                    .driver_options
-                    .get(policy::FROM)
-                    .or(it.spec.labels.get(policy::FROM))
-                    .map_or("none", String::as_str)
-            )
-        });
-    RemovedRestrictions {
-        name: spec.name.to_string(),
-        program: spec.task.process.program().unwrap_or_default(),
-        targets: spec
-            .endpoint
-            .ports
-            .iter()
-            .map(|it| it.target.get())
-            .collect(),
-        time: draft.time(),
-        restrictions: restrictions(spec)
-            .into_iter()
-            .map(with_rules)
-            .chain(of_networks)
-            .filter(|it| !(is_audited(spec) && it.starts_with("netd.allow.")))
-            .collect(),
     }
 }
 
@@ -220,10 +158,11 @@ pub(in crate::command) fn note_ports(
     if next.is_some() && spec.endpoint.ports.is_empty() {
         return;
     }
-    let (spec, removed) = (&spec, outline(draft, &spec));
+    let (spec, time) = (&spec, draft.time());
+    let is_restricted = Access::of(draft, spec).is_restricted();
     let mut history = match draft.named::<StackHistory>(stack).cloned() {
         Some(known) => Arc::unwrap_or_clone(known),
-        None if removed.restrictions.is_empty() => return,
+        None if !is_restricted => return,
         None => StackHistory::new(draft.new_id(), stack),
     };
     let numbered = || {
@@ -249,11 +188,19 @@ pub(in crate::command) fn note_ports(
             ..it.clone()
         }));
     history
-        .removed_restrictions
-        .retain(|it| removed.time.since(it.time) <= DEPLOY);
-    history
-        .removed_restrictions
-        .extend(Some(removed).filter(|it| next.is_none() && !it.restrictions.is_empty()));
+        .removed_services
+        .retain(|it| time.since(it.time) <= DEPLOY);
+    if next.is_none() && is_restricted {
+        let mut spec = spec.clone();
+        // Passwords go with the service.
+        spec.task.process.environment.clear();
+        spec.task
+            .process
+            .container
+            .iter_mut()
+            .for_each(|it| it.login = None);
+        history.removed_services.push(PrunedService { spec, time });
+    }
     draft.put(history);
 }
 
@@ -268,7 +215,7 @@ pub(in crate::command) fn forget_ports(draft: &mut Draft, stack: &str) {
         draft.change(id, |it: &mut StackHistory| {
             it.removed_ports.clear();
             it.removed_labelled_ports.clear();
-            it.removed_restrictions.clear();
+            it.removed_services.clear();
         });
     }
 }
@@ -310,9 +257,11 @@ fn keep_restrictions(spec: &mut ServiceSpec, now: &ServiceSpec) {
     let numbers = |it: &PublishSpec| (it.published, it.target, it.protocol);
     let is_given_up = |old| stated.iter().all(|it| numbers(it) != numbers(old));
     for port in &mut spec.endpoint.ports {
-        let alike = now.endpoint.ports.iter().filter(|it| {
-            (it.target, it.protocol) == (port.target, port.protocol) || has_same_number(it, port)
-        });
+        let alike = now
+            .endpoint
+            .ports
+            .iter()
+            .filter(|it| has_same_target(it, port) || has_same_number(it, port));
         if let Some(known) = alike.max_by_key(|it| {
             (
                 numbers(it) == numbers(port),
@@ -347,10 +296,6 @@ fn publishes(spec: &ServiceSpec, port: &PublishSpec) -> bool {
         .ports
         .iter()
         .any(|it| has_same_number(it, port))
-}
-
-fn has_same_number(one: &PublishSpec, other: &PublishSpec) -> bool {
-    one.published.is_some() && (one.published, one.protocol) == (other.published, other.protocol)
 }
 
 /// Keeps the constraints of a takeover through deploys, until a file names the node itself.

@@ -6,6 +6,7 @@ use model::Id;
 use model::spec::{NetworkSpec, ServiceSpec, policy};
 
 use super::{DeployStep, Direction, StackRefusal, Transition, about, stack_members};
+use crate::command::access::added;
 use crate::command::{
     CommandError, create_network, encrypt_network, network_warnings, remove_network,
 };
@@ -71,21 +72,17 @@ impl Transition<'_> {
         if !fixed.is_empty() {
             self.warn(format!("network {name} exists, and these settings of it are not changed: {fixed}; give it another name, or remove the stack first"));
         }
-        let [old, new] = [&now.spec, &spec].map(|it| {
-            let rules = policy::Policy::of_network(it).ok()??;
-            Some(
-                rules
-                    .into_iter()
-                    .map(|it| it.text)
-                    .reduce(|all, it| format!("{all}, {it}"))
-                    .unwrap_or_else(|| "none".to_owned()),
-            )
-        });
-        let lists = (old.as_ref(), new.as_ref());
-        if let Some(warning) =
-            super::losses::of_restriction(&format!("network {name}"), policy::FROM, lists)
-        {
-            self.warn(warning);
+        match [&now.spec, &spec].map(|it| policy::Policy::of_network(it).unwrap_or_default()) {
+            [Some(_), None] => self.warn(format!(
+                "network {name} loses the restriction {}",
+                policy::FROM
+            )),
+            [Some(old), Some(new)] => {
+                if let Some(rules) = added(&old, &new) {
+                    self.warn(format!("network {name} admits more clients: {rules}"));
+                }
+            }
+            [None, _] => {}
         }
         if spec != now.spec {
             crate::command::policy::check_network(&self.draft, &spec)?;

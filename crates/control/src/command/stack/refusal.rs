@@ -115,7 +115,7 @@ pub enum StackRefusal {
     Unrestricted {
         old: String,
         new: String,
-        restriction: String,
+        restriction: &'static str,
     },
 }
 

@@ -327,40 +327,6 @@ fn a_restriction_that_the_files_lack_is_warned_of() {
 }
 
 #[test]
-fn a_policy_that_changes_or_is_only_audited_is_warned_of() {
-    let with = |labels: [(&str, &str); 2]| ServiceSpec {
-        labels: labels
-            .map(|(name, it)| (name.to_owned(), it.to_owned()))
-            .into(),
-        ..spec("web")
-    };
-    let now = with([("netd.allow.from", "a"), ("netd.policy", "enforce")]);
-    let warnings = losses::label_losses(
-        &now,
-        &with([("netd.allow.from", "a,c"), ("netd.policy", "audit")]),
-        true,
-    );
-    assert!(
-        warnings[0].ends_with("from `a` to `a,c`") && warnings[1].ends_with("no longer enforced")
-    );
-    assert_eq!(losses::label_losses(&now, &now, true), [""; 0]);
-}
-
-#[test]
-fn a_port_that_admits_more_clients_is_warned_of() {
-    let with = |from: Option<&str>| {
-        let (mut spec, mut port) = (spec("web"), port(80));
-        port.from = from.map(|it| it.parse().unwrap()).unwrap_or_default();
-        spec.endpoint.ports = vec![port];
-        spec
-    };
-    let warnings = |from| update_losses(&with(Some("192.0.2.0/25")), &with(from), true).concat();
-    assert!(warnings(None).ends_with("is open to all"));
-    assert!(warnings(Some("192.0.2.0/24")).contains("admits more clients"));
-    assert_eq!(warnings(Some("192.0.2.0/26")), "");
-}
-
-#[test]
 fn a_failed_release_that_another_client_has_not_repaired_is_not_returned_to() {
     let mut world = newest();
     deploy(&mut world, &release("good"));
