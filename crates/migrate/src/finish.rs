@@ -17,7 +17,7 @@ impl Migration {
     /// Ends the swarm. dockerd stays on nodes where it has other containers, and its files stay everywhere.
     ///
     /// # Errors
-    /// When a stack has not moved, or does not run in netd.
+    /// When a stack has not moved, or does not run in netd; and at the end, when netd lacks Docker's socket on a node.
     pub async fn finish(&self) -> Result<()> {
         self.alone(async {
             let mut journal = Journal::read(&self.netd).await?;
@@ -52,15 +52,21 @@ impl Migration {
                     .map(|it| format!("the swarm runs {}: remove its service", it.name()))
                     .collect(),
             )?;
+            let mut rest = Remarks::default();
             // Managers come last.
             for machine in machines
                 .iter()
                 .rev()
                 .filter(|it| journal.covers(&it.node.id, it.swarm_id()))
             {
-                self.leave(machine).await?;
+                if let Some(reason) = self.leave(machine).await? {
+                    let text =
+                        format!("the swarm has ended on {}, but {reason}", machine.node.name);
+                    rest.object(&self.options, "socket", text);
+                }
             }
-            Ok(())
+            rest.notes.into_iter().for_each(|it| (self.report)(it));
+            refuse(rest.blockers.into_iter().collect())
         })
         .await
     }
@@ -136,22 +142,15 @@ impl Migration {
         refuse(remarks.blockers.into_iter().collect())
     }
 
-    async fn leave(&self, machine: &Machine) -> Result<()> {
+    /// Returns the reason if netd has not got Docker's socket.
+    async fn leave(&self, machine: &Machine) -> Result<Option<String>> {
         let (node, name) = (&machine.node, &machine.node.name);
         if let Some(fault) = &machine.fault {
             return Err(Error::blocked(format!("node {name}: {fault}")));
         }
         if machine.facts.info.is_null() {
-            if self
-                .dockerd::<Value>(node, Call::get("/info"))
-                .await
-                .is_err()
-            {
-                (self.report)(format!(
-                    "{name}: nothing listens at Docker's socket: keep dockerd from starting, and restart netd"
-                ));
-            }
-            return Ok(());
+            let info = self.dockerd::<Value>(node, Call::get("/info")).await;
+            return Ok(info.is_err().then(|| "nothing listens at Docker's socket: keep dockerd from starting, and restart netd".to_owned()));
         }
         if !machine.swarm_id().is_empty() {
             self.dockerd::<Value>(node, Call::post("/swarm/leave?force=1", json!({})))
@@ -181,23 +180,21 @@ impl Migration {
                 .map(|it| it.name()),
         );
         if !running.is_empty() {
-            (self.report)(format!(
-                "{name}: dockerd keeps its socket for {running}: stop them, and repeat this command"
-            ));
-        } else if self.on(node, Step::RetireDockerd).await? {
-            self.until(async || {
-                let info: Value = self.dockerd(node, Call::get("/info")).await?;
-                Ok(Vec::from_iter((info["Swarm"]["NodeID"] != node.id).then(
-                    || format!("netd on {name} does not have Docker's socket"),
-                )))
-            })
-            .await?;
-            (self.report)(format!("{name}: netd has Docker's socket"));
-        } else {
-            (self.report)(format!(
-                "{name}: dockerd keeps its socket, which is not that of systemd's unit: stop it, and restart netd"
-            ));
+            return Ok(Some(format!(
+                "dockerd keeps its socket for {running}: stop them, and repeat this command"
+            )));
         }
-        Ok(())
+        if !self.on::<bool>(node, Step::RetireDockerd).await? {
+            return Ok(Some("dockerd keeps its socket, which is not that of systemd's unit: stop it, and restart netd".to_owned()));
+        }
+        self.until(async || {
+            let info: Value = self.dockerd(node, Call::get("/info")).await?;
+            Ok(Vec::from_iter((info["Swarm"]["NodeID"] != node.id).then(
+                || format!("netd on {name} does not have Docker's socket"),
+            )))
+        })
+        .await?;
+        (self.report)(format!("{name}: netd has Docker's socket"));
+        Ok(None)
     }
 }

@@ -32,7 +32,8 @@ pub(super) fn run(console: &mut Console) -> Result<()> {
     console.check("the stock has every confirmed sale", || sales.check())?;
 
     console.section("The swarm ends")?;
-    migrate(console, "finish --yes")?;
+    // The lab has no systemd.
+    migrate(console, "finish --yes --ignore socket")?;
     console.command("netctl service ls")?;
     console.output(&lab.netctl("n1", &["service", "ls"])?)?;
     console.check("the shop shows the same stock", || {
