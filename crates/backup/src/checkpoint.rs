@@ -247,7 +247,7 @@ fn copy_attributes(
 fn extended_attributes(path: &Path) -> io::Result<BTreeMap<Vec<u8>, Vec<u8>>> {
     let mut all = BTreeMap::new();
     if matches!(
-        rustix::fs::listxattr(path, &mut [0_u8; 0]),
+        rustix::fs::listxattr_query(path),
         Ok(0) | Err(Errno::NOTSUP)
     ) {
         return Ok(all);

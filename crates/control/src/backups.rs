@@ -390,7 +390,9 @@ pub fn returned_copies(state: &State) -> Vec<String> {
     let sentence = |(node, copy): (Id, &String)| {
         let volume = state
             .named::<Volume>(copy.rsplit_once(".old-")?.0)
-            .filter(|it| !it.superseded.is_empty() && it.owner != Some(node))?;
+            .filter(|it| {
+                it.superseded.iter().any(|it| it.node == node) && it.owner != Some(node)
+            })?;
         Some(format!(
             "volume {0} was recovered, and a copy {0}.old-… on {1} may have newer files",
             volume.name,

@@ -236,7 +236,7 @@ pub enum VolumeError {
     )]
     InTask(String),
     /// The restore of a dump has not ended.
-    #[error("volume {0} has not loaded its dump: repeat the restore, or delete {path}", path = .1.display())]
+    #[error("volume {0} has not loaded its dump: unless that load still runs, repeat the restore, or delete {path}", path = .1.display())]
     Unloaded(String, PathBuf),
     /// A copy would take the room that running tasks need.
     #[error("no space left for the copy: the disk of the volumes is almost full")]

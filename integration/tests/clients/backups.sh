@@ -18,6 +18,7 @@ has() {
 }
 write one
 inside db sh -c 'chown 7:8 /data; chmod 750 /data'
+python3 -c "import os; os.setxattr('n2/volumes/data/_data/row', 'user.note', b'kept')"
 prints '*data*no backup*' netctl doctor
 netctl service rm cache >/dev/null
 prints '*data: *paused for*' netctl backup enable --repository "$RESTIC_REPOSITORY" --password-secret password --schedule manual \
@@ -45,6 +46,7 @@ write three
 netctl backup restore data wal --at "$first" >&2
 has one
 prints '7:8 750' inside db stat -c '%u:%g %a' /data
+prints "b'kept'" python3 -c "import os; print(os.getxattr('n2/volumes/data/_data/row', 'user.note'))"
 prints three cat n2/volumes/data.old-*/_data/row
 netctl backup restore data --as copy >&2
 prints two cat n1/volumes/copy/_data/row

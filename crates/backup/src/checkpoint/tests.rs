@@ -89,6 +89,8 @@ fn listing(root: &Path) -> Vec<String> {
                 .map(|it| xxhash_rust::xxh3::xxh3_64(&it)),
             fs::read_link(path).ok(),
         );
+        let mut note = [0];
+        let note = rustix::fs::lgetxattr(path, "user.note", &mut note).map(|_| note);
         format!(
             "{:?}",
             (
@@ -96,7 +98,7 @@ fn listing(root: &Path) -> Vec<String> {
                 it.mode(),
                 it.nlink(),
                 it.modified(),
-                extended_attributes(path).ok(),
+                note,
                 content
             )
         )

@@ -22,7 +22,7 @@ const START_TIMEOUT: Duration = Duration::from_mins(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The advice in each error about a load, those of nodes too.
-const REPEAT: &str = "repeat the restore";
+pub(super) const REPEAT: &str = "repeat the restore";
 
 /// Starts the loads that are due, while this manager is the leader.
 pub(super) async fn lead(agent: &ThisNode, manager: &Manager) {

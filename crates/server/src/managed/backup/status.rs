@@ -121,10 +121,10 @@ pub(crate) fn item(state: &State, subject: Subject) -> Option<BackupItem> {
         ),
         Some(it) if record.load != LoadState::Done => (
             "incomplete",
-            if record.error.is_empty() {
-                UNFINISHED_LOAD.to_owned()
-            } else {
+            if record.error.contains(super::load::REPEAT) {
                 record.error.clone()
+            } else {
+                UNFINISHED_LOAD.to_owned()
             },
             format!("netctl backup restore {}", it.name),
         ),
