@@ -415,6 +415,34 @@ fn an_address_leaves_a_broken_path_and_returns_to_its_port() -> Result<()> {
 }
 
 #[test]
+fn an_address_goes_to_the_end_of_a_broken_path_that_has_the_backends() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("cut"), 3)
+    })?;
+    let address = [lab.underlay().host(50)[0]];
+    run_in(
+        &lab,
+        &format!(
+            r#"V4={}; nft() {{ ip netns exec {} nft "$@"; }}
+        netctl service create --name proxy --mode global --publish published=443,target=80,mode=host sleep 600
+        netctl service create --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
+        netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n1
+        nft "table ip cut {{ chain in {{ type filter hook input priority 0; ip saddr $NODE icmp type echo-request counter; }}; }}"
+        pinged() {{ nft list table ip cut | grep 'packets [1-9]'; }}
+        soon pinged; nft add rule ip cut in ip saddr $NODE icmp type echo-request drop"#,
+            address[0],
+            lab.namespace("n2")
+        ),
+    )?;
+    wait_holders(&lab, &address, &["n2"])?;
+    lab.down()
+}
+
+#[test]
 fn an_address_leaves_a_broken_hook_and_stays_on_the_last_node() -> Result<()> {
     if !can_make_labs() {
         return Ok(());

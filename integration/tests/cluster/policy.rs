@@ -142,6 +142,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         fails 'lacks the restriction netd.allow.to' deploy new 'netd.ports.from: 192.0.2.0/23'; soon deploy new 'netd.ports.from: 192.0.2.0/23'
         shows 192.0.2.0/23 netctl service inspect --format '{{json .Spec}}' s_new; not grep 192.0.2.0/24 shown
         shows 'has looked up' netctl service update -d --allow-to-add example.com shop_api
+        shows 'add 192.0.2.9 to' netctl service update -d --host-add example.com:192.0.2.9 shop_api
         shows 'no list to enforce' netctl service update -d --policy enforce auto
         shows 'loses the list of clients of network shop_app' netctl service update -d --network-rm shop_app --network-add odd shop_web
         sed -i 's/, com.docker.network.bridge.enable_icc: "false"//' compose.yaml

@@ -100,6 +100,7 @@ impl Shown for PolicySuggestion {
 /// A Compose file with the labels, in which the services of `stack` have their short names.
 pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Vec<String> {
     let head = "# Rules for the observed traffic. Add those for rare connections.".to_owned();
+    let version = "# For `docker stack deploy`, add the `version` of the stack's file.".to_owned();
     let prefix = stack.map(|it| format!("{it}_")).unwrap_or_default();
     let services = suggestion.services.iter().flat_map(|it| {
         // A manager before 0.10.0 has only warnings for gaps.
@@ -127,7 +128,7 @@ pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Ve
             format!("        {POLICY_MODE}: {mode}"),
         ]
     });
-    [head, "services:".to_owned()]
+    [head, version, "services:".to_owned()]
         .into_iter()
         .chain(services)
         .collect()

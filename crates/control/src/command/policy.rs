@@ -126,6 +126,14 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]
             it.target
         )
     }));
+    for (host, address) in spec.task.process.container.iter().flat_map(|it| &it.hosts) {
+        let rules = || policy.to.iter().flatten().map(|it| &it.peer);
+        if rules().any(|it| it.has_name(&host.to_ascii_lowercase()))
+            && !rules().any(|it| matches!(it, Destination::Prefix(it) if it.contains(*address)))
+        {
+            warnings.push(format!("{name} has {host} in /etc/hosts, and asks no DNS server for it: add {address} to {TO}"));
+        }
+    }
     for network in networks(state, spec).map(|it| &it.spec) {
         if policy.is_audit && matches!(Policy::of_network(network), Ok(Some(_))) {
             warnings.push(format!("under audit, {name} is open to all members of network {}, whatever its {FROM} says", network.name));

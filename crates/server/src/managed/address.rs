@@ -109,6 +109,7 @@ pub(crate) async fn update(
     let claims = Claims::wait(agent, address, is_settled).await;
     let warnings = [
         claims.lacks(&stored.ports),
+        before.given_up(&claims, &stored.ports.order),
         command::unpublished_ports(&manager.state(), &stored.ports),
     ]
     .concat();

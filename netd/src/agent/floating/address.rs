@@ -66,6 +66,8 @@ pub(super) struct Address {
     probe_due: Instant,
     /// The other machine that has answered the last one.
     rival: Option<String>,
+    /// The node with backends that it does not reach, in words.
+    broken_path: Option<String>,
     /// Since when the address is due to move because of ports in host mode.
     relieves_since: Option<Instant>,
 
@@ -110,8 +112,8 @@ impl Address {
             probe: None,
             probe_due: now,
             rival: None,
+            broken_path: None,
             relieves_since: None,
-
             company: Vec::new(),
             ethernet: None,
             announcements: 0,
@@ -281,7 +283,7 @@ impl Address {
                 .map(|()| (interface, 1));
         }
 
-        round
+        self.broken_path = round
             .paths
             .check(&spec.ports.order, round.nodes, peers)
             .map_err(|it| self.fail(it))?;
@@ -570,6 +572,7 @@ impl Address {
                 .as_ref()
                 .map(Hook::fault)
                 .or(rival)
+                .or_else(|| self.broken_path.clone())
                 .unwrap_or_default(),
         )
     }

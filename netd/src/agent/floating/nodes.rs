@@ -17,6 +17,8 @@ const RELIEF: Duration = Duration::from_secs(1);
 const LATE_RELIEF: Duration = Duration::from_secs(30);
 
 pub(super) struct Nodes<'a> {
+    /// This node's.
+    pub(super) name: &'a NodeName,
     pub(super) snapshot: &'a Snapshot,
     topology: Option<&'a Topology>,
     /// This node's offer.
@@ -27,7 +29,7 @@ pub(super) struct Nodes<'a> {
 
 impl<'a> Nodes<'a> {
     pub(super) fn new(
-        (node, offer): (&NodeName, Option<&'a Offer>),
+        (node, offer): (&'a NodeName, Option<&'a Offer>),
         snapshot: &'a Snapshot,
         topology: Option<&'a Topology>,
     ) -> Self {
@@ -58,6 +60,7 @@ impl<'a> Nodes<'a> {
             members.map(|(presence, offer)| (*presence == Presence::Alive, offer.as_ref()));
         let side = Side::of(members.chain([(true, offer)]));
         Self {
+            name: node,
             snapshot,
             topology,
             offer,
@@ -102,6 +105,25 @@ impl<'a> Nodes<'a> {
             .iter()
             .filter(|(_, (presence, _))| *presence == Presence::Alive);
         nodes.filter_map(|(name, _)| self.underlay(name)).collect()
+    }
+
+    /// The number of backends of the mesh on the nodes with some names or underlay addresses. It visits all services.
+    pub(super) fn backends(&self, is_on: impl Fn(&NodeName, IpAddr) -> bool) -> usize {
+        let Some(topology) = self.topology else {
+            return 0;
+        };
+        let meshed = topology.services.values().filter(|it| {
+            it.published
+                .iter()
+                .any(|it| it.scope.mode == PublishMode::Ingress)
+        });
+        let endpoints = meshed
+            .flat_map(|it| &it.endpoints)
+            .filter_map(|it| topology.endpoints.get(&it.endpoint));
+        let nodes = endpoints.map(|it| &it.task.node);
+        nodes
+            .filter(|name| self.underlay(name).is_some_and(|it| is_on(name, it)))
+            .count()
     }
 
     /// The underlay addresses of the other nodes that may have tasks.

@@ -66,38 +66,39 @@ impl Paths {
             });
     }
 
-    /// Fails if a node with tasks does not answer, and another can hold the address without the loss of a port or a backend.
+    /// Fails if a node with backends does not answer, and another can hold the address without the loss of a port and with more backends.
+    /// Returns the fault if there is no such node.
     pub(super) fn check(
         &self,
         ports: &[HostPort],
         nodes: &Nodes<'_>,
         peers: &[Peer<'_>],
-    ) -> Result<(), Stance> {
-        let mut cut = self
+    ) -> Result<Option<String>, Stance> {
+        let cut = self
             .losses
             .iter()
-            .filter(|(_, count)| self.has_answers && **count >= LOSSES)
-            .map(|it| *it.0);
-        let Some((node, own)) = cut
-            .find(|it| nodes.with_tasks().contains(it))
-            .zip(nodes.offer)
-        else {
-            return Ok(());
+            .filter(|(_, count)| self.has_answers && **count >= LOSSES);
+        let cut = cut
+            .map(|it| (*it.0, nodes.backends(|_, address| address == *it.0)))
+            .filter(|it| it.1 > 0)
+            .max_by_key(|it| it.1);
+        let Some(((node, backends), own)) = cut.zip(nodes.offer) else {
+            return Ok(None);
         };
+        // The path is broken for that node, too.
+        let has_more = backends > nodes.backends(|name, _| name == nodes.name);
         let is_heir = |it: &Peer<'_>| {
             it.is_alive
                 && (it.claim.is_holder() || it.claim.stance == Stance::Standby)
                 && it
                     .offer
                     .is_some_and(|it| it.serves(ports) >= own.serves(ports))
-                && !(own.has_tasks && nodes.underlay(it.name) == Some(node))
+                && (has_more || nodes.underlay(it.name) != Some(node))
         };
+        let fault = format!("{node} has tasks, and does not answer its pings");
         if peers.iter().any(is_heir) {
-            Err(Stance::Unfit(format!(
-                "{node} has tasks, and does not answer its pings"
-            )))
-        } else {
-            Ok(())
+            return Err(Stance::Unfit(fault));
         }
+        Ok(Some(fault))
     }
 }

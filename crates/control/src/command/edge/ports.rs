@@ -79,7 +79,11 @@ pub(in crate::command) fn follow(
     };
     let mut addresses = edge.addresses.clone();
     for it in addresses.values_mut().filter(|it| it.ports.is_automatic) {
+        let is_new = host_ports(spec).any(|port| !it.ports.order.contains(&port));
         add(&mut it.ports.order, before, spec);
+        if is_new {
+            forget_vacant(draft, &mut it.ports.order, spec);
+        }
         tidy(draft, &mut it.ports.order);
     }
     if addresses != edge.addresses {
@@ -112,12 +116,18 @@ pub(in crate::command) fn warnings(
         .all::<Edge>()
         .flat_map(|it| &it.addresses)
         .filter(|it| it.1.ports.is_automatic);
-    addresses
-        .map(|(address, _)| format!(
-            "address {address} serves only one of {} and {} where no node has both: choose with `netctl address update {address} --port {}`",
-            spec.name, rival.name, port_names(&own).join(",")
-        ))
-        .collect()
+    let warning = |(address, it): (&IpAddr, &FloatingAddress)| {
+        let mut order = it.ports.order.clone();
+        add(&mut order, None, rival);
+        add(&mut order, None, spec);
+        format!(
+            "address {address} serves only one of {} and {} where no node has both: put the most important port first in `netctl address update {address} --port {}`",
+            spec.name,
+            rival.name,
+            port_names(&order).join(",")
+        )
+    };
+    addresses.map(warning).collect()
 }
 
 /// A warning for each port of a given list that no service publishes in host mode.
@@ -141,6 +151,14 @@ pub fn unpublished_ports(state: &State, ports: &FollowedPorts) -> Vec<String> {
         .collect()
 }
 
+/// A vacant port keeps its place for a successor until the list gets another: it must not return ahead of that one. Only the
+/// ports of HTTP outlast others, which a deploy may create first.
+fn forget_vacant(state: &State, order: &mut Vec<HostPort>, spec: &ServiceSpec) {
+    let published = Vec::from_iter(state.all::<Service>().flat_map(|it| host_ports(&it.spec)));
+    let has_web = host_ports(spec).any(is_web);
+    order.retain(|it| published.contains(it) || is_web(*it) && !has_web);
+}
+
 /// New ports go behind those that their service has had, or to the end. So they take no address from another service.
 fn add(order: &mut Vec<HostPort>, before: Option<&ServiceSpec>, spec: &ServiceSpec) {
     let own = Vec::from_iter(before.into_iter().chain([spec]).flat_map(host_ports));
@@ -152,7 +170,7 @@ fn add(order: &mut Vec<HostPort>, before: Option<&ServiceSpec>, spec: &ServiceSp
     order.splice(place..place, new);
 }
 
-/// Puts the ports of agents last. The port of a removed service keeps its place for a successor, while there is room.
+/// Puts the ports of agents last, and keeps the list within its limit.
 fn tidy(state: &State, order: &mut Vec<HostPort>) {
     let specs = || state.all::<Service>().map(|it| &it.spec);
     let agents = Vec::from_iter(
@@ -196,4 +214,47 @@ fn is_everywhere(spec: &ServiceSpec) -> bool {
 
 const fn is_web((port, _): HostPort) -> bool {
     matches!(port.get(), 80 | 443)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{create_address, create_service, remove_service};
+    use crate::testing::{World, port};
+
+    /// The automatic list after services are created with these ports, and removed for negative ones.
+    fn order_after(steps: &[i64]) -> String {
+        let (mut world, address) = (World::with_nodes(1), IpAddr::from([198, 51, 100, 50]));
+        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
+        world
+            .ask(|it| create_address(it, address, FloatingAddress::default()))
+            .unwrap();
+        world
+            .ask(|it| set_address_ports(it, address, automatic_ports(it)))
+            .unwrap();
+        for step in steps {
+            let name = format!("s{}", step.abs());
+            let mut spec = ServiceSpec::new(name.parse().unwrap(), &["serve"]);
+            spec.endpoint.ports = vec![model::spec::PublishSpec {
+                mode: PublishMode::Host,
+                ..port(step.abs())
+            }];
+            match world.state.named::<Service>(&name).map(|it| it.id) {
+                Some(id) => world.ask(|it| remove_service(it, id)).unwrap(),
+                None => drop(world.ask(|it| create_service(it, spec.clone())).unwrap()),
+            }
+        }
+        let edge = world.state.get::<Edge>(Edge::ID).unwrap();
+        port_names(&edge.addresses[&address].ports.order)
+            .join(" ")
+            .replace("/tcp", "")
+    }
+
+    #[test]
+    fn a_port_returns_to_its_place_but_not_ahead_of_a_later_one() {
+        assert_eq!(order_after(&[25, 9100, -25, -9100, 9100, 25]), "25 9100");
+        assert_eq!(order_after(&[9100, -9100, 443, 9100]), "443 9100");
+        assert_eq!(order_after(&[80, -80, 443, 80]), "443 80");
+        assert_eq!(order_after(&[443, -443, 9100, 443]), "443 9100");
+    }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::FloatingAddress;
 use gossip::floating::{Claim, Offer, Stance};
-use model::edge::{FollowedPorts, HostPort};
+use model::edge::{FollowedPorts, HostPort, port_names};
 use swim::Presence;
 use tokio::time::{Instant, sleep};
 
@@ -145,6 +145,29 @@ impl Claims {
                     "{node}: {}",
                     self.offers.get(node)?.lack(ports, self.offers.values())?
                 ))
+            })
+            .collect()
+    }
+
+    /// A warning for each port that the holders served, and that those of `later` do not. [`Self::lacks`] has the `listed` ones.
+    pub(super) fn given_up(&self, later: &Self, listed: &[HostPort]) -> Vec<String> {
+        let [old, new] = [self, later].map(|claims| {
+            let offers = claims
+                .holder_names()
+                .into_iter()
+                .filter_map(|it| claims.offers.get(it));
+            BTreeSet::from_iter(offers.flat_map(|it| &it.host_ports))
+        });
+        let lost = port_names(
+            old.difference(&new)
+                .copied()
+                .filter(|it| !listed.contains(it)),
+        );
+        lost.iter()
+            .map(|it| {
+                format!(
+                    "the address has moved away from the task of {it}, which is not in its list"
+                )
             })
             .collect()
     }
