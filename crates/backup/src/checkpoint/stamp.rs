@@ -4,8 +4,10 @@
 //! there is no index, and whatever disturbs a stamp only costs a comparison.
 //!
 //! A change time alone proves nothing: writes through mmap(2) update it only at a page's first fault. Writing the file back
-//! protects its pages again, on the file systems listed here. So a stamp is taken in this order: stat, write back, copy.
+//! protects its pages again, on the file systems listed here. So a file gets a stamp only if it has not changed since before
+//! a write-back. That is one for the file system: one for each file would flush the disk as often.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -22,12 +24,22 @@ const QUIET: i64 = if cfg!(test) { 0 } else { 30 };
 pub(super) struct Stamps {
     /// Of the boot: a copy is not written to disk, so a crash may keep a stamp and lose the data.
     seed: u64,
+    /// The start of the pass, in seconds since 1970.
+    start: i64,
+    /// The devices that have been written back since.
+    synced: BTreeSet<u64>,
 }
 
 impl Stamps {
     pub(super) fn new() -> io::Result<Self> {
         Ok(Self {
             seed: xxh3_64(&fs::read("/proc/sys/kernel/random/boot_id")?),
+            start: UNIX_EPOCH
+                .elapsed()
+                .unwrap_or_default()
+                .as_secs()
+                .cast_signed(),
+            synced: BTreeSet::new(),
         })
     }
 
@@ -37,18 +49,19 @@ impl Stamps {
     }
 
     /// The stamp for a copy that is made after this call; `None` if a change could go unseen.
-    pub(super) fn take(&self, file: &File, metadata: &Metadata) -> io::Result<Option<Timespec>> {
-        let now = UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default()
-            .as_secs()
-            .cast_signed();
-        if now - metadata.ctime() <= QUIET
+    pub(super) fn take(
+        &mut self,
+        file: &File,
+        metadata: &Metadata,
+    ) -> io::Result<Option<Timespec>> {
+        if self.start - metadata.ctime() <= QUIET
             || !FILE_SYSTEMS.contains(&rustix::fs::fstatfs(file)?.f_type)
         {
             return Ok(None);
         }
-        file.sync_data()?;
+        if self.synced.insert(metadata.dev()) {
+            rustix::fs::syncfs(file)?;
+        }
         Ok(Some(self.of(metadata)))
     }
 
