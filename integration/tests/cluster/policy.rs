@@ -163,6 +163,33 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
 }
 
 #[test]
+fn a_node_that_begins_an_audit_late_is_a_gap() -> Result<()> {
+    if !integration::can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("late"), 2)
+    })?;
+    super::run_in(
+        &lab,
+        "netctl service create --name agent --mode global sleep 600",
+    )?;
+    lab.kill("n2")?;
+    super::run_in(
+        &lab,
+        "netctl service update -d --policy audit agent
+        observed() { netctl policy suggest | grep -E 'observed for (1.|2.)s'; }; soon observed",
+    )?;
+    lab.start("n2")?;
+    super::run_in(
+        &lab,
+        "late() { netctl policy suggest 2>&1 | grep 'node n2 has audited its task for only'; }; soon late",
+    )?;
+    lab.down()
+}
+
+#[test]
 fn policy_holds_in_a_routed_cluster() -> Result<()> {
     if !crate::routed::can_filter() {
         return Ok(());

@@ -27,16 +27,31 @@ where
     T: Send + 'static,
     F: Future<Output = Result<T, ClientError>> + Send + 'static,
 {
+    let (answers, warnings) = by_node(agent, nodes, what, ask).await;
+    (answers.into_iter().map(|it| it.1).collect(), warnings)
+}
+
+/// The same with the node of each answer.
+pub(super) async fn by_node<T, F>(
+    agent: &ThisNode,
+    nodes: Vec<&Arc<Node>>,
+    what: &'static str,
+    ask: impl Fn(SharedApi) -> F,
+) -> (Vec<(Id, T)>, Vec<String>)
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, ClientError>> + Send + 'static,
+{
     let mut asked = JoinSet::new();
     for node in nodes {
-        let name = node.description.hostname.clone();
+        let (id, name) = (node.id, node.description.hostname.clone());
         let is_up = node.status.state != NodeState::Down || is_own(agent, node.id);
         let answer = is_up.then(|| timeout(ANSWER_TIMEOUT, ask(api_of(agent, node.id))));
         asked.spawn(async move {
             let reason = match answer {
                 None => "it is down".to_owned(),
                 Some(answer) => match answer.await {
-                    Ok(Ok(answer)) => return Ok(answer),
+                    Ok(Ok(answer)) => return Ok((id, answer)),
                     Ok(Err(error)) => chain(&error),
                     Err(_) => "it does not answer".to_owned(),
                 },

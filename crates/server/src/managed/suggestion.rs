@@ -1,10 +1,11 @@
 //! The rules that audited traffic needs, and whether their record is complete.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use api::{Denial, Denials, NodeAudit, PolicySuggestion, SuggestedLabels};
-use control::{Network, Service, State, stack_of};
+use control::{Network, Service, State, TaskState, stack_of};
+use model::Id;
 use model::policy::{CONTAINER, Destination, Rule, TaskPolicy};
 use model::spec::ServiceSpec;
 use model::spec::policy::{MAX_RULES, Policy};
@@ -14,6 +15,9 @@ use super::{gather, timestamp};
 use crate::ThisNode;
 use crate::drops::NODE;
 use crate::refusal::Refusal;
+
+/// The time by which nodes may begin an audit apart.
+const SPREAD_SECONDS: u64 = 5;
 
 pub(crate) async fn suggest(
     agent: &ThisNode,
@@ -38,7 +42,10 @@ pub(crate) async fn suggest(
 
     // First, since that adds the open connections.
     let (audits, missing) =
-        gather::traffic(agent, &state, |it| async move { it.node_audits().await }).await;
+        gather::by_node(agent, state.all().collect(), "traffic", |it| async move {
+            it.node_audits().await
+        })
+        .await;
     let Denials { denials, warnings } = denials(agent).await?;
     // Any node may have had a task.
     let missing = BTreeSet::from_iter(missing.into_iter().chain(warnings));
@@ -155,7 +162,7 @@ fn add_audits(
     labels: &mut SuggestedLabels,
     state: &State,
     spec: &ServiceSpec,
-    audits: &[NodeAudit],
+    audits: &[(Id, Vec<NodeAudit>)],
 ) {
     let networks = spec
         .task
@@ -165,9 +172,13 @@ fn add_audits(
     let own = identity(spec);
     let rules = TaskPolicy::new(own.clone(), Some(spec), &Vec::from_iter(networks))
         .map(|it| it.rules_text());
-    let audits = audits
-        .iter()
-        .filter(|it| it.service == own && Some(&it.rules) == rules.as_ref());
+    let is_present = |it: &&NodeAudit| it.service == own && Some(&it.rules) == rules.as_ref();
+    let by_node = BTreeMap::from_iter(
+        audits
+            .iter()
+            .map(|(node, all)| (*node, all.iter().find(is_present))),
+    );
+    let audits = by_node.values().flatten();
     labels.gaps.extend(BTreeSet::from_iter(
         audits.clone().filter_map(|it| it.gap.clone()),
     ));
@@ -183,6 +194,25 @@ fn add_audits(
             .gaps
             .push("a node has been removed, with its records".to_owned());
     }
+    let tasks = service.into_iter().flat_map(|it| state.tasks_of(it.id));
+    let late = tasks
+        .filter(|it| it.status.state == TaskState::Running)
+        .filter_map(|task| {
+            let node = task.node?;
+            let own = by_node.get(&node)?.map_or(0, |it| it.observed_ms / 1000);
+            let due = observed?.min(
+                timestamp(task.status.since)
+                    .age(SystemTime::now())
+                    .as_secs(),
+            );
+            (due > own + (due / 10).max(SPREAD_SECONDS)).then(|| {
+                format!(
+                    "node {} has audited its task for only {own} s of {due} s: let it run longer",
+                    state.node_name(node)
+                )
+            })
+        });
+    labels.gaps.extend(BTreeSet::from_iter(late));
     // Nodes do not tell a service from an earlier one of its name.
     let age = service.map(|it| timestamp(it.meta.created).age(SystemTime::now()).as_secs());
     labels.observed_seconds = Some(observed.min(age).unwrap_or_default());
