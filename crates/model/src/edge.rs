@@ -50,12 +50,31 @@ pub struct FollowedPorts {
     pub order: Vec<HostPort>,
     /// Whether managers add the ports of services.
     pub is_automatic: bool,
+    /// Those of `order` that are not worth a quick move.
+    #[serde(default)]
+    pub minor: Vec<HostPort>,
 }
 
 impl FollowedPorts {
     pub const MAX: usize = 64;
     /// Ports of one service that are added: a range must leave room for other services.
     pub const PER_SERVICE: usize = 4;
+
+    /// The ports that are not minor, in their order.
+    #[must_use]
+    pub fn major(&self) -> Vec<HostPort> {
+        self.order
+            .iter()
+            .filter(|it| !self.minor.contains(it))
+            .copied()
+            .collect()
+    }
+}
+
+/// Whether it is that of HTTP or HTTPS.
+#[must_use]
+pub const fn is_web((port, _): HostPort) -> bool {
+    matches!(port.get(), 80 | 443)
 }
 
 /// Ports as `80/tcp`.

@@ -269,21 +269,21 @@ fn an_address_is_announced_again_with_another_ethernet_address() -> Result<()> {
 }
 
 #[test]
-fn a_client_that_only_listens_outlasts_two_holders() -> Result<()> {
+fn a_client_that_only_listens_outlasts_three_holders() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
     let mode = Mode::Cluster { managers: 1 };
     let lab = Lab::started(Spec {
         mode,
-        ..Spec::new(&Spec::unique_name("listen"), 3)
+        ..Spec::new(&Spec::unique_name("listen"), 4)
     })?;
     let (both, mut events) = (lab.underlay().host(50), tempfile::NamedTempFile::new()?);
     writeln!(events, "first")?;
     run_in(&lab, &format!(
         "netctl service create --name feed --constraint node.hostname==n1 --publish {PORT}:{PORT} --stop-grace-period 1s -- \
             busybox nc -ll -p {PORT} -e tail -f {}
-        for address in {} {}; do netctl address create $address; netctl address move $address n2; done",
+        for address in {} {}; do netctl address create $address; netctl address move $address n4; done",
         events.path().display(), both[0], both[1]))?;
     let mut clients = Vec::new();
     for address in both {
@@ -306,10 +306,16 @@ fn a_client_that_only_listens_outlasts_two_holders() -> Result<()> {
         })
     };
     receive("first")?;
+    lab.netctl("n4", &["cluster", "leave"])?;
+    writeln!(events, "left")?;
+    receive("left")?;
     // To another node, and then to that of the backend.
     for (from, to) in [("n2", "n3"), ("n3", "n1")] {
-        for address in both {
-            lab.netctl("n1", &["address", "move", &address.to_string(), to])?;
+        for (node, address) in [from, to]
+            .into_iter()
+            .flat_map(|node| both.map(|it| (node, it)))
+        {
+            lab.netctl("n1", &["address", "move", &address.to_string(), node])?;
         }
         lab.unplug(from)?;
         writeln!(events, "{to}")?;

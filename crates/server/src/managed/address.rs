@@ -35,7 +35,11 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refus
 pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
     let addresses = agent.containers.assigned().get().edge().addresses;
     let faults = addresses.into_iter().flat_map(|(address, spec)| {
-        let claims = Claims::of(agent, address);
+        let (claims, mut ports) = (Claims::of(agent, address), spec.ports);
+        // Other ports of an automatic list may not be meant for the address.
+        ports
+            .order
+            .retain(|it| !ports.is_automatic || model::edge::is_web(*it));
         let vacancy = claims.holders().next().is_none().then(|| {
             let notes = wire(address, &control::FloatingAddress::default(), &claims).notes;
             [
@@ -51,10 +55,11 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
             .filter(|it| !it.ends_with(Stance::HOOK_RUNS))
             .chain(vacancy)
             .chain(
-                claims
-                    .lacks(&spec.ports)
+                Some(ports)
+                    .filter(|it| !it.order.is_empty())
                     .into_iter()
-                    .filter(move |_| !spec.ports.order.is_empty() && !spec.ports.is_automatic),
+                    .flat_map(|it| claims.lacks(&it))
+                    .collect::<Vec<_>>(),
             )
             .map(move |it| (address, it))
     });
@@ -344,7 +349,7 @@ fn read_ports(texts: &[String]) -> Result<FollowedPorts, Refusal> {
     });
     Ok(FollowedPorts {
         order: ports.collect::<Result<_, _>>()?,
-        is_automatic: false,
+        ..FollowedPorts::default()
     })
 }
 

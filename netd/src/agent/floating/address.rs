@@ -237,7 +237,8 @@ impl Address {
             return Err(Stance::Conflict(format!("node {}", round.wanted.node)));
         }
         // A drained node still serves the mesh.
-        let is_last = self.was_last_holder && !round.nodes.has_equal_heir(&spec.ports.order, peers);
+        let is_last =
+            self.was_last_holder && !round.nodes.has_equal_heir(&spec.ports.major(), peers);
         if let Some(reason) = spec
             .exclusion
             .as_ref()
@@ -320,7 +321,7 @@ impl Address {
                 holders_offers(peers)
                     .all(|it| {
                         nodes.offer.is_some_and(|own| {
-                            since.elapsed() >= relief_delay(&spec.ports.order, it, own)
+                            since.elapsed() >= relief_delay(&spec.ports.major(), it, own)
                         })
                     })
                     .then_some(term)
@@ -332,7 +333,7 @@ impl Address {
                 if (is_new || self.was_cut_off) && is_forgotten(round, peers) {
                     return Err(Stance::Standby);
                 }
-                let better = better_lost_holder(&spec.ports.order, nodes.offer, peers);
+                let better = better_lost_holder(&spec.ports.major(), nodes.offer, peers);
                 self.check_takeover((is_new, better), interface, round)
                     .await
                     .map(|()| term)
@@ -354,7 +355,7 @@ impl Address {
             .partition(|it| it.serves(&ports.order) > own.serves(&ports.order));
         let delay = better
             .iter()
-            .map(|it| relief_delay(&ports.order, own, it))
+            .map(|it| relief_delay(&ports.major(), own, it))
             .min();
         let Some(delay) = delay.filter(|_| !ports.is_automatic || better.len() > others.len())
         else {
@@ -513,7 +514,7 @@ impl Address {
         let alive = || peers.iter().filter(|it| it.is_alive);
 
         let (lease, renewal) =
-            if round.nodes.has_equal_heir(&spec.ports.order, peers) && !spec.is_on_all {
+            if round.nodes.has_equal_heir(&spec.ports.major(), peers) && !spec.is_on_all {
                 (SHORT_LEASE, RETRY)
             } else {
                 (LONG_LEASE, REMINDER)

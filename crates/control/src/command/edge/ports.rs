@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use formats::Format;
 use model::PublishMode;
-use model::edge::{FollowedPorts, HostPort, port_names};
+use model::edge::{FollowedPorts, HostPort, is_web, port_names};
 use model::spec::{Mode, ServiceSpec};
 
 use super::{BadEdge, change};
@@ -25,11 +25,13 @@ pub fn automatic_ports(state: &State) -> FollowedPorts {
     for service in services {
         add(&mut order, None, &service.spec);
     }
-    tidy(state, &mut order);
-    FollowedPorts {
+    let mut ports = FollowedPorts {
         order,
         is_automatic: true,
-    }
+        minor: Vec::new(),
+    };
+    tidy(state, &mut ports);
+    ports
 }
 
 /// Replaces the ports of an address, and returns that.
@@ -84,7 +86,7 @@ pub(in crate::command) fn follow(
         if is_new {
             forget_vacant(draft, &mut it.ports.order, spec);
         }
-        tidy(draft, &mut it.ports.order);
+        tidy(draft, &mut it.ports);
     }
     if addresses != edge.addresses {
         draft.change(Edge::ID, |it: &mut Edge| it.addresses = addresses);
@@ -98,14 +100,16 @@ pub(in crate::command) fn warnings(
     coming: &[ServiceSpec],
 ) -> Vec<String> {
     let own = Vec::from_iter(host_ports(spec));
-    if own.is_empty() || is_everywhere(spec) {
+    if own.is_empty() || is_agent(spec) {
         return Vec::new();
     }
     let others = state
         .all::<Service>()
         .map(|it| &it.spec)
         .chain(coming)
-        .filter(|it| it.name != spec.name && !is_everywhere(it));
+        .filter(|it| {
+            it.name != spec.name && !is_agent(it) && !(is_everywhere(it) && is_everywhere(spec))
+        });
     let Some(rival) = others
         .into_iter()
         .find(|it| host_ports(it).any(|it| !own.contains(&it)))
@@ -170,32 +174,38 @@ fn add(order: &mut Vec<HostPort>, before: Option<&ServiceSpec>, spec: &ServiceSp
     order.splice(place..place, new);
 }
 
-/// Puts the ports of agents last, and keeps the list within its limit.
-fn tidy(state: &State, order: &mut Vec<HostPort>) {
+/// Puts the ports of agents last, and keeps the list within its limit. Those from 1024, as of exporters, are not worth the connections
+/// of the mesh that a move may reset.
+fn tidy(state: &State, FollowedPorts { order, minor, .. }: &mut FollowedPorts) {
     let specs = || state.all::<Service>().map(|it| &it.spec);
-    let agents = Vec::from_iter(
-        specs()
-            .filter(|it| is_everywhere(it) && !host_ports(it).any(is_web))
-            .flat_map(host_ports),
-    );
+    let agents = Vec::from_iter(specs().filter(|it| is_agent(it)).flat_map(host_ports));
     order.sort_by_key(|it| agents.contains(it));
     if order.len() > FollowedPorts::MAX {
         let published = Vec::from_iter(specs().flat_map(host_ports));
         order.retain(|it| published.contains(it));
         order.truncate(FollowedPorts::MAX);
     }
+    let has_mesh = specs().any(|it| it.endpoint.needs_ingress());
+    *minor = Vec::from_iter(
+        order
+            .iter()
+            .copied()
+            .filter(|it| has_mesh && it.0.get() >= 1024 && agents.contains(it)),
+    );
 }
 
 fn has_new_ports(before: Option<&ServiceSpec>, spec: &ServiceSpec) -> bool {
     host_ports(spec).any(|port| !before.into_iter().flat_map(host_ports).any(|it| it == port))
+        || spec.endpoint.needs_ingress() && !before.is_some_and(|it| it.endpoint.needs_ingress())
 }
 
 /// The first ports in host mode that clients can know and reach.
 fn host_ports(spec: &ServiceSpec) -> impl Iterator<Item = HostPort> {
     let ports = spec.endpoint.ports.iter().filter(|it| {
+        let from = spec.clients(it);
         it.mode == PublishMode::Host
             && !spec.mode.is_job()
-            && (it.from.is_empty() || it.from.iter().any(|it| !it.ip().is_loopback()))
+            && (from.is_empty() || from.iter().any(|it| !it.ip().is_loopback()))
     });
     ports
         .filter_map(|it| Some((it.published?, it.protocol)))
@@ -212,8 +222,9 @@ fn is_everywhere(spec: &ServiceSpec) -> bool {
             .all(|it| it.to_string().starts_with("node.platform.os"))
 }
 
-const fn is_web((port, _): HostPort) -> bool {
-    matches!(port.get(), 80 | 443)
+/// Whether it runs on all nodes, and is no proxy.
+fn is_agent(spec: &ServiceSpec) -> bool {
+    is_everywhere(spec) && !host_ports(spec).any(is_web)
 }
 
 #[cfg(test)]
@@ -256,5 +267,41 @@ mod tests {
         assert_eq!(order_after(&[9100, -9100, 443, 9100]), "443 9100");
         assert_eq!(order_after(&[80, -80, 443, 80]), "443 80");
         assert_eq!(order_after(&[443, -443, 9100, 443]), "443 9100");
+    }
+
+    #[test]
+    fn a_global_proxy_competes_and_an_exporter_is_minor_beside_the_mesh() {
+        let mut world = World::with_nodes(1);
+        let mut add = |number: u16, mode, publish| {
+            let mut it = crate::testing::service(number.into(), &format!("s{number}"), 1);
+            it.spec.mode = mode;
+            it.spec.endpoint.ports = vec![model::spec::PublishSpec {
+                mode: publish,
+                ..port(number.into())
+            }];
+            world.put(it.clone());
+            (
+                it.spec,
+                port_names(&automatic_ports(&world.state).major()).join(" "),
+            )
+        };
+        let single = Mode::Replicated { replicas: 1 };
+        let (exporter, major) = add(9100, Mode::Global, PublishMode::Host);
+        assert_eq!(major, "9100/tcp");
+        assert_eq!(add(8080, single, PublishMode::Ingress).1, "");
+        assert_eq!(add(25, single, PublishMode::Host).1, "25/tcp");
+        let (proxy, _) = add(443, Mode::Global, PublishMode::Host);
+        let address = IpAddr::from([198, 51, 100, 50]);
+        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
+        world
+            .ask(|it| create_address(it, address, FloatingAddress::default()))
+            .unwrap();
+        world
+            .ask(|it| set_address_ports(it, address, automatic_ports(it)))
+            .unwrap();
+        assert_eq!(
+            [&exporter, &proxy].map(|it| warnings(&world.state, it, &[]).len()),
+            [0, 1]
+        );
     }
 }

@@ -341,7 +341,11 @@ impl Maps {
     }
 
     fn purge(&self, purge: &Purge) -> Result<(), TableError> {
-        let concerned = |(key, flow): &(FlowKey, Flow)| concerns(purge, key, flow);
+        let mut own = BTreeSet::new();
+        if !purge.vteps.is_empty() {
+            own.extend(self.addresses.entries()?.into_iter().map(|it| it.0));
+        }
+        let concerned = |(key, flow): &(FlowKey, Flow)| concerns(purge, &own, key, flow);
         for table in [&self.flows, &self.embryos] {
             let gone: Vec<(FlowKey, Flow)> =
                 table.entries()?.into_iter().filter(concerned).collect();
@@ -354,7 +358,8 @@ impl Maps {
 pub(super) type Frontends = BTreeMap<FrontendKey, Balancer>;
 pub(super) type TableLocations = BTreeMap<FrontendKey, TableLocation>;
 
-fn concerns(purge: &Purge, key: &FlowKey, flow: &Flow) -> bool {
+/// A flow that has entered through another node, to one of this node's `own` addresses, has a floating one. It outlives that node.
+fn concerns(purge: &Purge, own: &BTreeSet<Address>, key: &FlowKey, flow: &Flow) -> bool {
     let endpoint = |address| {
         purge.endpoints.contains(&abi::EndpointKey {
             net: key.net,
@@ -364,11 +369,16 @@ fn concerns(purge: &Purge, key: &FlowKey, flow: &Flow) -> bool {
     let through = matches!(flow.delivery.kind, delivery::TUNNEL | delivery::MESH)
         && purge.vteps.contains(&flow.delivery.target);
     let from = source_node(key, flow).is_some_and(|node| purge.vteps.contains(&node));
+    let dialled = if key.side == abi::Side::Reverse as u8 {
+        flow.peer
+    } else {
+        key.server
+    };
+    let floats = from && flow.backend != 0 && own.contains(&dialled);
     purge.backends.contains(&flow.backend)
         || endpoint(key.client)
         || endpoint(key.server)
-        || through
-        || from
+        || (through || from) && !floats
 }
 
 fn link(index: u32, names: &LinkNames) -> LinkRef {
