@@ -32,6 +32,7 @@ pub use data::{
     create_config, create_secret, remove_config, remove_secret, update_config, update_secret,
 };
 pub use disruptions::{disruption_warnings, unready_warnings};
+pub(crate) use edge::ports::follow_ports;
 pub use edge::ports::{ADDRESS_PORTS_SINCE, automatic_ports, set_address_ports, unpublished_ports};
 pub use edge::{
     BadEdge, block, create_address, move_address, remove_address, unblock, vacated_addresses,

@@ -139,7 +139,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
                 docker stack deploy --prune --resolve-image never -c - s
         }
         deploy old 'netd.allow.to: none, netd.ports.from: 192.0.2.0/24'
-        fails 'lacks the restriction netd.allow.to' deploy new 'netd.ports.from: 192.0.2.0/23'; soon deploy new 'netd.ports.from: 192.0.2.0/23'
+        fails 'loses the restriction netd.allow.to' deploy new 'netd.ports.from: 192.0.2.0/23'; soon deploy new 'netd.ports.from: 192.0.2.0/23'
         shows 192.0.2.0/23 netctl service inspect --format '{{json .Spec}}' s_new; not grep 192.0.2.0/24 shown
         shows 'has looked up' netctl service update -d --allow-to-add example.com shop_api
         shows 'add 192.0.2.9 to' netctl service update -d --host-add example.com:192.0.2.9 shop_api
@@ -164,25 +164,25 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
 
 #[test]
 fn a_node_that_begins_an_audit_late_is_a_gap() -> Result<()> {
-    if !integration::can_make_labs() {
+    if !can_make_labs() {
         return Ok(());
     }
     let mut lab = Lab::started(Spec {
         mode: Mode::Cluster { managers: 1 },
         ..Spec::new(&Spec::unique_name("late"), 2)
     })?;
-    super::run_in(
+    run_in(
         &lab,
         "netctl service create --name agent --mode global sleep 600",
     )?;
     lab.kill("n2")?;
-    super::run_in(
+    run_in(
         &lab,
         "netctl service update -d --policy audit agent
         observed() { netctl policy suggest | grep -E 'observed for (1.|2.)s'; }; soon observed",
     )?;
     lab.start("n2")?;
-    super::run_in(
+    run_in(
         &lab,
         "late() { netctl policy suggest 2>&1 | grep 'node n2 has audited its task for only'; }; soon late",
     )?;

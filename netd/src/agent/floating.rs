@@ -182,7 +182,10 @@ impl Holder {
             return Ok(());
         };
         let nodes = Nodes::new(
-            (&wanted.node, self.offer.as_ref()),
+            (
+                &wanted.node,
+                [self.offer.as_ref(), self.full_offer.as_ref()],
+            ),
             snapshot,
             topology.map(AsRef::as_ref),
         );

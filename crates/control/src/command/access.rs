@@ -25,7 +25,7 @@ pub(super) struct Access<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Loss {
     /// The label that states such restrictions.
-    pub(super) label: &'static str,
+    label: &'static str,
     /// Whether a wider restriction remains.
     is_partial: bool,
     pub(super) text: String,
@@ -105,7 +105,7 @@ impl<'a> Access<'a> {
     pub(super) fn losses(&self, next: &Self) -> Vec<Loss> {
         let mut losses = self.policy_losses(next);
         for port in &next.spec.endpoint.ports {
-            // Clients that reach the target by one of its ports gain nothing by another.
+            // Clients that reach the target by one of its ports gain nothing by another. A new target would have had the labels.
             let ports = self
                 .spec
                 .endpoint
@@ -115,11 +115,15 @@ impl<'a> Access<'a> {
             let by_target = ports
                 .map(|it| self.port_losses(it, (next, port)))
                 .min_by_key(Vec::len);
-            losses.extend(
-                self.number_losses(next, port)
-                    .into_iter()
-                    .chain(by_target.into_iter().flatten()),
-            );
+            let by_target = by_target.unwrap_or_else(|| {
+                let labelled = PublishSpec {
+                    from: model::Sources::default(),
+                    rate: None,
+                    ..port.clone()
+                };
+                self.port_losses(&labelled, (next, port))
+            });
+            losses.extend(self.number_losses(next, port).into_iter().chain(by_target));
         }
         losses
     }

@@ -52,7 +52,7 @@ pub fn create_service(draft: &mut Draft, spec: ServiceSpec) -> Result<Id, Comman
         (service.predecessor, service.unnamed_volumes) = (Some(earlier.holder), earlier.paths);
     }
     draft.put(service);
-    super::edge::ports::follow(draft, None, &spec);
+    super::follow_ports(draft, None, &spec);
     Ok(id)
 }
 
@@ -115,8 +115,9 @@ pub fn update_service(
                 .for_each(|it| copy_restrictions(it, &before.spec, &spec));
             service.has_audit_gap &=
                 Policy::of_service(&spec).ok() == Policy::of_service(&before.spec).ok();
-            service.spec = spec;
+            service.spec = spec.clone();
         });
+        super::follow_ports(draft, Some(&before.spec), &spec);
         return Ok(());
     }
     super::stack::note_ports(draft, &before.spec, Some(&spec));
@@ -139,7 +140,7 @@ pub fn update_service(
         service.previous = Some(Box::new(replace(&mut service.spec, spec)));
     });
     let after = draft.existing::<Service>(id)?;
-    super::edge::ports::follow(draft, Some(&before.spec), &after.spec);
+    super::follow_ports(draft, Some(&before.spec), &after.spec);
     Ok(())
 }
 

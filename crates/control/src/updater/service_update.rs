@@ -172,6 +172,9 @@ impl<'a> ServiceUpdate<'a> {
                     service.generation += 1;
                 }
             });
+            if let Some(previous) = &self.service.previous {
+                crate::command::follow_ports(self.draft, Some(&self.service.spec), previous);
+            }
         }
     }
 

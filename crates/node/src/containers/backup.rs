@@ -205,6 +205,10 @@ impl Containers {
         {
             return Ok(None);
         }
+        wanted.label = wanted
+            .label
+            .filter(|it| it != "owned")
+            .or_else(|| settings.labels.get(LABEL).cloned());
         if wanted
             .dump
             .take_if(|_| self.has_standalone_writer(&wanted.name))

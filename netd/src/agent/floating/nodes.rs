@@ -23,13 +23,15 @@ pub(super) struct Nodes<'a> {
     topology: Option<&'a Topology>,
     /// This node's offer.
     pub(super) offer: Option<&'a Offer>,
+    /// The same with its departing tasks.
+    full_offer: Option<&'a Offer>,
     pub(super) side: Side,
     others: BTreeMap<&'a NodeName, (Presence, Option<Offer>)>,
 }
 
 impl<'a> Nodes<'a> {
     pub(super) fn new(
-        (node, offer): (&'a NodeName, Option<&'a Offer>),
+        (node, [offer, full_offer]): (&'a NodeName, [Option<&'a Offer>; 2]),
         snapshot: &'a Snapshot,
         topology: Option<&'a Topology>,
     ) -> Self {
@@ -64,6 +66,7 @@ impl<'a> Nodes<'a> {
             snapshot,
             topology,
             offer,
+            full_offer,
             side,
             others,
         }
@@ -85,7 +88,7 @@ impl<'a> Nodes<'a> {
 
     /// Whether another node can take an address without the loss of its first port.
     pub(super) fn has_equal_heir(&self, ports: &[HostPort], peers: &[Peer<'_>]) -> bool {
-        has_heir_for(self.offer.and_then(|it| it.first(ports)), peers)
+        has_heir_for(self.full_offer.and_then(|it| it.first(ports)), peers)
     }
 
     pub(super) fn has_lost(&self) -> bool {

@@ -95,6 +95,17 @@ fn a_port_that_admits_more_clients_is_warned_of() {
     assert_eq!(warnings("192.0.2.0/26"), "");
 }
 
+#[test]
+fn another_port_is_measured_against_the_label() {
+    let (old, all) = (
+        service(&[(ServiceSpec::PORTS_FROM, SOURCES[0])], &[], &[(80, "")]),
+        networks(),
+    );
+    let mut new = service(&[], &[], &[(443, "")]);
+    new.endpoint.ports[0].target = 443.try_into().unwrap();
+    assert_eq!(access(&old, &all).losses(&access(&new, &all)).len(), 1);
+}
+
 const SOURCES: [&str; 3] = ["192.0.2.0/24", "192.0.2.0/25", "198.51.100.0/24"];
 
 fn any_service() -> impl Strategy<Value = ServiceSpec> {

@@ -68,11 +68,7 @@ pub fn set_address_ports(
 }
 
 /// Adds the new ports of a stored service to the automatic lists.
-pub(in crate::command) fn follow(
-    draft: &mut Draft,
-    before: Option<&ServiceSpec>,
-    spec: &ServiceSpec,
-) {
+pub(crate) fn follow_ports(draft: &mut Draft, before: Option<&ServiceSpec>, spec: &ServiceSpec) {
     let Some(edge) = draft
         .get::<Edge>(Edge::ID)
         .filter(|_| has_new_ports(before, spec))

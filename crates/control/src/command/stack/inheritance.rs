@@ -48,9 +48,10 @@ pub fn inherit(state: &State, stack: &str, specs: &mut [ServiceSpec]) -> Vec<Str
 /// Restricts the ports that a service takes over from removed ones of its stack, as in a rename by `docker stack deploy --prune`.
 /// Returns a warning for each.
 pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
+    let mut kept = None;
     if let Some(now) = state.named::<Service>(spec.name.as_str()) {
         pin_ports(spec, now);
-        keep_added_constraints(spec, &now.spec);
+        kept = keep_added_constraints(spec, &now.spec);
     }
     let stated = spec.endpoint.ports.clone();
     if let Some(history) = stack_of(&spec.labels).and_then(|it| state.named::<StackHistory>(it)) {
@@ -74,7 +75,7 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
         .iter()
         .filter(|it| !stated.contains(it))
         .filter_map(|it| it.published);
-    changed.map(|it| format!("port {it} keeps the restrictions that it has had in its stack: see `netctl port ls`")).collect()
+    changed.map(|it| format!("port {it} keeps the restrictions that it has had in its stack: see `netctl port ls`")).chain(kept).collect()
 }
 
 /// Refuses a new service that lacks a restriction of one that its client has just removed, with the same program.
@@ -99,14 +100,17 @@ pub(super) fn check_rename(
     let lacking = twins.iter().map(|old| {
         Some((
             old,
-            Access::of(draft, &old.spec).losses(&new).first()?.label,
+            Access::of(draft, &old.spec)
+                .losses(&new)
+                .into_iter()
+                .next()?
+                .text,
         ))
     });
     match lacking.collect::<Option<Vec<_>>>().as_deref() {
-        Some([(old, restriction), ..]) => Err(StackRefusal::Unrestricted {
+        Some([(old, loss), ..]) => Err(StackRefusal::Unrestricted {
             old: old.spec.name.to_string(),
-            new: spec.name.to_string(),
-            restriction,
+            loss: loss.clone(),
         }),
         Some([]) | None => Ok(()),
     }
@@ -298,16 +302,13 @@ fn publishes(spec: &ServiceSpec, port: &PublishSpec) -> bool {
         .any(|it| has_same_number(it, port))
 }
 
-/// Keeps the constraints of a takeover through deploys, until a file names the node itself.
-fn keep_added_constraints(spec: &mut ServiceSpec, now: &ServiceSpec) {
+/// Keeps the constraints of a takeover through deploys, until a file names the node itself. Returns a warning.
+fn keep_added_constraints(spec: &mut ServiceSpec, now: &ServiceSpec) -> Option<String> {
     let name = ServiceSpec::ADDED_CONSTRAINTS;
-    let Some(label) = now
+    let label = now
         .labels
         .get(name)
-        .filter(|_| !spec.labels.contains_key(name) && !spec.is_pinned())
-    else {
-        return;
-    };
+        .filter(|_| !spec.labels.contains_key(name) && !spec.is_pinned())?;
     let all = &mut spec.task.placement.constraints;
     let added = now.task.placement.constraints.iter().filter(|own| {
         !all.contains(own)
@@ -315,8 +316,11 @@ fn keep_added_constraints(spec: &mut ServiceSpec, now: &ServiceSpec) {
                 .split(',')
                 .any(|it| it.parse().ok().as_ref() == Some(*own))
     });
-    all.extend(Vec::from_iter(added.cloned()));
+    let added = Vec::from_iter(added.cloned());
+    let warning = added.first().map(|it| format!("service {} keeps {it} from its takeover: `service update --constraint-rm` alone removes that", spec.name));
+    all.extend(added);
     spec.labels.insert(name.to_owned(), label.clone());
+    warning
 }
 
 /// Keeps a service on the node of its directories when the files name those by their absolute paths, as `stack config` does.

@@ -110,13 +110,9 @@ pub enum StackRefusal {
     },
     /// Docker's client has removed a restricted service, and creates one like it.
     #[error(
-        "{new} lacks the restriction {restriction} of {old}, which this deploy has removed: state and enforce it in the file, or deploy again to run it without"
+        "this deploy has removed {old}, and in its place {loss}: state the restriction in the file, or deploy again to run it as it is"
     )]
-    Unrestricted {
-        old: String,
-        new: String,
-        restriction: &'static str,
-    },
+    Unrestricted { old: String, loss: String },
 }
 
 impl StackRefusal {
