@@ -39,6 +39,8 @@ pub(crate) struct Allocator {
     left_out: BTreeMap<Id, String>,
     /// The ingress network, once it has subnets.
     ingress: Option<Id>,
+    /// The nodes that are silent.
+    silent: BTreeSet<Id>,
 }
 
 /// Something that cannot be allocated at present.
@@ -69,6 +71,7 @@ impl Default for Allocator {
             lacking: BTreeMap::new(),
             left_out: BTreeMap::new(),
             ingress: None,
+            silent: BTreeSet::new(),
         }
     }
 }
@@ -83,6 +86,7 @@ impl Allocator {
     /// Allocates what changed objects need, and what others need because of them.
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
         self.update_ledger(draft);
+        self.follow_silence(draft);
         self.renumber(draft);
         self.retry_waiting(draft);
         let mut networks = draft.changed(Kind::Network);
@@ -137,6 +141,23 @@ impl Allocator {
             for claim in claims {
                 self.ledger.claim(holder, claim);
             }
+        }
+    }
+
+    /// The kernel of a node without netd goes on granting each address the rights of the task that has had it.
+    fn follow_silence(&mut self, draft: &Draft) {
+        let (had_any, mut has_new) = (!self.silent.is_empty(), false);
+        for id in draft.changed(Kind::Node) {
+            if draft.get::<Node>(id).is_some_and(|it| it.is_silent()) {
+                has_new |= self.silent.insert(id);
+            } else {
+                self.silent.remove(&id);
+            }
+        }
+        if has_new {
+            self.ledger.avoid_addresses();
+        } else if had_any && self.silent.is_empty() {
+            self.ledger.avoid_nothing();
         }
     }
 

@@ -1,6 +1,6 @@
 //! Index of all allocated numbers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::{Family, Id, Protocol};
 
@@ -42,7 +42,14 @@ struct Stock {
     free: Ranges,
     /// The number that was allocated last, by the kind of its owner.
     last: BTreeMap<Kind, u128>,
+    /// The addresses that were released last, at most [`RECENT`].
+    recent: VecDeque<u128>,
+    /// Addresses that are allocated only if no other is free.
+    avoided: BTreeSet<u128>,
 }
+
+/// A node is found silent some seconds late, and has missed the releases since.
+const RECENT: usize = 8;
 
 impl Ledger {
     /// Adds a space; returns whether it is new.
@@ -116,8 +123,44 @@ impl Ledger {
             let ahead = next.and_then(|last| stock.free.find((last + 1, *end), size));
             ahead.or_else(|| stock.free.find((*first, *end), size))
         };
-        let found = areas.iter().find_map(find)?;
+        let unknown = |&(first, end): &Range| {
+            let after = |it: Range| {
+                stock
+                    .free
+                    .find((it.1.checked_add(1).filter(|it| *it <= end)?, end), size)
+            };
+            let all = [find(&(first, end)), stock.free.find((first, end), size)]
+                .map(|it| std::iter::successors(it, |it| after(*it)));
+            all.into_iter()
+                .flatten()
+                .find(|it| !stock.avoided.contains(&it.0))
+        };
+        let found = areas
+            .iter()
+            .find_map(unknown)
+            .or_else(|| areas.iter().find_map(find))?;
         self.claim(holder, (space, found)).then_some(found)
+    }
+
+    /// Avoids the present and recent addresses of tasks from now on.
+    pub(super) fn avoid_addresses(&mut self) {
+        let of_tasks = self
+            .held
+            .iter()
+            .filter(|it| it.0.0 == Kind::Task)
+            .flat_map(|it| it.1);
+        for (space, (number, _)) in of_tasks {
+            if let (Space::Addresses(..), Some(stock)) = (space, self.stocks.get_mut(space)) {
+                stock.avoided.insert(*number);
+            }
+        }
+        self.stocks
+            .values_mut()
+            .for_each(|it| it.avoided.extend(&it.recent));
+    }
+
+    pub(super) fn avoid_nothing(&mut self) {
+        self.stocks.values_mut().for_each(|it| it.avoided.clear());
     }
 
     /// Releases everything of an object but `keep`; returns the spaces in which something has become free.
@@ -133,6 +176,10 @@ impl Ledger {
         for (space, numbers) in &freed {
             if let Some(stock) = self.stocks.get_mut(space) {
                 stock.free.insert(*numbers);
+                if matches!(space, Space::Addresses(..)) {
+                    stock.recent.push_front(numbers.0);
+                    stock.recent.truncate(RECENT);
+                }
             }
         }
         freed.into_iter().map(|(space, _)| space).collect()

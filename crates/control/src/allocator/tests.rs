@@ -459,3 +459,23 @@ fn running_tasks_get_an_ingress_address_with_the_first_port() {
     );
     assert!(earlier.iter().all(|it| !later.contains(it)));
 }
+
+#[test]
+fn an_address_that_a_silent_node_knows_is_reused_last() {
+    let mut world = World::new();
+    world.decide(|draft| {
+        draft.put(network(102, &["10.60.0.0/28"]));
+        draft.put(service(200, &[102]));
+    });
+    world.task(300, 200);
+    let known = world.task_addresses(300);
+    world.decide(|draft| draft.change(Id::new(2), |it: &mut Node| it.set_silent(crate::Time(1))));
+    world.remove::<Task>(300);
+    for id in 301..340 {
+        world.task(id, 200);
+        assert_ne!(world.task_addresses(id), known);
+        world.remove::<Task>(id);
+    }
+    (340..360).for_each(|id| world.task(id, 200));
+    assert!((340..360).any(|id| world.task_addresses(id) == known));
+}
