@@ -188,7 +188,7 @@ impl Located {
                 self.blockers.insert(format!("volume {name} has files on {}: run its tasks only on the node with the right copy", list(&chosen)));
             } else if !filled.is_subset(&chosen) {
                 self.notes.insert(format!(
-                    "the unused copy of volume {name} on {} stays in dockerd",
+                    "the unused copy of volume {name} on {} stays in dockerd, as `_data.unused`",
                     list(filled.difference(&chosen))
                 ));
             }

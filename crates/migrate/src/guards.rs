@@ -1,4 +1,4 @@
-//! Volumes of dockerd that cannot be mounted. Without them, a deploy to the swarm would start a moved database with empty files.
+//! Volumes of dockerd that cannot be mounted. Without them, a deploy to the swarm would start a moved database with empty or old files.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use crate::engine::Call;
 use crate::error::{Result, found};
 use crate::journal::Group;
+use crate::objects::Container;
 use crate::session::Migration;
+use crate::step::Step;
 use crate::survey::Survey;
 
 /// It does not exist, and dockerd's error names it.
@@ -23,16 +25,25 @@ fn names(group: &Group) -> BTreeSet<&String> {
 }
 
 impl Migration {
-    /// On the nodes without a volume of that name.
+    /// On the nodes whose copy has not moved, unless a container without a service has that.
     pub(crate) async fn add_guards(&self, survey: &Survey, group: &Group) -> Result<()> {
         for (_, machine) in survey.members() {
-            for name in names(group)
-                .into_iter()
-                .filter(|it| machine.volume(it).is_none())
-            {
-                let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": DEVICE}});
-                self.dockerd::<Value>(&machine.node, Call::post("/volumes/create", spec))
-                    .await?;
+            for name in names(group) {
+                let has_moved = group
+                    .volumes()
+                    .iter()
+                    .any(|it| it.source == *name && it.node == machine.node.name);
+                let mut others = machine.facts.containers.iter().filter(|it| {
+                    it.service().is_none() && !it.labels.contains_key(Container::HOLDER)
+                });
+                if machine.volume(name).is_none() {
+                    let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": DEVICE}});
+                    self.dockerd::<Value>(&machine.node, Call::post("/volumes/create", spec))
+                        .await?;
+                } else if !has_moved && !others.any(|it| it.volumes().any(|it| it.name == *name)) {
+                    self.on::<()>(&machine.node, Step::Hide(name.clone()))
+                        .await?;
+                }
             }
         }
         Ok(())
@@ -47,6 +58,13 @@ impl Migration {
                     .and_then(|it| it.options.get("device"))
                     .is_some_and(|it| it == DEVICE)
             };
+            for name in names(group)
+                .into_iter()
+                .filter(|it| machine.volume(it).is_some())
+            {
+                self.on::<()>(&machine.node, Step::Reveal(name.clone()))
+                    .await?;
+            }
             for name in names(group).into_iter().filter(is_guard) {
                 let users = machine
                     .facts

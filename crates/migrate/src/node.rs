@@ -55,6 +55,8 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::Load { id, name, replaces } => json!(node.load(&id, name, replaces).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
         Step::Give { name, former } => json!(node.give(&name, former).await?),
+        Step::Hide(name) => json!(node.rename_unused(&name, files::hide).await?),
+        Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),
         Step::SaveSwarm => {
             let (swarm, archive) = (
                 node.swarm_directory().await?,
@@ -135,6 +137,18 @@ impl Daemons<'_> {
                 .to(&self.dockerd)
                 .await,
         )
+    }
+
+    async fn rename_unused(&self, name: &str, rename: fn(&Path) -> io::Result<()>) -> Result<()> {
+        let _moving = MOVING.lock().await;
+        match found(
+            Call::get(format!("/volumes/{name}"))
+                .to::<Volume>(&self.dockerd)
+                .await,
+        )? {
+            Some(volume) if volume.options.is_empty() => blocking(volume.mountpoint, rename).await,
+            Some(_) | None => Ok(()),
+        }
     }
 
     async fn take(&self, from: &str, to: String) -> Result<()> {

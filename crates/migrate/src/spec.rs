@@ -265,14 +265,26 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
     set_label(&mut spec, model::steering::Handover::LABEL, None);
     set_label(&mut spec, MOVED, None);
     let task = &spec["TaskTemplate"];
-    let parts = json!([
+    let mut parts = json!([
         task["ContainerSpec"],
         task["Networks"],
         task["Resources"],
         task["Placement"],
         spec["EndpointSpec"],
         spec["Labels"],
+        task["LogDriver"],
         spec["Mode"]
     ]);
+    drop_defaults(&mut parts);
     xxhash_rust::xxh3::xxh3_64(parts.to_string().as_bytes())
+}
+
+/// Docker's client writes fields without a value that netctl leaves out.
+fn drop_defaults(value: &mut Value) {
+    if let Value::Object(fields) = value {
+        fields.values_mut().for_each(drop_defaults);
+        fields.retain(|_, it| ![Value::Null, json!(false), json!({}), json!([])].contains(it));
+    } else if let Value::Array(all) = value {
+        all.iter_mut().for_each(drop_defaults);
+    }
 }

@@ -46,6 +46,10 @@ pub(crate) enum Step {
         name: String,
         former: Option<String>,
     },
+    /// Renames the files of an unused volume of dockerd, so that no task can mount it.
+    Hide(String),
+    /// Undoes that.
+    Reveal(String),
     /// Saves a manager's directory of the swarm; returns the path of the archive.
     SaveSwarm,
     /// Ends dockerd for good, and restarts netd; returns whether systemd has done so.

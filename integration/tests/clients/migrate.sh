@@ -88,6 +88,13 @@ on swarm/n2 system prune --volumes -f >/dev/null
 migrate back db >&2
 prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
 
+# An old copy cannot be mounted until the return.
+swarm run --rm --network none -v named:/data web:1 touch /data/stale
+migrate move db >&2
+refuses 'named/_data' swarm run --rm --network none -v named:/data web:1 true
+migrate back db >&2
+prints stale swarm run --rm --network none -v named:/data web:1 ls /data
+
 # A move that fails is undone. netd's labels count once it has services.
 create idle --replicas 0 web:1
 netctl node update --label-add disk=slow n2 >/dev/null

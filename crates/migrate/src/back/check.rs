@@ -104,41 +104,59 @@ impl Migration {
         refuse(remarks.blockers.into_iter().collect())
     }
 
-    /// No other node can run a service with data, and dockerd copies no images.
-    async fn check_image(
+    /// The swarm needs an active node for each service, with the image: dockerd copies none. No other node can run a service with data.
+    async fn check_start(
         &self,
         survey: &Survey,
         member: &Member,
         remarks: &mut Remarks,
     ) -> Result<()> {
-        let Some(service) = survey
-            .service(&member.id)
-            .filter(|_| member.image.is_some())
-        else {
+        let Some(service) = survey.service(&member.id) else {
             return Ok(());
         };
-        let image = text(&spec::container(&service.spec)["Image"]);
-        for (_, machine) in survey.members() {
+        let (name, image) = (
+            service.name(),
+            text(&spec::container(&service.spec)["Image"]),
+        );
+        let (tasks, mut active) = (self.netd.tasks().await?, Vec::new());
+        // Only the nodes of its tasks in netd are known to meet its constraints.
+        let is_narrow = spec::constraints(&service.spec).next().is_some()
+            && survey
+                .members()
+                .any(|it| it.0.spec["Availability"] != "active");
+        for (theirs, machine) in survey.members() {
             let node = &machine.node.name;
-            if (member.nodes.contains(node) || member.volumes.iter().any(|it| it.node == *node))
-                && found(
-                    self.dockerd::<Value>(
-                        &machine.node,
-                        Call::get(format!("/images/{image}/json")),
-                    )
-                    .await,
-                )?
-                .is_none()
+            let path = format!("/images/{image}/json");
+            let has_image = member.image.is_none()
+                || found(self.dockerd::<Value>(&machine.node, Call::get(path)).await)?.is_some();
+            if !has_image
+                && (member.nodes.contains(node) || member.volumes.iter().any(|it| it.node == *node))
             {
                 remarks.object(
                     &self.options,
                     "images",
-                    format!(
-                        "dockerd on {node} lacks {image} for {}: pull or load it there",
-                        service.name()
-                    ),
+                    format!("dockerd on {node} lacks {image} for {name}: pull or load it there"),
                 );
             }
+            let runs_it = tasks
+                .iter()
+                .any(|it| it.service == name && it.node == *node && it.state == "running");
+            if theirs.spec["Availability"] == "active" && (runs_it || !is_narrow) {
+                active.push(has_image);
+            }
+        }
+        if member.running > 0 && active.is_empty() {
+            remarks.object(
+                &self.options,
+                "nodes",
+                format!("the swarm may have no node for {name}: make its nodes active"),
+            );
+        } else if member.running > 0 && !active.contains(&true) {
+            remarks.object(
+                &self.options,
+                "images",
+                format!("no dockerd has {image} for {name}: pull or load it"),
+            );
         }
         Ok(())
     }
@@ -177,7 +195,7 @@ impl Migration {
                     remarks.object(&self.options, node, format!("{name} has data on {node} now, which its constraints in the swarm may exclude: move it back"));
                 }
             }
-            self.check_image(survey, member, remarks).await?;
+            self.check_start(survey, member, remarks).await?;
             let owned = all.iter().filter(|it| {
                 it.ownership
                     .as_ref()

@@ -99,6 +99,22 @@ pub(super) fn give(
     Ok(aside)
 }
 
+/// Renames `_data` to `_data.unused`, unless that has happened.
+pub(super) fn hide(data: &Path) -> io::Result<()> {
+    rename_once(data, &data.with_extension("unused"))
+}
+
+pub(super) fn reveal(data: &Path) -> io::Result<()> {
+    rename_once(&data.with_extension("unused"), data)
+}
+
+fn rename_once(from: &Path, to: &Path) -> io::Result<()> {
+    if from.try_exists()? && !has_files(to)? {
+        rename(from, to)?;
+    }
+    Ok(())
+}
+
 fn set_aside(directory: &Path) -> io::Result<PathBuf> {
     let mut names = (1..u32::MAX).map(|it| directory.with_extension(format!("old-{it}")));
     let name = names
