@@ -449,6 +449,33 @@ fn an_address_goes_to_the_end_of_a_broken_path_that_has_the_backends() -> Result
 }
 
 #[test]
+fn a_majority_without_tasks_leaves_an_address_to_the_other_side() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("idle"), 3)
+    })?;
+    let address = [lab.underlay().host(50)[0]];
+    run_in(
+        &lab,
+        &format!(
+            r#"V4={}; nft() {{ ip netns exec {} nft "$@"; }}
+        netctl service create --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
+        netctl address create $V4; netctl address move $V4 n1
+        nft "table ip cut {{ chain in {{ type filter hook input priority 0; ip saddr $NODE icmp type echo-request counter; }}; }}"
+        pinged() {{ nft list table ip cut | grep 'packets [1-9]'; }}
+        soon pinged; nft add rule ip cut in iifname eth0 drop"#,
+            address[0],
+            lab.namespace("n2")
+        ),
+    )?;
+    wait_holders(&lab, &address, &["n2"])?;
+    lab.down()
+}
+
+#[test]
 fn an_address_leaves_a_broken_hook_and_stays_on_the_last_node() -> Result<()> {
     if !can_make_labs() {
         return Ok(());

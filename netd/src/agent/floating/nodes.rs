@@ -110,6 +110,21 @@ impl<'a> Nodes<'a> {
         nodes.filter_map(|(name, _)| self.underlay(name)).collect()
     }
 
+    /// The underlay addresses of the lost nodes with tasks, if no live node has one.
+    pub(super) fn lost_with_all_tasks(&self) -> BTreeSet<IpAddr> {
+        let with_tasks = |presence| {
+            self.others.iter().filter(move |(_, it)| {
+                it.0 == presence && it.1.as_ref().is_none_or(|it| it.has_tasks)
+            })
+        };
+        let is_idle = self.offer.is_some_and(|it| !it.has_tasks)
+            && with_tasks(Presence::Alive).next().is_none();
+        with_tasks(Presence::Dead)
+            .filter(|_| is_idle)
+            .filter_map(|(name, _)| self.underlay(name))
+            .collect()
+    }
+
     /// The number of backends of the mesh on the nodes with some names or underlay addresses. It visits all services.
     pub(super) fn backends(&self, is_on: impl Fn(&NodeName, IpAddr) -> bool) -> usize {
         let Some(topology) = self.topology else {

@@ -16,6 +16,8 @@ use super::probe::{Pending, Probe};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Lost pings in a row that show a broken path. Gossip finds a dead node sooner.
 const LOSSES: u32 = 5;
+/// Time for which a side without tasks leaves addresses to the other, which takes them once no machine answers.
+const VACANCY: Duration = Duration::from_secs(8);
 
 /// A watch of the paths to the nodes with tasks. Gossip keeps a node alive as long as a third one reaches it.
 #[derive(Default)]
@@ -24,12 +26,14 @@ pub(super) struct Paths {
     losses: BTreeMap<IpAddr, u32>,
     /// Whether any node has ever answered: a firewall may drop all pings.
     has_answers: bool,
+    /// Since when all nodes with tasks are lost, and answer no ping.
+    stranded: Option<Instant>,
     /// The last ping, with its node and time.
     ping: Option<(Pending, IpAddr, Instant)>,
 }
 
 impl Paths {
-    /// Pings the live nodes in turn, and stays with one that has begun to fail.
+    /// Pings the live nodes in turn, or the lost ones if only these have tasks, and stays with one that has begun to fail.
     pub(super) fn tick(&mut self, nodes: &Nodes<'_>) {
         if self
             .ping
@@ -47,7 +51,11 @@ impl Paths {
             }
             node
         });
-        let targets = nodes.alive();
+        let lost = nodes.lost_with_all_tasks();
+        let is_cut = |it| self.losses.get(it).is_some_and(|it| *it >= LOSSES);
+        let is_stranded = self.has_answers && !lost.is_empty() && lost.iter().all(is_cut);
+        self.stranded = is_stranded.then(|| self.stranded.unwrap_or_else(Instant::now));
+        let targets = if lost.is_empty() { nodes.alive() } else { lost };
         self.losses.retain(|it, _| targets.contains(it));
         let next = targets
             .iter()
@@ -74,11 +82,25 @@ impl Paths {
         nodes: &Nodes<'_>,
         peers: &[Peer<'_>],
     ) -> Result<Option<String>, Stance> {
+        let may_take = |it: &Peer<'_>| {
+            !it.is_alive
+                && it.claim.stance == Stance::Standby
+                && it.offer.is_some_and(|it| it.has_tasks)
+        };
+        if let Some(since) = self.stranded.filter(|_| peers.iter().any(may_take)) {
+            let fault = "it reaches no node with tasks".to_owned();
+            return if since.elapsed() < VACANCY {
+                Err(Stance::Unfit(fault))
+            } else {
+                Ok(Some(fault))
+            };
+        }
         let cut = self
             .losses
             .iter()
             .filter(|(_, count)| self.has_answers && **count >= LOSSES);
         let cut = cut
+            .filter(|it| nodes.alive().contains(it.0))
             .map(|it| (*it.0, nodes.backends(|_, address| address == *it.0)))
             .filter(|it| it.1 > 0)
             .max_by_key(|it| it.1);
