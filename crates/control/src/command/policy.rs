@@ -115,11 +115,11 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]
         ports
             .iter()
             .filter(|it| !it.from.is_empty())
-            .map(|it| (it.target, it.protocol)),
+            .map(|it| it.target),
     );
     let open = ports
         .iter()
-        .filter(|it| guarded.contains(&(it.target, it.protocol)) && spec.clients(it).is_empty());
+        .filter(|it| guarded.contains(&it.target) && spec.clients(it).is_empty());
     warnings.extend(open.map(|it| {
         format!(
             "{name} has a port to {} with a list of clients, and another that is open to all",

@@ -279,8 +279,10 @@ pub fn note_other_client(draft: &mut Draft, before: &State) {
 /// Removes the services of a stack, and its history. Returns warnings.
 pub fn remove_stack_services(draft: &mut Draft, name: &str) -> Vec<String> {
     let services = stack_members::<Service>(draft, name);
+    let policies = losses::removed_policies(draft, name);
     for service in &services {
         directories::note_removal(draft, service);
+        note_ports(draft, &service.spec, None);
         draft.remove::<Service>(service.id);
     }
     forget_ports(draft, name);
@@ -290,6 +292,7 @@ pub fn remove_stack_services(draft: &mut Draft, name: &str) -> Vec<String> {
     services
         .iter()
         .flat_map(|it| losses::left_behind(it))
+        .chain(policies)
         .collect()
 }
 

@@ -50,6 +50,11 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             ServiceSpec::PORTS_FROM,
             "on ports with a list of their own: `--publish-add …,from=any` removes that",
         ),
+        (
+            has_rate && spec.endpoint.ports.iter().any(|it| it.rate.is_some()),
+            ServiceSpec::RATE,
+            "on ports with a rate of their own: `--publish-add …,rate=none` removes that",
+        ),
         (has_rate && is_mixed, ServiceSpec::RATE, old_nodes),
         (prefers && is_mixed, ServiceSpec::PREFER, old_nodes),
         (

@@ -34,15 +34,28 @@ pub(crate) async fn add(agent: &ThisNode, spec: &BlockSpec) -> Result<Vec<Block>
     let prefixes = prefixes.collect::<Result<Vec<_>, _>>()?;
     let time = spec.duration_ms.map(Duration::from_millis);
     let adding = manager.command(|draft| {
+        let end = time.map(|it| draft.time().after(it));
+        let is_shorter = |prefix: &&_| {
+            draft
+                .all::<Edge>()
+                .filter_map(|it| it.blocks.get(*prefix))
+                .any(|old| end.is_some_and(|end| old.is_none_or(|it| it > end)))
+        };
+        let shorter = Vec::from_iter(prefixes.iter().filter(is_shorter).copied());
         command::block(draft, &prefixes, time)?;
-        Ok(time.map(|it| draft.time().after(it)))
+        Ok((end, shorter))
     });
-    let end = adding.await?;
+    let (end, shorter) = adding.await?;
     let mut warning = super::gather::unreached(agent, &manager.state()).await;
     Ok(prefixes
         .iter()
         .map(|it| Block {
-            warnings: Vec::from_iter(warning.take()),
+            warnings: shorter
+                .contains(it)
+                .then(|| format!("the block of {it} now ends sooner than before"))
+                .into_iter()
+                .chain(warning.take())
+                .collect(),
             ..wire(it, end)
         })
         .collect())

@@ -208,7 +208,7 @@ pub(in crate::command) fn note_ports(
     draft.put(history);
 }
 
-/// Forgets the ports of a stack that is removed as a whole.
+/// Forgets what the files of a removed stack have stated. The options of its ports stay for the next deploy: no file has them.
 pub(in crate::command) fn forget_ports(draft: &mut Draft, stack: &str) {
     let history = draft
         .named::<StackHistory>(stack)
@@ -217,7 +217,6 @@ pub(in crate::command) fn forget_ports(draft: &mut Draft, stack: &str) {
         && stack_members::<Service>(draft, stack).is_empty()
     {
         draft.change(id, |it: &mut StackHistory| {
-            it.removed_ports.clear();
             it.removed_labelled_ports.clear();
             it.removed_services.clear();
         });

@@ -131,6 +131,26 @@ impl Transition<'_> {
     }
 }
 
+/// A warning of the lists that go with a stack: commands may have added them.
+pub(super) fn removed_policies(state: &State, stack: &str) -> Option<String> {
+    let services = stack_members::<Service>(state, stack);
+    let networks = stack_members::<Network>(state, stack);
+    let services = services.iter().map(|it| &it.spec).filter(|it| {
+        it.has_default_clients() || policy::Policy::of_service(it).is_ok_and(|it| it.is_some())
+    });
+    let networks = networks
+        .iter()
+        .map(|it| &it.spec)
+        .filter(|it| matches!(policy::Policy::of_network(it), Ok(Some(_))));
+    let names = Vec::from_iter(
+        services
+            .map(|it| it.name.as_str())
+            .chain(networks.map(|it| it.name.as_str())),
+    )
+    .join(", ");
+    (!names.is_empty()).then(|| format!("the restrictions of {names} go with the stack: a new deploy has only those of its files"))
+}
+
 /// A warning for each unnamed volume of a service that is removed.
 pub(super) fn left_behind(service: &Service) -> impl Iterator<Item = String> {
     unnamed::claimed(service, &service.spec.task).map(|it| stays(&it, service))

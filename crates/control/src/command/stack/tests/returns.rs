@@ -302,7 +302,7 @@ fn a_list_of_clients_that_goes_with_its_port_is_warned_of() {
 }
 
 #[test]
-fn a_list_of_clients_follows_its_port_until_the_stack_is_removed() {
+fn a_list_of_clients_follows_its_port_and_outlasts_its_stack() {
     let mut world = restricted();
     let is_inherited = |world: &World| {
         let mut renamed = [spec("front")];
@@ -318,7 +318,10 @@ fn a_list_of_clients_follows_its_port_until_the_stack_is_removed() {
     converge(&mut world, TaskState::Complete);
     assert!(is_inherited(&world));
     world.decide(|it| drop(remove_stack_services(it, SHOP)));
-    assert!(!is_inherited(&world));
+    assert!(is_inherited(&world));
+    world = restricted();
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
+    assert!(is_inherited(&world));
 }
 
 #[test]
