@@ -121,14 +121,15 @@ fn admits_here(net: NetId, flags: u8, header: &Header, server: &Address, port: u
     } else {
         None
     };
-    if known
+    let is_reply = known
         .as_ref()
-        .is_some_and(|it| **it & ReplyKey::SERVED != ReplyKey::SERVED)
-    {
+        .is_some_and(|it| **it & ReplyKey::SERVED != ReplyKey::SERVED);
+    // Either of two peers with one port may begin, so an audit counts their replies too.
+    if is_reply && (flags & endpoint::AUDIT == 0 || port != header.source_port) {
         return true;
     }
     let is_admitted = judge(keys, flags, server);
-    if may_be_reply && is_admitted {
+    if may_be_reply && is_admitted && !is_reply {
         keys.note_datagram(known, ReplyKey::SERVED);
     }
     is_admitted
