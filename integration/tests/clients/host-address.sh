@@ -1,4 +1,4 @@
-# An address serves the one task of a port in host mode through an update, and while the netd of its node is away.
+# An address serves the one task of a port in host mode through an update, and follows it from a node without netd.
 source "$(dirname "$0")/prelude.sh"
 make_cluster
 address=${NODE%.*}.50
@@ -12,10 +12,17 @@ until [[ -e stop ]]; do
 done &>answers &
 netctl service restart web >&2
 runs web 1
-netctl service update --detach --constraint-add "node.hostname==$(running web '{{.Node}}')" web >&2
-daemon kill "$(running web '{{.Node}}')"
-eventually prints '*in use by*' netctl address ls --no-trunc
 touch stop
 wait $!
 # The move resets an open connection.
 (($(grep -c failed answers) <= 1)) || fail "$(uniq -c answers)"
+
+lost=$(running web '{{.Node}}')
+daemon kill "$lost"
+has_moved() {
+    local node
+    node=$(running web '{{.Node}}')
+    [[ $node == n? && $node != "$lost" ]] && netctl address ls | grep "one  *$node "
+}
+eventually has_moved
+prints '' ip -n "$LAB-$lost" address show to "$address"

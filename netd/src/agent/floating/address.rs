@@ -513,12 +513,12 @@ impl Address {
         let (now, is_new) = (Instant::now(), !self.claim.is_holder());
         let alive = || peers.iter().filter(|it| it.is_alive);
 
-        let (lease, renewal) =
-            if round.nodes.has_equal_heir(&spec.ports.major(), peers) && !spec.is_on_all {
-                (SHORT_LEASE, RETRY)
-            } else {
-                (LONG_LEASE, REMINDER)
-            };
+        // Managers replace the tasks of a node without netd, so a standby that lacks its ports soon has them.
+        let (lease, renewal) = if has_heir(peers) && !spec.is_on_all {
+            (SHORT_LEASE, RETRY)
+        } else {
+            (LONG_LEASE, REMINDER)
+        };
         if is_new
             || lease != self.lease
             || now >= self.due
