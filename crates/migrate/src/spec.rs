@@ -254,7 +254,7 @@ fn translate_constraint(constraint: &str, survey: &Survey) -> String {
 /// A hash of a spec in the swarm, parked or not.
 pub(crate) fn origin(spec: &Value) -> u64 {
     let mut spec = spec.clone();
-    spec["Mode"] = constraints(&spec).collect();
+    spec["Mode"] = json!(BTreeSet::from_iter(constraints(&spec)));
     spec["TaskTemplate"]["Placement"] = Value::Null;
     fingerprint(&spec)
 }
@@ -275,16 +275,19 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
         task["LogDriver"],
         spec["Mode"]
     ]);
-    drop_defaults(&mut parts);
+    normalise(&mut parts);
     xxhash_rust::xxh3::xxh3_64(parts.to_string().as_bytes())
 }
 
-/// Docker's client writes fields without a value that netctl leaves out.
-fn drop_defaults(value: &mut Value) {
+/// Docker's client writes fields without a value that netctl leaves out, and sorts mounts and other objects in an update.
+fn normalise(value: &mut Value) {
     if let Value::Object(fields) = value {
-        fields.values_mut().for_each(drop_defaults);
+        fields.values_mut().for_each(normalise);
         fields.retain(|_, it| ![Value::Null, json!(false), json!({}), json!([])].contains(it));
     } else if let Value::Array(all) = value {
-        all.iter_mut().for_each(drop_defaults);
+        all.iter_mut().for_each(normalise);
+        if all.iter().all(Value::is_object) {
+            all.sort_by_cached_key(Value::to_string);
+        }
     }
 }

@@ -42,9 +42,9 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
     }
     let stock = shop::apples(&lab)?;
     interrupt(&lab, "finish --yes", "has left")?;
-    let rest = lab.migrate("finish --yes --force");
-    ensure!(rest.is_err_and(|it| format!("{it:#}").contains("dockerd keeps its socket")));
-    lab.migrate("finish --yes --ignore socket")?;
+    ensure!(lab.migrate("finish --yes --force").is_err());
+    let rest = lab.migrate("finish --yes --ignore socket")?;
+    ensure!(rest.contains("dockerd keeps its socket"), "{rest}");
     ensure!(lab.migrate("status")?.contains("has ended") && lab.migrate("back shop").is_err());
     ensure!(lab.dockerd("n1", &["node", "ls"]).is_err() && shop::apples(&lab)? == stock);
     let saved = command::run("tar", &["-tf", &lab.file("n1/swarm.tar").to_string_lossy()])?;
