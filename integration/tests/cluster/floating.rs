@@ -98,10 +98,12 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
             fails 'in use by the machine with the MAC' netctl address create $address --constraint node.hostname==n1
         done
         fails 'belongs to node n1' netctl address create $NODE
-        netctl address create {client} --interface lo 2>warned; grep -q 'answers pings' warned; netctl address rm {client}
+        fails 'in use by the machine' netctl address create {client} --interface lo
+        far=198.19.79.9; ip -n $CLIENT address add $far/32 dev eth0; ip -n ${{CLIENT%client}}n1 route add $far dev eth0
+        netctl address create $far --interface lo 2>warned; grep -q 'answers pings' warned; netctl address rm $far
         fails 'answers pings' netctl address create {client} --constraint node.labels.a==b
         set -- $BOTH; fails 'needs a routed one' netctl address create $1 --mode all; netctl address rm $1
-        fails 'on lo' netctl address create $2 --interface lo; netctl address rm $2
+        netctl address create $2 --interface lo; ip netns exec $CLIENT ping -c 1 -w 10 $2; netctl address rm $2
         fails 'constraints' netctl address create 198.19.79.2 --constraint node.labels.a==b
         fails 'has the floating address' netctl network create --subnet 198.19.79.0/24 over; netctl address rm 198.19.79.2
         test -z "$(netctl address ls -q)"
