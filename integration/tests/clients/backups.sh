@@ -36,7 +36,7 @@ label --label-add netd.backup=owned >&2
 netctl volume create --label netd.backup=false private >/dev/null
 create private --label netd.backup=owned --mount src=private,dst=/data web:1
 runs private 1
-prints '*excluded*' netctl backup now private
+refuses 'private: excluded' netctl backup now private
 netctl service rm private >/dev/null
 
 first=$(date -u +%FT%T.%NZ)
