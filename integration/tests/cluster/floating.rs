@@ -94,9 +94,7 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
     let run = |lab: &Lab, script: &str| run_in(lab, &[&prelude, script].concat());
     let script = format!(
         r#"
-        for address in {client} {client6}; do
-            fails 'in use by the machine with the MAC' netctl address create $address --constraint node.hostname==n1
-        done
+        for address in {client} {client6}; do fails 'in use by the machine with the MAC' netctl address create $address --constraint node.hostname==n1; done
         fails 'belongs to node n1' netctl address create $NODE
         fails 'in use by the machine' netctl address create {client} --interface lo
         far=198.19.79.9; ip -n $CLIENT address add $far/32 dev eth0; ip -n ${{CLIENT%client}}n1 route add $far dev eth0
