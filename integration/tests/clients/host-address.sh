@@ -18,11 +18,10 @@ wait $!
 (($(grep -c failed answers) <= 1)) || fail "$(uniq -c answers)"
 
 lost=$(running web '{{.Node}}')
+other=$(printf '%s\n' n2 n3 | grep -v "$lost")
 daemon kill "$lost"
 has_moved() {
-    local node
-    node=$(running web '{{.Node}}')
-    [[ $node == n? && $node != "$lost" ]] && netctl address ls | grep "one  *$node "
+    netctl address ls | grep "one  *$other " && page 80 "$address"
 }
 eventually has_moved
 prints '' ip -n "$LAB-$lost" address show to "$address"

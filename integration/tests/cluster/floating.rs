@@ -96,7 +96,7 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
         r#"
         for address in {client} {client6}; do fails 'in use by the machine with the MAC' netctl address create $address --constraint node.hostname==n1; done
         fails 'belongs to node n1' netctl address create $NODE
-        fails 'in use by the machine' netctl address create {client} --interface lo
+        fails 'is in use by' netctl address create {client} --interface lo
         far=198.19.79.9; ip -n $CLIENT address add $far/32 dev eth0; ip -n ${{CLIENT%client}}n1 route add $far dev eth0
         netctl address create $far --interface lo 2>warned; grep -q 'answers pings' warned; netctl address rm $far
         fails 'answers pings' netctl address create {client} --constraint node.labels.a==b
