@@ -62,7 +62,7 @@ fn from_network(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict,
     let Some(target) = recent::endpoint(net, &header.destination) else {
         return answer::reject(skb, header, DropReason::NoEndpoint, reply_path(skb, iface));
     };
-    policy::expect_replies(net, iface.flags, header);
+    policy::expect_replies(skb, net, iface.flags, header);
     let (server, port) = (&header.destination, header.destination_port);
     if policy::refuses(net, target.flags, header, server, port) {
         return answer::reject(skb, header, DropReason::Policy, reply_path(skb, iface));

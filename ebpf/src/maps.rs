@@ -119,6 +119,10 @@ pub(crate) static DATAGRAMS: HashMap<u64, u32, 65_536, GROWS> = HashMap::new();
 #[btf_map]
 pub(crate) static UNCONNECTED: SkStorage<SocketTranslations> = SkStorage::new();
 
+/// Marks the UDP sockets that were bound to an ephemeral port by its number before their task had a policy.
+#[btf_map]
+pub(crate) static SERVERS: SkStorage<u32> = SkStorage::new();
+
 #[btf_map]
 pub(crate) static DROPS: PerCpuArray<DropCounter, { DropReason::EARLY as usize }> =
     PerCpuArray::new();

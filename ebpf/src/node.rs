@@ -82,7 +82,7 @@ pub(crate) fn from_node(
             ReplyPath::Overlay { net, vtep },
         );
     }
-    policy::expect_replies(net, iface::NODE, header);
+    policy::expect_replies(skb, net, iface::NODE, header);
     deliver::to_endpoint(skb, net, &target)
 }
 

@@ -166,7 +166,7 @@ macro_rules! operations {
         /// Replaces the join token of a role.
         fn rotate_token[role: Role = [Role::Worker, Role::Manager]]() -> json JoinTokens = POST "/cluster/tokens/{case}/rotate" Usual;
         /// Removes an object of the cluster, or a network of this node.
-        fn remove[resource: Resource = Resource::ALL](path name: &'a str) -> json Reference = POST "/{case}/{name}/remove" Usual;
+        fn remove[resource: Resource = Resource::ALL](path name: &'a str) -> json Accepted = POST "/{case}/{name}/remove" Usual;
         /// All nodes and services in short, also without a quorum.
         fn overview() -> json Overview = GET "/overview" Usual;
         /// The tasks and volumes of a node.
@@ -267,7 +267,7 @@ macro_rules! operations {
         /// Blocks clients, and ends their connections.
         fn add_blocks(json spec: &'a BlockSpec) -> json Vec<Block> = POST "/blocks/add" Usual;
         /// Ends a block.
-        fn remove_block(text prefix: &'a str) -> json Reference = POST "/blocks/remove" Usual;
+        fn remove_block(text prefix: &'a str) -> json Accepted = POST "/blocks/remove" Usual;
         /// All API tokens.
         fn tokens() -> json Vec<Token> = GET "/tokens" Usual;
         /// Creates an API token. Its secret is returned only here.

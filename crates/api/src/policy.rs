@@ -85,6 +85,9 @@ pub struct NodeAudit {
 pub struct PolicySuggestion {
     /// The services, by name.
     pub services: Vec<SuggestedLabels>,
+    /// The present `netd.allow.from` of the stack's networks, by their full names. A deploy without it removes it.
+    #[serde(default)]
+    pub networks: std::collections::BTreeMap<String, String>,
     /// Time of the oldest traffic that has added a rule.
     pub since: Option<Timestamp>,
     /// Nodes that have not answered, and traffic that has got no rule.

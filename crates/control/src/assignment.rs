@@ -170,6 +170,7 @@ impl Assignment {
                 exclusion: exclusion.map(str::to_owned),
                 move_term: moved.map_or(0, |(_, term)| term),
                 ports: it.ports.clone(),
+                tied_ports: it.tied_ports.clone(),
             };
             (*address, floating)
         });

@@ -91,9 +91,9 @@ pub(crate) async fn remove(
     parameters: Parameters,
 ) -> Result<StatusCode> {
     let removed = if parameters.is_set("force") {
-        engine.client.force_remove_node(&name).await
+        engine.client.force_remove_node(&name).await.map(drop)
     } else {
-        engine.client.remove(Resource::Node, &name).await
+        engine.client.remove(Resource::Node, &name).await.map(drop)
     };
     removed.map_err(Error::of_managers)?;
     Ok(StatusCode::OK)

@@ -33,6 +33,9 @@ pub struct Floating {
     pub move_term: u64,
     #[serde(default)]
     pub ports: FollowedPorts,
+    /// Those of the ports whose tasks cannot be replaced on another eligible node.
+    #[serde(default)]
+    pub tied_ports: Vec<HostPort>,
 }
 
 impl Floating {

@@ -27,10 +27,12 @@ pub(crate) mod traffic;
 pub(crate) mod upkeep;
 pub(crate) mod volume;
 
+use std::collections::BTreeSet;
+
 use ::node::spec::{self, BadSpec, timestamp};
 
 use api::cluster::{NetworkReference, Reference, References};
-use api::{DataKind, Resource};
+use api::{Accepted, DataKind, Resource};
 use control::command::{self, CommandError, Removal};
 use control::{Config, Draft, Secret, Stored};
 use model::Id;
@@ -76,14 +78,16 @@ pub(crate) async fn remove(
     agent: &ThisNode,
     resource: Resource,
     name: &str,
-) -> Result<Reference, Refusal> {
+) -> Result<Accepted, Refusal> {
     if resource == Resource::Network && agent.containers.remove_network(name)? {
         network::emit(agent, "destroy", name);
-        return Ok(Reference {
+        return Ok(Accepted {
             id: name.to_owned(),
+            warnings: Vec::new(),
         });
     }
     let manager = agent.manager()?;
+    let before = manager.state();
     let removing = manager.command(|draft| match resource {
         Resource::Node => take::<control::Node>(draft, name, |draft, id| {
             command::remove_node(draft, id, Removal::Down)
@@ -97,7 +101,21 @@ pub(crate) async fn remove(
         Resource::Data(DataKind::Secret) => take::<Secret>(draft, name, command::remove_secret),
         Resource::Data(DataKind::Config) => take::<Config>(draft, name, command::remove_config),
     });
-    Ok(reference(removing.await?))
+    let id = removing.await?;
+    let nodes = before.tasks_of(id).filter_map(|it| it.node);
+    let silent = nodes.filter(|it| {
+        before
+            .get::<control::Node>(*it)
+            .is_some_and(|it| it.is_silent())
+    });
+    let warnings = BTreeSet::from_iter(silent).into_iter().map(|it| {
+        let node = before.node_name(it);
+        format!("node {node} does not answer: tasks of {name} may run there, with their ports, until managers reach it")
+    });
+    Ok(Accepted {
+        id: id.to_string(),
+        warnings: warnings.collect(),
+    })
 }
 
 /// Removes the object that `name` refers to.

@@ -11,9 +11,9 @@ use abi::{
     RuleKey, endpoint, iface, protocol,
 };
 use aya_ebpf::{
-    bindings::{BPF_ANY, BPF_NOEXIST},
+    bindings::{BPF_ANY, BPF_NOEXIST, bpf_sock},
     btf_maps::{HashMap, LpmTrie, LruHashMap, PerCpuArray, lpm_trie::Key},
-    helpers::generated::bpf_map_lookup_elem,
+    helpers::generated::{bpf_map_lookup_elem, bpf_sk_fullsock, bpf_sk_storage_get},
     macros::btf_map,
 };
 
@@ -21,7 +21,8 @@ use crate::{
     atomic,
     drops::now_ns,
     global::global,
-    maps::{ADDRESSES, GROWS, slot},
+    maps::{ADDRESSES, GROWS, SERVERS, slot},
+    skb::Skb,
 };
 
 #[btf_map]
@@ -85,9 +86,9 @@ pub(crate) fn confines_to_replies(
 
 /// Lets replies to a datagram pass, if it is from a task with a policy or from a node.
 #[inline(always)]
-pub(crate) fn expect_replies(net: NetId, flags: u32, header: &Header) {
+pub(crate) fn expect_replies(skb: Skb, net: NetId, flags: u32, header: &Header) {
     if flags & (iface::GUARDED | iface::NODE) != 0 && header.protocol == protocol::UDP {
-        note_request(net, flags, header);
+        note_request(skb, net, flags, header);
     }
 }
 
@@ -100,7 +101,7 @@ global! {
     fn may_answer(net: NetId, flags: u32, header: &Header, server: &Address) -> bool
         = may_answer_here as policy_lets_answer;
 
-    fn note_request(net: NetId, flags: u32, header: &Header) -> bool
+    fn note_request(skb: Skb, net: NetId, flags: u32, header: &Header) -> bool
         = note_request_here as policy_note_request;
 }
 
@@ -209,9 +210,12 @@ fn may_answer_here(net: NetId, flags: u32, header: &Header, server: &Address) ->
 }
 
 #[inline(always)]
-fn note_request_here(net: NetId, flags: u32, header: &Header) -> bool {
+fn note_request_here(skb: Skb, net: NetId, flags: u32, header: &Header) -> bool {
     let (own, other) = (header.source_port, header.destination_port);
-    if !header.has_transport() || (flags & iface::NODE == 0 && has_server_ports(own, other)) {
+    let is_answer = || {
+        other >= ReplyKey::FIRST_EPHEMERAL && (has_server_ports(own, other) || is_from_server(skb))
+    };
+    if !header.has_transport() || (flags & iface::NODE == 0 && is_answer()) {
         return false;
     }
     let Ok(keys) = slot(&POLICY_KEYS) else {
@@ -231,6 +235,26 @@ fn note_request_here(net: NetId, flags: u32, header: &Header) -> bool {
 #[inline(always)]
 const fn has_server_ports(own: u16, other: u16) -> bool {
     own < ReplyKey::FIRST_EPHEMERAL && other >= ReplyKey::FIRST_EPHEMERAL
+}
+
+/// Whether the packet's socket is in [`SERVERS`]. A packet keeps its socket on the way out of a task.
+#[inline(always)]
+fn is_from_server(skb: Skb) -> bool {
+    // SAFETY: the context is that of this run; the union has one member of use.
+    let socket = unsafe {
+        (&raw const (*skb.raw()).__bindgen_anon_2)
+            .cast::<*mut bpf_sock>()
+            .read_volatile()
+    };
+    if socket.is_null() {
+        return false;
+    }
+    // SAFETY: the packet holds the socket during this run.
+    let socket = unsafe { bpf_sk_fullsock(socket) };
+    let map = (&raw const SERVERS).cast_mut().cast();
+    // SAFETY: as above; without the flag that creates, no value is read.
+    !socket.is_null()
+        && !unsafe { bpf_sk_storage_get(map, socket.cast(), core::ptr::null_mut(), 0) }.is_null()
 }
 
 impl Keys {

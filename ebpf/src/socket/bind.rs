@@ -1,9 +1,9 @@
 //! The bind(2) hook.
 
-use abi::{Address, DropReason, Netns, Service, netns, service_flag};
+use abi::{Address, DropReason, Netns, ReplyKey, Service, endpoint, netns, protocol, service_flag};
 
 use super::{ADDRESS_IN_USE, ALLOW, Dial, frontend};
-use crate::mesh;
+use crate::{deliver, maps::SERVERS, mesh};
 
 /// Refuses to bind published ports of the node: the socket would never receive a packet.
 #[inline(always)]
@@ -12,8 +12,31 @@ pub(crate) fn run(dial: Dial) -> i32 {
         Some(netns) if is_taken(dial, netns) => {
             super::refuse(dial, DropReason::PortReserved, ADDRESS_IN_USE)
         }
+        Some(netns) if is_unseen_server(dial, netns) => {
+            // SAFETY: the context is that of this run, and so is its socket.
+            unsafe { SERVERS.get_or_insert_ptr_mut(&dial.context(), None) };
+            ALLOW
+        }
         Some(_) | None => ALLOW,
     }
+}
+
+/// Whether a later policy could take the socket for a client's: its port is ephemeral, and its requests are not recorded.
+#[inline(always)]
+fn is_unseen_server(dial: Dial, namespace: &Netns) -> bool {
+    if namespace.flags & netns::NODE != 0
+        || !dial.is(protocol::UDP)
+        || dial.port() < ReplyKey::FIRST_EPHEMERAL
+    {
+        return false;
+    }
+    let first = &namespace.networks[0];
+    let address = if first.v4.is_unspecified() {
+        &first.v6
+    } else {
+        &first.v4
+    };
+    deliver::endpoint(first.net, address).is_none_or(|it| it.flags & endpoint::GUARDED == 0)
 }
 
 #[inline(always)]

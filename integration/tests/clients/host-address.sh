@@ -25,3 +25,14 @@ has_moved() {
 }
 eventually has_moved
 prints '' ip -n "$LAB-$lost" address show to "$address"
+
+# With no other node for its task, the port keeps the address through a long stop of netd.
+is_kept() {
+    ip -n "$LAB-$other" address show to "$address" | grep -E 'valid_lft [0-9]{3}sec'
+}
+eventually is_kept
+shows_loss() {
+    netctl node ls | grep "$lost.* [Dd]own"
+}
+eventually shows_loss
+netctl service rm web 2>&1 | grep "node $lost does not answer" >&2

@@ -146,6 +146,10 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         shows 'no list to enforce' netctl service update -d --policy enforce auto
         shows 'loses the list of clients of network shop_app' netctl service update -d --network-rm shop_app --network-add odd shop_web
         sed -i 's/, com.docker.network.bridge.enable_icc: "false"//' compose.yaml
+        netctl network update --allow-from-add probe shop_app
+        netctl service update -d --policy audit --allow-from-add probe:80 shop_api
+        shows '`probe` still allows' netctl service update -d --allow-from-rm probe:80 shop_api
+        netctl policy suggest shop | grep -A3 '^networks:' | grep 'netd.allow.from: ".*probe'
         shows 'network shop_app loses the restriction' netctl stack deploy shop
         "#;
     run(&lab, script)?;
@@ -154,6 +158,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
     let script = r#"
         shows 'do not answer.*n2' netctl service update -d --allow-from-add web shop_db
         shows 'do not answer.*n2' netctl block add 192.0.2.8
+        netctl block add 192.0.2.0/28; shows 'stays blocked as a part of 192.0.2.0/28' netctl block rm 192.0.2.8
         netctl node rm --force n2; shows 'idle stays under audit: a node has been removed' netctl policy suggest
         netctl service update -d --allow-from-add shop_api idle; shows 'no task' netctl policy suggest
         test "$(grep -c 'idle stays.*has been removed' shown)" = 0

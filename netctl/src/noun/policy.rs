@@ -91,6 +91,7 @@ impl Shown for PolicySuggestion {
                 gaps: vec![String::new()],
                 ..SuggestedLabels::default()
             }],
+            networks: [(String::new(), String::new())].into(),
             since: Some(Timestamp(SystemTime::UNIX_EPOCH)),
             warnings: vec![String::new()],
         }
@@ -128,8 +129,22 @@ pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Ve
             format!("        {POLICY_MODE}: {mode}"),
         ]
     });
-    [head, version, "services:".to_owned()]
-        .into_iter()
-        .chain(services)
-        .collect()
+    let mut lines = vec![head, version, "services:".to_owned()];
+    lines.extend(services);
+    let (mut networks, mut named) = (Vec::new(), Vec::new());
+    for (name, rules) in &suggestion.networks {
+        match name.strip_prefix(&prefix) {
+            Some(key) => networks.extend([
+                format!("  {key}:"),
+                "    driver_opts:".to_owned(),
+                format!("      {ALLOW_FROM}: \"{rules}\""),
+            ]),
+            // Its key in the file is not known.
+            None => named.push(format!(
+                "# The stack's file has to keep {ALLOW_FROM}: \"{rules}\" of network {name}."
+            )),
+        }
+    }
+    lines.extend((!networks.is_empty()).then(|| "networks:".to_owned()));
+    [lines, networks, named].concat()
 }

@@ -52,7 +52,11 @@ pub(super) async fn remove_each(
     names: &[String],
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    change_each(names, |name| client.remove(kind, name), out).await
+    let remove = async |name: &str| {
+        warn(&client.remove(kind, name).await?.warnings);
+        Ok(name.to_owned())
+    };
+    each(names, remove).await?.report(out)
 }
 
 impl<T: Shown> Found<T> {

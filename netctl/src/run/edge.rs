@@ -96,7 +96,11 @@ pub(super) async fn blocks(
         }
         BlockVerb::Ls { list } => print::rows(&client.blocks().await?, &list, out),
         BlockVerb::Rm { prefixes } => {
-            let remove = async |prefix: &str| Ok(client.remove_block(prefix).await?.id);
+            let remove = async |prefix: &str| {
+                let removed = client.remove_block(prefix).await?;
+                warn(&removed.warnings);
+                Ok(removed.id)
+            };
             each(&prefixes, remove).await?.report(out)
         }
     }

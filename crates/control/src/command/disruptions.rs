@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use model::Id;
-use model::policy::Destination;
+use model::policy::{Destination, Peer, Rule};
 use model::spec::policy::Policy;
 use model::spec::{Mode, ServiceSpec};
 
 use crate::lost::{RESTRICTIONS_SINCE, restricts};
-use crate::object::{Node, NodeState, Service, TaskState};
+use crate::object::{Network, Node, NodeState, Service, TaskState};
 use crate::state::State;
 
 /// Warnings for an update. `state` has the service as it was, and `spec` the identifiers of that state.
@@ -24,6 +24,7 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             "service {name} is being updated: a rollback undoes that update, and keeps this change"
         ));
     }
+    warnings.extend(idle_removals(state, &old.spec, spec));
     let running = Vec::from_iter(
         state
             .tasks_of(old.id)
@@ -78,6 +79,48 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         warnings.push(format!("the first network of service {name} changes: until all nodes are upgraded, that interrupts its published ports"));
     }
     warnings
+}
+
+/// Warnings for the removed rules whose traffic stays allowed by another, which is not new.
+fn idle_removals(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+    let [before, now] = [old, new].map(|it| Policy::of_service(it).unwrap_or_default());
+    let networks = new.task.networks.iter();
+    let defaults = networks
+        .filter_map(|it| Policy::of_network(&state.get::<Network>(it.network)?.spec).ok()?);
+    let defaults = Vec::from_iter(defaults.flatten());
+    let from = still_allowed(before.from, now.from, &defaults);
+    let all = from
+        .into_iter()
+        .chain(still_allowed(before.to, now.to, &[]));
+    all.map(|[gone, other]| {
+        format!(
+            "service {} loses the rule `{gone}`, but `{other}` still allows that: see `netctl policy ls`",
+            new.name
+        )
+    })
+    .collect()
+}
+
+fn still_allowed<P: Peer>(
+    old: Option<Vec<Rule<P>>>,
+    new: Option<Vec<Rule<P>>>,
+    defaults: &[Rule<P>],
+) -> Vec<[String; 2]> {
+    let Some((old, new)) = old.zip(new) else {
+        return Vec::new();
+    };
+    let (kept, gone): (Vec<_>, Vec<_>) = old
+        .iter()
+        .partition(|old| new.iter().any(|it| it.text == old.text));
+    let cover = |gone: &Rule<P>| {
+        let other = kept
+            .iter()
+            .copied()
+            .chain(defaults)
+            .find(|it| it.covers(gone))?;
+        Some([gone.text.clone(), other.text.clone()])
+    };
+    gone.into_iter().filter_map(cover).collect()
 }
 
 /// Warnings for those of the `nodes` with tasks of `what` that cannot apply a new policy.

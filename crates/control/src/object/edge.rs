@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
 use model::Id;
-use model::edge::FollowedPorts;
+use model::edge::{FollowedPorts, HostPort};
 use model::spec::Constraint;
 use serde::{Deserialize, Serialize};
 
@@ -42,4 +42,7 @@ pub struct FloatingAddress {
     pub moved: Option<(Id, u64)>,
     #[serde(default)]
     pub ports: FollowedPorts,
+    /// Those of the ports whose tasks cannot be replaced on another eligible node.
+    #[serde(default)]
+    pub tied_ports: Vec<HostPort>,
 }

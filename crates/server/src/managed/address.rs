@@ -365,7 +365,12 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         constraints: stored.constraints.iter().map(ToString::to_string).collect(),
         holders: Vec::new(),
         standbys: Vec::new(),
-        notes: [claims.faults(stored.is_on_all), claims.lacks(&stored.ports)].concat(),
+        notes: [
+            claims.faults(stored.is_on_all),
+            claims.lacks(&stored.ports),
+            claims.unserved(&stored.tied_ports),
+        ]
+        .concat(),
         ports: port_names(&stored.ports.order),
         has_automatic_ports: stored.ports.is_automatic,
         warnings: Vec::new(),

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use api::cluster::Reference;
-use api::{Block, BlockSpec};
+use api::{Accepted, Block, BlockSpec};
 use control::{Edge, Time, command};
 use ipnetwork::IpNetwork;
 use model::Sources;
@@ -61,13 +60,23 @@ pub(crate) async fn add(agent: &ThisNode, spec: &BlockSpec) -> Result<Vec<Block>
         .collect())
 }
 
-pub(crate) async fn remove(agent: &ThisNode, prefix: &str) -> Result<Reference, Refusal> {
+pub(crate) async fn remove(agent: &ThisNode, prefix: &str) -> Result<Accepted, Refusal> {
     let (manager, prefix) = (agent.manager()?, read(prefix)?);
     manager
         .command(|draft| command::unblock(draft, prefix))
         .await?;
     let id = prefix.to_string();
-    Ok(Reference { id })
+    let (state, now) = (manager.state(), manager.now());
+    let blocks = state.all::<Edge>().flat_map(|it| &it.blocks);
+    let wider = blocks.filter(|(it, end)| {
+        it.prefix() < prefix.prefix()
+            && it.contains(prefix.network())
+            && end.is_none_or(|it| it > now)
+    });
+    let warnings = wider
+        .map(|(it, _)| format!("{prefix} stays blocked as a part of {it}"))
+        .collect();
+    Ok(Accepted { id, warnings })
 }
 
 fn read(text: &str) -> Result<IpNetwork, Refusal> {

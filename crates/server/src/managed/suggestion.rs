@@ -26,7 +26,7 @@ pub(crate) async fn suggest(
     let state = agent.manager()?.latest().await?;
     let mut services = services(&state);
     services.retain(|it| stack.is_none() || stack_of(&it.labels) == stack.as_deref());
-    if let Some(name) = stack.filter(|_| services.is_empty()) {
+    if let Some(name) = stack.clone().filter(|_| services.is_empty()) {
         let noun = "stack";
         return Err(Refusal::NotFound { noun, name });
     }
@@ -49,7 +49,10 @@ pub(crate) async fn suggest(
     let Denials { denials, warnings } = denials(agent).await?;
     // Any node may have had a task.
     let missing = BTreeSet::from_iter(missing.into_iter().chain(warnings));
-    let mut suggestion = PolicySuggestion::default();
+    let mut suggestion = PolicySuggestion {
+        networks: network_lists(&state, stack.as_deref()),
+        ..PolicySuggestion::default()
+    };
     for (spec, policy) in audited {
         let mut labels = labels(spec, policy, &denials, &mut suggestion);
         add_audits(&mut labels, &state, spec, &audits);
@@ -66,6 +69,18 @@ pub(crate) async fn suggest(
         suggestion.services.push(labels);
     }
     Ok(suggestion)
+}
+
+/// Traffic that they allow is not recorded, and commands may have added to them.
+fn network_lists(state: &State, stack: Option<&str>) -> BTreeMap<String, String> {
+    let specs = state.all::<Network>().map(|it| &it.spec);
+    specs
+        .filter(|it| stack.is_some() && stack_of(&it.labels) == stack)
+        .filter_map(|it| {
+            let rules = Policy::of_network(it).ok()??;
+            Some((it.name.to_string(), list(texts(Some(rules)))))
+        })
+        .collect()
 }
 
 fn labels(

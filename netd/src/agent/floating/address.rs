@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use super::TICK;
 use super::hook::Hook;
-use super::nodes::{better_lost_holder, has_heir, holders_offers, relief_delay};
+use super::nodes::{better_lost_holder, has_heir, has_heir_for, holders_offers, relief_delay};
 use super::probe::{Pending, Probe, Question};
 use super::round::{Round, is_forgotten};
 
@@ -513,8 +513,13 @@ impl Address {
         let (now, is_new) = (Instant::now(), !self.claim.is_holder());
         let alive = || peers.iter().filter(|it| it.is_alive);
 
-        // Managers replace the tasks of a node without netd, so a standby that lacks its ports soon has them.
-        let (lease, renewal) = if has_heir(peers) && !spec.is_on_all {
+        // Managers replace the tasks of a node without netd, so a standby soon has its ports, unless they are tied.
+        let first = round
+            .nodes
+            .offer
+            .and_then(|it| it.first(&spec.ports.major()));
+        let tied = first.filter(|it| spec.tied_ports.contains(it));
+        let (lease, renewal) = if has_heir_for(tied, peers) && !spec.is_on_all {
             (SHORT_LEASE, RETRY)
         } else {
             (LONG_LEASE, REMINDER)

@@ -72,7 +72,21 @@ impl Transition<'_> {
         if !fixed.is_empty() {
             self.warn(format!("network {name} exists, and these settings of it are not changed: {fixed}; give it another name, or remove the stack first"));
         }
-        match [&now.spec, &spec].map(|it| policy::Policy::of_network(it).unwrap_or_default()) {
+        let lists = [&now.spec, &spec].map(|it| policy::Policy::of_network(it).unwrap_or_default());
+        // Without the network's list, only members with their own refuse anyone.
+        let has_own_list = |it: &ServiceSpec| {
+            it.task.networks.iter().any(|it| it.network == now.id)
+                && policy::Policy::of_service(it).is_ok_and(|it| it.from.is_some())
+        };
+        if let [Some(old), new] = &lists
+            && let Some(rules) = added(new.as_deref().unwrap_or_default(), old)
+            && (new.is_some() || self.draft.all::<Service>().any(|it| has_own_list(&it.spec)))
+        {
+            self.warn(format!(
+                "the list of network {name} no longer admits these clients: {rules}"
+            ));
+        }
+        match lists {
             [Some(_), None] => self.warn(format!(
                 "network {name} loses the restriction {}",
                 policy::FROM

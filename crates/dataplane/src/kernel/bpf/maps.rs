@@ -10,7 +10,7 @@ use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
 /// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 44] = [
+pub(super) const PINNED: [&str; 45] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -46,6 +46,7 @@ pub(super) const PINNED: [&str; 44] = [
     "ROUTE_MTUS",
     "RULES",
     "SAMPLES",
+    "SERVERS",
     "SERVICES",
     "SETTINGS",
     "SIGHTINGS",

@@ -149,6 +149,17 @@ impl Claims {
             .collect()
     }
 
+    /// A note for each of these ports that no live node has.
+    pub(super) fn unserved(&self, ports: &[HostPort]) -> Vec<String> {
+        let is_unserved = |port: &&HostPort| {
+            !self.offers.is_empty() && !self.offers.values().any(|it| it.host_ports.contains(port))
+        };
+        let names = port_names(ports.iter().filter(is_unserved)).into_iter();
+        names
+            .map(|it| format!("no live node has a task for {it}"))
+            .collect()
+    }
+
     /// A warning for each port that the holders served, and that those of `later` do not. [`Self::lacks`] has the `listed` ones.
     pub(super) fn given_up(&self, later: &Self, listed: &[HostPort]) -> Vec<String> {
         let [old, new] = [self, later].map(|claims| {

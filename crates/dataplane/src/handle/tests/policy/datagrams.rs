@@ -51,6 +51,46 @@ fn requests_get_replies_at_low_ports_and_answers_keep_no_port_open() {
 }
 
 #[test]
+fn answers_on_an_ephemeral_port_open_nothing_after_a_first_policy() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let (peer, guarded) = (Namespace::new(), Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&[&peer, &guarded]);
+        dataplane.apply(&desired).await.unwrap();
+        let pair = |own, other| {
+            let own = socket(&guarded, own, (1, other));
+            let port = own.local_addr().unwrap().port();
+            (own, socket(&peer, other, (2, port)))
+        };
+        let (server, client) = (pair(51_820, 61_001), pair(0, 61_002));
+        desired
+            .policy
+            .attachments
+            .insert("web-2".to_owned(), Enforcement::Enforce);
+        dataplane.apply(&desired).await.unwrap();
+        let is_answered = |(own, other): &(UdpSocket, UdpSocket)| {
+            own.send(b"x").and_then(|_| other.recv(&mut [0])).unwrap();
+            other.send(b"x").and_then(|_| own.recv(&mut [0])).is_ok()
+        };
+        assert_eq!(
+            [&server, &client, &pair(61_003, 61_004)].map(is_answered),
+            [false, true, true]
+        );
+
+        // Either side may have begun between equal ports.
+        desired
+            .policy
+            .attachments
+            .insert("web-2".to_owned(), Enforcement::Audit);
+        dataplane.apply(&desired).await.unwrap();
+        assert!([&pair(7946, 7946), &client].into_iter().all(is_answered));
+        let denials = dataplane.reader().denials().unwrap().denials;
+        let audited = denials.iter().filter(|it| it.is_audit);
+        assert_eq!(Vec::from_iter(audited.map(|it| it.port)), [7946]);
+    });
+}
+
+#[test]
 fn busy_service_displaces_no_denial_of_another() {
     in_recycled_node("192.0.2.1/24", |directory| async move {
         let tasks = [(); 2].map(|()| Namespace::new());
