@@ -162,8 +162,14 @@ impl Migration {
                 .facts
                 .volumes
                 .iter()
-                .filter(|it| it.has_files)
-                .map(|it| &it.name),
+                .filter(|it| it.has_files || it.has_unused_files)
+                .map(|it| {
+                    if it.has_files {
+                        it.name.clone()
+                    } else {
+                        format!("{}/_data.unused", it.name)
+                    }
+                }),
         );
         if !volumes.is_empty() {
             (self.report)(format!(

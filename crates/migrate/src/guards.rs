@@ -19,7 +19,7 @@ fn names(group: &Group) -> BTreeSet<&String> {
     group
         .volumes()
         .into_iter()
-        .filter(|it| it.had_files && it.unnamed_at.is_none())
+        .filter(|it| it.unnamed_at.is_none())
         .map(|it| &it.source)
         .collect()
 }

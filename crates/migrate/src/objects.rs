@@ -100,8 +100,10 @@ pub(crate) struct Volume {
     pub(crate) labels: Labels,
     #[serde(deserialize_with = "or_default")]
     pub(crate) options: Labels,
-    /// The node adds this, and the next.
+    /// The node adds this, and the next ones.
     pub(crate) has_files: bool,
+    /// Whether a move has set files aside as `_data.unused`.
+    pub(crate) has_unused_files: bool,
     /// The size of a volume that rename(2) cannot move to netd's directory.
     pub(crate) copy_bytes: Option<u64>,
 }

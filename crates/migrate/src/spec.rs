@@ -273,6 +273,9 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
         spec["EndpointSpec"],
         spec["Labels"],
         task["LogDriver"],
+        task["RestartPolicy"],
+        spec["UpdateConfig"],
+        spec["RollbackConfig"],
         spec["Mode"]
     ]);
     normalise(&mut parts);

@@ -65,8 +65,11 @@ prints '' swarm ps -q
 inside web cat /run/secrets/bytes | cmp - bytes
 prints web inside web cat /run/secrets/name
 prints '' service web '{{index .PreviousSpec.Labels "netd.handover"}}'
-update web --label-add changed=yes
+update web --restart-delay 7s
 refuses 'web has changed in netd' migrate back web
+swarm node update --availability drain n1 >/dev/null
+refuses 'may have no node for web' migrate back web --ignore web
+swarm node update --availability active n1 >/dev/null
 migrate back web --ignore web >&2
 touch stop
 wait $client

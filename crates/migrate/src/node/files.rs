@@ -101,11 +101,15 @@ pub(super) fn give(
 
 /// Renames `_data` to `_data.unused`, unless that has happened.
 pub(super) fn hide(data: &Path) -> io::Result<()> {
-    rename_once(data, &data.with_extension("unused"))
+    rename_once(data, &unused(data))
 }
 
 pub(super) fn reveal(data: &Path) -> io::Result<()> {
-    rename_once(&data.with_extension("unused"), data)
+    rename_once(&unused(data), data)
+}
+
+pub(super) fn unused(data: &Path) -> PathBuf {
+    data.with_extension("unused")
 }
 
 fn rename_once(from: &Path, to: &Path) -> io::Result<()> {
