@@ -12,9 +12,12 @@ use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::claim;
 
-/// The services with ports in host mode.
+/// The services with ports in each mode.
 #[derive(Debug, Default)]
-pub(crate) struct TiedPorts(BTreeSet<Id>);
+pub(crate) struct TiedPorts {
+    on_host: BTreeSet<Id>,
+    in_mesh: BTreeSet<Id>,
+}
 
 impl TiedPorts {
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
@@ -22,12 +25,15 @@ impl TiedPorts {
             .into_iter()
             .any(|it| !draft.changed(it).is_empty());
         for id in draft.changed(Kind::Service) {
-            is_due |= self.0.remove(&id);
-            if draft
-                .get::<Service>(id)
-                .is_some_and(|it| host_ports(it).next().is_some())
-            {
-                is_due |= self.0.insert(id);
+            let ports = draft.get::<Service>(id).map(|it| &it.endpoint.ports);
+            for (all, mode) in [
+                (&mut self.on_host, PublishMode::Host),
+                (&mut self.in_mesh, PublishMode::Ingress),
+            ] {
+                is_due |= all.remove(&id);
+                if ports.into_iter().flatten().any(|it| it.spec.mode == mode) {
+                    is_due |= all.insert(id);
+                }
             }
         }
         let Some(edge) = draft.get::<Edge>(Edge::ID).filter(|_| is_due) else {
@@ -43,13 +49,21 @@ impl TiedPorts {
     }
 
     fn of(&self, state: &State, address: &FloatingAddress) -> Vec<HostPort> {
-        let services = self.0.iter().filter_map(|it| state.get::<Service>(*it));
+        let services = self
+            .on_host
+            .iter()
+            .filter_map(|it| state.get::<Service>(*it));
         let followed =
             services.filter(|it| host_ports(it).any(|it| address.ports.order.contains(&it)));
         let tied = followed.filter(|it| is_tied(state, it, address));
         let tied = BTreeSet::from_iter(tied.flat_map(|it| host_ports(it)));
-        let ports = address.ports.order.iter().copied();
-        ports.filter(|it| tied.contains(it)).collect()
+        let mut ports = address.ports.order.clone();
+        ports.retain(|it| tied.contains(it));
+        // A node without netd follows no change of backends. Only the operator's own list puts a port above the mesh.
+        if address.ports.is_automatic && !self.in_mesh.is_empty() {
+            ports.clear();
+        }
+        ports
     }
 }
 
@@ -82,11 +96,12 @@ mod tests {
     use std::net::IpAddr;
 
     use model::edge::port_names;
-    use model::spec::PublishSpec;
+    use model::spec::{NetworkSpec, PublishSpec};
 
     use super::*;
     use crate::command::{
-        ADDRESS_PORTS_SINCE, automatic_ports, create_address, create_service, set_address_ports,
+        ADDRESS_PORTS_SINCE, automatic_ports, create_address, create_network, create_service,
+        set_address_ports,
     };
     use crate::testing::{World, port, with_volumes};
 
@@ -123,5 +138,12 @@ mod tests {
             });
         });
         assert!(tied(&mut world).contains("25/tcp") && !tied(&mut world).contains("80"));
+        let mut ingress = NetworkSpec::named("ingress".parse().unwrap());
+        ingress.ingress = true;
+        world.ask(|it| create_network(it, ingress)).unwrap();
+        let mut meshed = with_volumes("meshed", 1, &[]);
+        meshed.endpoint.ports = vec![port(8080)];
+        world.ask(|it| create_service(it, meshed.clone())).unwrap();
+        assert_eq!(tied(&mut world), "");
     }
 }

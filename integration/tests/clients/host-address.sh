@@ -35,4 +35,10 @@ shows_loss() {
     netctl node ls | grep "$lost.* [Dd]own"
 }
 eventually shows_loss
+daemon kill "$other"
+is_refused() {
+    netctl address ls --no-trunc | grep 'n1: the address is in use'
+}
+eventually is_refused
+refuses "start netd on*$other" netctl address move "$address" n1
 netctl service rm web 2>&1 | grep "node $lost does not answer" >&2

@@ -463,7 +463,7 @@ fn a_majority_without_tasks_leaves_an_address_to_the_other_side() -> Result<()> 
         &format!(
             r#"V4={}; nft() {{ ip netns exec {} nft "$@"; }}
         netctl service create --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
-        netctl address create $V4; netctl address move $V4 n1
+        netctl address create $V4; netctl address move $V4 n1; netctl address create 203.0.113.50 --mode all
         nft "table ip cut {{ chain in {{ type filter hook input priority 0; ip saddr $NODE icmp type echo-request counter; }}; }}"
         pinged() {{ nft list table ip cut | grep 'packets [1-9]'; }}
         soon pinged; nft add rule ip cut in iifname eth0 drop"#,
@@ -472,6 +472,10 @@ fn a_majority_without_tasks_leaves_an_address_to_the_other_side() -> Result<()> 
         ),
     )?;
     wait_holders(&lab, &address, &["n2"])?;
+    run_in(
+        &lab,
+        "left() { netctl address ls --no-trunc | grep '^203.*n1: it reaches no node with tasks'; }; soon left",
+    )?;
     lab.down()
 }
 

@@ -189,11 +189,7 @@ impl Holder {
             snapshot,
             topology.map(AsRef::as_ref),
         );
-        if wanted
-            .addresses
-            .values()
-            .any(|it| !it.is_on_all && it.exclusion.is_none())
-        {
+        if wanted.addresses.values().any(|it| it.exclusion.is_none()) {
             self.paths.tick(&nodes);
         } else {
             self.paths = Paths::default();

@@ -1,5 +1,6 @@
 //! Values that a node needs after a restart without managers, each in a JSON file.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -8,6 +9,9 @@ use std::{fs, io};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::error;
+
+/// Takes the files that the disk refuses. It lasts as long as the kernel's rules, which an older file would replace.
+const SPARE_DIRECTORY: &str = "/run/netd";
 
 /// A value with its file.
 #[derive(Debug)]
@@ -21,7 +25,12 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
     /// Loads the file with this name from a state directory. A read error is logged.
     pub(super) fn load(state_dir: &Path, name: &str) -> Self {
         let file = state_dir.join(dataplane::DAEMON_STATE_DIR).join(name);
-        let value = match fs::read(&file).and_then(|it| Ok(serde_json::from_slice(&it)?)) {
+        let unsaved = spare(&file).and_then(fs::read);
+        let is_saved = unsaved.is_err();
+        let value = match unsaved
+            .or_else(|_| fs::read(&file))
+            .and_then(|it| Ok(serde_json::from_slice(&it)?))
+        {
             Ok(value) => value,
             Err(error) if error.kind() == io::ErrorKind::NotFound => T::default(),
             Err(error) => {
@@ -32,7 +41,7 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
         Self {
             file,
             value: value.into(),
-            is_saved: true,
+            is_saved,
         }
     }
 
@@ -50,9 +59,14 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
         let outcome = change(&mut next);
         if *self.value != next || !self.is_saved {
             self.value = next.into();
-            let saved = self.save(self.get(), false).inspect_err(|error| {
-                error!(file = %self.file.display(), %error, "cannot write the file: a restart without managers would apply older settings");
-            });
+            let saved = save(&self.file, self.get(), false);
+            if let Err(error) = &saved {
+                let spare = spare(&self.file).and_then(|it| save(&it, self.get(), false));
+                let harm = if spare.is_ok() { "reboot" } else { "restart" };
+                error!(file = %self.file.display(), %error, "cannot write the file: a {harm} without managers would apply older settings");
+            } else if !self.is_saved {
+                drop(spare(&self.file).and_then(fs::remove_file));
+            }
             self.is_saved = saved.is_ok();
         }
         outcome
@@ -61,24 +75,33 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
     /// Takes another value only if that can be saved.
     pub(super) fn replace(&mut self, next: Arc<T>) -> io::Result<()> {
         if self.value != next {
-            self.save(&next, true)?;
+            save(&self.file, &*next, true)?;
             self.value = next;
         }
         Ok(())
     }
+}
 
-    /// Settings need no fsync: managers have those that a crash of the host can lose.
-    fn save(&self, value: &T, is_durable: bool) -> io::Result<()> {
-        if let Some(directory) = self.file.parent() {
-            fs::create_dir_all(directory)?;
-        }
-        let draft = self.file.with_extension("new");
-        fs::write(&draft, serde_json::to_vec(value)?)?;
-        if is_durable {
-            fs::File::open(&draft)?.sync_data()?;
-        }
-        fs::rename(draft, &self.file)
+/// Settings need no fsync: managers have those that a crash of the host can lose.
+fn save(file: &Path, value: &impl Serialize, is_durable: bool) -> io::Result<()> {
+    if let Some(directory) = file.parent() {
+        fs::create_dir_all(directory)?;
     }
+    let draft = file.with_extension("new");
+    fs::write(&draft, serde_json::to_vec(value)?)?;
+    if is_durable {
+        fs::File::open(&draft)?.sync_data()?;
+    }
+    fs::rename(draft, file)
+}
+
+/// The stand-in of a file. A later directory with the same path has others.
+fn spare(file: &Path) -> io::Result<PathBuf> {
+    let directory = fs::metadata(file.with_file_name(""))?;
+    let created = directory.created().map_or(0, epoch_ms);
+    let name = file.file_name().unwrap_or_default().display();
+    let (device, inode) = (directory.dev(), directory.ino());
+    Ok(Path::new(SPARE_DIRECTORY).join(format!("unsaved-{device}-{inode}-{created}-{name}")))
 }
 
 /// Milliseconds since 1970: times in files outlive the monotonic clock.
@@ -89,4 +112,26 @@ pub(super) fn now_ms() -> u64 {
 pub(super) fn epoch_ms(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH);
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_that_the_disk_refuses_outlasts_a_restart() {
+        let state = tempfile::tempdir().unwrap();
+        let load = || Saved::<u8>::load(state.path(), "value.json");
+        let mut saved = load();
+        saved.change(|it| *it = 1);
+        let obstacle = saved.file.with_extension("new");
+        fs::create_dir(&obstacle).unwrap();
+        saved.change(|it| *it = 2);
+        let mut saved = load();
+        assert_eq!(*saved.get(), 2);
+        fs::remove_dir(obstacle).unwrap();
+        saved.change(|_| {});
+        assert!(!spare(&saved.file).unwrap().exists());
+        assert_eq!(*load().get(), 2);
+    }
 }

@@ -26,11 +26,11 @@ pub(super) fn stopping() {
     send_state(&[NotifyState::Stopping]);
 }
 
-/// Interval at which the service manager expects [`alive`].
+/// Interval of [`alive`]. A step of the loop may take the rest of the service manager's limit.
 pub(super) fn watchdog() -> Option<Duration> {
     sd_notify::watchdog_enabled()
-        .map(|limit| limit / 2)
-        .filter(|half| !half.is_zero())
+        .map(|limit| limit / 10)
+        .filter(|it| !it.is_zero())
 }
 
 /// The loop turns.

@@ -19,7 +19,7 @@ container_runs() {
 }
 
 vip_answers() {
-    netctl network create --driver overlay --attachable back
+    netctl network create --attachable back
     timeout 300 netctl service create --name web --replicas 2 --network back --publish 8080:80 --image web:1 -- httpd -f
     netctl vip ls | grep web
     same "$(netctl run --rm --network back web:1 wget -qO- http://web/)" hello

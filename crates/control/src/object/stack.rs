@@ -53,6 +53,9 @@ pub struct StackHistory {
     /// Those whose list has come from the label. A later label replaces it.
     #[serde(default)]
     pub removed_labelled_ports: Vec<PublishSpec>,
+    /// The ports of removed services that have had either, by service: it may return with other numbers, or has had none.
+    #[serde(default)]
+    pub removed_endpoints: BTreeMap<String, Vec<PublishSpec>>,
     #[serde(default)]
     pub removed_services: Vec<PrunedService>,
     /// The start of a deploy that has applied all its services, and whose client has not seen the outcome.
@@ -75,8 +78,11 @@ pub struct PrunedService {
 
 impl StackHistory {
     /// Whether it remembers any of removed services.
-    pub(crate) const fn has_restrictions(&self) -> bool {
-        self.removed_ports.len() + self.removed_labelled_ports.len() + self.removed_services.len()
+    pub(crate) fn has_restrictions(&self) -> bool {
+        self.removed_ports.len()
+            + self.removed_labelled_ports.len()
+            + self.removed_endpoints.len()
+            + self.removed_services.len()
             > 0
     }
 
@@ -95,6 +101,7 @@ impl StackHistory {
             removed_ties: BTreeMap::new(),
             removed_ports: Vec::new(),
             removed_labelled_ports: Vec::new(),
+            removed_endpoints: BTreeMap::new(),
             removed_services: Vec::new(),
             applied_since: None,
             was_forced: false,
@@ -109,6 +116,7 @@ impl StackHistory {
             removed_ties: self.removed_ties.clone(),
             removed_ports: self.removed_ports.clone(),
             removed_labelled_ports: self.removed_labelled_ports.clone(),
+            removed_endpoints: self.removed_endpoints.clone(),
             removed_services: self.removed_services.clone(),
             ..Self::new(self.id, &self.name)
         }

@@ -209,6 +209,21 @@ async fn hand_over(
         .all::<Edge>()
         .find_map(|it| it.addresses.get(&address))
         .filter(|it| !it.is_on_all);
+    if let Some(owner) = before
+        .conflict()
+        .filter(|_| before.holders().next().is_none())
+    {
+        let remedy = match &before.last_holders[..] {
+            [] => String::new(),
+            nodes => format!(
+                ": start netd on {}, or run `netd cleanup` there",
+                nodes.join(", ")
+            ),
+        };
+        return Err(Refusal::Busy(format!(
+            "address {address} is in use by {owner}{remedy}"
+        )));
+    }
     let former = known.map(|it| it.ports.clone()).unwrap_or_default();
     let mut ports = former.clone();
     if let Ok(target) = state.find::<Node>(node) {
@@ -220,6 +235,7 @@ async fn hand_over(
             )));
         }
     }
+    let was_held = before.holders().next().is_some();
     let term = before.highest_term.saturating_add(MOVE_LEAD);
     let moving = manager.command(|draft| {
         let node = draft.find::<Node>(node)?.id;
@@ -248,6 +264,14 @@ async fn hand_over(
             claims
                 .lacks(&ports)
                 .into_iter()
+                .chain(
+                    claims
+                        .lost_holders()
+                        .filter(|it| !was_held && **it != target)
+                        .map(|it| {
+                            format!("node {it} does not answer, and may still have the address")
+                        }),
+                )
                 .chain(resets(&manager.state())),
         ),
         ..wire(address, &stored, &claims)
@@ -377,6 +401,9 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         is_settling: claims.awaits_hook(),
         faults: claims.faults(true),
     };
+    let lost = claims.lost_holders().filter(|_| stored.is_on_all);
+    wire.notes
+        .extend(lost.map(|it| format!("{it}: it does not answer, and may still have the address")));
     for (node, claim) in &claims.alive {
         match &claim.stance {
             Stance::Holder(_) => wire.holders.push(node.clone()),

@@ -19,6 +19,7 @@ use tracing::{info, warn};
 use super::TICK;
 use super::hook::Hook;
 use super::nodes::{better_lost_holder, has_heir, has_heir_for, holders_offers, relief_delay};
+use super::paths::Paths;
 use super::probe::{Pending, Probe, Question};
 use super::round::{Round, is_forgotten};
 
@@ -278,6 +279,9 @@ impl Address {
             return Err(setback.clone());
         }
         self.setback = None;
+        if spec.is_on_all && round.paths.is_stranded() {
+            return Err(Stance::Unfit(Paths::STRANDED.to_owned()));
+        }
         if spec.is_on_all {
             return self
                 .share(&spec.ports, round.nodes.offer, peers)

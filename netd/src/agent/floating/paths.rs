@@ -33,6 +33,12 @@ pub(super) struct Paths {
 }
 
 impl Paths {
+    pub(super) const STRANDED: &str = "it reaches no node with tasks";
+
+    pub(super) const fn is_stranded(&self) -> bool {
+        self.stranded.is_some()
+    }
+
     /// Pings the live nodes in turn, or the lost ones if only these have tasks, and stays with one that has begun to fail.
     pub(super) fn tick(&mut self, nodes: &Nodes<'_>) {
         if self
@@ -88,7 +94,7 @@ impl Paths {
                 && it.offer.is_some_and(|it| it.has_tasks)
         };
         if let Some(since) = self.stranded.filter(|_| peers.iter().any(may_take)) {
-            let fault = "it reaches no node with tasks".to_owned();
+            let fault = Self::STRANDED.to_owned();
             return if since.elapsed() < VACANCY {
                 Err(Stance::Unfit(fault))
             } else {

@@ -36,7 +36,7 @@ pub fn inherit(state: &State, stack: &str, specs: &mut [ServiceSpec]) -> Vec<Str
     }
     for spec in specs {
         if let Some(now) = state.named::<Service>(spec.name.as_str()) {
-            keep_restrictions(spec, &now.spec);
+            keep_restrictions(spec, &now.spec.endpoint.ports);
             keep_tie(spec, &now.spec);
         }
         restrict_new_ports(state, spec, &released);
@@ -68,13 +68,28 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
         if !spec.has_default_clients() {
             restrict_new_ports(state, spec, &unused(&history.removed_labelled_ports));
         }
+        let is_new = state.named::<Service>(spec.name.as_str()).is_none();
+        if let Some(known) = history
+            .removed_endpoints
+            .get(spec.name.as_str())
+            .filter(|_| is_new)
+        {
+            let before = spec.endpoint.ports.clone();
+            keep_restrictions(spec, known);
+            // A port with its former number has had its turn, in which a label may have taken over.
+            for (port, before) in spec.endpoint.ports.iter_mut().zip(before) {
+                if known.iter().any(|it| has_same_number(it, port)) {
+                    *port = before;
+                }
+            }
+        }
     }
     let changed = spec
         .endpoint
         .ports
         .iter()
         .filter(|it| !stated.contains(it))
-        .filter_map(|it| it.published);
+        .map(|it| it.published.unwrap_or(it.target));
     changed.map(|it| format!("port {it} keeps the restrictions that it has had in its stack: see `netctl port ls`")).chain(kept).collect()
 }
 
@@ -191,6 +206,16 @@ pub(in crate::command) fn note_ports(
             from: spec.clients(it),
             ..it.clone()
         }));
+    if next.is_none() {
+        let (name, ports) = (spec.name.to_string(), &spec.endpoint.ports);
+        history.removed_endpoints.remove(&name);
+        history.removed_endpoints.extend(
+            ports
+                .iter()
+                .any(self::is_restricted)
+                .then(|| (name, ports.clone())),
+        );
+    }
     history
         .removed_services
         .retain(|it| time.since(it.time) <= DEPLOY);
@@ -255,14 +280,12 @@ fn restrict_new_ports(state: &State, spec: &mut ServiceSpec, known: &[PublishSpe
 }
 
 /// A port of one service stays the same one if it keeps its number or its target.
-fn keep_restrictions(spec: &mut ServiceSpec, now: &ServiceSpec) {
+fn keep_restrictions(spec: &mut ServiceSpec, known: &[PublishSpec]) {
     let stated = spec.endpoint.ports.clone();
     let numbers = |it: &PublishSpec| (it.published, it.target, it.protocol);
     let is_given_up = |old| stated.iter().all(|it| numbers(it) != numbers(old));
     for port in &mut spec.endpoint.ports {
-        let alike = now
-            .endpoint
-            .ports
+        let alike = known
             .iter()
             .filter(|it| has_same_target(it, port) || has_same_number(it, port));
         if let Some(known) = alike.max_by_key(|it| {

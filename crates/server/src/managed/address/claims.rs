@@ -114,6 +114,12 @@ impl Claims {
             .collect()
     }
 
+    /// The nodes that were holders when gossip lost them.
+    pub(super) fn lost_holders(&self) -> impl Iterator<Item = &String> {
+        let all = self.last_holders.iter();
+        all.filter(|node| self.alive.iter().all(|it| it.0 != **node))
+    }
+
     /// The ports for which another node would take the address from this one.
     pub(super) fn lack_against_candidates(&self, node: &str, ports: &[HostPort]) -> Option<String> {
         let own = self.offers.get(node)?;

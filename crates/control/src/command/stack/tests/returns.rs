@@ -322,6 +322,13 @@ fn a_list_of_clients_follows_its_port_and_outlasts_its_stack() {
     world = restricted();
     world.decide(|it| drop(remove_stack_services(it, SHOP)));
     assert!(is_inherited(&world));
+    for (name, published) in [("web", None), ("web", port(81).published), ("front", None)] {
+        let mut returned = [spec(name)];
+        returned[0].endpoint.ports.push(port(80));
+        returned[0].endpoint.ports[0].published = published;
+        inherit(&world.state, SHOP, &mut returned);
+        assert_eq!(returned[0].endpoint.ports[0].from.is_empty(), name != "web");
+    }
 }
 
 #[test]
