@@ -11,7 +11,7 @@ use model::steering::Handover;
 
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
-use crate::plan::{Remarks, groups, select};
+use crate::plan::{NO_JOURNAL, Remarks, groups, select};
 use crate::session::{Migration, Options};
 use crate::spec;
 use crate::step::Step;
@@ -32,6 +32,16 @@ impl Migration {
             for group in selected.iter().filter(|it| it.phase == Phase::Moved) {
                 self.check_return(&survey, group, &selected).await?;
             }
+            let unknown = selected.iter().filter(|it| it.phase == Phase::Swarm);
+            let unknown = unknown
+                .flat_map(|it| it.services.values())
+                .filter_map(|it| survey.service(&it.id));
+            refuse(
+                unknown
+                    .filter(|it| spec::is_parked(&it.spec))
+                    .map(|it| format!("{}: {NO_JOURNAL}", it.name()))
+                    .collect(),
+            )?;
             for group in &mut selected {
                 self.undo(&mut journal, group).await?;
                 (self.report)(format!("{}: runs in the swarm", group.name()));
@@ -235,6 +245,10 @@ impl Migration {
             .iter()
             .filter(|it| !spec::is_job(&it.spec))
         {
+            if group.services[service.name()].is_loose {
+                self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
+                    .await?;
+            }
             self.update(swarm, &service.id, |_| {}).await?;
         }
         if !group.stops_first {

@@ -133,6 +133,11 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
             .containers()
             .filter(|(_, it)| it.service() == Some(&service.id) && (tasks.is_empty() || it.runs()));
         member.nodes = past.map(|(it, _)| it.node.name.clone()).collect();
+        member.is_loose = member.volumes.is_empty()
+            && spec::named_volumes(spec)
+                .chain(binds(spec))
+                .next()
+                .is_none();
         if tasks.is_empty() && !member.volumes.is_empty() {
             member.nodes = member.volumes.iter().map(|it| it.node.clone()).collect();
         }

@@ -8,7 +8,7 @@ use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::{Journal, Phase};
 use crate::objects::{list, text};
-use crate::plan::{Remarks, groups, revived};
+use crate::plan::{Remarks, changed, groups, lost_change, revived};
 use crate::session::Migration;
 use crate::step::Step;
 use crate::survey::{Machine, Survey};
@@ -77,6 +77,9 @@ impl Migration {
             ..Remarks::default()
         };
         for group in groups(survey, journal) {
+            for name in changed(&group, survey) {
+                remarks.object(&self.options, name, lost_change(name));
+            }
             if group.phase != Phase::Moved || revived(&group, survey).next().is_some() {
                 remarks.blockers.insert(format!(
                     "the swarm still has {}: move or remove it",

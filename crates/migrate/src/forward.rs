@@ -178,7 +178,20 @@ impl Migration {
             self.park(survey, group).await?;
         }
         self.set_ports(survey, group, None).await?;
+        // A deploy may have reached the swarm meanwhile.
+        self.park(survey, group).await?;
+        for service in self.services(Side::Swarm(survey.manager()), group).await? {
+            if spec::origin(&service.spec) != group.services[service.name()].origin {
+                (self.report)(crate::plan::lost_change(service.name()));
+            }
+        }
         for service in self.services(Side::Netd, group).await? {
+            let member = &group.services[service.name()];
+            if let Some(theirs) = survey.service(&member.id).filter(|_| member.is_loose) {
+                let added = spec::added_constraints(theirs, survey, member);
+                self.update(Side::Netd, &service.id, |it| spec::unpin(it, &added))
+                    .await?;
+            }
             // A rollback must not lead to one of the steps.
             self.update(Side::Netd, &service.id, |it| {
                 spec::set_label(it, spec::MOVED, Some("true"))

@@ -77,6 +77,9 @@ pub(crate) struct Member {
     pub(crate) running: usize,
     /// The names of the nodes on which it has to stay; empty for any.
     pub(crate) nodes: BTreeSet<String>,
+    /// Whether it has no data there, and stays only while its ports switch.
+    #[serde(default)]
+    pub(crate) is_loose: bool,
     pub(crate) volumes: BTreeSet<VolumeCopy>,
     /// The name by which netd finds its image, if that is another.
     pub(crate) image: Option<String>,
@@ -165,7 +168,8 @@ impl Journal {
                 "another `netctl migrate` has changed the journal",
             ));
         }
-        let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Data": STANDARD.encode(serde_json::to_vec(self)?)});
+        let is_open = !self.is_final && !self.groups.is_empty();
+        let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Labels": {model::spec::JOURNAL_LABEL: is_open.to_string()}, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
         Call::post("/configs/create", spec)
             .to::<Value>(netd)
             .await?;

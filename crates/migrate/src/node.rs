@@ -96,28 +96,32 @@ impl Daemons<'_> {
     }
 
     async fn load(&self, id: &str, name: String, replaces: bool) -> Result<String> {
-        let image = match found(self.netd.image(id).await)? {
-            Some(known) => known,
-            None => {
-                let archive = Call::get(format!("/images/{id}/get"))
-                    .download(&self.dockerd)
-                    .await?;
-                let loaded = self.netd.load_images(archive).await?.pop();
-                loaded.ok_or_else(|| {
-                    Error::blocked(format!("dockerd has sent an empty archive for {name}"))
-                })?
-            }
+        let digest = self.copy_image(id).await?.digest;
+        // Tasks may run an older image than the name stands for.
+        let inspect = |it: &str| Call::get(format!("/images/{it}/json"));
+        let named: Value = match found(inspect(&name).to(&self.dockerd).await)? {
+            Some(named) => named,
+            None => inspect(id).to(&self.dockerd).await?,
         };
         // A tag on a manager would hide later images of a registry.
-        let original: Value = Call::get(format!("/images/{id}/json"))
-            .to(&self.dockerd)
-            .await?;
-        if items(&original["RepoDigests"]).is_empty()
+        if items(&named["RepoDigests"]).is_empty()
             && (replaces || found(self.netd.image(&name).await)?.is_none())
         {
+            let image = self.copy_image(text(&named["Id"])).await?;
             self.netd.tag_image(&image.id, &ImageTag { name }).await?;
         }
-        Ok(image.digest)
+        Ok(digest)
+    }
+
+    async fn copy_image(&self, id: &str) -> Result<api::Image> {
+        if let Some(known) = found(self.netd.image(id).await)? {
+            return Ok(known);
+        }
+        let archive = Call::get(format!("/images/{id}/get"))
+            .download(&self.dockerd)
+            .await?;
+        let loaded = self.netd.load_images(archive).await?.pop();
+        loaded.ok_or_else(|| Error::blocked(format!("dockerd has sent an empty archive for {id}")))
     }
 
     /// A volume of dockerd that no running container has.

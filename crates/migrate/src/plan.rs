@@ -12,11 +12,13 @@ use serde_json::Value;
 use crate::data::locate;
 use crate::engine::Call;
 use crate::error::{Error, Result};
-use crate::journal::{Group, Journal, Phase};
+use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
 use crate::session::{Migration, Options};
 use crate::spec;
 use crate::survey::Survey;
+
+pub(crate) const NO_JOURNAL: &str = "an earlier move has parked it, and the journal is gone: netd has its data, so remove it from the swarm";
 
 /// The state of a takeover, and what is left.
 #[derive(Debug, Default, Serialize)]
@@ -121,12 +123,67 @@ pub(crate) fn groups(survey: &Survey, journal: &Journal) -> Vec<Group> {
         }
         all.push((links, group));
     }
-    journal
-        .groups
-        .iter()
-        .cloned()
+    let mut known = journal.groups.clone();
+    for group in known.iter_mut().filter(|it| it.phase == Phase::Moved) {
+        group.services.retain(|name, member| {
+            survey.service(&member.id).is_some() || survey.own.iter().any(|it| it.name() == name)
+        });
+    }
+    known.retain(|it| !it.services.is_empty());
+    known
+        .into_iter()
         .chain(all.into_iter().map(|it| it.1))
         .collect()
+}
+
+/// The services of a moved group whose specs have changed in the swarm since.
+pub(crate) fn changed<'a>(
+    group: &'a Group,
+    survey: &'a Survey,
+) -> impl Iterator<Item = &'a String> {
+    let all = group.services.iter().filter(|(_, member)| {
+        let service = survey.service(&member.id);
+        group.phase == Phase::Moved
+            && service.is_some_and(|it| spec::origin(&it.spec) != member.origin)
+    });
+    all.map(|it| it.0)
+}
+
+pub(crate) fn lost_change(name: &str) -> String {
+    format!(
+        "{name} has changed in the swarm since its move began, and not in netd: repeat the change there"
+    )
+}
+
+/// An obstacle for each volume of a single task that another service has on another node: netd keeps one copy of it.
+fn split_volumes(group: &Group, survey: &Survey) -> BTreeSet<String> {
+    let replicated = || {
+        group.services.iter().filter(|(_, it)| {
+            survey
+                .service(&it.id)
+                .is_some_and(|it| !spec::is_global(&it.spec))
+        })
+    };
+    let single = replicated().filter(|(_, it)| it.replicas.is_none_or(|it| it < 2));
+    let volumes = single.flat_map(|(_, it)| &it.volumes);
+    let is_local = |it: &&VolumeCopy| {
+        let volume = survey
+            .machine(&it.node)
+            .ok()
+            .and_then(|node| node.volume(&it.source));
+        volume.is_some_and(|it| it.options.is_empty())
+    };
+    let obstacle = |own: &VolumeCopy| {
+        let copies = replicated()
+            .flat_map(|(_, it)| &it.volumes)
+            .filter(|it| it.name == own.name);
+        let nodes = BTreeSet::from_iter(copies.map(|it| &it.node));
+        (nodes.len() > 1).then(|| format!(
+            "services have separate volumes {} on {}: run them on one node, or give the volumes different names",
+            own.name, list(nodes)
+        ))
+    };
+    volumes.filter(is_local).filter_map(obstacle).collect()
 }
 
 /// The things that tie a service to others.
@@ -252,6 +309,12 @@ impl Migration {
                 }
                 all.push(shown);
             }
+            if group.phase == Phase::Swarm {
+                plan.remarks.blockers.extend(split_volumes(group, survey));
+            }
+            plan.remarks
+                .notes
+                .extend(changed(group, survey).map(|it| lost_change(it)));
             let revived = list(revived(group, survey).map(Object::name));
             if !revived.is_empty() {
                 plan.remarks.notes.insert(format!("something has started {revived} in the swarm again: point it at netd; `move` stops them, and copies none of its changes"));

@@ -296,7 +296,7 @@ impl Migration {
         if ids.len() > 1 {
             let nodes = list(holders.iter().map(|it| &it.name));
             return Err(Error::blocked(format!(
-                "{tag} is not the same image on {nodes}: update {} to one from a registry",
+                "{tag} is not the same image on {nodes}: load one on all nodes, and run `docker service update --force {}`",
                 service.name()
             )));
         }

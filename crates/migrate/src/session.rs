@@ -88,7 +88,12 @@ impl Migration {
         };
         let (start, mut has_waited) = (Instant::now(), false);
         let id = loop {
-            match self.netd.hold_stack(HOLD, &take).await? {
+            let answer = match self.netd.hold_stack(HOLD, &take).await.map_err(Error::from) {
+                // Two first commands create the record of the hold at once.
+                Err(error) if error.status() == Some(409) => StackHold::Refused(error.to_string()),
+                answer => answer?,
+            };
+            match answer {
                 StackHold::Held(id) => break id,
                 StackHold::None => {
                     return Err(Error::blocked("all nodes need this release of netd"));

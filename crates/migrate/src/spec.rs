@@ -120,6 +120,13 @@ pub(crate) fn added_constraints(service: &Object, survey: &Survey, member: &Memb
     all
 }
 
+/// Removes the constraints that a return has added, and these.
+pub(crate) fn unpin(spec: &mut Value, added: &[String]) {
+    let kept = constraints(spec).filter(|it| added.iter().all(|pin| pin != it));
+    spec["TaskTemplate"]["Placement"]["Constraints"] = Value::from_iter(kept);
+    set_label(spec, PINS, None);
+}
+
 /// Undoes [`park`] in the swarm, which does not know where volumes are, and has no unnamed ones that last.
 pub(crate) fn resume(spec: &mut Value, survey: &Survey, member: &Member) {
     let mut nodes = BTreeSet::from_iter(member.volumes.iter().map(|it| it.node.clone()));
@@ -225,7 +232,7 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
     set_label(
         &mut spec,
         model::spec::ServiceSpec::ADDED_CONSTRAINTS,
-        Some(&*added).filter(|it| !it.is_empty()),
+        Some(&*added).filter(|it| !it.is_empty() && !member.is_loose),
     );
     if is_job(&spec) && spec["Labels"]["netd.schedule"].is_null() {
         set_label(&mut spec, "netd.schedule", Some("manual"));
@@ -273,9 +280,6 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
         spec["EndpointSpec"],
         spec["Labels"],
         task["LogDriver"],
-        task["RestartPolicy"],
-        spec["UpdateConfig"],
-        spec["RollbackConfig"],
         spec["Mode"]
     ]);
     normalise(&mut parts);

@@ -41,6 +41,8 @@ pub use update::{FailureAction, UpdateOrder, UpdateSpec};
 
 /// The label with the name of an object's stack.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label of the configs that record a takeover; `true` while the newest is the way back to a swarm.
+pub const JOURNAL_LABEL: &str = "netd.migrate.is-open";
 
 /// What people and programs note about an object.
 pub type Labels = BTreeMap<String, String>;

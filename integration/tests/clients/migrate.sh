@@ -52,6 +52,12 @@ refuses 'the swarm still has' migrate finish --yes
 prints '' netctl service ls -q
 prints '' netctl secret ls -q
 swarm service rm twice plugin >/dev/null
+mkdir shared
+for node in n1 n2; do start on-$node --constraint node.hostname==$node --mount src=split,dst=/data --mount "type=bind,src=$PWD/shared,dst=/shared" web:1; done
+for node in n1 n2; do eventually in_swarm $node on-$node true; done
+refuses '*separate volumes split on n1, n2' migrate move on-n1 on-n2
+refuses 'second writer of*shared' migrate move on-n1 on-n2
+swarm service rm on-n1 on-n2 >/dev/null
 echo other | netctl secret create name - >/dev/null
 refuses 'secret name has other data' migrate prepare
 netctl secret rm name >/dev/null
@@ -65,7 +71,11 @@ prints '' swarm ps -q
 inside web cat /run/secrets/bytes | cmp - bytes
 prints web inside web cat /run/secrets/name
 prints '' service web '{{index .PreviousSpec.Labels "netd.handover"}}'
-update web --restart-delay 7s
+refuses 'journal of a takeover' netctl config rm "$(netctl config ls -q)"
+swarm service update -d --env-add A=1 web >/dev/null
+prints '*web has changed in the swarm*' migrate status
+swarm service update -d --env-rm A web >/dev/null
+update web --label-add changed=yes
 refuses 'web has changed in netd' migrate back web
 swarm node update --availability drain n1 >/dev/null
 refuses 'may have no node for web' migrate back web --ignore web
@@ -88,15 +98,26 @@ swarm node update --availability active n2 >/dev/null
 swarm node update --label-add late=yes n2 >/dev/null
 prints '*n2 keeps late=null*' migrate prepare
 on swarm/n2 system prune --volumes -f >/dev/null
-migrate back db >&2
+refuses 'empty /data/unnamed' migrate back db
+migrate back db --ignore unnamed >&2
 prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
 
 # An old copy cannot be mounted until the return.
 swarm run --rm --network none -v named:/data web:1 touch /data/stale
 migrate move db >&2
 refuses 'named/_data' swarm run --rm --network none -v named:/data web:1 true
-migrate back db >&2
+migrate back db --ignore unnamed >&2
 prints stale swarm run --rm --network none -v named:/data web:1 ls /data
+
+# A host port ties a task to its node only for the switch.
+start loose --publish published=8081,target=8080,mode=host web:1
+is_ready() { swarm service ls | grep 'loose .*1/1'; }
+eventually is_ready
+migrate move loose >&2
+(($(netctl service ps --quiet loose | wc -l) == 1)) || fail 'the task has been replaced'
+prints 0 service loose '{{len .Spec.TaskTemplate.Placement.Constraints}}'
+migrate back loose >&2
+prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose
 
 # A move that fails is undone. netd's labels count once it has services.
 create idle --replicas 0 web:1

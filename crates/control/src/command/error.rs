@@ -226,6 +226,11 @@ pub enum CommandError {
         name: String,
         services: Vec<String>,
     },
+    /// The config is the only way back to a swarm.
+    #[error(
+        "this config is the journal of a takeover: it can go after `netctl migrate finish` or `back`"
+    )]
+    Journal,
     /// Name and data of secrets and configs are immutable.
     #[error("only updates to Labels are allowed")]
     OnlyLabels,
@@ -330,6 +335,7 @@ impl CommandError {
             | Self::Template(_)
             | Self::Log(_)
             | Self::DataUsed { .. }
+            | Self::Journal
             | Self::BadAlias { .. }
             | Self::SubnetTaken { .. }
             | Self::SubnetKept { .. }

@@ -195,6 +195,11 @@ impl Migration {
                     remarks.object(&self.options, node, format!("{name} has data on {node} now, which its constraints in the swarm may exclude: move it back"));
                 }
             }
+            for volume in member.volumes.iter().filter(|it| it.had_files) {
+                if let Some(path) = &volume.unnamed_at {
+                    remarks.object(&self.options, "unnamed", format!("a deploy to the swarm would start {name} with an empty {path}: first add `{}:{path}` to its Compose file, as an external volume", volume.name));
+                }
+            }
             self.check_start(survey, member, remarks).await?;
             let owned = all.iter().filter(|it| {
                 it.ownership

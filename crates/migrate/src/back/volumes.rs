@@ -59,6 +59,13 @@ impl Migration {
                         && member.replicas.is_some(),
                 ));
             }
+            let runners = tasks
+                .iter()
+                .filter(|it| it.service == *name && it.state == "running");
+            let runners = BTreeSet::from_iter(runners.map(|it| it.node.clone()));
+            if group.phase == Phase::Moved && member.is_loose && !runners.is_empty() {
+                member.nodes = runners;
+            }
             check_copies(
                 &copies,
                 (!group.has_taken).then_some(&*member),

@@ -1,5 +1,6 @@
 //! Obstacles and differences of one service.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::json;
@@ -53,6 +54,8 @@ pub(super) fn examine(
     check.placement();
     check.nodes();
     check.volumes(taken);
+    check.writers();
+    check.images();
     check.neighbours();
     check.remarks
 }
@@ -77,7 +80,7 @@ impl Check<'_> {
     fn tasks(&mut self) {
         let (service, running) = (self.service, self.member.running as u64);
         if spec::is_parked(&service.spec) {
-            self.block("an earlier move has parked it, and the journal is gone: remove it from one of the clusters");
+            self.block(super::NO_JOURNAL);
         } else if ["updating", "rollback_started"].contains(&text(&service.update_status["State"]))
             && running > 0
         {
@@ -112,6 +115,10 @@ impl Check<'_> {
                     text(&used["SecretName"])
                 ));
             }
+        }
+        let mut ports = items(&service.endpoint["Ports"]).iter();
+        if ports.any(|it| it["PublishMode"] == "host" && it["PublishedPort"].is_null()) {
+            self.note("its automatic ports in host mode get other numbers");
         }
         if spec::mounts(&service.spec).any(|it| text(&it["Source"]).ends_with("/docker.sock")) {
             self.note("by Docker's socket it sees only the cluster that runs it; if it updates or deploys services, move or stop it first");
@@ -158,8 +165,10 @@ impl Check<'_> {
             }
         }
         let added = list(spec::added_constraints(self.service, survey, &self.member));
-        if !added.is_empty() {
-            self.note(format!("it stays with its files and host ports by the constraint {added}, which deploys keep"));
+        if !added.is_empty() && !self.member.is_loose {
+            self.note(format!(
+                "it stays with its files by the constraint {added}, which deploys keep"
+            ));
         }
     }
 
@@ -276,6 +285,38 @@ impl Check<'_> {
                 service.name(),
                 format!("it binds {path}, where it would find other files than now"),
             );
+        }
+    }
+
+    /// Files that a move leaves in their place.
+    fn writers(&mut self) {
+        let (survey, service) = (self.survey, self.service);
+        let devices = spec::named_volumes(&service.spec).filter(|mount| {
+            let mut copies = survey
+                .members()
+                .filter_map(|it| it.1.volume(text(&mount["Source"])));
+            copies.any(|it| !it.options.is_empty())
+        });
+        let written = binds(&service.spec)
+            .chain(devices)
+            .filter(|it| it["ReadOnly"] != true);
+        let written = list(written.map(|it| text(&it["Source"])));
+        if !written.is_empty() {
+            self.remarks.object(self.options, "writers", format!("a deploy to the swarm after the move would start a second writer of {written}: first stop all that deploys there"));
+        }
+        let nodes = BTreeSet::from_iter(survey.tasks(&service.id).map(|it| &it.0.node.name));
+        if nodes.len() > 1 && binds(&service.spec).any(|it| text(&it["Source"]).contains(".Task."))
+        {
+            self.remarks.object(self.options, service.name(), "its tasks may change nodes, and each binds a directory of its own: all nodes need all of them".to_owned());
+        }
+    }
+
+    fn images(&mut self) {
+        let (survey, service) = (self.survey, self.service);
+        let name = text(&spec::container(&service.spec)["Image"]);
+        let ids = BTreeSet::from_iter(survey.tasks(&service.id).map(|(_, it)| &it.image_id));
+        if ids.len() > 1 && !name.contains('@') {
+            self.block(format!("its tasks run different images as {name}: load one on all nodes, and run `docker service update --force`"));
         }
     }
 
