@@ -18,7 +18,19 @@ impl Identity {
     #[must_use]
     pub fn of(name: &str) -> Self {
         let first = murmur3_32(name.as_bytes(), 0);
-        Self([first, murmur3_32(name.as_bytes(), first) | 1])
+        let second = murmur3_32(name.as_bytes(), first);
+        if name.starts_with("container:") {
+            Self([first, second & !1 | 2])
+        } else {
+            Self([first, second | 1])
+        }
+    }
+
+    /// Whether those that have it reach each other. Containers may share a name by chance.
+    #[inline(always)]
+    #[must_use]
+    pub const fn is_service(&self) -> bool {
+        self.0[1] & 1 != 0
     }
 
     /// Equality without a call of `memcmp`.

@@ -83,6 +83,7 @@ pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec
         policy::warnings(state, spec, coming),
         steering::warnings(state, spec),
         edge::ports::warnings(state, spec, coming),
+        edge::ports::unfollowed(state, spec),
         labels::warnings(spec),
         upkeep::warnings(spec),
         service::log::of(spec)

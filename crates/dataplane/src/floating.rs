@@ -216,6 +216,22 @@ pub fn reaches_any(nodes: &[IpAddr]) -> io::Result<bool> {
     Ok(ping::ping(nodes, 0)?.values().any(|it| it.small || it.full))
 }
 
+/// The neighbour that has an address in one of this node's subnets.
+///
+/// # Errors
+/// When the question cannot be sent.
+pub async fn owner(address: IpAddr) -> Result<Option<Mac>, FloatingError> {
+    // No address has this instance's mark.
+    let mut host = Host::open("")?;
+    host.observe().await?;
+    let (interface, own) = (
+        host.interface(Choice::Subnet(address)).await?,
+        host.macs().await?,
+    );
+    let asked = tokio::task::spawn_blocking(move || interface.probe(address, &own)).await;
+    Ok(asked.map_err(io::Error::other)??)
+}
+
 impl Interface {
     /// Tells the neighbours that the address is here.
     ///

@@ -112,7 +112,9 @@ impl Policy {
                 Some(client) => (client, server.ip().to_string().into()),
                 None => return Judgement::Unknown,
             },
-            Some(server) if Some(server) == client => return Judgement::Same(server.clone()),
+            Some(server) if Some(server) == client && Identity::of(server).is_service() => {
+                return Judgement::Same(server.clone());
+            }
             Some(server) => (server, server.clone()),
             None => return Judgement::Unknown,
         };

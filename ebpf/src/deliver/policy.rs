@@ -140,8 +140,8 @@ fn admits_here(net: NetId, flags: u8, header: &Header, server: &Address, port: u
 #[inline(always)]
 fn judge(keys: &mut Keys, flags: u8, server: &Address) -> bool {
     keys.rule.server = keys.identity(keys.rule.net, server);
-    let is_known = !keys.rule.client.is(&Identity::ANY);
-    if (is_known && keys.rule.client.is(&keys.rule.server)) || keys.has_rule() {
+    if (keys.rule.client.is_service() && keys.rule.client.is(&keys.rule.server)) || keys.has_rule()
+    {
         return true;
     }
     keys.denial.client = keys.rule.client;

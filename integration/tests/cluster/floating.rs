@@ -99,7 +99,7 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
         fails 'is in use by' netctl address create {client} --interface lo
         far=198.19.79.9; ip -n $CLIENT address add $far/32 dev eth0; ip -n ${{CLIENT%client}}n1 route add $far dev eth0
         netctl address create $far --interface lo 2>warned; grep -q 'answers pings' warned; netctl address rm $far
-        fails 'answers pings' netctl address create {client} --constraint node.labels.a==b
+        fails 'with the MAC' netctl address create {client} --constraint node.labels.a==b
         set -- $BOTH; fails 'needs a routed one' netctl address create $1 --mode all; netctl address rm $1
         netctl address create $2 --interface lo; ip netns exec $CLIENT ping -c 1 -w 10 $2; netctl address rm $2
         fails 'constraints' netctl address create 198.19.79.2 --constraint node.labels.a==b
@@ -545,6 +545,28 @@ fn a_routed_address_stays_while_all_hooks_fail() -> Result<()> {
     wait_holders(&lab, &[address], &["n1", "n2"])?;
     run_in(&lab, &format!("ln -sf /bin/true {hook}"))?;
     wait_holders(&lab, &[address], &["n2"])?;
+    lab.down()
+}
+
+#[test]
+fn an_address_prefers_a_standby_that_admits_the_same_clients() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = started(Spec::new(&Spec::unique_name("admits"), 3))?;
+    lab.kill("n3")?;
+    lab.set_args("n3", &["--ingress-from", "192.0.2.0/24"]);
+    lab.start("n3")?;
+    let all = [50, 51, 52, 53].map(|it| lab.underlay().host(it)[0]);
+    for address in all {
+        let script =
+            format!("soon netctl address create {address}; soon netctl address move {address} n2");
+        run_in(&lab, &script)?;
+    }
+    let script = "avoided() { netctl address ls --no-trunc | grep -c 'n3: its ingress_from is not that of n2' | grep 4; }
+        soon avoided; netctl node update --availability drain n2";
+    run_in(&lab, script)?;
+    wait_holders(&lab, &all, &["n1"])?;
     lab.down()
 }
 

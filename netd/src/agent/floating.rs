@@ -50,6 +50,17 @@ pub(super) struct Wanted {
     pub(super) answered: BTreeSet<IpAddr>,
     /// The address by which other nodes reach this one.
     pub(super) underlay: Option<IpAddr>,
+    /// A hash of the setting `ingress_from`, unless that is empty.
+    pub(super) clients: Option<u64>,
+}
+
+/// The value of [`Wanted::clients`].
+pub(super) fn clients_hash(list: &model::Sources) -> Option<u64> {
+    let sorted = format!(
+        "{:?}",
+        BTreeSet::from_iter(list.iter().map(|it| it.to_string()))
+    );
+    (!list.is_empty()).then(|| xxhash_rust::xxh3::xxh3_64(sorted.as_bytes()))
 }
 
 /// Runs until the agent ends. Addresses then stay until their leases end, so that a restart keeps them.
@@ -97,7 +108,7 @@ pub(super) async fn run(
             warn!(error = chain(&error), "cannot update floating addresses");
         }
         if let Some((gossip, snapshot)) = gossip.as_ref().zip(snapshot) {
-            holder.publish(gossip, &snapshot, &now.node).await;
+            holder.publish(gossip, &snapshot, &now).await;
         }
         departing
             .into_iter()
@@ -231,8 +242,8 @@ impl Holder {
         Ok(())
     }
 
-    async fn publish(&self, gossip: &Cluster, snapshot: &Snapshot, node: &NodeName) {
-        let table = snapshot.tables.get(node);
+    async fn publish(&self, gossip: &Cluster, snapshot: &Snapshot, wanted: &Wanted) {
+        let table = snapshot.tables.get(&wanted.node);
         let keys = table
             .iter()
             .flat_map(|it| it.entries())
@@ -249,7 +260,14 @@ impl Holder {
             .addresses
             .iter()
             .map(|(address, it)| (Claim::key(*address), Some(it.claim().encode())));
-        let records = claims.chain([(Offer::KEY.to_owned(), offer)]);
+        let clients = wanted.clients.filter(|_| offer.is_some());
+        let records = claims.chain([
+            (Offer::KEY.to_owned(), offer),
+            (
+                Offer::CLIENTS_KEY.to_owned(),
+                clients.map(|it| it.to_be_bytes().into()),
+            ),
+        ]);
         changes.extend(
             records.filter(|(key, body)| table.and_then(|it| it.get(key)) != body.as_ref()),
         );

@@ -158,6 +158,7 @@ impl NodeAgent {
                 addresses: edge.get().addresses.clone(),
                 answered: BTreeSet::new(),
                 underlay: None,
+                clients: super::floating::clients_hash(&config.ingress_from),
             }),
             edge,
             answered: BTreeSet::new(),

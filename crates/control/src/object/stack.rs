@@ -53,7 +53,7 @@ pub struct StackHistory {
     /// Those whose list has come from the label. A later label replaces it.
     #[serde(default)]
     pub removed_labelled_ports: Vec<PublishSpec>,
-    /// The ports of removed services that have had either, by service: it may return with other numbers, or has had none.
+    /// The removed ports of services that have had restrictions, by service: they may return with other numbers, or have none.
     #[serde(default)]
     pub removed_endpoints: BTreeMap<String, Vec<PublishSpec>>,
     #[serde(default)]

@@ -110,12 +110,13 @@ fn inherit(port: &mut wire::Publish, current: &[wire::Publish], stated: &[wire::
     };
     let alike = current
         .iter()
-        .filter(|it| key(it) == key(port) || has_number(it));
+        .filter(|it| (it.target, it.protocol) == (port.target, port.protocol) || has_number(it));
     if let Some(known) = alike.max_by_key(|it| {
         (
             it.port == port.port && it.target == port.target,
             !stated.contains(it),
             it.target == port.target,
+            it.mode == port.mode,
             !it.from.is_empty(),
         )
     }) {

@@ -19,6 +19,8 @@ pub struct Offer {
 
 impl Offer {
     pub const KEY: &str = "offer";
+    /// The key of the record beside it with a hash of the node's `ingress_from`, if it has any.
+    pub const CLIENTS_KEY: &str = "ingress-from";
     pub const MAX_PORTS: usize = 256;
 
     /// The offer in a node's table.

@@ -167,11 +167,12 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
     })
     .await;
     // No node has asked the link then, but all would take the owner's packets for forged ones.
-    let answers = claims.is_complete && claims.is_hopeless() && answers_pings(address).await;
-    if let Some(owner) = claims
-        .conflict()
-        .or(answers.then_some("a machine that answers pings"))
-    {
+    let other = if claims.is_complete && claims.is_hopeless() {
+        other_machine(address).await
+    } else {
+        None
+    };
+    if let Some(owner) = claims.conflict().or(other.as_deref()) {
         withdraw(agent, address).await?;
         let text = format!("address {address} is in use by {owner}: choose a free one");
         return Err(Refusal::InUse(text));
@@ -182,12 +183,26 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
     claims.confirm(FloatingAddress {
         warnings: [
             Vec::from_iter(is_in_use.then_some(warning)),
+            Vec::from_iter(claims.unequal_clients()),
             claims.lacks(&stored.ports),
             command::unpublished_ports(&manager.state(), &stored.ports),
         ]
         .concat(),
         ..wire(address, &stored, &claims)
     })
+}
+
+/// The machine that answers for an address, in words.
+async fn other_machine(address: IpAddr) -> Option<String> {
+    if let Ok(Some(mac)) = dataplane::floating::owner(address).await {
+        return Some(format!(
+            "the machine with the MAC address {}",
+            dataplane::mac_text(mac)
+        ));
+    }
+    answers_pings(address)
+        .await
+        .then(|| "a machine that answers pings".to_owned())
 }
 
 async fn answers_pings(address: IpAddr) -> bool {
@@ -401,6 +416,7 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         is_settling: claims.awaits_hook(),
         faults: claims.faults(true),
     };
+    wire.notes.extend(claims.unequal_clients());
     let lost = claims.lost_holders().filter(|_| stored.is_on_all);
     wire.notes
         .extend(lost.map(|it| format!("{it}: it does not answer, and may still have the address")));

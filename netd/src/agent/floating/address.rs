@@ -288,6 +288,17 @@ impl Address {
                 .map(|()| (interface, 1));
         }
 
+        if let Some((holder, ..)) = &self.holder
+            && !is_holder
+            && spec.move_term <= self.claim.highest_term(peers)
+            && round
+                .nodes
+                .has_closer_heir(holder, &spec.ports.order, peers)
+        {
+            return Err(Stance::Unfit(format!(
+                "its ingress_from is not that of {holder}"
+            )));
+        }
         self.broken_path = round
             .paths
             .check(&spec.ports.order, round.nodes, peers)

@@ -91,6 +91,24 @@ impl<'a> Nodes<'a> {
         has_heir_for(self.full_offer.and_then(|it| it.first(ports)), peers)
     }
 
+    /// Whether this node admits other clients than a holder, and a standby with the same ports does not.
+    pub(super) fn has_closer_heir(
+        &self,
+        holder: &NodeName,
+        ports: &[HostPort],
+        peers: &[Peer<'_>],
+    ) -> bool {
+        let clients = |node| self.snapshot.tables.get(node)?.get(Offer::CLIENTS_KEY);
+        let serves = |offer: Option<&Offer>| offer.map(|it| it.serves(ports));
+        clients(self.name) != clients(holder)
+            && peers.iter().any(|it| {
+                it.is_alive
+                    && it.claim.stance == Stance::Standby
+                    && clients(it.name) == clients(holder)
+                    && serves(it.offer) >= serves(self.offer)
+            })
+    }
+
     pub(super) fn has_lost(&self) -> bool {
         self.others
             .values()

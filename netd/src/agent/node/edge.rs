@@ -60,6 +60,7 @@ impl NodeAgent {
             addresses: self.edge.get().addresses.clone(),
             answered: self.answered.clone(),
             underlay: self.applied.as_ref().map(|it| it.address),
+            clients: self.floating.borrow().clients,
         };
         self.floating
             .send_if_modified(|now| std::mem::replace(now, next) != *now);

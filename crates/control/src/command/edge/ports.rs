@@ -10,7 +10,8 @@ use model::spec::{Mode, ServiceSpec};
 use super::{BadEdge, change};
 use crate::command::CommandError;
 use crate::draft::Draft;
-use crate::object::{Edge, FloatingAddress, Service};
+use crate::object::{Edge, FloatingAddress, Node, NodeContainers, Service};
+use crate::scheduler::meets;
 use crate::state::{Refusal, State};
 
 /// The first format with them.
@@ -77,6 +78,9 @@ pub(crate) fn follow_ports(draft: &mut Draft, before: Option<&ServiceSpec>, spec
     };
     let mut addresses = edge.addresses.clone();
     for it in addresses.values_mut().filter(|it| it.ports.is_automatic) {
+        if unlisted_server(draft, it, spec).is_some() {
+            continue;
+        }
         let is_new = host_ports(spec).any(|port| !it.ports.order.contains(&port));
         add(&mut it.ports.order, before, spec);
         if is_new {
@@ -87,6 +91,61 @@ pub(crate) fn follow_ports(draft: &mut Draft, before: Option<&ServiceSpec>, spec
     if addresses != edge.addresses {
         draft.change(Edge::ID, |it: &mut Edge| it.addresses = addresses);
     }
+}
+
+/// A server that no list can name, and from which the first ports of a service would take an address.
+fn unlisted_server(state: &State, address: &FloatingAddress, spec: &ServiceSpec) -> Option<String> {
+    if is_everywhere(spec) || host_ports(spec).all(|it| address.ports.order.contains(&it)) {
+        return None;
+    }
+    let is_eligible = |node| {
+        state
+            .get::<Node>(node)
+            .is_some_and(|it| meets(it, &address.constraints))
+    };
+    let nodes = state
+        .all::<NodeContainers>()
+        .filter(|it| is_eligible(it.id));
+    let mut containers = nodes.flat_map(|it| &it.containers);
+    let container = containers.find(|it| {
+        it.ports
+            .iter()
+            .any(|it| it.address.is_none_or(|it| !it.is_loopback()))
+    });
+    let is_on_host = |it: &&ServiceSpec| {
+        let container = it.task.process.container.as_ref();
+        container.is_some_and(|it| it.host_access.has_host_network)
+            && !it.mode.is_job()
+            && !is_everywhere(it)
+    };
+    let service = || {
+        state
+            .all::<Service>()
+            .map(|it| &it.spec)
+            .filter(|it| it.name != spec.name)
+            .find(is_on_host)
+    };
+    container
+        .map(|it| format!("container {}", it.name))
+        .or_else(|| service().map(|it| format!("service {}", it.name)))
+}
+
+/// A warning for each address that does not follow a service because of such a server.
+pub(in crate::command) fn unfollowed(state: &State, spec: &ServiceSpec) -> Vec<String> {
+    let addresses = state.all::<Edge>().flat_map(|it| &it.addresses);
+    let warning = |(address, it): (&IpAddr, &FloatingAddress)| {
+        let (server, mut order) = (unlisted_server(state, it, spec)?, it.ports.order.clone());
+        add(&mut order, None, spec);
+        Some(format!(
+            "address {address} does not follow {}, since {server} may answer on it: if it should, run `netctl address update {address} --port {}`",
+            spec.name,
+            port_names(&order).join(",")
+        ))
+    };
+    addresses
+        .filter(|it| it.1.ports.is_automatic)
+        .filter_map(warning)
+        .collect()
 }
 
 /// A warning for each address whose automatic list has to choose between this service and another.
@@ -263,6 +322,44 @@ mod tests {
         assert_eq!(order_after(&[9100, -9100, 443, 9100]), "443 9100");
         assert_eq!(order_after(&[80, -80, 443, 80]), "443 80");
         assert_eq!(order_after(&[443, -443, 9100, 443]), "443 9100");
+    }
+
+    #[test]
+    fn a_new_port_takes_no_address_from_a_container() {
+        let (mut world, address) = (World::with_nodes(1), IpAddr::from([198, 51, 100, 50]));
+        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
+        world.decide(|it| {
+            create_address(it, address, FloatingAddress::default()).unwrap();
+            set_address_ports(it, address, automatic_ports(it)).unwrap();
+        });
+        let (id, protocol) = (model::Id::new(1), model::Protocol::Tcp);
+        let ports = vec![crate::StandalonePort {
+            address: None,
+            port: 80,
+            target: 80,
+            protocol,
+        }];
+        let containers = vec![crate::StandaloneContainer {
+            id,
+            name: "proxy".to_owned(),
+            labels: [].into(),
+            ports,
+            is_healthy: true,
+        }];
+        world.put(NodeContainers {
+            id,
+            meta: crate::object::Meta::default(),
+            containers,
+        });
+        let mut spec = ServiceSpec::new("db".parse().unwrap(), &["serve"]);
+        spec.endpoint.ports = vec![model::spec::PublishSpec {
+            mode: PublishMode::Host,
+            ..port(5432)
+        }];
+        world.ask(|it| create_service(it, spec.clone())).unwrap();
+        let edge = world.state.get::<Edge>(Edge::ID).unwrap();
+        assert_eq!(edge.addresses[&address].ports.order, []);
+        assert!(unfollowed(&world.state, &spec)[0].contains("container proxy"));
     }
 
     #[test]

@@ -68,17 +68,18 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
         if !spec.has_default_clients() {
             restrict_new_ports(state, spec, &unused(&history.removed_labelled_ports));
         }
-        let is_new = state.named::<Service>(spec.name.as_str()).is_none();
-        if let Some(known) = history
-            .removed_endpoints
-            .get(spec.name.as_str())
-            .filter(|_| is_new)
-        {
-            let before = spec.endpoint.ports.clone();
+        if let Some(known) = history.removed_endpoints.get(spec.name.as_str()) {
+            let (before, now) = (
+                spec.endpoint.ports.clone(),
+                state.named::<Service>(spec.name.as_str()),
+            );
             keep_restrictions(spec, known);
-            // A port with its former number has had its turn, in which a label may have taken over.
+            // Present ports and former numbers have had their turn, in which a label may have taken over.
             for (port, before) in spec.endpoint.ports.iter_mut().zip(before) {
-                if known.iter().any(|it| has_same_number(it, port)) {
+                let mut present = now.iter().flat_map(|it| &it.spec.endpoint.ports);
+                if known.iter().any(|it| has_same_number(it, port))
+                    || present.any(|it| has_same_target(it, port) || has_same_number(it, port))
+                {
                     *port = before;
                 }
             }
@@ -90,7 +91,7 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
         .iter()
         .filter(|it| !stated.contains(it))
         .map(|it| it.published.unwrap_or(it.target));
-    changed.map(|it| format!("port {it} keeps the restrictions that it has had in its stack: see `netctl port ls`")).chain(kept).collect()
+    changed.map(|it| format!("port {it} keeps the restrictions that it has had in its stack: see `netctl port ls`")).chain(kept).chain(foreign_restrictions(state, spec)).collect()
 }
 
 /// Refuses a new service that lacks a restriction of one that its client has just removed, with the same program.
@@ -170,6 +171,7 @@ pub(in crate::command) fn note_ports(
     let Some(stack) = stack_of(&spec.labels).filter(|_| draft.format() >= HOLDS_SINCE) else {
         return;
     };
+    note_endpoint(draft, stack, spec, next);
     let mut spec = spec.clone();
     spec.endpoint
         .ports
@@ -206,16 +208,6 @@ pub(in crate::command) fn note_ports(
             from: spec.clients(it),
             ..it.clone()
         }));
-    if next.is_none() {
-        let (name, ports) = (spec.name.to_string(), &spec.endpoint.ports);
-        history.removed_endpoints.remove(&name);
-        history.removed_endpoints.extend(
-            ports
-                .iter()
-                .any(self::is_restricted)
-                .then(|| (name, ports.clone())),
-        );
-    }
     history
         .removed_services
         .retain(|it| time.since(it.time) <= DEPLOY);
@@ -231,6 +223,57 @@ pub(in crate::command) fn note_ports(
         history.removed_services.push(PrunedService { spec, time });
     }
     draft.put(history);
+}
+
+/// Notes the targets that a service no longer publishes, if any has had restrictions.
+fn note_endpoint(draft: &mut Draft, stack: &str, spec: &ServiceSpec, next: Option<&ServiceSpec>) {
+    let mut gone = spec.endpoint.ports.clone();
+    gone.retain(|port| {
+        next.iter()
+            .flat_map(|it| &it.endpoint.ports)
+            .all(|it| !has_same_target(it, port))
+    });
+    let (name, history) = (
+        spec.name.to_string(),
+        draft.named::<StackHistory>(stack).cloned(),
+    );
+    let known = history
+        .as_ref()
+        .and_then(|it| it.removed_endpoints.get(&name));
+    if gone.is_empty() || known.is_none() && !gone.iter().any(is_restricted) {
+        return;
+    }
+    let mut history = history.map_or_else(
+        || StackHistory::new(draft.new_id(), stack),
+        Arc::unwrap_or_clone,
+    );
+    let mut ports = history.removed_endpoints.remove(&name).unwrap_or_default();
+    ports.retain(|port| gone.iter().all(|it| !has_same_target(it, port)));
+    ports.extend(gone);
+    if ports.iter().any(is_restricted) {
+        history.removed_endpoints.insert(name, ports);
+    }
+    draft.put(history);
+}
+
+/// A warning for each new open port whose number has had restrictions in another stack, as before a rename of that.
+fn foreign_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String> {
+    let now = state.named::<Service>(spec.name.as_str());
+    let open = spec.endpoint.ports.iter().filter(|port| {
+        spec.clients(port).is_empty() && !now.is_some_and(|it| publishes(&it.spec, port))
+    });
+    let warning = |port: &PublishSpec| {
+        let former = state.all::<StackHistory>().find(|it| {
+            it.removed_ports
+                .iter()
+                .any(|it| has_same_number(it, port) && has_clients(it))
+        })?;
+        Some(format!(
+            "port {} is open to all, and has had a list of clients in stack {}",
+            port.published?, former.name
+        ))
+    };
+    open.filter_map(warning).collect()
 }
 
 /// Forgets what the files of a removed stack have stated. The options of its ports stay for the next deploy: no file has them.

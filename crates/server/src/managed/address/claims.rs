@@ -28,7 +28,9 @@ pub(super) struct Claims {
     pub(super) last_holders: Vec<String>,
     /// The offers of live nodes.
     offers: BTreeMap<String, Offer>,
-    /// Whether every live node has one.
+    /// The hashes of `ingress_from` of the live nodes that have the address or could take it.
+    clients: BTreeMap<String, Option<gossip::Body>>,
+    /// Whether every live node has a claim.
     pub(super) is_complete: bool,
     pub(super) highest_term: u64,
 }
@@ -73,6 +75,14 @@ impl Claims {
             let presence = snapshot.liveness.get(name).map(|it| it.presence);
             if *name == own || presence == Some(Presence::Alive) {
                 claims.is_complete &= claim.is_some();
+                if claim
+                    .as_ref()
+                    .is_some_and(|it| it.is_holder() || it.stance == Stance::Standby)
+                {
+                    claims
+                        .clients
+                        .insert(name.to_string(), table.get(Offer::CLIENTS_KEY).cloned());
+                }
                 claims
                     .offers
                     .extend(Offer::read(table).map(|it| (name.to_string(), it)));
@@ -112,6 +122,15 @@ impl Claims {
             .filter(|it| it.1.is_holder())
             .map(|it| it.0.as_str())
             .collect()
+    }
+
+    /// A note if a takeover could change the clients that are admitted.
+    pub(super) fn unequal_clients(&self) -> Option<String> {
+        let (first, list) = self.clients.first_key_value()?;
+        let (other, _) = self.clients.iter().find(|it| it.1 != list)?;
+        Some(format!(
+            "{first} and {other} admit different clients by ingress_from: give them one list, or the address a --constraint"
+        ))
     }
 
     /// The nodes that were holders when gossip lost them.

@@ -302,6 +302,20 @@ fn a_list_of_clients_that_goes_with_its_port_is_warned_of() {
 }
 
 #[test]
+fn a_list_of_clients_returns_with_its_target_and_is_named_to_another_stack() {
+    let mut world = restricted();
+    deploy(&mut world, &release("first"));
+    let mut returned = [web(&world).spec.clone()];
+    returned[0].endpoint.ports.push(port(80));
+    let mut other = returned.clone();
+    returned[0].endpoint.ports[0].published = port(81).published;
+    inherit(&world.state, SHOP, &mut returned);
+    assert!(!returned[0].endpoint.ports[0].from.is_empty());
+    other[0].labels.clear();
+    assert!(inherit(&world.state, "other", &mut other)[0].contains("port 80 is open to all"));
+}
+
+#[test]
 fn a_list_of_clients_follows_its_port_and_outlasts_its_stack() {
     let mut world = restricted();
     let is_inherited = |world: &World| {

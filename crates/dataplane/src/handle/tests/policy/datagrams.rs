@@ -1,4 +1,4 @@
-//! Replies to datagrams, and the limit of a service's denials.
+//! Traffic that passes without a rule, and the limit of a service's denials.
 
 use super::*;
 
@@ -87,6 +87,29 @@ fn answers_on_an_ephemeral_port_open_nothing_after_a_first_policy() {
         let denials = dataplane.reader().denials().unwrap().denials;
         let audited = denials.iter().filter(|it| it.is_audit);
         assert_eq!(Vec::from_iter(audited.map(|it| it.port)), [7946]);
+    });
+}
+
+#[test]
+fn tasks_of_one_name_reach_each_other_but_containers_do_not() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let tasks = [(); 2].map(|()| Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&tasks.each_ref());
+        let guarded = ("web-2".to_owned(), Enforcement::Enforce);
+        desired.policy.attachments.extend([guarded]);
+        echo(&tasks[1]);
+        let container = format!("{}app", model::policy::CONTAINER);
+        for (name, is_allowed) in [("app", true), (&container, false)] {
+            for task in [1, 2] {
+                desired
+                    .identities
+                    .insert((NET, addresses(task)[0]), name.into());
+            }
+            dataplane.apply(&desired).await.unwrap();
+            let server = (addresses(2)[0], 80).into();
+            assert_eq!(reaches(&tasks[0], TCP, server), is_allowed, "{name}");
+        }
     });
 }
 
