@@ -214,6 +214,36 @@ impl Migration {
             self.set_ports(survey, group, Some(Handover::Active))
                 .await?;
         }
+        self.resume_specs(survey, group).await?;
+        self.await_tasks(swarm, group).await?;
+        self.until(async || self.unsteady_tasks(swarm, group).await)
+            .await?;
+        // A rollback must not park it again. Any sooner, this would leave a pending task of dockerd 20.10 pending for good.
+        for service in self
+            .services(swarm, group)
+            .await?
+            .iter()
+            .filter(|it| !spec::is_job(&it.spec))
+        {
+            if group.services[service.name()].is_loose {
+                self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
+                    .await?;
+            }
+            self.update(swarm, &service.id, |_| {}).await?;
+        }
+        if !group.stops_first {
+            // Swarm's mesh learns of tasks by gossip.
+            self.drain(group).await?;
+            (self.report)(format!("{}: switching the ports", group.name()));
+            self.set_ports(survey, group, Some(Handover::Standby))
+                .await?;
+            self.drain(group).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn resume_specs(&self, survey: &Survey, group: &Group) -> Result<()> {
+        let swarm = Side::Swarm(survey.manager());
         for service in self.services(swarm, group).await? {
             let member = &group.services[service.name()];
             if spec::is_parked(&service.spec)
@@ -236,28 +266,6 @@ impl Migration {
                     volume.node
                 ));
             }
-        }
-        self.await_tasks(swarm, group).await?;
-        // A rollback must not park it again. Any sooner, this would leave a pending task of dockerd 20.10 pending for good.
-        for service in self
-            .services(swarm, group)
-            .await?
-            .iter()
-            .filter(|it| !spec::is_job(&it.spec))
-        {
-            if group.services[service.name()].is_loose {
-                self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
-                    .await?;
-            }
-            self.update(swarm, &service.id, |_| {}).await?;
-        }
-        if !group.stops_first {
-            // Swarm's mesh learns of tasks by gossip.
-            self.drain(group).await?;
-            (self.report)(format!("{}: switching the ports", group.name()));
-            self.set_ports(survey, group, Some(Handover::Standby))
-                .await?;
-            self.drain(group).await?;
         }
         Ok(())
     }

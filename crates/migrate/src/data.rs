@@ -133,7 +133,12 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
             .containers()
             .filter(|(_, it)| it.service() == Some(&service.id) && (tasks.is_empty() || it.runs()));
         member.nodes = past.map(|(it, _)| it.node.name.clone()).collect();
+        let containers = survey
+            .containers()
+            .filter(|(_, it)| it.runs() && it.service().is_none());
+        let mut taken = containers.flat_map(|(_, it)| items(&it.ports));
         member.is_loose = member.volumes.is_empty()
+            && !taken.any(|it| spec::host_ports(spec).any(|(port, _)| it["PublicPort"] == port))
             && spec::named_volumes(spec)
                 .chain(binds(spec))
                 .next()

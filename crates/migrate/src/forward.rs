@@ -5,8 +5,6 @@
 //! | `Starting` | netd's tasks start, with their ports on standby | netd gets the services, without tasks |
 //! | `Switching` | the ports switch, and the swarm's tasks stop | the swarm's tasks stop, the volumes move, netd's tasks start |
 
-use std::time::Duration;
-
 use futures_util::future::try_join_all;
 use model::spec::unnamed_volume;
 use model::steering::Handover;
@@ -24,9 +22,6 @@ use crate::step::{Secrets, Step};
 use crate::survey::Survey;
 use crate::switch::Side;
 
-/// Time for which all new tasks have to run: one without a health check counts as healthy at once.
-const MONITOR: Duration = Duration::from_secs(3);
-
 impl Migration {
     /// Moves these stacks, or all if there is none, and continues an interrupted move.
     ///
@@ -43,6 +38,11 @@ impl Migration {
                 } else if group.phase == Phase::Switching && is_current(&group, &survey) {
                     let switched = self.switch(&mut journal, &survey, &mut group).await;
                     self.conclude(&mut journal, &mut group, switched).await?;
+                } else if group.phase == Phase::Resuming && group.stops_first {
+                    // The swarm has all, and its tasks may never start.
+                    self.resume_specs(&survey, &group).await?;
+                    self.release_volumes(&group).await?;
+                    journal.enter(&self.netd, &mut group, Phase::Swarm).await?;
                 } else {
                     // The swarm may have changed since, so the move begins anew.
                     self.undo(&mut journal, &mut group).await?;
@@ -258,35 +258,14 @@ impl Migration {
 
     /// Waits until netd's tasks run for good, and are reached from every node.
     async fn await_health(&self, survey: &Survey, group: &Group) -> Result<()> {
-        let running = async || {
-            let tasks = api::NodeApi::tasks(&self.netd).await?.into_iter();
-            Ok::<_, Error>(Vec::from_iter(tasks.filter(|it| {
-                it.state == "running"
-                    && group
-                        .services
-                        .get(&it.service)
-                        .is_some_and(|it| it.running > 0)
-            })))
-        };
         self.until(async || {
-            let (before, lacking) = (
-                running().await?,
-                self.lacking_tasks(Side::Netd, group).await?,
-            );
+            let lacking = self.lacking_tasks(Side::Netd, group).await?;
             if !lacking.is_empty() {
                 return Ok(lacking);
             }
-            let (findings, ()) = tokio::join!(self.doctors(survey), tokio::time::sleep(MONITOR));
-            let after = running().await?;
-            let ended = before
-                .iter()
-                .filter(|it| after.iter().all(|now| now.id != it.id));
-            let lacking = self.lacking_tasks(Side::Netd, group).await?;
-            Ok(ended
-                .map(|it| format!("{} has ended soon after its start", it.name))
-                .chain(lacking)
-                .chain(findings?.blockers)
-                .collect())
+            let (findings, unsteady) =
+                tokio::try_join!(self.doctors(survey), self.unsteady_tasks(Side::Netd, group))?;
+            Ok(unsteady.into_iter().chain(findings.blockers).collect())
         })
         .await?;
         self.await_ports(survey, group, |it| {

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use crate::engine::Call;
 use crate::error::{Result, found};
 use crate::journal::Group;
-use crate::objects::Container;
 use crate::session::Migration;
 use crate::step::Step;
 use crate::survey::Survey;
@@ -25,7 +24,7 @@ fn names(group: &Group) -> BTreeSet<&String> {
 }
 
 impl Migration {
-    /// On the nodes whose copy has not moved, unless a container without a service has that.
+    /// On the nodes whose copy has not moved, unless a running container without a service has that.
     pub(crate) async fn add_guards(&self, survey: &Survey, group: &Group) -> Result<()> {
         for (_, machine) in survey.members() {
             for name in names(group) {
@@ -33,9 +32,11 @@ impl Migration {
                     .volumes()
                     .iter()
                     .any(|it| it.source == *name && it.node == machine.node.name);
-                let mut others = machine.facts.containers.iter().filter(|it| {
-                    it.service().is_none() && !it.labels.contains_key(Container::HOLDER)
-                });
+                let mut others = machine
+                    .facts
+                    .containers
+                    .iter()
+                    .filter(|it| it.service().is_none() && it.runs());
                 if machine.volume(name).is_none() {
                     let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": DEVICE}});
                     self.dockerd::<Value>(&machine.node, Call::post("/volumes/create", spec))

@@ -41,6 +41,13 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             .into_iter()
             .map(|it| it.name)
             .collect(),
+        Step::Members(networks) => {
+            let all = netd.all_containers().await?.into_iter();
+            let is_member = |it: &api::Container| {
+                it.pid.is_some() && networks.iter().any(|name| it.addresses.contains_key(name))
+            };
+            all.filter(is_member).map(|it| it.name).collect()
+        }
         Step::Secrets => {
             let key: Value = Call::get("/swarm/unlockkey").to(&node.dockerd).await?;
             json!(

@@ -57,6 +57,7 @@ pub(crate) struct Container {
     #[serde(deserialize_with = "or_default")]
     pub(crate) mounts: Vec<MountPoint>,
     pub(crate) network_settings: Value,
+    pub(crate) ports: Value,
 }
 
 impl Container {
@@ -87,6 +88,7 @@ impl Container {
 pub(crate) struct MountPoint {
     /// That of a volume.
     pub(crate) name: String,
+    pub(crate) source: String,
     pub(crate) destination: String,
 }
 

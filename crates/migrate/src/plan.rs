@@ -33,7 +33,7 @@ pub struct Plan {
     pub next: String,
 }
 
-/// Stacks that share networks or volumes. A service without a stack counts as one.
+/// Stacks that share networks, volumes or host ports. A service without a stack counts as one.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct GroupPlan {
@@ -201,6 +201,11 @@ pub(crate) fn links(service: &Object, survey: &Survey) -> BTreeSet<String> {
         .map(|it| &*it.name);
     networks
         .chain(stated.chain(mounted).map(|it| format!("volume {it}")))
+        // Neither scheduler knows the ports of the other.
+        .chain(
+            spec::host_ports(&service.spec)
+                .map(|(port, protocol)| format!("port {port}/{protocol}")),
+        )
         .chain([format!("stack {}", service.stack())])
         .collect()
 }
@@ -222,7 +227,7 @@ pub(crate) fn select(mut all: Vec<Group>, stacks: &[String]) -> Result<Vec<Group
             .find(|it| it.stacks.iter().any(|it| !stacks.contains(it)))
         {
             return Err(Error::blocked(format!(
-                "{} share networks or volumes, and move together: name all of them",
+                "{} share networks, volumes or host ports, and move together: name all of them",
                 group.name()
             )));
         }
@@ -304,6 +309,13 @@ impl Migration {
                     .filter(|_| group.phase == Phase::Swarm)
                 {
                     shown.remarks = services::examine(service, survey, &volumes, &self.options);
+                    if group.stops_first
+                        && group.services.len() > 1
+                        && !spec::is_job(&service.spec)
+                        && spec::gives_up(&service.spec)
+                    {
+                        shown.remarks.object(&self.options, name, "all services of its group start at once, and it stays down if it fails to reach one: let it restart without a limit".to_owned());
+                    }
                     self.try_spec(spec::translate(service, survey, member), &mut shown.remarks)
                         .await?;
                 }

@@ -215,7 +215,14 @@ impl Migration {
         spec["Options"]
             .as_object_mut()
             .map(|it| it.remove("com.docker.network.driver.overlay.vxlanid_list"));
-        let created: Value = Call::post("/networks/create", spec).to(&self.netd).await?;
+        let created: Value = match Call::post("/networks/create", spec).to(&self.netd).await {
+            Err(Error::Refused { message, .. }) => {
+                return Err(Error::blocked(format!(
+                    "netd refuses network {name}: {message}"
+                )));
+            }
+            created => created?,
+        };
         text(&created["Warning"])
             .lines()
             .for_each(|it| (self.report)(it.to_owned()));

@@ -71,6 +71,25 @@ pub(crate) fn replicas(spec: &Value) -> Option<u64> {
     spec["Mode"]["Replicated"]["Replicas"].as_u64()
 }
 
+/// The numbers and protocols of its ports in host mode.
+pub(crate) fn host_ports(spec: &Value) -> impl Iterator<Item = (u64, &str)> {
+    let ports = items(&spec["EndpointSpec"]["Ports"]).iter();
+    ports
+        .filter(|it| it["PublishMode"] == "host")
+        .filter_map(|it| {
+            Some((
+                it["PublishedPort"].as_u64()?,
+                it["Protocol"].as_str().unwrap_or("tcp"),
+            ))
+        })
+}
+
+/// Whether a task that fails may stay down.
+pub(crate) fn gives_up(spec: &Value) -> bool {
+    let policy = &spec["TaskTemplate"]["RestartPolicy"];
+    policy["Condition"] == "none" || policy["MaxAttempts"].as_u64() > Some(0)
+}
+
 pub(crate) fn is_parked(spec: &Value) -> bool {
     items(&spec["TaskTemplate"]["Placement"]["Constraints"])
         .iter()
@@ -280,6 +299,8 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
         spec["EndpointSpec"],
         spec["Labels"],
         task["LogDriver"],
+        // Deploys fill in the defaults of restarts and updates.
+        gives_up(&spec),
         spec["Mode"]
     ]);
     normalise(&mut parts);

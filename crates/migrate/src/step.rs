@@ -29,6 +29,8 @@ pub(crate) enum Step {
     Ports,
     /// Returns the names of netd's containers, without those of ended tasks.
     Tasks,
+    /// Returns the names of netd's running containers on these networks.
+    Members(Vec<String>),
     /// Returns the [`Secrets`] of the swarm, on one of its managers.
     Secrets,
     /// Has netd pull an image that it lacks; returns the error, if any.

@@ -1,5 +1,8 @@
 //! The steps that both directions share: changing services, switching their ports, and waiting for tasks.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use api::cluster::Node;
 use api::{NodeApi as _, Port};
 use futures_util::future::try_join_all;
@@ -18,6 +21,9 @@ use crate::survey::{Machine, Survey, is_healthy};
 
 /// Attempts of an update: managers change a service, too.
 const ATTEMPTS: usize = 10;
+
+/// Time for which all new tasks have to run: one without a health check counts as healthy at once.
+const MONITOR: Duration = Duration::from_secs(3);
 
 /// One of the two clusters.
 #[derive(Clone, Copy)]
@@ -75,6 +81,38 @@ impl Migration {
     pub(crate) async fn await_tasks(&self, side: Side<'_>, group: &Group) -> Result<()> {
         self.until(async || self.lacking_tasks(side, group).await)
             .await
+    }
+
+    /// The tasks that a cluster lacks after [`MONITOR`], or loses in that time.
+    pub(crate) async fn unsteady_tasks(
+        &self,
+        side: Side<'_>,
+        group: &Group,
+    ) -> Result<Vec<String>> {
+        let healthy = async || {
+            let mut all: Vec<Value> = self.call(side, Call::get("/tasks")).await?;
+            all.retain(is_healthy);
+            Ok::<_, Error>(all)
+        };
+        let (services, before) = (self.services(side, group).await?, healthy().await?);
+        tokio::time::sleep(MONITOR).await;
+        let after = healthy().await?;
+        let ids = |tasks: &[Value], service: &Object| {
+            let own = tasks.iter().filter(|it| it["ServiceID"] == service.id);
+            BTreeSet::from_iter(own.map(|it| text(&it["ID"]).to_owned()))
+        };
+        let ended = services.iter().filter(|it| {
+            group.services[it.name()].running > 0
+                && !self
+                    .options
+                    .ignore
+                    .contains(&format!("tasks:{}", it.name()))
+                && ids(&before, it) != ids(&after, it)
+        });
+        let ended = ended.map(|it| format!("tasks of {} have just started or ended", it.name()));
+        Ok(ended
+            .chain(self.lacking_tasks(side, group).await?)
+            .collect())
     }
 
     pub(crate) async fn lacking_tasks(&self, side: Side<'_>, group: &Group) -> Result<Vec<String>> {

@@ -237,7 +237,7 @@ const fn has_server_ports(own: u16, other: u16) -> bool {
     own < ReplyKey::FIRST_EPHEMERAL && other >= ReplyKey::FIRST_EPHEMERAL
 }
 
-/// Whether the packet's socket is in [`SERVERS`]. A packet keeps its socket on the way out of a task.
+/// Whether the packet's socket is in [`SERVERS`]. A packet keeps its socket when it leaves a task.
 #[inline(always)]
 fn is_from_server(skb: Skb) -> bool {
     // SAFETY: the context is that of this run; the union has one member of use.

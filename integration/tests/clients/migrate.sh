@@ -57,7 +57,10 @@ for node in n1 n2; do start on-$node --constraint node.hostname==$node --mount s
 for node in n1 n2; do eventually in_swarm $node on-$node true; done
 refuses '*separate volumes split on n1, n2' migrate move on-n1 on-n2
 refuses 'second writer of*shared' migrate move on-n1 on-n2
-swarm service rm on-n1 on-n2 >/dev/null
+start slots --mode global --mount 'src=of-{{.Task.Slot}},dst=/data' web:1
+start reader --replicas 0 --mount "type=bind,src=$(swarm info -f '{{.DockerRootDir}}')/volumes,dst=/all,readonly" web:1
+refuses 'reader binds*slots*has an ID' migrate plan
+swarm service rm on-n1 on-n2 slots reader >/dev/null
 echo other | netctl secret create name - >/dev/null
 refuses 'secret name has other data' migrate prepare
 netctl secret rm name >/dev/null
@@ -103,20 +106,23 @@ migrate back db --ignore unnamed >&2
 prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
 
 # An old copy cannot be mounted until the return.
-swarm run --rm --network none -v named:/data web:1 touch /data/stale
+swarm run --name exited --network none -v named:/data web:1 touch /data/stale
 migrate move db >&2
 refuses 'named/_data' swarm run --rm --network none -v named:/data web:1 true
 migrate back db --ignore unnamed >&2
 prints stale swarm run --rm --network none -v named:/data web:1 ls /data
 
 # A host port ties a task to its node only for the switch.
-start loose --publish published=8081,target=8080,mode=host web:1
+swarm network create -d overlay --attachable near >/dev/null
+start loose --network near --endpoint-mode dnsrr --publish published=8081,target=8080,mode=host web:1
 is_ready() { swarm service ls | grep 'loose .*1/1'; }
 eventually is_ready
 migrate move loose >&2
 (($(netctl service ps --quiet loose | wc -l) == 1)) || fail 'the task has been replaced'
 prints 0 service loose '{{len .Spec.TaskTemplate.Placement.Constraints}}'
-migrate back loose >&2
+docker run -d --name guest --network near --stop-signal KILL "$(service loose '{{.Spec.TaskTemplate.ContainerSpec.Image}}')" >/dev/null
+refuses 'container guest on n1 stays in netd' migrate back loose
+migrate back loose --ignore guest >&2
 prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose
 
 # A move that fails is undone. netd's labels count once it has services.

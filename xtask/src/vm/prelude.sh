@@ -10,7 +10,7 @@ soon() {
     local end=$((SECONDS + 120))
     until "$@"; do
         [ $SECONDS -lt $end ]
-        sleep 1
+        sleep 2
     done
 }
 
@@ -33,7 +33,7 @@ check() {
         echo "test $1 ... ok"
     else
         failed=$((failed + 1))
-        sed 's/^/    /' log
+        { cat log; journalctl --unit=docker --no-pager --quiet --lines=30; } | sed 's/^/    /'
         echo "test $1 ... FAILED"
     fi
 }

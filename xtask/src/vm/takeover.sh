@@ -3,10 +3,11 @@
 swarm_serves_its_mesh() {
     add_client
     soon docker info
-    docker swarm init --advertise-addr 192.0.2.1
+    docker swarm init --advertise-addr 192.0.2.1 --dispatcher-heartbeat 1m
     web_files | docker import --change 'ENTRYPOINT ["/busybox"]' - web:1
     docker network create --driver overlay back
     docker service create --detach --no-resolve-image --stop-signal KILL --name web --network back --publish 8080:80 web:1 httpd -f
+    soon swarm_runs_web
     soon answers 8080
 }
 
@@ -39,6 +40,10 @@ finish_hands_over_the_socket() {
     tar --list --file /var/lib/netd/default/swarm.tar | grep raft
 }
 
+swarm_runs_web() {
+    docker service ps --no-trunc web | tee /dev/stderr | grep 'Running  *Running'
+}
+
 # Each request is open for a while, so that some span a switch.
 request() {
     ip netns exec client timeout 30 bash -c 'exec 3<>/dev/tcp/192.0.2.1/8080; sleep 1; printf "GET / HTTP/1.0\r\n\r\n" >&3; cat <&3' | grep hello
@@ -47,7 +52,7 @@ request() {
 under_load() {
     local status=0
     rm -f stop
-    (set +x; until [ -e stop ]; do request || date '+failed at %T'; done) &>answered &
+    (set +x; until [ -e stop ]; do request || date '+failed at %T'; done &>answered) &
     "$@" || status=$?
     touch stop
     wait $!

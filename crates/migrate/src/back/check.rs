@@ -13,7 +13,8 @@ use crate::objects::{Object, text};
 use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
-use crate::survey::{Survey, attachments};
+use crate::step::Step;
+use crate::survey::{Machine, Survey, attachments};
 
 impl Migration {
     /// The swarm runs the specs that it has, and reaches nothing that stays in netd.
@@ -100,8 +101,33 @@ impl Migration {
                 );
             }
         }
+        let shared = listed.iter().filter(|it| used.contains(text(&it["Id"])));
+        let shared = Vec::from_iter(shared.map(|it| text(&it["Name"]).to_owned()));
+        self.check_containers(survey, &shared, &mut remarks).await?;
         self.check_places(survey, group, &mut remarks).await?;
         refuse(remarks.blockers.into_iter().collect())
+    }
+
+    /// Standalone containers of netd do not reach the swarm's `networks`.
+    async fn check_containers(
+        &self,
+        survey: &Survey,
+        networks: &[String],
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        for machine in survey.reachable() {
+            let members: Vec<String> = self
+                .on(&machine.node, Step::Members(networks.to_vec()))
+                .await?;
+            let is_task = |name: &str| {
+                let service = name.rsplitn(3, '.').nth(2);
+                survey.own.iter().any(|it| Some(it.name()) == service)
+            };
+            for name in members.iter().filter(|it| !is_task(it)) {
+                remarks.object(&self.options, name, format!("container {name} on {} stays in netd, and would lose the services on its network", machine.node.name));
+            }
+        }
+        Ok(())
     }
 
     /// The swarm needs an active node for each service, with the image: dockerd copies none. No other node can run a service with data.
@@ -141,7 +167,20 @@ impl Migration {
             let runs_it = tasks
                 .iter()
                 .any(|it| it.service == name && it.node == *node && it.state == "running");
-            if theirs.spec["Availability"] == "active" && (runs_it || !is_narrow) {
+            let lack = lack_of_room(survey, service, (theirs, machine));
+            if let Some(lack) = &lack
+                && member.running > 0
+                && (member.nodes.contains(node) && !member.is_loose
+                    || member.volumes.iter().any(|it| it.node == *node))
+            {
+                remarks.object(
+                    &self.options,
+                    "room",
+                    format!("the swarm cannot start {name} on {node}: {lack}"),
+                );
+            }
+            if theirs.spec["Availability"] == "active" && (runs_it || !is_narrow) && lack.is_none()
+            {
                 active.push(has_image);
             }
         }
@@ -149,7 +188,7 @@ impl Migration {
             remarks.object(
                 &self.options,
                 "nodes",
-                format!("the swarm may have no node for {name}: make its nodes active"),
+                format!("the swarm may have no node for {name}: make its nodes active, and leave it room"),
             );
         } else if member.running > 0 && !active.contains(&true) {
             remarks.object(
@@ -222,4 +261,36 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+/// The reason why the swarm's other tasks leave no room for one of a service on a node.
+fn lack_of_room(
+    survey: &Survey,
+    service: &Object,
+    (node, machine): (&Object, &Machine),
+) -> Option<String> {
+    let tasks = machine.facts.containers.iter().filter(|it| it.runs());
+    let others = Vec::from_iter(
+        tasks
+            .filter_map(|it| survey.service(it.service()?))
+            .filter(|it| it.id != service.id),
+    );
+    let has_port = |other: &&&Object| {
+        spec::host_ports(&other.spec)
+            .any(|port| spec::host_ports(&service.spec).any(|it| it == port))
+    };
+    if let Some(rival) = others.iter().find(has_port) {
+        return Some(format!("{} has its port", rival.name()));
+    }
+    let is_short = |kind: &&str| {
+        let reserved = |it: &Object| {
+            it.spec["TaskTemplate"]["Resources"]["Reservations"][kind]
+                .as_u64()
+                .unwrap_or(0)
+        };
+        let needed = others.iter().copied().chain([service]).map(reserved).sum();
+        reserved(service) > 0 && node.description["Resources"][kind].as_u64() < Some(needed)
+    };
+    let kind = ["NanoCPUs", "MemoryBytes"].into_iter().find(is_short)?;
+    Some(format!("other tasks have reserved its {kind}"))
 }

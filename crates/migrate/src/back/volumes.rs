@@ -91,19 +91,19 @@ impl Migration {
             }
             relocate(member, &copies, spec::is_global(&service.spec));
             if group.phase == Phase::Moved {
-                // Its task may have emptied it.
+                // Its task may have emptied or filled it.
                 let has_files = |it: &VolumeCopy| {
                     copies.iter().any(|copy| {
                         copy.name == it.name
                             && copy.node.as_ref() == Some(&it.node)
-                            && copy.size_bytes != Some(0)
+                            && copy.size_bytes.map_or(it.had_files, |it| it > 0)
                     })
                 };
                 member.volumes = member
                     .volumes
                     .iter()
                     .map(|it| VolumeCopy {
-                        had_files: it.had_files && has_files(it),
+                        had_files: has_files(it),
                         ..it.clone()
                     })
                     .collect();

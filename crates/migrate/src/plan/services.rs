@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Remarks;
 use crate::data::{binds, has_volumes_by_slot, locate, names};
 use crate::journal::Member;
-use crate::objects::{Object, items, list, text};
+use crate::objects::{MountPoint, Object, items, list, text};
 use crate::session::Options;
 use crate::spec;
 use crate::survey::Survey;
@@ -55,7 +55,9 @@ pub(super) fn examine(
     check.nodes();
     check.volumes(taken);
     check.writers();
+    check.slots();
     check.images();
+    check.readers();
     check.neighbours();
     check.remarks
 }
@@ -254,14 +256,18 @@ impl Check<'_> {
                 volume.name
             ));
         }
-        if spec::named_volumes(&service.spec).any(|it| {
-            [".ID", ".Task.Name"]
-                .iter()
-                .any(|id| text(&it["Source"]).contains(id))
-        }) {
-            self.remarks.object(self.options, service.name(), "the name of a volume has an ID, which changes: its tasks would start with an empty one".to_owned());
+        // The slot of a global task is the ID of its node.
+        let slot = spec::is_global(&service.spec).then_some(".Task.Slot");
+        if spec::named_volumes(&service.spec)
+            .chain(binds(&service.spec))
+            .any(|it| {
+                let mut ids = [".ID", ".Task.Name"].into_iter().chain(slot);
+                ids.any(|id| text(&it["Source"]).contains(id))
+            })
+        {
+            self.remarks.object(self.options, service.name(), "the name of a volume or a bind has an ID, which changes: its tasks would start with an empty one".to_owned());
         }
-        let is_template = |it: &serde_json::Value| text(&it["Source"]).contains("{{");
+        let is_template = |it: &Value| text(&it["Source"]).contains("{{");
         if self.member.running == 0
             && self.member.volumes.is_empty()
             && spec::named_volumes(&service.spec).any(is_template)
@@ -304,10 +310,21 @@ impl Check<'_> {
         if !written.is_empty() {
             self.remarks.object(self.options, "writers", format!("a deploy to the swarm after the move would start a second writer of {written}: first stop all that deploys there"));
         }
-        let nodes = BTreeSet::from_iter(survey.tasks(&service.id).map(|it| &it.0.node.name));
-        if nodes.len() > 1 && binds(&service.spec).any(|it| text(&it["Source"]).contains(".Task."))
+    }
+
+    /// netd's tasks run on the same nodes, in any order.
+    fn slots(&mut self) {
+        let (survey, spec) = (self.survey, &self.service.spec);
+        let nodes = BTreeSet::from_iter(survey.tasks(&self.service.id).map(|it| &it.0.node.name));
+        let is_by_slot = |it: &Value| it.to_string().contains(".Task.Slot");
+        let has_files_of_node = binds(spec).any(|it| it["ReadOnly"] != true || is_by_slot(it))
+            || spec::named_volumes(spec).any(|it| !is_by_slot(it));
+        if nodes.len() > 1
+            && !spec::is_global(spec)
+            && has_files_of_node
+            && is_by_slot(spec::container(spec))
         {
-            self.remarks.object(self.options, service.name(), "its tasks may change nodes, and each binds a directory of its own: all nodes need all of them".to_owned());
+            self.remarks.object(self.options, self.service.name(), "its tasks know their slots, and may change nodes without their files: make each a service with a constraint".to_owned());
         }
     }
 
@@ -317,6 +334,42 @@ impl Check<'_> {
         let ids = BTreeSet::from_iter(survey.tasks(&service.id).map(|(_, it)| &it.image_id));
         if ids.len() > 1 && !name.contains('@') {
             self.block(format!("its tasks run different images as {name}: load one on all nodes, and run `docker service update --force`"));
+        }
+    }
+
+    /// Those that reach its volumes by a bind of dockerd's directory, as backups do.
+    fn readers(&mut self) {
+        let survey = self.survey;
+        let others = survey
+            .services
+            .iter()
+            .filter(|it| it.id != self.service.id && !spec::is_parked(&it.spec));
+        let of_services = others
+            .flat_map(|other| binds(&other.spec).map(|it| (other.name(), text(&it["Source"]))));
+        let containers = survey
+            .containers()
+            .map(|it| it.1)
+            .filter(|it| it.runs() && it.service().is_none());
+        let of_containers = containers.flat_map(|other| {
+            other
+                .mounts
+                .iter()
+                .filter(|it| it.name.is_empty())
+                .map(|it| (other.name(), &*it.source))
+        });
+        let copies = self.member.volumes.iter();
+        let volumes = Vec::from_iter(
+            copies.filter_map(|it| survey.machine(&it.node).ok()?.volume(&it.source)),
+        );
+        for (reader, path) in of_services.chain(of_containers).filter(|it| it.1.len() > 1) {
+            let is_reached = |it: &Path| it.starts_with(path) || Path::new(path).starts_with(it);
+            if volumes.iter().any(|it| is_reached(&it.mountpoint)) {
+                self.remarks.object(
+                    self.options,
+                    reader,
+                    format!("{reader} binds {path}, and would no longer find its volumes there"),
+                );
+            }
         }
     }
 
@@ -347,6 +400,15 @@ impl Check<'_> {
                     "container {name} on {node} uses its volume {}: stop it",
                     shared.name
                 ));
+            }
+            let is_named = |mount: &&MountPoint| {
+                self.member
+                    .volumes
+                    .iter()
+                    .any(|it| it.node != *node && it.source == mount.name)
+            };
+            if let Some(copy) = other.volumes().find(is_named) {
+                self.remarks.object(self.options, name, format!("container {name} on {node} has another volume {}, on which a deploy to the swarm could start: stop it", copy.name));
             }
             let mut networks = survey.networks_of(service).map(|it| text(&it["Name"]));
             if let Some(shared) = networks
