@@ -240,12 +240,10 @@ const fn has_server_ports(own: u16, other: u16) -> bool {
 /// Whether the packet's socket is in [`SERVERS`]. A packet keeps its socket when it leaves a task.
 #[inline(always)]
 fn is_from_server(skb: Skb) -> bool {
-    // SAFETY: the context is that of this run; the union has one member of use.
-    let socket = unsafe {
-        (&raw const (*skb.raw()).__bindgen_anon_2)
-            .cast::<*mut bpf_sock>()
-            .read_volatile()
-    };
+    // SAFETY: the context is that of this run.
+    let field = unsafe { &raw const (*skb.raw()).__bindgen_anon_2 };
+    // SAFETY: as above; the union has one member of use.
+    let socket = unsafe { field.cast::<*mut bpf_sock>().read_volatile() };
     if socket.is_null() {
         return false;
     }

@@ -91,22 +91,7 @@ impl Migration {
             }
             relocate(member, &copies, spec::is_global(&service.spec));
             if group.phase == Phase::Moved {
-                // Its task may have emptied or filled it.
-                let has_files = |it: &VolumeCopy| {
-                    copies.iter().any(|copy| {
-                        copy.name == it.name
-                            && copy.node.as_ref() == Some(&it.node)
-                            && copy.size_bytes.map_or(it.had_files, |it| it > 0)
-                    })
-                };
-                member.volumes = member
-                    .volumes
-                    .iter()
-                    .map(|it| VolumeCopy {
-                        had_files: has_files(it),
-                        ..it.clone()
-                    })
-                    .collect();
+                note_files(member, &copies);
             }
             let nodes = BTreeSet::from_iter(member.volumes.iter().map(|it| &it.node));
             nodes
@@ -122,6 +107,22 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+/// A task may have emptied or filled a volume since the move.
+fn note_files(member: &mut Member, copies: &[&api::Volume]) {
+    let has_files = |it: &VolumeCopy| {
+        copies.iter().any(|copy| {
+            copy.name == it.name
+                && copy.node.as_ref() == Some(&it.node)
+                && copy.size_bytes.map_or(it.had_files, |it| it > 0)
+        })
+    };
+    let noted = member.volumes.iter().map(|it| VolumeCopy {
+        had_files: has_files(it),
+        ..it.clone()
+    });
+    member.volumes = noted.collect();
 }
 
 /// Follows netd's `copies` of a service's volumes. Of one with an owner only that copy counts.
