@@ -33,7 +33,9 @@ pub use data::{
 };
 pub use disruptions::{disruption_warnings, unready_warnings};
 pub(crate) use edge::ports::follow_ports;
-pub use edge::ports::{ADDRESS_PORTS_SINCE, automatic_ports, set_address_ports, unpublished_ports};
+pub use edge::ports::{
+    ADDRESS_PORTS_SINCE, automatic_ports, set_address_ports, stray_services, unpublished_ports,
+};
 pub use edge::{
     BadEdge, block, create_address, move_address, remove_address, unblock, vacated_addresses,
 };

@@ -57,7 +57,7 @@ pub(crate) enum NetworkVerb {
         /// Allow a client to reach all members: api:5432, or * for all. The first rule refuses all other clients
         #[arg(long, value_name = "RULE", value_delimiter = ',')]
         allow_from_add: Vec<String>,
-        /// Remove a rule for clients. After the last none is allowed
+        /// Remove a rule for clients. After the last none is allowed; removing `none` then allows all
         #[arg(long, value_name = "RULE", value_delimiter = ',')]
         allow_from_rm: Vec<String>,
     },

@@ -210,22 +210,42 @@ fn change<T>(
     Ok(outcome)
 }
 
-/// Warnings of the addresses for which a node was the last eligible one `before` its change.
+/// Warnings of the addresses for which a node was eligible `before` its change, and is not: it may have been the last, or have
+/// containers, which cannot follow.
 #[must_use]
 pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
-    let all = state.all::<Edge>().flat_map(|it| &it.addresses);
-    let vacated = all.filter(|(_, address)| {
+    let containers = state
+        .get::<crate::object::NodeContainers>(before.id)
+        .into_iter()
+        .flat_map(|it| &it.containers);
+    let containers = containers.filter(|it| it.ports.iter().any(ports::is_public));
+    let names = Vec::from_iter(containers.map(|it| it.name.as_str())).join(", ");
+    let warning = |(address, floating): (&IpAddr, &FloatingAddress)| {
         let is_eligible = |it: &Node| {
             it.spec.availability != model::spec::Availability::Drain
                 && it.is_present()
-                && meets(it, &address.constraints)
+                && meets(it, &floating.constraints)
         };
-        is_eligible(before) && !state.all::<Node>().any(|it| is_eligible(it))
-    });
-    vacated
-        .map(|(address, _)| {
-            format!("no other node can hold address {address}: see `netctl address ls`")
-        })
+        if !is_eligible(before)
+            || state
+                .get::<Node>(before.id)
+                .is_some_and(|it| is_eligible(it))
+        {
+            None
+        } else if !state.all::<Node>().any(|it| is_eligible(it)) {
+            Some(format!(
+                "no other node can hold address {address}: see `netctl address ls`"
+            ))
+        } else {
+            (!names.is_empty()).then(|| format!(
+                "the ports of the containers {names} answer on {address} only while this node has it: `netctl address move` brings it back"
+            ))
+        }
+    };
+    state
+        .all::<Edge>()
+        .flat_map(|it| &it.addresses)
+        .filter_map(warning)
         .collect()
 }
 

@@ -78,7 +78,8 @@ pub(super) fn note_lost_records(draft: &mut Draft) {
     }
 }
 
-/// Gives a network the list of clients that `change` makes of its present one, if it makes any.
+/// Gives a network the list of clients that `change` makes of its present one, if it makes any; an empty text removes the list.
+/// Returns a warning of the members with lists of their own that admit more clients.
 ///
 /// # Errors
 /// When there is no such network, or it cannot have that list.
@@ -86,17 +87,33 @@ pub fn change_network_clients(
     draft: &mut Draft,
     id: Id,
     change: impl FnOnce(Option<&String>) -> Option<String>,
-) -> Result<(), CommandError> {
+) -> Result<Option<String>, CommandError> {
     let mut spec = draft.find::<Network>(&id.to_string())?.spec.clone();
     let Some(list) = change(spec.driver_options.get(FROM).or(spec.labels.get(FROM))) else {
-        return Ok(());
+        return Ok(None);
     };
+    let rules = |it: &NetworkSpec| {
+        Policy::of_network(it)
+            .unwrap_or_default()
+            .unwrap_or_default()
+    };
+    let old = rules(&spec);
     spec.labels.remove(FROM);
-    spec.driver_options.insert(FROM.to_owned(), list);
+    spec.driver_options.remove(FROM);
+    spec.driver_options
+        .extend((!list.is_empty()).then(|| (FROM.to_owned(), list)));
     spec.check()?;
     check_network(draft, &spec)?;
+    let guarded = draft.all::<Service>().map(|it| &it.spec).filter(|it| {
+        it.task.networks.iter().any(|it| it.network == id)
+            && Policy::of_service(it).is_ok_and(|it| it.from.is_some())
+    });
+    let names = Vec::from_iter(guarded.map(|it| it.name.as_str())).join(", ");
+    let warning = super::access::added(&old, &rules(&spec)).filter(|_| !names.is_empty()).map(|rules| {
+        format!("{names} now admit {rules} too, beside their own lists; to open only the other members, remove all rules, and then `none`")
+    });
     draft.change(id, |it: &mut Network| it.spec = spec);
-    Ok(())
+    Ok(warning)
 }
 
 /// Warnings for the parts of a service's policy that do not restrict what they seem to. The services that are `coming` count as present.
@@ -104,7 +121,24 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]
     let (name, policy) = (&spec.name, Policy::of_service(spec).unwrap_or_default());
     let is_open = !policy.is_some()
         && networks(state, spec).all(|it| !matches!(Policy::of_network(&it.spec), Ok(Some(_))));
-    let mut warnings = unmatched(state, name.as_str(), policy.from, coming);
+    let mut warnings = unmatched(state, name.as_str(), policy.from.clone(), coming);
+    for (own, network) in policy
+        .from
+        .iter()
+        .flat_map(|own| networks(state, spec).map(move |it| (own, &it.spec)))
+    {
+        let rules = Policy::of_network(network)
+            .unwrap_or_default()
+            .unwrap_or_default();
+        let wider = rules.iter().filter(|it| own.is_empty() || it.peer.is_any());
+        let wider = Vec::from_iter(wider.map(|it| it.text.as_str())).join(", ");
+        if !wider.is_empty() {
+            warnings.push(format!(
+                "{name} also admits {wider}, by the list of network {}",
+                network.name
+            ));
+        }
+    }
     if is_open && spec.labels.contains_key(MODE) {
         warnings.push(format!(
             "{name} has no list to enforce, and is open: add {FROM} or {TO}"

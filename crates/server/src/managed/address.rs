@@ -184,6 +184,7 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
         warnings: [
             Vec::from_iter(is_in_use.then_some(warning)),
             Vec::from_iter(claims.unequal_clients()),
+            command::stray_services(&manager.state(), address, &stored),
             claims.lacks(&stored.ports),
             command::unpublished_ports(&manager.state(), &stored.ports),
         ]

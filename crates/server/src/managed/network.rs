@@ -103,9 +103,14 @@ pub(crate) async fn update(
         let (added, removed, mut warnings) =
             (&change.allow_from_add, &change.allow_from_rm, Vec::new());
         if added.len() + removed.len() > 0 {
-            command::change_network_clients(draft, id, |list| {
+            let opened = command::change_network_clients(draft, id, |list| {
+                if added.is_empty() && *removed == ["none"] && list.is_some_and(|it| it == "none") {
+                    warnings.push(format!("network {name} loses the restriction {ALLOW_FROM}"));
+                    return Some(String::new());
+                }
                 change_rules(ALLOW_FROM, list, (added, removed), &mut warnings)
             })?;
+            warnings.extend(opened);
             warnings.extend(policy_warnings(
                 draft,
                 &*draft.find::<control::Network>(name)?,

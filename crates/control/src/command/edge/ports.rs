@@ -10,7 +10,7 @@ use model::spec::{Mode, ServiceSpec};
 use super::{BadEdge, change};
 use crate::command::CommandError;
 use crate::draft::Draft;
-use crate::object::{Edge, FloatingAddress, Node, NodeContainers, Service};
+use crate::object::{Edge, FloatingAddress, Node, NodeContainers, Service, StandalonePort};
 use crate::scheduler::meets;
 use crate::state::{Refusal, State};
 
@@ -78,7 +78,8 @@ pub(crate) fn follow_ports(draft: &mut Draft, before: Option<&ServiceSpec>, spec
     };
     let mut addresses = edge.addresses.clone();
     for it in addresses.values_mut().filter(|it| it.ports.is_automatic) {
-        if unlisted_server(draft, it, spec).is_some() {
+        if unlisted_server(draft, it, before, spec).is_some() {
+            it.ports.order = occupied(draft, &it.ports.order, before, spec);
             continue;
         }
         let is_new = host_ports(spec).any(|port| !it.ports.order.contains(&port));
@@ -93,11 +94,40 @@ pub(crate) fn follow_ports(draft: &mut Draft, before: Option<&ServiceSpec>, spec
     }
 }
 
-/// A server that no list can name, and from which the first ports of a service would take an address.
-fn unlisted_server(state: &State, address: &FloatingAddress, spec: &ServiceSpec) -> Option<String> {
-    if is_everywhere(spec) || host_ports(spec).all(|it| address.ports.order.contains(&it)) {
+/// A list without the vacant ports that a service brings back, other than those of HTTP.
+fn occupied(
+    state: &State,
+    order: &[HostPort],
+    before: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) -> Vec<HostPort> {
+    let others = state
+        .all::<Service>()
+        .map(|it| &it.spec)
+        .filter(|it| it.name != spec.name);
+    let published = Vec::from_iter(others.chain(before).flat_map(host_ports));
+    let returns = |port: &HostPort| {
+        !is_web(*port) && !published.contains(port) && host_ports(spec).any(|it| it == *port)
+    };
+    order.iter().copied().filter(|it| !returns(it)).collect()
+}
+
+/// A server that no list can name, and from which the new ports of a service would take an address. A proxy yields only to
+/// one that may be another.
+fn unlisted_server(
+    state: &State,
+    address: &FloatingAddress,
+    before: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) -> Option<String> {
+    if is_everywhere(spec) || host_ports(spec).next().is_none() {
         return None;
     }
+    let order = occupied(state, &address.ports.order, before, spec);
+    if host_ports(spec).all(|it| order.contains(&it)) {
+        return None;
+    }
+    let is_proxy = host_ports(spec).any(is_web);
     let is_eligible = |node| {
         state
             .get::<Node>(node)
@@ -106,11 +136,10 @@ fn unlisted_server(state: &State, address: &FloatingAddress, spec: &ServiceSpec)
     let nodes = state
         .all::<NodeContainers>()
         .filter(|it| is_eligible(it.id));
-    let mut containers = nodes.flat_map(|it| &it.containers);
-    let container = containers.find(|it| {
+    let container = nodes.flat_map(|it| &it.containers).find(|it| {
         it.ports
             .iter()
-            .any(|it| it.address.is_none_or(|it| !it.is_loopback()))
+            .any(|it| is_public(it) && (!is_proxy || [80, 443].contains(&it.port)))
     });
     let is_on_host = |it: &&ServiceSpec| {
         let container = it.task.process.container.as_ref();
@@ -118,33 +147,76 @@ fn unlisted_server(state: &State, address: &FloatingAddress, spec: &ServiceSpec)
             && !it.mode.is_job()
             && !is_everywhere(it)
     };
-    let service = || {
-        state
-            .all::<Service>()
-            .map(|it| &it.spec)
-            .filter(|it| it.name != spec.name)
-            .find(is_on_host)
-    };
+    let mut services = state
+        .all::<Service>()
+        .map(|it| &it.spec)
+        .filter(|it| !is_proxy && it.name != spec.name);
     container
         .map(|it| format!("container {}", it.name))
-        .or_else(|| service().map(|it| format!("service {}", it.name)))
+        .or_else(|| {
+            services
+                .find(is_on_host)
+                .map(|it| format!("service {}", it.name))
+        })
 }
 
-/// A warning for each address that does not follow a service because of such a server.
+pub(super) fn is_public(port: &StandalonePort) -> bool {
+    port.address.is_none_or(|it| !it.is_loopback())
+}
+
+/// A warning for each address that does not follow a service because of such a server, or cannot follow it everywhere.
 pub(in crate::command) fn unfollowed(state: &State, spec: &ServiceSpec) -> Vec<String> {
-    let addresses = state.all::<Edge>().flat_map(|it| &it.addresses);
+    let before = state
+        .named::<Service>(spec.name.as_str())
+        .map(|it| &it.spec);
     let warning = |(address, it): (&IpAddr, &FloatingAddress)| {
-        let (server, mut order) = (unlisted_server(state, it, spec)?, it.ports.order.clone());
-        add(&mut order, None, spec);
-        Some(format!(
-            "address {address} does not follow {}, since {server} may answer on it: if it should, run `netctl address update {address} --port {}`",
-            spec.name,
-            port_names(&order).join(",")
-        ))
+        let mut order = it.ports.order.clone();
+        if it.ports.is_automatic {
+            add(&mut order, None, spec);
+        }
+        match unlisted_server(state, it, before, spec).filter(|_| it.ports.is_automatic) {
+            Some(server) => Some(format!(
+                "address {address} does not follow {}, since {server} may answer on it: if it should, run `netctl address update {address} --port {}`",
+                spec.name,
+                port_names(&order).join(",")
+            )),
+            None => beyond(state, (*address, it), &order, spec),
+        }
     };
-    addresses
-        .filter(|it| it.1.ports.is_automatic)
+    state
+        .all::<Edge>()
+        .flat_map(|it| &it.addresses)
         .filter_map(warning)
+        .collect()
+}
+
+/// A warning if a service with the first port of an address may run where that cannot go.
+fn beyond(
+    state: &State,
+    (address, floating): (IpAddr, &FloatingAddress),
+    order: &[HostPort],
+    spec: &ServiceSpec,
+) -> Option<String> {
+    let first = order
+        .first()
+        .filter(|first| spec.mode != Mode::Global && host_ports(spec).any(|it| it == **first))?;
+    let node = state.all::<Node>().find(|it| {
+        meets(it, &spec.task.placement.constraints) && !meets(it, &floating.constraints)
+    })?;
+    Some(format!(
+        "address {address} loses {} if {} runs only on a node such as {}: give the service the constraints of the address",
+        port_names([first]).concat(),
+        spec.name,
+        node.description.hostname
+    ))
+}
+
+/// Such warnings of all services.
+#[must_use]
+pub fn stray_services(state: &State, address: IpAddr, floating: &FloatingAddress) -> Vec<String> {
+    let services = state.all::<Service>();
+    services
+        .filter_map(|it| beyond(state, (address, floating), &floating.ports.order, &it.spec))
         .collect()
 }
 
@@ -333,7 +405,7 @@ mod tests {
             set_address_ports(it, address, automatic_ports(it)).unwrap();
         });
         let (id, protocol) = (model::Id::new(1), model::Protocol::Tcp);
-        let ports = vec![crate::StandalonePort {
+        let ports = vec![StandalonePort {
             address: None,
             port: 80,
             target: 80,
@@ -360,6 +432,21 @@ mod tests {
         let edge = world.state.get::<Edge>(Edge::ID).unwrap();
         assert_eq!(edge.addresses[&address].ports.order, []);
         assert!(unfollowed(&world.state, &spec)[0].contains("container proxy"));
+
+        world.decide(|it| {
+            it.change(id, |it: &mut NodeContainers| {
+                it.containers[0].ports[0].port = 5000
+            })
+        });
+        spec.name = "front".parse().unwrap();
+        spec.endpoint.ports[0].published = port(443).published;
+        world.ask(|it| create_service(it, spec.clone())).unwrap();
+        let mut floating = world.state.get::<Edge>(Edge::ID).unwrap().addresses[&address].clone();
+        assert_eq!(port_names(&floating.ports.order), ["443/tcp"]);
+        floating.constraints = vec!["node.labels.edge==yes".parse().unwrap()];
+        assert!(
+            stray_services(&world.state, address, &floating)[0].contains("loses 443/tcp if front")
+        );
     }
 
     #[test]
