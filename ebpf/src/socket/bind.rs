@@ -30,13 +30,22 @@ fn is_unseen_server(dial: Dial, namespace: &Netns) -> bool {
     {
         return false;
     }
-    let first = &namespace.networks[0];
-    let address = if first.v4.is_unspecified() {
-        &first.v6
-    } else {
-        &first.v4
-    };
-    deliver::endpoint(first.net, address).is_none_or(|it| it.flags & endpoint::GUARDED == 0)
+    let mut index = 0;
+    while index < Netns::NETWORKS && namespace.networks[index].net.0 != 0 {
+        let network = &namespace.networks[index];
+        let address = if network.v4.is_unspecified() {
+            &network.v6
+        } else {
+            &network.v4
+        };
+        if deliver::endpoint(network.net, address)
+            .is_some_and(|it| it.flags & endpoint::GUARDED != 0)
+        {
+            return false;
+        }
+        index += 1;
+    }
+    true
 }
 
 #[inline(always)]

@@ -472,10 +472,10 @@ fn a_majority_without_tasks_leaves_an_address_to_the_other_side() -> Result<()> 
         ),
     )?;
     wait_holders(&lab, &address, &["n2"])?;
-    run_in(
-        &lab,
-        "left() { netctl address ls --no-trunc | grep '^203.*n1: it reaches no node with tasks'; }; soon left",
-    )?;
+    let script = r#"has() { ip -n $N3 address show to 203.0.113.50 | grep inet; }; has
+        ip netns exec $N3 nft 'table ip cut { chain in { type filter hook input priority 0; iifname eth0 drop; }; }'
+        soon not has"#;
+    run_in(&lab, &format!("N3={}; {script}", lab.namespace("n3")))?;
     lab.down()
 }
 

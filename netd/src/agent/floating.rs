@@ -50,17 +50,17 @@ pub(super) struct Wanted {
     pub(super) answered: BTreeSet<IpAddr>,
     /// The address by which other nodes reach this one.
     pub(super) underlay: Option<IpAddr>,
-    /// A hash of the setting `ingress_from`, unless that is empty.
-    pub(super) clients: Option<u64>,
+    /// A hash of the setting `ingress_from`.
+    pub(super) clients: u64,
 }
 
 /// The value of [`Wanted::clients`].
-pub(super) fn clients_hash(list: &model::Sources) -> Option<u64> {
+pub(super) fn clients_hash(list: &model::Sources) -> u64 {
     let sorted = format!(
         "{:?}",
         BTreeSet::from_iter(list.iter().map(|it| it.to_string()))
     );
-    (!list.is_empty()).then(|| xxhash_rust::xxh3::xxh3_64(sorted.as_bytes()))
+    xxhash_rust::xxh3::xxh3_64(sorted.as_bytes())
 }
 
 /// Runs until the agent ends. Addresses then stay until their leases end, so that a restart keeps them.
@@ -260,7 +260,7 @@ impl Holder {
             .addresses
             .iter()
             .map(|(address, it)| (Claim::key(*address), Some(it.claim().encode())));
-        let clients = wanted.clients.filter(|_| offer.is_some());
+        let clients = offer.is_some().then_some(wanted.clients);
         let records = claims.chain([
             (Offer::KEY.to_owned(), offer),
             (

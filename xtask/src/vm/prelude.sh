@@ -5,9 +5,9 @@ exec </dev/null >/dev/ttyS1 2>&1
 export HOME=/root DEBIAN_FRONTEND=noninteractive
 cd "${0%/*}" || exit
 
-# Tries a command for two minutes.
+# Tries a command for five minutes: on a busy host, dockerd needs more than two for a task.
 soon() {
-    local end=$((SECONDS + 120))
+    local end=$((SECONDS + 300))
     until "$@"; do
         [ $SECONDS -lt $end ]
         sleep 2

@@ -99,7 +99,8 @@ pub fn change_network_clients(
     };
     let old = rules(&spec);
     spec.labels.remove(FROM);
-    spec.driver_options.remove(FROM);
+    spec.driver_options
+        .retain(|it, _| it != FROM && !(list.is_empty() && it.ends_with(".enable_icc")));
     spec.driver_options
         .extend((!list.is_empty()).then(|| (FROM.to_owned(), list)));
     spec.check()?;

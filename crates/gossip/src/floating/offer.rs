@@ -19,7 +19,7 @@ pub struct Offer {
 
 impl Offer {
     pub const KEY: &str = "offer";
-    /// The key of the record beside it with a hash of the node's `ingress_from`, if it has any.
+    /// The key of the record beside it with a hash of the node's `ingress_from`.
     pub const CLIENTS_KEY: &str = "ingress-from";
     pub const MAX_PORTS: usize = 256;
 

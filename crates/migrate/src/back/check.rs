@@ -170,8 +170,7 @@ impl Migration {
             let lack = lack_of_room(survey, service, (theirs, machine));
             if let Some(lack) = &lack
                 && member.running > 0
-                && (member.nodes.contains(node) && !member.is_loose
-                    || member.volumes.iter().any(|it| it.node == *node))
+                && (member.nodes.contains(node) || member.volumes.iter().any(|it| it.node == *node))
             {
                 remarks.object(
                     &self.options,

@@ -279,7 +279,7 @@ impl Address {
             return Err(setback.clone());
         }
         self.setback = None;
-        if spec.is_on_all && round.paths.is_stranded() {
+        if spec.is_on_all && self.side == Side::Idle && round.paths.is_stranded() {
             return Err(Stance::Unfit(Paths::STRANDED.to_owned()));
         }
         if spec.is_on_all {

@@ -100,7 +100,9 @@ impl<'a> Nodes<'a> {
     ) -> bool {
         let clients = |node| self.snapshot.tables.get(node)?.get(Offer::CLIENTS_KEY);
         let serves = |offer: Option<&Offer>| offer.map(|it| it.serves(ports));
-        clients(self.name) != clients(holder)
+        clients(self.name)
+            .zip(clients(holder))
+            .is_some_and(|(own, other)| own != other)
             && peers.iter().any(|it| {
                 it.is_alive
                     && it.claim.stance == Stance::Standby

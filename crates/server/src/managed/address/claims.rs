@@ -29,7 +29,7 @@ pub(super) struct Claims {
     /// The offers of live nodes.
     offers: BTreeMap<String, Offer>,
     /// The hashes of `ingress_from` of the live nodes that have the address or could take it.
-    clients: BTreeMap<String, Option<gossip::Body>>,
+    clients: BTreeMap<String, gossip::Body>,
     /// Whether every live node has a claim.
     pub(super) is_complete: bool,
     pub(super) highest_term: u64,
@@ -79,9 +79,11 @@ impl Claims {
                     .as_ref()
                     .is_some_and(|it| it.is_holder() || it.stance == Stance::Standby)
                 {
-                    claims
-                        .clients
-                        .insert(name.to_string(), table.get(Offer::CLIENTS_KEY).cloned());
+                    claims.clients.extend(
+                        table
+                            .get(Offer::CLIENTS_KEY)
+                            .map(|it| (name.to_string(), it.clone())),
+                    );
                 }
                 claims
                     .offers
