@@ -18,7 +18,7 @@ use crate::session::{Migration, Options};
 use crate::spec;
 use crate::survey::Survey;
 
-pub(crate) const NO_JOURNAL: &str = "an earlier move has parked it, and the journal is gone: netd has its data, so remove it from the swarm";
+pub(crate) const NO_JOURNAL: &str = "an earlier move has parked it, and the journal is gone: see with `netctl volume ls` whether netd has its data before you remove it anywhere";
 
 /// The state of a takeover, and what is left.
 #[derive(Debug, Default, Serialize)]
