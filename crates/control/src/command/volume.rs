@@ -30,6 +30,8 @@ pub(super) use writers::{data_paths, has_tasks, is_cache, is_twin, rivals, share
 /// Maximum length of a node's reason in bytes; the rest is cut off.
 const MAX_REASON: usize = 1024;
 const MAX_SUPERSEDED: usize = 16;
+/// Time in which a starting task finds that its node has lost its files. Until then it is not known to use them.
+const FAILED_START: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The reason why a command about a volume was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -156,11 +158,12 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
     }
     let others = volume.users.iter().filter(|(_, it)| Some(it.node) != node);
     let (lost, up): (Vec<_>, Vec<_>) = others.partition(|(_, it)| draft.is_down(it.node));
-    // The tasks of a node that has lost its files fail at once.
     let runs = |id: &Id| {
-        draft
-            .get::<Task>(*id)
-            .is_some_and(|it| it.status.state >= TaskState::Starting)
+        draft.get::<Task>(*id).is_some_and(|it| {
+            it.status.state == TaskState::Running
+                || it.status.state == TaskState::Starting
+                    && draft.time().since(it.status.since) > FAILED_START
+        })
     };
     if let Some((_, user)) = up.iter().find(|(id, _)| node.is_some() && runs(id)) {
         let node = draft.node_name(user.node);

@@ -146,6 +146,23 @@ fn a_task_waits_for_the_owner_of_its_volume_until_a_person_decides() {
 }
 
 #[test]
+fn a_task_that_has_just_begun_to_start_does_not_hold_up_a_recovery() {
+    for (age, is_refused) in [(0, false), (6, true)] {
+        let mut lab = lab();
+        lab.start(database("db", &["data"]));
+        let (task, time) = (*lab.volume("data").users.keys().next().unwrap(), lab.time);
+        lab.time = time.after(age * SECOND);
+        let recovery = lab.command(|draft| {
+            draft.change(task, |it: &mut Task| {
+                (it.status.state, it.status.since) = (TaskState::Starting, time);
+            });
+            command::recover_volume(draft, "data", Some(N2))
+        });
+        assert_eq!(recovery.is_err(), is_refused);
+    }
+}
+
+#[test]
 fn only_volumes_with_one_writer_have_an_owner() {
     let mut lab = lab();
     let replicas = |mut spec: ServiceSpec, mode| {
