@@ -11,6 +11,7 @@ use model::steering::Handover;
 
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
+use crate::objects::service_of_task;
 use crate::plan::{NO_JOURNAL, Remarks, groups, select};
 use crate::session::{Migration, Options};
 use crate::spec;
@@ -43,6 +44,10 @@ impl Migration {
                     .collect(),
             )?;
             for group in &mut selected {
+                if journal.awaited.keys().any(|it| group.has(it)) {
+                    self.await_tasks(Side::Swarm(survey.manager()), group)
+                        .await?;
+                }
                 self.undo(&mut journal, group).await?;
                 (self.report)(format!("{}: runs in the swarm", group.name()));
             }
@@ -155,9 +160,7 @@ impl Migration {
             for machine in survey.reachable() {
                 let tasks: Vec<String> = self.on(&machine.node, Step::Tasks).await?;
                 let own = tasks.iter().filter(|it| {
-                    it.rsplitn(3, '.')
-                        .nth(2)
-                        .is_some_and(|it| group.services.contains_key(it))
+                    service_of_task(it).is_some_and(|it| group.services.contains_key(it))
                 });
                 left.extend(own.map(|it| format!("{it} still runs on {}", machine.node.name)));
             }

@@ -5,8 +5,6 @@
 //! | `Starting` | netd's tasks start, with their ports on standby | netd gets the services, without tasks |
 //! | `Switching` | the ports switch, and the swarm's tasks stop | the swarm's tasks stop, the volumes move, netd's tasks start |
 
-use std::collections::BTreeMap;
-
 use futures_util::future::try_join_all;
 use model::spec::unnamed_volume;
 use model::steering::Handover;
@@ -15,7 +13,7 @@ use serde_json::Value;
 use crate::data::locate;
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
-use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
+use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::items;
 use crate::plan::{groups, select};
 use crate::session::Migration;
@@ -34,7 +32,6 @@ impl Migration {
             let (mut journal, survey) = self.open().await?;
             refuse(survey.absences())?;
             let selected = select(groups(&survey, &journal), stacks)?;
-            let mut earlier = BTreeMap::new();
             for mut group in selected.into_iter().filter(|it| it.phase != Phase::Swarm) {
                 if group.phase == Phase::Moved {
                     self.park_again(&survey, &group).await?;
@@ -43,7 +40,10 @@ impl Migration {
                     self.conclude(&mut journal, &mut group, switched).await?;
                 } else if group.phase == Phase::Resuming && group.stops_first {
                     // The swarm has all, and its tasks may never start.
-                    earlier.extend(group.services.clone());
+                    let members = group.services.values();
+                    journal
+                        .awaited
+                        .extend(members.map(|it| (it.id.clone(), it.running)));
                     self.resume_specs(&survey, &group).await?;
                     self.release_volumes(&group).await?;
                     journal.enter(&self.netd, &mut group, Phase::Swarm).await?;
@@ -52,7 +52,7 @@ impl Migration {
                     self.undo(&mut journal, &mut group).await?;
                 }
             }
-            self.move_waiting(&mut journal, stacks, &earlier).await
+            self.move_waiting(&mut journal, stacks).await
         })
         .await
     }
@@ -75,23 +75,12 @@ impl Migration {
         Ok(())
     }
 
-    /// netd has to run as many tasks as the `earlier` records of the services say, too.
-    async fn move_waiting(
-        &self,
-        journal: &mut Journal,
-        stacks: &[String],
-        earlier: &BTreeMap<String, Member>,
-    ) -> Result<()> {
+    async fn move_waiting(&self, journal: &mut Journal, stacks: &[String]) -> Result<()> {
         let survey = self.survey().await?;
         let mut waiting = select(groups(&survey, journal), stacks)?;
         waiting.retain(|it| it.phase == Phase::Swarm);
         if waiting.is_empty() {
             return Ok(());
-        }
-        for (name, member) in waiting.iter_mut().flat_map(|it| &mut it.services) {
-            member.running = member
-                .running
-                .max(earlier.get(name).map_or(0, |it| it.running));
         }
         let plan = self.examine(&survey, &waiting).await?;
         refuse(plan.all(|it| &it.blockers))?;

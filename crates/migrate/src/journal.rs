@@ -47,6 +47,9 @@ pub(crate) struct Journal {
     number: u64,
     /// Those that the swarm does not simply run.
     pub(crate) groups: Vec<Group>,
+    /// The numbers of tasks that the swarm has failed to start after a return, by the IDs of their services.
+    #[serde(default)]
+    pub(crate) awaited: BTreeMap<String, usize>,
     /// Whether `finish` has ended the way back.
     pub(crate) is_final: bool,
     /// From then on the IDs that nodes have had in the swarm, by those in netd.
@@ -154,6 +157,8 @@ impl Journal {
         phase: Phase,
     ) -> Result<()> {
         group.phase = phase;
+        self.awaited
+            .retain(|id, _| phase == Phase::Swarm || !group.has(id));
         self.groups
             .retain(|it| !it.services.values().any(|it| group.has(&it.id)));
         self.groups

@@ -125,6 +125,11 @@ pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
+/// The first part of `SERVICE.SLOT.ID`.
+pub(crate) fn service_of_task(name: &str) -> Option<&str> {
+    name.rsplitn(3, '.').nth(2)
+}
+
 /// Names for a message.
 pub(crate) fn list(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     Vec::from_iter(names.into_iter().map(|it| it.as_ref().to_owned())).join(", ")

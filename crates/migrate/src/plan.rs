@@ -14,6 +14,7 @@ use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
+use crate::prepare::network_conflict;
 use crate::session::{Migration, Options};
 use crate::spec;
 use crate::survey::Survey;
@@ -107,7 +108,9 @@ pub(crate) fn groups(survey: &Survey, journal: &Journal) -> Vec<Group> {
         .iter()
         .filter(|it| !journal.groups.iter().any(|group| group.has(&it.id)))
     {
-        let (found, mut links) = (locate(service, survey), links(service, survey));
+        let (mut found, mut links) = (locate(service, survey), links(service, survey));
+        let awaited = journal.awaited.get(&service.id).copied();
+        found.member.running = found.member.running.max(awaited.unwrap_or(0));
         let mut group = Group {
             stacks: [service.stack().to_owned()].into(),
             phase: Phase::Swarm,
@@ -316,6 +319,16 @@ impl Migration {
                     {
                         shown.remarks.object(&self.options, name, "all services of its group start at once, and it stays down if it fails to reach one: let it restart without a limit".to_owned());
                     }
+                    for network in survey
+                        .networks_of(service)
+                        .filter(|it| it["Driver"] == "overlay")
+                    {
+                        let own = self.own_network(network).await?;
+                        shown
+                            .remarks
+                            .blockers
+                            .extend(own.and_then(|it| network_conflict(network, &it)));
+                    }
                     self.try_spec(spec::translate(service, survey, member), &mut shown.remarks)
                         .await?;
                 }
@@ -369,5 +382,26 @@ impl Migration {
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_after_a_stuck_return_awaits_the_tasks_that_the_journal_has() {
+        let service = Object {
+            id: "db".to_owned(),
+            ..Object::default()
+        };
+        let survey = Survey {
+            services: vec![service],
+            ..Survey::default()
+        };
+        let mut journal = Journal::default();
+        journal.awaited.insert("db".to_owned(), 2);
+        let stored = serde_json::from_value(serde_json::json!(journal)).unwrap();
+        assert_eq!(groups(&survey, &stored)[0].services[""].running, 2);
     }
 }

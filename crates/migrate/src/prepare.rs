@@ -177,29 +177,8 @@ impl Migration {
             (self.report)(format!("network {name} is no overlay, and is not copied"));
             return Ok(());
         }
-        let own = found(
-            Call::get(format!("/networks/{name}"))
-                .to::<Value>(&self.netd)
-                .await,
-        )?;
-        if let Some(own) = own.filter(|it| it["Name"] == name) {
-            let subnets = |it: &Value| {
-                Vec::from_iter(
-                    items(&it["IPAM"]["Config"])
-                        .iter()
-                        .map(|it| it["Subnet"].clone()),
-                )
-            };
-            let is_same = subnets(network).iter().all(|it| subnets(&own).contains(it))
-                && ["Driver", "Internal", "Attachable"]
-                    .iter()
-                    .all(|it| own[it] == network[it])
-                && RESTRICTIONS
-                    .iter()
-                    .all(|it| network["Options"][it].is_null() || !own["Options"][it].is_null());
-            return refuse(Vec::from_iter((!is_same).then(|| {
-                format!("netd has a network {name} with other settings: remove it there")
-            })));
+        if let Some(own) = self.own_network(network).await? {
+            return refuse(Vec::from_iter(network_conflict(network, &own)));
         }
         let fields = [
             "Name",
@@ -227,6 +206,15 @@ impl Migration {
             .lines()
             .for_each(|it| (self.report)(it.to_owned()));
         Ok(())
+    }
+
+    /// netd's network with the name of one of the swarm.
+    pub(crate) async fn own_network(&self, network: &Value) -> Result<Option<Value>> {
+        let name = text(&network["Name"]);
+        let own = Call::get(format!("/networks/{name}"))
+            .to::<Value>(&self.netd)
+            .await;
+        Ok(found(own)?.filter(|it| it["Name"] == name))
     }
 
     /// An object of netd. A name may also be the beginning of another's ID.
@@ -327,6 +315,26 @@ impl Migration {
             .first()
             .map(|digest| format!("{tag}@{digest}")))
     }
+}
+
+/// An obstacle if netd's `own` network cannot stand for that of the swarm.
+pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
+    let subnets = |it: &Value| {
+        Vec::from_iter(
+            items(&it["IPAM"]["Config"])
+                .iter()
+                .map(|it| it["Subnet"].clone()),
+        )
+    };
+    let is_same = subnets(network).iter().all(|it| subnets(own).contains(it))
+        && ["Driver", "Internal", "Attachable"]
+            .iter()
+            .all(|it| own[it] == network[it])
+        && RESTRICTIONS
+            .iter()
+            .all(|it| network["Options"][it].is_null() || !own["Options"][it].is_null());
+    let name = text(&own["Name"]);
+    (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
 }
 
 /// The IDs of the networks, secrets and configs of services.

@@ -117,6 +117,9 @@ swarm network create -d overlay --attachable near >/dev/null
 start loose --network near --endpoint-mode dnsrr --publish published=8081,target=8080,mode=host web:1
 is_ready() { swarm service ls | grep 'loose .*1/1'; }
 eventually is_ready
+netctl network create near >/dev/null
+refuses 'network near with other settings' migrate plan
+netctl network rm near >/dev/null
 migrate move loose >&2
 (($(netctl service ps --quiet loose | wc -l) == 1)) || fail 'the task has been replaced'
 prints 0 service loose '{{len .Spec.TaskTemplate.Placement.Constraints}}'

@@ -9,7 +9,7 @@ use crate::data::names;
 use crate::engine::Call;
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Member};
-use crate::objects::{Object, text};
+use crate::objects::{Object, service_of_task, text};
 use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
@@ -120,7 +120,7 @@ impl Migration {
                 .on(&machine.node, Step::Members(networks.to_vec()))
                 .await?;
             let is_task = |name: &str| {
-                let service = name.rsplitn(3, '.').nth(2);
+                let service = service_of_task(name);
                 survey.own.iter().any(|it| Some(it.name()) == service)
             };
             for name in members.iter().filter(|it| !is_task(it)) {
