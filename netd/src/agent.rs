@@ -14,7 +14,7 @@ mod floating;
 mod node;
 mod peers;
 mod policies;
-mod saved;
+pub(crate) mod saved;
 mod state_dir;
 mod supervisor;
 #[cfg(test)]

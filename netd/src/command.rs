@@ -151,8 +151,17 @@ fn listed(errors: Vec<Failure<FileLine>>) -> anyhow::Error {
 
 fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
     let runtime = runtime()?;
+    let instances = fs::read_dir(&wanted.state).into_iter().flatten().flatten();
+    let directories = instances.map(|it| it.path()).chain([wanted.state.clone()]);
+    let spare_files = Vec::from_iter(directories.flat_map(|it| agent::saved::spare_files(&it)));
     let mut cleaned = runtime.block_on(dataplane::cleanup(wanted));
     if cleaned.problems.is_empty() {
+        for file in spare_files {
+            if !wanted.dry_run {
+                fs::remove_file(&file).with_context(|| format!("remove {}", file.display()))?;
+            }
+            cleaned.removed.push(file.display().to_string());
+        }
         let ended = runtime.block_on(node::clean(wanted))?;
         cleaned.removed.extend(ended);
     }

@@ -82,6 +82,20 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
     }
 }
 
+/// The stand-ins of the files of a state directory.
+pub(crate) fn spare_files(state_dir: &Path) -> Vec<PathBuf> {
+    let directory = state_dir.join(dataplane::DAEMON_STATE_DIR);
+    let is_own = |path: &PathBuf| {
+        let name = path.to_str().and_then(|it| it.rsplit_once('-'));
+        name.is_some_and(|(_, name)| spare(&directory.join(name)).is_ok_and(|it| it == *path))
+    };
+    let entries = fs::read_dir(SPARE_DIRECTORY)
+        .into_iter()
+        .flatten()
+        .flatten();
+    entries.map(|it| it.path()).filter(is_own).collect()
+}
+
 /// Settings need no fsync: managers have those that a crash of the host can lose.
 fn save(file: &Path, value: &impl Serialize, is_durable: bool) -> io::Result<()> {
     if let Some(directory) = file.parent() {
@@ -129,6 +143,7 @@ mod tests {
         saved.change(|it| *it = 2);
         let mut saved = load();
         assert_eq!(*saved.get(), 2);
+        assert_eq!(spare_files(state.path()), [spare(&saved.file).unwrap()]);
         fs::remove_dir(obstacle).unwrap();
         saved.change(|_| {});
         assert!(!spare(&saved.file).unwrap().exists());
