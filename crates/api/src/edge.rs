@@ -30,7 +30,7 @@ pub struct AddressSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub struct AddressUpdate {
-    /// The ports in host mode whose tasks it follows, as `443` or `53/udp`, the most important first; `null` for those of all services.
+    /// The ports in host mode whose tasks it follows, as `443` or `53/udp`, the most important first; `null` for the default.
     pub ports: Option<Vec<String>>,
 }
 
@@ -60,7 +60,7 @@ pub struct FloatingAddress {
     /// The ports in host mode whose tasks it follows, the most important first.
     #[serde(default)]
     pub ports: Vec<String>,
-    /// Whether managers add the ports of services to those.
+    /// Whether those are the default.
     #[serde(default)]
     pub has_automatic_ports: bool,
     /// The live nodes that have it.

@@ -32,10 +32,7 @@ pub use data::{
     create_config, create_secret, remove_config, remove_secret, update_config, update_secret,
 };
 pub use disruptions::{disruption_warnings, unready_warnings};
-pub(crate) use edge::ports::follow_ports;
-pub use edge::ports::{
-    ADDRESS_PORTS_SINCE, automatic_ports, set_address_ports, stray_services, unpublished_ports,
-};
+pub use edge::ports::{ADDRESS_PORTS_SINCE, address_warnings, automatic_ports, set_address_ports};
 pub use edge::{
     BadEdge, block, create_address, move_address, remove_address, unblock, vacated_addresses,
 };
@@ -85,7 +82,6 @@ pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec
         policy::warnings(state, spec, coming),
         steering::warnings(state, spec),
         edge::ports::warnings(state, spec, coming),
-        edge::ports::unfollowed(state, spec),
         labels::warnings(spec),
         upkeep::warnings(spec),
         service::log::of(spec)

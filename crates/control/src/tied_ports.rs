@@ -124,7 +124,11 @@ mod tests {
         }
         world.decide(|it| {
             create_address(it, address, FloatingAddress::default()).unwrap();
-            set_address_ports(it, address, automatic_ports(it)).unwrap();
+            let mut ports = automatic_ports(it);
+            ports
+                .order
+                .extend([25, 5432].map(|it| (port(it).published.unwrap(), model::Protocol::Tcp)));
+            set_address_ports(it, address, ports).unwrap();
         });
         let tied = |world: &mut World| {
             world.lead();

@@ -232,6 +232,12 @@ pub async fn owner(address: IpAddr) -> Result<Option<Mac>, FloatingError> {
     Ok(asked.map_err(io::Error::other)??)
 }
 
+/// The machine with an Ethernet address, in words.
+#[must_use]
+pub fn machine_name(mac: Mac) -> String {
+    format!("the machine with the MAC address {}", crate::mac_text(mac))
+}
+
 impl Interface {
     /// Tells the neighbours that the address is here.
     ///

@@ -51,33 +51,14 @@ pub type HostPort = (Port, Protocol);
 pub struct FollowedPorts {
     /// Each is worth more than all later ones.
     pub order: Vec<HostPort>,
-    /// Whether managers add the ports of services.
+    /// Whether the operator has left the list to the default.
     pub is_automatic: bool,
-    /// Those of `order` that are not worth a quick move.
-    #[serde(default)]
-    pub minor: Vec<HostPort>,
 }
 
 impl FollowedPorts {
     pub const MAX: usize = 64;
-    /// Ports of one service that are added: a range must leave room for other services.
+    /// Ports of one service that stand for it: a range must leave room for other services.
     pub const PER_SERVICE: usize = 4;
-
-    /// The ports that are not minor, in their order.
-    #[must_use]
-    pub fn major(&self) -> Vec<HostPort> {
-        self.order
-            .iter()
-            .filter(|it| !self.minor.contains(it))
-            .copied()
-            .collect()
-    }
-}
-
-/// Whether it is that of HTTP or HTTPS.
-#[must_use]
-pub const fn is_web((port, _): HostPort) -> bool {
-    matches!(port.get(), 80 | 443)
 }
 
 /// Ports as `80/tcp`.

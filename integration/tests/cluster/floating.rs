@@ -360,10 +360,10 @@ fn an_address_stays_with_the_stronger_side_and_follows_ports_in_host_mode() -> R
     heal()?;
 
     run(
-        "netctl service create --name proxy --constraint node.hostname==n3 --publish published=81,target=80,mode=host sleep 600",
+        "netctl service create --name proxy --constraint node.hostname==n3 --publish published=80,target=80,mode=host sleep 600",
     )?;
     wait_holders(&lab, &both, &["n3"])?;
-    run("netctl address move $V4 n1 2>&1 | grep 'no task for 81/tcp'")?;
+    run("netctl address move $V4 n1 2>&1 | grep 'no task for 80/tcp'")?;
 
     // A holder gives way to the majority.
     deafen()?;
@@ -397,8 +397,10 @@ fn an_address_leaves_a_broken_path_and_returns_to_its_port() -> Result<()> {
     wait_holders(&lab, &address, &["n2"])?;
     run("netctl address move $V4 n1 2>&1 | grep pings; ip netns exec $N3 nft delete table ip cut
         for n in 2 1; do
-            netctl service create --name port$n --constraint node.hostname==n$n --publish published=8$n,target=80,mode=host sleep 600
+            netctl service create --name port$n --constraint node.hostname==n$n --publish published=8$n,target=80,mode=host sleep 600 2>warned
+            grep 'does not follow' warned
         done
+        netctl address update $V4 --port 82,81
         netctl node update --availability drain n2")?;
     wait_holders(&lab, &address, &["n1"])?;
     lab.kill("n1")?;
@@ -409,7 +411,7 @@ fn an_address_leaves_a_broken_path_and_returns_to_its_port() -> Result<()> {
         &lab,
         &format!(
             "V4={}
-        netctl address move $V4 n1 2>&1 | grep 'no task for 82/tcp'
+        netctl address update $V4 --port 81,82 2>&1 | grep 'no task for 82/tcp'
         netctl address ls | grep 'one  *n1 .*81/tcp, *82/tcp'
         netctl address update $V4 --port 82 | grep 'is on n2'
         netctl address move $V4 n1 2>&1 | grep 'would not stay'

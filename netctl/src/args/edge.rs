@@ -27,7 +27,7 @@ pub(crate) enum AddressVerb {
         /// Only nodes that meet this placement constraint, such as node.labels.edge==yes
         #[arg(long, value_name = "CONSTRAINT")]
         constraint: Vec<String>,
-        /// Ports in host mode whose tasks it follows, the most important first, such as 443,53/udp; or none; auto takes those of all services
+        /// Ports in host mode whose tasks it follows, the most important first, such as 443,53/udp; or none; auto is 443,80 and, if only one service publishes ports now, its own
         #[arg(long, value_delimiter = ',', default_value = "auto")]
         port: Vec<String>,
         #[command(flatten)]
@@ -53,7 +53,7 @@ pub(crate) enum AddressVerb {
     Update {
         /// The floating address
         address: IpAddr,
-        /// The ports, the most important first, such as 443,53/udp; or none; auto takes those of all services
+        /// The ports, the most important first, such as 443,53/udp; or none; auto is 443,80 and, if only one service publishes ports now, its own
         #[arg(long, value_delimiter = ',', required = true)]
         port: Vec<String>,
         #[command(flatten)]

@@ -230,7 +230,7 @@ impl Holder {
                 let first = self
                     .full_offer
                     .as_ref()
-                    .and_then(|it| it.first(&spec.ports.major()));
+                    .and_then(|it| it.first(&spec.ports.order));
                 departing.retain(|it| !departures::waits(it, spec, first, &peers));
             }
             state.step(spec, &mut round, peers).await;

@@ -46,13 +46,12 @@ pub fn create_service(draft: &mut Draft, spec: ServiceSpec) -> Result<Id, Comman
     check(draft, id, &spec)?;
     draft.check_name((Kind::Service, id), spec.name.as_str())?;
     let earlier = unnamed::left_for(draft, &spec).cloned();
-    let mut service = Service::new(id, spec.clone());
+    let mut service = Service::new(id, spec);
     service.runs = runs::of(draft, None, &service.spec)?;
     if let Some(earlier) = earlier {
         (service.predecessor, service.unnamed_volumes) = (Some(earlier.holder), earlier.paths);
     }
     draft.put(service);
-    super::follow_ports(draft, None, &spec);
     Ok(id)
 }
 
@@ -115,9 +114,8 @@ pub fn update_service(
                 .for_each(|it| copy_restrictions(it, &before.spec, &spec));
             service.has_audit_gap &=
                 Policy::of_service(&spec).ok() == Policy::of_service(&before.spec).ok();
-            service.spec = spec.clone();
+            service.spec = spec;
         });
-        super::follow_ports(draft, Some(&before.spec), &spec);
         return Ok(());
     }
     super::stack::note_ports(draft, &before.spec, Some(&spec));
@@ -139,8 +137,6 @@ pub fn update_service(
         service.generation += 1;
         service.previous = Some(Box::new(replace(&mut service.spec, spec)));
     });
-    let after = draft.existing::<Service>(id)?;
-    super::follow_ports(draft, Some(&before.spec), &after.spec);
     Ok(())
 }
 

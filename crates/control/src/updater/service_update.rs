@@ -172,9 +172,6 @@ impl<'a> ServiceUpdate<'a> {
                     service.generation += 1;
                 }
             });
-            if let Some(previous) = &self.service.previous {
-                crate::command::follow_ports(self.draft, Some(&self.service.spec), previous);
-            }
         }
     }
 

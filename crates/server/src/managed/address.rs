@@ -35,11 +35,7 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refus
 pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
     let addresses = agent.containers.assigned().get().edge().addresses;
     let faults = addresses.into_iter().flat_map(|(address, spec)| {
-        let (claims, mut ports) = (Claims::of(agent, address), spec.ports);
-        // Other ports of an automatic list may not be meant for the address.
-        ports
-            .order
-            .retain(|it| !ports.is_automatic || model::edge::is_web(*it));
+        let claims = Claims::of(agent, address);
         let vacancy = claims.holders().next().is_none().then(|| {
             let notes = wire(address, &control::FloatingAddress::default(), &claims).notes;
             [
@@ -54,13 +50,7 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
             .into_iter()
             .filter(|it| !it.ends_with(Stance::HOOK_RUNS))
             .chain(vacancy)
-            .chain(
-                Some(ports)
-                    .filter(|it| !it.order.is_empty())
-                    .into_iter()
-                    .flat_map(|it| claims.lacks(&it))
-                    .collect::<Vec<_>>(),
-            )
+            .chain(claims.lacks(&spec.ports.order))
             .map(move |it| (address, it))
     });
     faults.collect()
@@ -94,12 +84,9 @@ pub(crate) async fn update(
         Claims::of(agent, address),
     );
     let setting = manager.command(|draft| {
-        let mut ports = given
+        let ports = given
             .clone()
             .unwrap_or_else(|| command::automatic_ports(draft));
-        if let [holder] = before.holder_names()[..] {
-            before.favour(holder, &mut ports);
-        }
         command::set_address_ports(draft, address, ports)
     });
     let stored = setting.await?;
@@ -113,9 +100,9 @@ pub(crate) async fn update(
     };
     let claims = Claims::wait(agent, address, is_settled).await;
     let warnings = [
-        claims.lacks(&stored.ports),
+        claims.port_notes(&stored.ports),
         before.given_up(&claims, &stored.ports.order),
-        command::unpublished_ports(&manager.state(), &stored.ports),
+        command::address_warnings(&manager.state(), address, &stored),
     ]
     .concat();
     claims.confirm(FloatingAddress {
@@ -184,9 +171,8 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
         warnings: [
             Vec::from_iter(is_in_use.then_some(warning)),
             Vec::from_iter(claims.unequal_clients()),
-            command::stray_services(&manager.state(), address, &stored),
-            claims.lacks(&stored.ports),
-            command::unpublished_ports(&manager.state(), &stored.ports),
+            command::address_warnings(&manager.state(), address, &stored),
+            claims.port_notes(&stored.ports),
         ]
         .concat(),
         ..wire(address, &stored, &claims)
@@ -196,10 +182,7 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
 /// The machine that answers for an address, in words.
 async fn other_machine(address: IpAddr) -> Option<String> {
     if let Ok(Some(mac)) = dataplane::floating::owner(address).await {
-        return Some(format!(
-            "the machine with the MAC address {}",
-            dataplane::mac_text(mac)
-        ));
+        return Some(dataplane::floating::machine_name(mac));
     }
     answers_pings(address)
         .await
@@ -240,14 +223,12 @@ async fn hand_over(
             "address {address} is in use by {owner}{remedy}"
         )));
     }
-    let former = known.map(|it| it.ports.clone()).unwrap_or_default();
-    let mut ports = former.clone();
+    let ports = known.map(|it| it.ports.clone()).unwrap_or_default();
     if let Ok(target) = state.find::<Node>(node) {
         let name = &target.description.hostname;
-        before.favour(name, &mut ports);
         if let Some(lack) = before.lack_against_candidates(name, &ports.order) {
             return Err(Refusal::Busy(format!(
-                "address {address} would not stay on node {node}: {lack}; see `netctl address update --help`"
+                "address {address} would not stay on node {node}: {lack}; first change its ports with `netctl address update {address} --port`"
             )));
         }
     }
@@ -255,9 +236,6 @@ async fn hand_over(
     let term = before.highest_term.saturating_add(MOVE_LEAD);
     let moving = manager.command(|draft| {
         let node = draft.find::<Node>(node)?.id;
-        if ports != former {
-            command::set_address_ports(draft, address, ports.clone())?;
-        }
         Ok((
             draft.node_name(node),
             command::move_address(draft, address, Some((node, term)))?,
@@ -268,17 +246,12 @@ async fn hand_over(
     let claims = Claims::wait(agent, address, |it| has_moved(it) && !it.awaits_hook()).await;
     // Otherwise the node would take the address whenever it can, or after all nodes have restarted.
     manager
-        .command(|draft| {
-            if ports != former && !has_moved(&claims) {
-                command::set_address_ports(draft, address, former.clone())?;
-            }
-            command::move_address(draft, address, None)
-        })
+        .command(|draft| command::move_address(draft, address, None))
         .await?;
     let now = FloatingAddress {
         warnings: Vec::from_iter(
             claims
-                .lacks(&ports)
+                .port_notes(&ports)
                 .into_iter()
                 .chain(
                     claims
@@ -407,7 +380,7 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         standbys: Vec::new(),
         notes: [
             claims.faults(stored.is_on_all),
-            claims.lacks(&stored.ports),
+            claims.port_notes(&stored.ports),
             claims.unserved(&stored.tied_ports),
         ]
         .concat(),

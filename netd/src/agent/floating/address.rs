@@ -238,8 +238,7 @@ impl Address {
             return Err(Stance::Conflict(format!("node {}", round.wanted.node)));
         }
         // A drained node still serves the mesh.
-        let is_last =
-            self.was_last_holder && !round.nodes.has_equal_heir(&spec.ports.major(), peers);
+        let is_last = self.was_last_holder && !round.nodes.has_equal_heir(&spec.ports.order, peers);
         if let Some(reason) = spec
             .exclusion
             .as_ref()
@@ -336,7 +335,7 @@ impl Address {
                 holders_offers(peers)
                     .all(|it| {
                         nodes.offer.is_some_and(|own| {
-                            since.elapsed() >= relief_delay(&spec.ports.major(), it, own)
+                            since.elapsed() >= relief_delay(&spec.ports.order, it, own)
                         })
                     })
                     .then_some(term)
@@ -348,7 +347,7 @@ impl Address {
                 if (is_new || self.was_cut_off) && is_forgotten(round, peers) {
                     return Err(Stance::Standby);
                 }
-                let better = better_lost_holder(&spec.ports.major(), nodes.offer, peers);
+                let better = better_lost_holder(&spec.ports.order, nodes.offer, peers);
                 self.check_takeover((is_new, better), interface, round)
                     .await
                     .map(|()| term)
@@ -370,7 +369,7 @@ impl Address {
             .partition(|it| it.serves(&ports.order) > own.serves(&ports.order));
         let delay = better
             .iter()
-            .map(|it| relief_delay(&ports.major(), own, it))
+            .map(|it| relief_delay(&ports.order, own, it))
             .min();
         let Some(delay) = delay.filter(|_| !ports.is_automatic || better.len() > others.len())
         else {
@@ -529,10 +528,7 @@ impl Address {
         let alive = || peers.iter().filter(|it| it.is_alive);
 
         // Managers replace the tasks of a node without netd, so a standby soon has its ports, unless they are tied.
-        let first = round
-            .nodes
-            .offer
-            .and_then(|it| it.first(&spec.ports.major()));
+        let first = round.nodes.offer.and_then(|it| it.first(&spec.ports.order));
         let tied = first.filter(|it| spec.tied_ports.contains(it));
         let (lease, renewal) = if has_heir_for(tied, peers) && !spec.is_on_all {
             (SHORT_LEASE, RETRY)

@@ -19,7 +19,7 @@ pub(super) fn remaining(offer: &Offer, wanted: &Wanted, departures: &[Arc<Depart
         wanted
             .addresses
             .values()
-            .filter_map(|it| offer.first(&it.ports.major())),
+            .filter_map(|it| offer.first(&it.ports.order)),
     );
     let mut left = offer.clone();
     for departure in departures

@@ -10,7 +10,7 @@ use model::edge::HostPort;
 use tokio::time::Instant;
 
 use super::nodes::Nodes;
-use super::probe::{Pending, Probe};
+use super::probe::{Pending, Probe, UNHEARD};
 
 /// Interval of a node's pings, each to one other.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -88,11 +88,6 @@ impl Paths {
         nodes: &Nodes<'_>,
         peers: &[Peer<'_>],
     ) -> Result<Option<String>, Stance> {
-        let may_take = |it: &Peer<'_>| {
-            !it.is_alive
-                && it.claim.stance == Stance::Standby
-                && it.offer.is_some_and(|it| it.has_tasks)
-        };
         if let Some(since) = self.stranded.filter(|_| peers.iter().any(may_take)) {
             let fault = Self::STRANDED.to_owned();
             return if since.elapsed() < VACANCY {
@@ -128,5 +123,47 @@ impl Paths {
             return Err(Stance::Unfit(fault));
         }
         Ok(Some(fault))
+    }
+}
+
+/// Whether a lost node with tasks takes a vacant address. After a loss in one direction, its last claim may be that of a failed attempt.
+fn may_take(peer: &Peer<'_>) -> bool {
+    let is_unfit = matches!(&peer.claim.stance, Stance::Unfit(reason) if reason != UNHEARD);
+    !peer.is_alive
+        && !is_unfit
+        && !peer.claim.is_holder()
+        && peer.offer.is_some_and(|it| it.has_tasks)
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip::floating::{Claim, Offer};
+
+    use super::*;
+
+    #[test]
+    fn a_lost_node_that_has_tried_to_take_an_address_may_still_take_it() {
+        let offer = Offer {
+            has_tasks: true,
+            ..Offer::default()
+        };
+        for (stance, expected) in [
+            (Stance::Standby, true),
+            (Stance::Unfit(UNHEARD.to_owned()), true),
+            (Stance::Conflict("the holder".to_owned()), true),
+            (
+                Stance::Unfit(model::edge::Floating::DRAINED.to_owned()),
+                false,
+            ),
+        ] {
+            let (name, claim) = (&"n2".parse().unwrap(), Claim { term: 1, stance });
+            let peer = Peer {
+                name,
+                is_alive: false,
+                claim,
+                offer: Some(&offer),
+            };
+            assert_eq!(may_take(&peer), expected, "{peer:?}");
+        }
     }
 }

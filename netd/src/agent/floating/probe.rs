@@ -14,6 +14,8 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
+/// The reason of a node that may be cut off, and does not know yet.
+pub(super) const UNHEARD: &str = "its peers do not answer";
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The questions of one probe.
@@ -51,7 +53,7 @@ impl Probe {
             let answer = if let Some(gossip) = self.witnesses.take()
                 && !gossip.is_heard().await
             {
-                Err(Stance::Unfit("its peers do not answer".to_owned()))
+                Err(Stance::Unfit(UNHEARD.to_owned()))
             } else {
                 let asked = tokio::task::spawn_blocking(move || self.ask(address)).await;
                 asked.unwrap_or_else(|error| Err(failed(error)))
@@ -72,12 +74,7 @@ impl Probe {
             None => None,
             Some(Question::Link(interface, own)) => {
                 let mac = interface.probe(address, own).map_err(failed)?;
-                mac.map(|it| {
-                    format!(
-                        "the machine with the MAC address {}",
-                        dataplane::mac_text(it)
-                    )
-                })
+                mac.map(dataplane::floating::machine_name)
             }
             Some(Question::Ping) => reaches_any(&[address])
                 .map_err(failed)?

@@ -1,11 +1,11 @@
-//! The ports in host mode that addresses follow. Only commands change their order, so a failure never does.
+//! The ports in host mode that addresses follow. Only commands about an address change its list; those about services warn.
 
 use std::net::IpAddr;
 
 use formats::Format;
-use model::PublishMode;
-use model::edge::{FollowedPorts, HostPort, is_web, port_names};
+use model::edge::{FollowedPorts, HostPort, port_names};
 use model::spec::{Mode, ServiceSpec};
+use model::{Port, Protocol, PublishMode};
 
 use super::{BadEdge, change};
 use crate::command::CommandError;
@@ -17,22 +17,28 @@ use crate::state::{Refusal, State};
 /// The first format with them.
 pub const ADDRESS_PORTS_SINCE: Format = Format::new(9);
 
-/// The ports of all services: HTTP and HTTPS first, then by the age of the service.
+/// HTTPS and HTTP, and the ports of the only service that has any. These go first, unless it answers on every node anyway.
 #[must_use]
 pub fn automatic_ports(state: &State) -> FollowedPorts {
-    let mut services = Vec::from_iter(state.all::<Service>());
-    services.sort_by_key(|it| (!host_ports(&it.spec).any(is_web), it.meta.created));
-    let mut order = Vec::new();
-    for service in services {
-        add(&mut order, None, &service.spec);
+    let web = [443_i64, 80].into_iter().flat_map(Port::try_from);
+    let mut order = Vec::from_iter(web.map(|it| (it, Protocol::Tcp)));
+    let servers = specs(state).filter(|it| !it.endpoint.ports.is_empty() || is_on_host(it));
+    if let [only] = Vec::from_iter(servers.take(2))[..]
+        && containers(state, &FloatingAddress::default())
+            .next()
+            .is_none()
+        && !has_any(only, &order)
+    {
+        let place = if is_everywhere(only) { order.len() } else { 0 };
+        order.splice(
+            place..place,
+            host_ports(only).take(FollowedPorts::PER_SERVICE),
+        );
     }
-    let mut ports = FollowedPorts {
+    FollowedPorts {
         order,
         is_automatic: true,
-        minor: Vec::new(),
-    };
-    tidy(state, &mut ports);
-    ports
+    }
 }
 
 /// Replaces the ports of an address, and returns that.
@@ -68,265 +74,150 @@ pub fn set_address_ports(
     })
 }
 
-/// Adds the new ports of a stored service to the automatic lists.
-pub(crate) fn follow_ports(draft: &mut Draft, before: Option<&ServiceSpec>, spec: &ServiceSpec) {
-    let Some(edge) = draft
-        .get::<Edge>(Edge::ID)
-        .filter(|_| has_new_ports(before, spec))
-    else {
-        return;
-    };
-    let mut addresses = edge.addresses.clone();
-    for it in addresses.values_mut().filter(|it| it.ports.is_automatic) {
-        if unlisted_server(draft, it, before, spec).is_some() {
-            it.ports.order = occupied(draft, &it.ports.order, before, spec);
-            continue;
-        }
-        let is_new = host_ports(spec).any(|port| !it.ports.order.contains(&port));
-        add(&mut it.ports.order, before, spec);
-        if is_new {
-            forget_vacant(draft, &mut it.ports.order, spec);
-        }
-        tidy(draft, &mut it.ports);
-    }
-    if addresses != edge.addresses {
-        draft.change(Edge::ID, |it: &mut Edge| it.addresses = addresses);
-    }
-}
-
-/// A list without the vacant ports that a service brings back, other than those of HTTP.
-fn occupied(
-    state: &State,
-    order: &[HostPort],
-    before: Option<&ServiceSpec>,
-    spec: &ServiceSpec,
-) -> Vec<HostPort> {
-    let others = state
-        .all::<Service>()
-        .map(|it| &it.spec)
-        .filter(|it| it.name != spec.name);
-    let published = Vec::from_iter(others.chain(before).flat_map(host_ports));
-    let returns = |port: &HostPort| {
-        !is_web(*port) && !published.contains(port) && host_ports(spec).any(|it| it == *port)
-    };
-    order.iter().copied().filter(|it| !returns(it)).collect()
-}
-
-/// A server that no list can name, and from which the new ports of a service would take an address. A proxy yields only to
-/// one that may be another.
-fn unlisted_server(
-    state: &State,
-    address: &FloatingAddress,
-    before: Option<&ServiceSpec>,
-    spec: &ServiceSpec,
-) -> Option<String> {
-    if is_everywhere(spec) || host_ports(spec).next().is_none() {
-        return None;
-    }
-    let order = occupied(state, &address.ports.order, before, spec);
-    if host_ports(spec).all(|it| order.contains(&it)) {
-        return None;
-    }
-    let is_proxy = host_ports(spec).any(is_web);
-    let is_eligible = |node| {
-        state
-            .get::<Node>(node)
-            .is_some_and(|it| meets(it, &address.constraints))
-    };
-    let nodes = state
-        .all::<NodeContainers>()
-        .filter(|it| is_eligible(it.id));
-    let container = nodes.flat_map(|it| &it.containers).find(|it| {
-        it.ports
-            .iter()
-            .any(|it| is_public(it) && (!is_proxy || [80, 443].contains(&it.port)))
-    });
-    let is_on_host = |it: &&ServiceSpec| {
-        let container = it.task.process.container.as_ref();
-        container.is_some_and(|it| it.host_access.has_host_network)
-            && !it.mode.is_job()
-            && !is_everywhere(it)
-    };
-    let mut services = state
-        .all::<Service>()
-        .map(|it| &it.spec)
-        .filter(|it| !is_proxy && it.name != spec.name);
-    container
-        .map(|it| format!("container {}", it.name))
-        .or_else(|| {
-            services
-                .find(is_on_host)
-                .map(|it| format!("service {}", it.name))
-        })
-}
-
-pub(super) fn is_public(port: &StandalonePort) -> bool {
-    port.address.is_none_or(|it| !it.is_loopback())
-}
-
-/// A warning for each address that does not follow a service because of such a server, or cannot follow it everywhere.
-pub(in crate::command) fn unfollowed(state: &State, spec: &ServiceSpec) -> Vec<String> {
-    let before = state
-        .named::<Service>(spec.name.as_str())
-        .map(|it| &it.spec);
-    let warning = |(address, it): (&IpAddr, &FloatingAddress)| {
-        let mut order = it.ports.order.clone();
-        if it.ports.is_automatic {
-            add(&mut order, None, spec);
-        }
-        match unlisted_server(state, it, before, spec).filter(|_| it.ports.is_automatic) {
-            Some(server) => Some(format!(
-                "address {address} does not follow {}, since {server} may answer on it: if it should, run `netctl address update {address} --port {}`",
-                spec.name,
-                port_names(&order).join(",")
-            )),
-            None => beyond(state, (*address, it), &order, spec),
-        }
-    };
-    state
-        .all::<Edge>()
-        .flat_map(|it| &it.addresses)
-        .filter_map(warning)
-        .collect()
-}
-
-/// A warning if a service with the first port of an address may run where that cannot go.
-fn beyond(
-    state: &State,
-    (address, floating): (IpAddr, &FloatingAddress),
-    order: &[HostPort],
-    spec: &ServiceSpec,
-) -> Option<String> {
-    let first = order
-        .first()
-        .filter(|first| spec.mode != Mode::Global && host_ports(spec).any(|it| it == **first))?;
-    let node = state.all::<Node>().find(|it| {
-        meets(it, &spec.task.placement.constraints) && !meets(it, &floating.constraints)
-    })?;
-    Some(format!(
-        "address {address} loses {} if {} runs only on a node such as {}: give the service the constraints of the address",
-        port_names([first]).concat(),
-        spec.name,
-        node.description.hostname
-    ))
-}
-
-/// Such warnings of all services.
-#[must_use]
-pub fn stray_services(state: &State, address: IpAddr, floating: &FloatingAddress) -> Vec<String> {
-    let services = state.all::<Service>();
-    services
-        .filter_map(|it| beyond(state, (address, floating), &floating.ports.order, &it.spec))
-        .collect()
-}
-
-/// A warning for each address whose automatic list has to choose between this service and another.
+/// Warnings of the addresses at which a service may not answer, or which it takes from another server.
 pub(in crate::command) fn warnings(
     state: &State,
     spec: &ServiceSpec,
     coming: &[ServiceSpec],
 ) -> Vec<String> {
-    let own = Vec::from_iter(host_ports(spec));
-    if own.is_empty() || is_agent(spec) {
-        return Vec::new();
-    }
-    let others = state
-        .all::<Service>()
-        .map(|it| &it.spec)
-        .chain(coming)
-        .filter(|it| {
-            it.name != spec.name && !is_agent(it) && !(is_everywhere(it) && is_everywhere(spec))
-        });
-    let Some(rival) = others
-        .into_iter()
-        .find(|it| host_ports(it).any(|it| !own.contains(&it)))
-    else {
-        return Vec::new();
-    };
-    let addresses = state
-        .all::<Edge>()
-        .flat_map(|it| &it.addresses)
-        .filter(|it| it.1.ports.is_automatic);
-    let warning = |(address, it): (&IpAddr, &FloatingAddress)| {
-        let mut order = it.ports.order.clone();
-        add(&mut order, None, rival);
-        add(&mut order, None, spec);
-        format!(
-            "address {address} serves only one of {} and {} where no node has both: put the most important port first in `netctl address update {address} --port {}`",
-            spec.name,
-            rival.name,
-            port_names(&order).join(",")
-        )
-    };
-    addresses.map(warning).collect()
+    let all = addresses(state).filter(|_| host_ports(spec).next().is_some());
+    all.flat_map(|it| it.warnings(spec, coming)).collect()
 }
 
-/// A warning for each port of a given list that no service publishes in host mode.
+/// Those warnings of one address, and one for each given port that no service publishes in host mode.
 #[must_use]
-pub fn unpublished_ports(state: &State, ports: &FollowedPorts) -> Vec<String> {
+pub fn address_warnings(state: &State, address: IpAddr, floating: &FloatingAddress) -> Vec<String> {
     let is_published = |port: &HostPort| {
         state
             .all::<Service>()
             .flat_map(|it| &it.endpoint.ports)
             .any(|it| it.spec.mode == PublishMode::Host && (it.port, it.spec.protocol) == *port)
     };
-    let names = port_names(
-        ports
-            .order
-            .iter()
-            .filter(|it| !ports.is_automatic && !is_published(it)),
-    );
-    names
+    let given = floating
+        .ports
+        .order
         .iter()
-        .map(|it| format!("no service publishes {it} in host mode yet"))
+        .filter(|_| !floating.ports.is_automatic);
+    let vacant = port_names(given.filter(|it| !is_published(it))).into_iter();
+    let follower = Follower {
+        state,
+        address,
+        floating,
+    };
+    specs(state)
+        .filter(|it| host_ports(it).next().is_some())
+        .flat_map(|it| follower.warnings(it, &[]))
+        .chain(vacant.map(|it| format!("no service publishes {it} in host mode yet")))
         .collect()
 }
 
-/// A vacant port keeps its place for a successor until the list gets another: it must not return ahead of that one. Only the
-/// ports of HTTP outlast others, which a deploy may create first.
-fn forget_vacant(state: &State, order: &mut Vec<HostPort>, spec: &ServiceSpec) {
-    let published = Vec::from_iter(state.all::<Service>().flat_map(|it| host_ports(&it.spec)));
-    let has_web = host_ports(spec).any(is_web);
-    order.retain(|it| published.contains(it) || is_web(*it) && !has_web);
+pub(super) fn is_public(port: &StandalonePort) -> bool {
+    port.address.is_none_or(|it| !it.is_loopback())
 }
 
-/// New ports go behind those that their service has had, or to the end. So they take no address from another service.
-fn add(order: &mut Vec<HostPort>, before: Option<&ServiceSpec>, spec: &ServiceSpec) {
-    let own = Vec::from_iter(before.into_iter().chain([spec]).flat_map(host_ports));
-    let place = order
-        .iter()
-        .rposition(|it| own.contains(it))
-        .map_or(order.len(), |it| it + 1);
-    let new = Vec::from_iter(host_ports(spec).filter(|it| !order.contains(it)));
-    order.splice(place..place, new);
+/// An address in its cluster.
+struct Follower<'a> {
+    state: &'a State,
+    address: IpAddr,
+    floating: &'a FloatingAddress,
 }
 
-/// Puts the ports of agents last, and keeps the list within its limit. Those from 1024, as of exporters, are not worth the connections
-/// of the mesh that a move may reset.
-fn tidy(state: &State, FollowedPorts { order, minor, .. }: &mut FollowedPorts) {
-    let specs = || state.all::<Service>().map(|it| &it.spec);
-    let agents = Vec::from_iter(specs().filter(|it| is_agent(it)).flat_map(host_ports));
-    order.sort_by_key(|it| agents.contains(it));
-    if order.len() > FollowedPorts::MAX {
-        let published = Vec::from_iter(specs().flat_map(host_ports));
-        order.retain(|it| published.contains(it));
-        order.truncate(FollowedPorts::MAX);
+impl Follower<'_> {
+    fn warnings(&self, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
+        if self.follows(spec) {
+            self.beyond(spec)
+                .into_iter()
+                .chain(self.rival(spec, coming))
+                .collect()
+        } else {
+            Vec::from_iter(self.unfollowed(spec))
+        }
     }
-    let has_mesh = specs().any(|it| it.endpoint.needs_ingress());
-    *minor = Vec::from_iter(
-        order
-            .iter()
-            .copied()
-            .filter(|it| has_mesh && it.0.get() >= 1024 && agents.contains(it)),
-    );
+
+    fn follows(&self, spec: &ServiceSpec) -> bool {
+        has_any(spec, &self.floating.ports.order)
+    }
+
+    /// A given list leaves other services out on purpose, but not one that has just changed its ports.
+    fn unfollowed(&self, spec: &ServiceSpec) -> Option<String> {
+        let (address, ports) = (self.address, &self.floating.ports);
+        let before = self.state.named::<Service>(spec.name.as_str());
+        let may_be_meant = before.is_some_and(|it| self.follows(&it.spec))
+            || ports.is_automatic && !addresses(self.state).any(|it| it.follows(spec));
+        let own = Vec::from_iter(host_ports(spec).take(FollowedPorts::PER_SERVICE));
+        may_be_meant.then(|| format!(
+            "address {address} does not follow the ports of {} in host mode: if it should, run `netctl address update {address} --port {}`, with the most important first",
+            spec.name,
+            port_names(ports.order.iter().chain(&own)).join(",")
+        ))
+    }
+
+    /// A service may run where the address cannot go.
+    fn beyond(&self, spec: &ServiceSpec) -> Option<String> {
+        let node = self.state.all::<Node>().find(|it| {
+            spec.mode != Mode::Global
+                && meets(it, &spec.task.placement.constraints)
+                && !meets(it, &self.floating.constraints)
+        })?;
+        Some(format!(
+            "address {} loses {} if that runs only on a node such as {}: give the service the constraints of the address",
+            self.address, spec.name, node.description.hostname
+        ))
+    }
+
+    /// Another server answers only on its own nodes, and the operator has not said which matters more.
+    fn rival(&self, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Option<String> {
+        let (address, ports) = (self.address, &self.floating.ports);
+        if !ports.is_automatic || is_everywhere(spec) {
+            return None;
+        }
+        let own = Vec::from_iter(host_ports(spec));
+        let services = specs(self.state).chain(coming).filter(|it| {
+            it.name != spec.name
+                && !is_everywhere(it)
+                && (is_on_host(it) || host_ports(it).any(|it| !own.contains(&it)))
+        });
+        let rival = services
+            .map(|it| it.name.as_str())
+            .chain(containers(self.state, self.floating))
+            .next()?;
+        Some(format!(
+            "address {address} serves only one of {} and {rival} where no node has both, and follows {}: choose with `netctl address update {address} --port`",
+            spec.name,
+            port_names(&ports.order).join(",")
+        ))
+    }
 }
 
-fn has_new_ports(before: Option<&ServiceSpec>, spec: &ServiceSpec) -> bool {
-    host_ports(spec).any(|port| !before.into_iter().flat_map(host_ports).any(|it| it == port))
-        || spec.endpoint.needs_ingress() && !before.is_some_and(|it| it.endpoint.needs_ingress())
+fn addresses(state: &State) -> impl Iterator<Item = Follower<'_>> {
+    let all = state.all::<Edge>().flat_map(|it| &it.addresses);
+    all.map(move |(address, floating)| Follower {
+        state,
+        address: *address,
+        floating,
+    })
 }
 
-/// The first ports in host mode that clients can know and reach.
+fn specs(state: &State) -> impl Iterator<Item = &ServiceSpec> {
+    state
+        .all::<Service>()
+        .map(|it| &it.spec)
+        .filter(|it| !it.mode.is_job())
+}
+
+/// The names of the standalone containers that publish ports on the nodes of an address.
+fn containers<'a>(state: &'a State, address: &'a FloatingAddress) -> impl Iterator<Item = &'a str> {
+    let nodes = state.all::<NodeContainers>().filter(|it| {
+        state
+            .get::<Node>(it.id)
+            .is_some_and(|it| meets(it, &address.constraints))
+    });
+    let all = nodes.flat_map(|it| &it.containers);
+    all.filter(|it| it.ports.iter().any(is_public))
+        .map(|it| it.name.as_str())
+}
+
+/// The ports in host mode that clients can know and reach.
 fn host_ports(spec: &ServiceSpec) -> impl Iterator<Item = HostPort> {
     let ports = spec.endpoint.ports.iter().filter(|it| {
         let from = spec.clients(it);
@@ -334,154 +225,113 @@ fn host_ports(spec: &ServiceSpec) -> impl Iterator<Item = HostPort> {
             && !spec.mode.is_job()
             && (from.is_empty() || from.iter().any(|it| !it.ip().is_loopback()))
     });
-    ports
-        .filter_map(|it| Some((it.published?, it.protocol)))
-        .take(FollowedPorts::PER_SERVICE)
+    ports.filter_map(|it| Some((it.published?, it.protocol)))
+}
+
+fn has_any(spec: &ServiceSpec, ports: &[HostPort]) -> bool {
+    host_ports(spec).any(|it| ports.contains(&it))
+}
+
+fn is_on_host(spec: &ServiceSpec) -> bool {
+    let container = spec.task.process.container.as_ref();
+    container.is_some_and(|it| it.host_access.has_host_network)
 }
 
 fn is_everywhere(spec: &ServiceSpec) -> bool {
+    let mut constraints = spec.task.placement.constraints.iter();
     spec.mode == Mode::Global
-        && spec
-            .task
-            .placement
-            .constraints
-            .iter()
-            .all(|it| it.to_string().starts_with("node.platform.os"))
-}
-
-/// Whether it runs on all nodes, and is no proxy.
-fn is_agent(spec: &ServiceSpec) -> bool {
-    is_everywhere(spec) && !host_ports(spec).any(is_web)
+        && constraints.all(|it| it.to_string().starts_with("node.platform.os"))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
+    use model::spec::PublishSpec;
+
     use super::*;
-    use crate::command::{create_address, create_service, remove_service};
+    use crate::command::{create_address, create_service};
     use crate::testing::{World, port};
 
-    /// The automatic list after services are created with these ports, and removed for negative ones.
-    fn order_after(steps: &[i64]) -> String {
-        let (mut world, address) = (World::with_nodes(1), IpAddr::from([198, 51, 100, 50]));
-        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
-        world
-            .ask(|it| create_address(it, address, FloatingAddress::default()))
-            .unwrap();
-        world
-            .ask(|it| set_address_ports(it, address, automatic_ports(it)))
-            .unwrap();
-        for step in steps {
-            let name = format!("s{}", step.abs());
-            let mut spec = ServiceSpec::new(name.parse().unwrap(), &["serve"]);
-            spec.endpoint.ports = vec![model::spec::PublishSpec {
-                mode: PublishMode::Host,
-                ..port(step.abs())
-            }];
-            match world.state.named::<Service>(&name).map(|it| it.id) {
-                Some(id) => world.ask(|it| remove_service(it, id)).unwrap(),
-                None => drop(world.ask(|it| create_service(it, spec.clone())).unwrap()),
-            }
-        }
-        let edge = world.state.get::<Edge>(Edge::ID).unwrap();
-        port_names(&edge.addresses[&address].ports.order)
-            .join(" ")
-            .replace("/tcp", "")
-    }
+    const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 51, 100, 50));
 
     #[test]
-    fn a_port_returns_to_its_place_but_not_ahead_of_a_later_one() {
-        assert_eq!(order_after(&[25, 9100, -25, -9100, 9100, 25]), "25 9100");
-        assert_eq!(order_after(&[9100, -9100, 443, 9100]), "443 9100");
-        assert_eq!(order_after(&[80, -80, 443, 80]), "443 80");
-        assert_eq!(order_after(&[443, -443, 9100, 443]), "443 9100");
-    }
-
-    #[test]
-    fn a_new_port_takes_no_address_from_a_container() {
-        let (mut world, address) = (World::with_nodes(1), IpAddr::from([198, 51, 100, 50]));
-        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
-        world.decide(|it| {
-            create_address(it, address, FloatingAddress::default()).unwrap();
-            set_address_ports(it, address, automatic_ports(it)).unwrap();
-        });
-        let (id, protocol) = (model::Id::new(1), model::Protocol::Tcp);
-        let ports = vec![StandalonePort {
-            address: None,
-            port: 80,
-            target: 80,
-            protocol,
-        }];
-        let containers = vec![crate::StandaloneContainer {
-            id,
-            name: "proxy".to_owned(),
-            labels: [].into(),
-            ports,
-            is_healthy: true,
-        }];
-        world.put(NodeContainers {
-            id,
-            meta: crate::object::Meta::default(),
-            containers,
-        });
-        let mut spec = ServiceSpec::new("db".parse().unwrap(), &["serve"]);
-        spec.endpoint.ports = vec![model::spec::PublishSpec {
-            mode: PublishMode::Host,
-            ..port(5432)
-        }];
-        world.ask(|it| create_service(it, spec.clone())).unwrap();
-        let edge = world.state.get::<Edge>(Edge::ID).unwrap();
-        assert_eq!(edge.addresses[&address].ports.order, []);
-        assert!(unfollowed(&world.state, &spec)[0].contains("container proxy"));
-
-        world.decide(|it| {
-            it.change(id, |it: &mut NodeContainers| {
-                it.containers[0].ports[0].port = 5000
-            })
-        });
-        spec.name = "front".parse().unwrap();
-        spec.endpoint.ports[0].published = port(443).published;
-        world.ask(|it| create_service(it, spec.clone())).unwrap();
-        let mut floating = world.state.get::<Edge>(Edge::ID).unwrap().addresses[&address].clone();
-        assert_eq!(port_names(&floating.ports.order), ["443/tcp"]);
-        floating.constraints = vec!["node.labels.edge==yes".parse().unwrap()];
-        assert!(
-            stray_services(&world.state, address, &floating)[0].contains("loses 443/tcp if front")
-        );
-    }
-
-    #[test]
-    fn a_global_proxy_competes_and_an_exporter_is_minor_beside_the_mesh() {
-        let mut world = World::with_nodes(1);
-        let mut add = |number: u16, mode, publish| {
-            let mut it = crate::testing::service(number.into(), &format!("s{number}"), 1);
-            it.spec.mode = mode;
-            it.spec.endpoint.ports = vec![model::spec::PublishSpec {
-                mode: publish,
-                ..port(number.into())
-            }];
-            world.put(it.clone());
-            (
-                it.spec,
-                port_names(&automatic_ports(&world.state).major()).join(" "),
-            )
+    fn the_default_adds_only_the_ports_of_an_only_service() {
+        let global = ServiceSpec {
+            mode: Mode::Global,
+            ..server(9100)
         };
-        let single = Mode::Replicated { replicas: 1 };
-        let (exporter, major) = add(9100, Mode::Global, PublishMode::Host);
-        assert_eq!(major, "9100/tcp");
-        assert_eq!(add(8080, single, PublishMode::Ingress).1, "");
-        assert_eq!(add(25, single, PublishMode::Host).1, "25/tcp");
-        let (proxy, _) = add(443, Mode::Global, PublishMode::Host);
-        let address = IpAddr::from([198, 51, 100, 50]);
-        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
-        world
-            .ask(|it| create_address(it, address, FloatingAddress::default()))
-            .unwrap();
-        world
-            .ask(|it| set_address_ports(it, address, automatic_ports(it)))
-            .unwrap();
-        assert_eq!(
-            [&exporter, &proxy].map(|it| warnings(&world.state, it, &[]).len()),
-            [0, 1]
+        for (services, expected) in [
+            (vec![], "443 80"),
+            (vec![server(25)], "25 443 80"),
+            (vec![server(80)], "443 80"),
+            (vec![global], "443 80 9100"),
+            (vec![server(25), server(5432)], "443 80"),
+        ] {
+            let order = floating(&world(&services)).ports.order;
+            assert_eq!(port_names(&order).join(" ").replace("/tcp", ""), expected);
+        }
+    }
+
+    #[test]
+    fn a_later_service_changes_no_list_and_gets_a_warning() {
+        let mut world = world(&[]);
+        let before = floating(&world);
+        assert!(warnings(&world.state, &server(443), &[]).is_empty());
+        assert!(
+            warnings(&world.state, &server(25), &[])[0].contains("--port 443/tcp,80/tcp,25/tcp")
         );
+        world.ask(|it| create_service(it, server(25))).unwrap();
+        assert_eq!(floating(&world), before);
+        assert!(warnings(&world.state, &server(443), &[])[0].contains("one of s443 and s25"));
+    }
+
+    #[test]
+    fn a_given_list_warns_only_of_a_service_that_leaves_it() {
+        let mut world = world(&[server(25)]);
+        let ports = FollowedPorts {
+            is_automatic: false,
+            ..floating(&world).ports
+        };
+        world
+            .ask(|it| set_address_ports(it, ADDRESS, ports))
+            .unwrap();
+        assert!(warnings(&world.state, &server(587), &[]).is_empty());
+        let changed = ServiceSpec {
+            name: server(25).name,
+            ..server(587)
+        };
+        assert!(warnings(&world.state, &changed, &[])[0].contains("does not follow"));
+
+        let mut narrow = floating(&world);
+        narrow.constraints = vec!["node.labels.edge==yes".parse().unwrap()];
+        assert!(address_warnings(&world.state, ADDRESS, &narrow)[0].contains("loses s25"));
+    }
+
+    fn server(number: i64) -> ServiceSpec {
+        let mut spec = ServiceSpec::new(format!("s{number}").parse().unwrap(), &["serve"]);
+        spec.endpoint.ports = vec![PublishSpec {
+            mode: PublishMode::Host,
+            ..port(number)
+        }];
+        spec
+    }
+
+    /// These services, and then an address with the default ports.
+    fn world(services: &[ServiceSpec]) -> World {
+        let mut world = World::with_nodes(1);
+        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
+        for spec in services {
+            world.ask(|it| create_service(it, spec.clone())).unwrap();
+        }
+        world.decide(|it| {
+            create_address(it, ADDRESS, FloatingAddress::default()).unwrap();
+            set_address_ports(it, ADDRESS, automatic_ports(it)).unwrap();
+        });
+        world
+    }
+
+    fn floating(world: &World) -> FloatingAddress {
+        world.state.get::<Edge>(Edge::ID).unwrap().addresses[&ADDRESS].clone()
     }
 }

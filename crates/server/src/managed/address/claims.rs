@@ -155,16 +155,17 @@ impl Claims {
         )
     }
 
-    /// A note for each holder that lacks ports of other nodes. Without a list, all ports count.
-    pub(super) fn lacks(&self, ports: &FollowedPorts) -> Vec<String> {
-        let offered = Vec::from_iter(BTreeSet::from_iter(
-            self.offers.values().flat_map(|it| &it.host_ports).copied(),
-        ));
-        let ports = if ports.order.is_empty() {
-            &offered
-        } else {
-            &ports.order
-        };
+    /// As [`Self::lacks`]. Without a given list, all ports count.
+    pub(super) fn port_notes(&self, ports: &FollowedPorts) -> Vec<String> {
+        if ports.is_automatic || ports.order.is_empty() {
+            let offered = self.offers.values().flat_map(|it| &it.host_ports).copied();
+            return self.lacks(&Vec::from_iter(BTreeSet::from_iter(offered)));
+        }
+        self.lacks(&ports.order)
+    }
+
+    /// A note for each holder that lacks those of these ports that other nodes have.
+    pub(super) fn lacks(&self, ports: &[HostPort]) -> Vec<String> {
         self.holder_names()
             .into_iter()
             .filter_map(|node| {
@@ -208,21 +209,6 @@ impl Claims {
                 )
             })
             .collect()
-    }
-
-    /// Puts the ports that only some nodes have, this one among them, first in an automatic list.
-    pub(super) fn favour(&self, node: &str, ports: &mut FollowedPorts) {
-        if let Some(own) = self.offers.get(node).filter(|_| ports.is_automatic)
-            && self.lack_against_candidates(node, &ports.order).is_some()
-        {
-            ports.order.sort_by_key(|port| {
-                !own.host_ports.contains(port)
-                    || self
-                        .offers
-                        .values()
-                        .all(|it| it.host_ports.is_empty() || it.host_ports.contains(port))
-            });
-        }
     }
 
     /// Faults of the holders.
