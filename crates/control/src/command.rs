@@ -19,6 +19,7 @@ mod service;
 mod stack;
 mod standalone;
 mod steering;
+mod takeover;
 mod token;
 mod upkeep;
 mod volume;
@@ -55,8 +56,9 @@ pub use service::{
 pub use stack::{
     DeployStep, HoldRequest, RollbackScope, StackMember, StackRefusal, StackRemarks, VERSION_LABEL,
     check_docker_deploy, check_hold, check_successor, deploy_stack, has_job_failed, hold_stack,
-    inherit, inherit_ports, is_changing_access, keep_completed, note_other_client, release_stack,
-    remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack, stack_members,
+    inherit, inherit_ports, is_changing_access, keep_completed, note_other_client, refuse_once,
+    release_stack, remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack,
+    stack_members,
 };
 pub use standalone::report_containers;
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};

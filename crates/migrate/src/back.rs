@@ -12,7 +12,7 @@ use model::steering::Handover;
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::service_of_task;
-use crate::plan::{NO_JOURNAL, Remarks, groups, select};
+use crate::plan::{Remarks, groups, select};
 use crate::session::{Migration, Options};
 use crate::spec;
 use crate::step::Step;
@@ -30,19 +30,9 @@ impl Migration {
         self.alone(async {
             let (mut journal, survey) = self.open().await?;
             let mut selected = select(groups(&survey, &journal), stacks)?;
-            for group in selected.iter().filter(|it| it.phase == Phase::Moved) {
+            for group in &selected {
                 self.check_return(&survey, group, &selected).await?;
             }
-            let unknown = selected.iter().filter(|it| it.phase == Phase::Swarm);
-            let unknown = unknown
-                .flat_map(|it| it.services.values())
-                .filter_map(|it| survey.service(&it.id));
-            refuse(
-                unknown
-                    .filter(|it| spec::is_parked(&it.spec))
-                    .map(|it| format!("{}: {NO_JOURNAL}", it.name()))
-                    .collect(),
-            )?;
             for group in &mut selected {
                 if journal.awaited.keys().any(|it| group.has(it)) {
                     self.await_tasks(Side::Swarm(survey.manager()), group)

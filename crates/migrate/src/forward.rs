@@ -15,7 +15,7 @@ use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::items;
-use crate::plan::{groups, select};
+use crate::plan::{groups, removed, select};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::{Secrets, Step};
@@ -58,18 +58,7 @@ impl Migration {
     }
 
     async fn park_again(&self, survey: &Survey, group: &Group) -> Result<()> {
-        let is_lost =
-            |it: &&crate::objects::Object| survey.own.iter().all(|own| own.name() != it.name());
-        let lost = crate::plan::revived(group, survey).filter(is_lost);
-        refuse(
-            lost.map(|it| {
-                format!(
-                    "only the swarm has {} now: run `netctl migrate back` first",
-                    it.name()
-                )
-            })
-            .collect(),
-        )?;
+        refuse(removed(group, survey).map(|it| it.1).collect())?;
         self.park(survey, group).await?;
         (self.report)(format!("{}: has moved before", group.name()));
         Ok(())
@@ -159,6 +148,7 @@ impl Migration {
         if group.stops_first {
             Ok(())
         } else {
+            self.note_specs(group).await?;
             self.await_health(survey, group).await
         }
     }
@@ -190,8 +180,15 @@ impl Migration {
             }
         }
         for service in self.services(Side::Netd, group).await? {
-            let member = &group.services[service.name()];
-            if let Some(theirs) = survey.service(&member.id).filter(|_| member.is_loose) {
+            if let Some(member) = group
+                .services
+                .get_mut(service.name())
+                .filter(|it| it.is_loose)
+                && let Some(theirs) = survey.service(&member.id)
+            {
+                member
+                    .fingerprint
+                    .take_if(|it| *it == spec::fingerprint(&service.spec));
                 let added = spec::added_constraints(theirs, survey, member);
                 self.update(Side::Netd, &service.id, |it| spec::unpin(it, &added))
                     .await?;
@@ -202,11 +199,7 @@ impl Migration {
             })
             .await?;
         }
-        for service in self.services(Side::Netd, group).await? {
-            if let Some(member) = group.services.get_mut(service.name()) {
-                member.fingerprint = Some(spec::fingerprint(&service.spec));
-            }
-        }
+        self.note_specs(group).await?;
         journal.enter(&self.netd, group, Phase::Moved).await
     }
 
@@ -257,7 +250,21 @@ impl Migration {
             })
             .await?;
         }
+        self.note_specs(group).await?;
+        journal.enter(&self.netd, group, Phase::Switching).await?;
         self.await_health(survey, group).await
+    }
+
+    /// Records the specs that the move has just written, so that `back` finds later changes.
+    async fn note_specs(&self, group: &mut Group) -> Result<()> {
+        for service in self.services(Side::Netd, group).await? {
+            if let Some(member) = group.services.get_mut(service.name()) {
+                member
+                    .fingerprint
+                    .get_or_insert_with(|| spec::fingerprint(&service.spec));
+            }
+        }
+        Ok(())
     }
 
     /// Waits until netd's tasks run for good, and are reached from every node.

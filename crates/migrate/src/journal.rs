@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::Client;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use model::spec::{IN_SWARM_LABEL, JOURNAL_LABEL};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -45,7 +46,10 @@ pub enum Phase {
 pub(crate) struct Journal {
     #[serde(skip)]
     number: u64,
-    /// Those that the swarm does not simply run.
+    /// The names of the swarm's services, as this command has found them.
+    #[serde(skip)]
+    pub(crate) names: BTreeSet<String>,
+    /// The groups that the swarm does not simply run.
     pub(crate) groups: Vec<Group>,
     /// The numbers of tasks that the swarm has failed to start after a return, by the IDs of their services.
     #[serde(default)]
@@ -88,7 +92,7 @@ pub(crate) struct Member {
     pub(crate) image: Option<String>,
     /// A hash of its spec in the swarm, which parking does not change.
     pub(crate) origin: u64,
-    /// A hash of its spec in netd at the end of the move.
+    /// A hash of its spec in netd as the move has written it.
     pub(crate) fingerprint: Option<u64>,
 }
 
@@ -174,7 +178,18 @@ impl Journal {
             ));
         }
         let is_open = !self.is_final && !self.groups.is_empty();
-        let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Labels": {model::spec::JOURNAL_LABEL: is_open.to_string()}, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
+        let has_moved = |name: &str| {
+            self.groups
+                .iter()
+                .any(|it| it.phase == Phase::Moved && it.services.contains_key(name))
+        };
+        let in_swarm = self
+            .names
+            .iter()
+            .map(String::as_str)
+            .filter(|it| !has_moved(it));
+        let labels = json!({JOURNAL_LABEL: is_open.to_string(), IN_SWARM_LABEL: Vec::from_iter(in_swarm).join(",")});
+        let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
         Call::post("/configs/create", spec)
             .to::<Value>(netd)
             .await?;

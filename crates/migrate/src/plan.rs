@@ -14,12 +14,14 @@ use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
-use crate::prepare::network_conflict;
 use crate::session::{Migration, Options};
 use crate::spec;
 use crate::survey::Survey;
 
 pub(crate) const NO_JOURNAL: &str = "an earlier move has parked it, and the journal is gone: see with `netctl volume ls` whether netd has its data before you remove it anywhere";
+
+/// The options of a network that restrict its traffic.
+const RESTRICTIONS: [&str; 2] = ["encrypted", "com.docker.network.bridge.enable_icc"];
 
 /// The state of a takeover, and what is left.
 #[derive(Debug, Default, Serialize)]
@@ -152,6 +154,18 @@ pub(crate) fn changed<'a>(
     all.map(|it| it.0)
 }
 
+/// The services of a moved group that have been removed from netd, each with a sentence.
+pub(crate) fn removed<'a>(
+    group: &'a Group,
+    survey: &'a Survey,
+) -> impl Iterator<Item = (&'a String, String)> {
+    let names = group
+        .services
+        .keys()
+        .filter(|it| group.phase == Phase::Moved && survey.own(it).is_none());
+    names.map(|it| (it, format!("only the swarm has {it} now: deploy it to netd, remove it from the swarm, or run `netctl migrate back`")))
+}
+
 pub(crate) fn lost_change(name: &str) -> String {
     format!(
         "{name} has changed in the swarm since its move began, and not in netd: repeat the change there"
@@ -187,6 +201,26 @@ fn split_volumes(group: &Group, survey: &Survey) -> BTreeSet<String> {
         ))
     };
     volumes.filter(is_local).filter_map(obstacle).collect()
+}
+
+/// An obstacle if netd's `own` network cannot stand for that of the swarm.
+pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
+    let subnets = |it: &Value| {
+        Vec::from_iter(
+            items(&it["IPAM"]["Config"])
+                .iter()
+                .map(|it| it["Subnet"].clone()),
+        )
+    };
+    let is_same = subnets(network).iter().all(|it| subnets(own).contains(it))
+        && ["Driver", "Internal", "Attachable"]
+            .iter()
+            .all(|it| own[it] == network[it])
+        && RESTRICTIONS
+            .iter()
+            .all(|it| network["Options"][it].is_null() || !own["Options"][it].is_null());
+    let name = text(&own["Name"]);
+    (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
 }
 
 /// The things that tie a service to others.
@@ -340,6 +374,9 @@ impl Migration {
             plan.remarks
                 .notes
                 .extend(changed(group, survey).map(|it| lost_change(it)));
+            plan.remarks
+                .notes
+                .extend(removed(group, survey).map(|it| it.1));
             let revived = list(revived(group, survey).map(Object::name));
             if !revived.is_empty() {
                 plan.remarks.notes.insert(format!("something has started {revived} in the swarm again: point it at netd; `move` stops them, and copies none of its changes"));
@@ -356,6 +393,7 @@ impl Migration {
 
     /// Has netd check a spec, without the objects that only `prepare` brings.
     async fn try_spec(&self, mut spec: Value, remarks: &mut Remarks) -> Result<()> {
+        spec::set_label(&mut spec, spec::MOVED, Some("false"));
         let task = &mut spec["TaskTemplate"];
         task["Networks"] = items(&task["Networks"])
             .iter()

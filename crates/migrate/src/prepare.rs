@@ -12,14 +12,11 @@ use crate::engine::Call;
 use crate::error::{Error, Result, found, refuse};
 use crate::journal::{Group, Journal, Phase};
 use crate::objects::{Object, items, list, text};
-use crate::plan::groups;
+use crate::plan::{groups, network_conflict};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::{Secrets, Step};
 use crate::survey::{Machine, Survey};
-
-/// The options of a network that restrict its traffic.
-const RESTRICTIONS: [&str; 2] = ["encrypted", "com.docker.network.bridge.enable_icc"];
 
 impl Migration {
     /// Copies node labels, networks, configs, secrets and images.
@@ -48,15 +45,22 @@ impl Migration {
         .await
     }
 
-    /// The state of a takeover that can still go both ways.
+    /// The state of a takeover that can still go both ways. From now on netd refuses twins of the swarm's services.
     pub(crate) async fn open(&self) -> Result<(Journal, Survey)> {
-        let journal = Journal::read(&self.netd).await?;
+        let mut journal = Journal::read(&self.netd).await?;
         if journal.is_final {
             return Err(Error::blocked(
                 "`netctl migrate finish` has ended the swarm",
             ));
         }
-        Ok((journal, self.survey().await?))
+        let survey = self.survey().await?;
+        journal.names = survey
+            .services
+            .iter()
+            .map(|it| it.name().to_owned())
+            .collect();
+        journal.write(&self.netd).await?;
+        Ok((journal, survey))
     }
 
     pub(crate) async fn prepare_group(
@@ -120,7 +124,7 @@ impl Migration {
                 }
             }
             // A paused node has tasks, which have to start there again.
-            if survey.own.is_empty() && theirs.spec["Availability"] != "pause" {
+            if survey.own.is_empty() && theirs.spec["Availability"] == "drain" {
                 spec["Availability"] = theirs.spec["Availability"].clone();
             } else if spec["Availability"] != theirs.spec["Availability"] {
                 (self.report)(format!(
@@ -315,26 +319,6 @@ impl Migration {
             .first()
             .map(|digest| format!("{tag}@{digest}")))
     }
-}
-
-/// An obstacle if netd's `own` network cannot stand for that of the swarm.
-pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
-    let subnets = |it: &Value| {
-        Vec::from_iter(
-            items(&it["IPAM"]["Config"])
-                .iter()
-                .map(|it| it["Subnet"].clone()),
-        )
-    };
-    let is_same = subnets(network).iter().all(|it| subnets(own).contains(it))
-        && ["Driver", "Internal", "Attachable"]
-            .iter()
-            .all(|it| own[it] == network[it])
-        && RESTRICTIONS
-            .iter()
-            .all(|it| network["Options"][it].is_null() || !own["Options"][it].is_null());
-    let name = text(&own["Name"]);
-    (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
 }
 
 /// The IDs of the networks, secrets and configs of services.

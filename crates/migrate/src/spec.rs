@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+pub(crate) use model::spec::MOVED_LABEL as MOVED;
 use serde_json::{Value, json};
 
 use crate::journal::Member;
@@ -15,9 +16,6 @@ const PARKED: &str = "node.id==moved-to-netd";
 const UNNAMED: &str = "netd.migrate.unnamed";
 /// The label with the constraints that a return has added.
 const PINS: &str = "netd.migrate.pins";
-
-/// The label of a service in netd: `false` from its creation, and `true` once its move has ended.
-pub(crate) const MOVED: &str = "moved-from-swarm";
 
 pub(crate) fn container(spec: &Value) -> &Value {
     &spec["TaskTemplate"]["ContainerSpec"]
@@ -290,6 +288,10 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
     let mut spec = spec.clone();
     set_label(&mut spec, model::steering::Handover::LABEL, None);
     set_label(&mut spec, MOVED, None);
+    // A move states the volumes of the image, and a deploy does not.
+    if let Some(all) = spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array_mut() {
+        all.retain(|it| it["Type"] != "volume" || !text(&it["Source"]).is_empty());
+    }
     let task = &spec["TaskTemplate"];
     let mut parts = json!([
         task["ContainerSpec"],

@@ -84,8 +84,7 @@ impl Survey {
         })
     }
 
-    /// The labels that a node gets in netd. Once that has services, a change could stop their tasks: labels are then only added,
-    /// until the first move.
+    /// The labels that a node gets in netd. They are only added, and only until the first move: a change could stop tasks.
     pub(crate) fn copied_labels(
         &self,
         theirs: &Object,
@@ -97,7 +96,7 @@ impl Survey {
             .any(|own| self.services.iter().any(|it| it.name() == own.name()));
         let mut labels = machine.node.spec.labels.clone();
         for (label, value) in theirs.spec["Labels"].as_object().into_iter().flatten() {
-            if !labels.contains_key(label) && !has_moved || self.own.is_empty() {
+            if !labels.contains_key(label) && !has_moved {
                 labels.insert(label.clone(), text(value).to_owned());
             }
         }
@@ -107,6 +106,11 @@ impl Survey {
     pub(crate) fn has_files(&self, node: &str, volume: &str) -> bool {
         self.machine(node)
             .is_ok_and(|it| it.volume(volume).is_some_and(|it| it.has_files))
+    }
+
+    /// A service of netd.
+    pub(crate) fn own(&self, name: &str) -> Option<&Object> {
+        self.own.iter().find(|it| it.name() == name)
     }
 
     pub(crate) fn service(&self, id: &str) -> Option<&Object> {

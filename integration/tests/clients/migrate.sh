@@ -62,7 +62,9 @@ start reader --replicas 0 --mount "type=bind,src=$(swarm info -f '{{.DockerRootD
 refuses 'reader binds*slots*has an ID' migrate plan
 swarm service rm on-n1 on-n2 slots reader >/dev/null
 echo other | netctl secret create name - >/dev/null
-refuses 'secret name has other data' migrate prepare
+netctl node update --availability pause n2 >/dev/null
+refuses 'n2 stays "pause"*secret name has other data' migrate prepare
+netctl node update --availability active n2 >/dev/null
 netctl secret rm name >/dev/null
 
 # Each request is open for a while, so that some span the switch.
@@ -83,7 +85,11 @@ refuses 'web has changed in netd' migrate back web
 swarm node update --availability drain n1 >/dev/null
 refuses 'may have no node for web' migrate back web --ignore web
 swarm node update --availability active n1 >/dev/null
+netctl block add 203.0.113.9 >/dev/null
+refuses 'would admit the clients' migrate back web --ignore web
+netctl block rm 203.0.113.9 >/dev/null
 migrate back web --ignore web >&2
+refuses 'the swarm has service web' create web web:1
 touch stop
 wait $client
 prints 'from an image' sort -u answers
@@ -128,8 +134,18 @@ refuses 'container guest on n1 stays in netd' migrate back loose
 migrate back loose --ignore guest >&2
 prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose
 
-# A move that fails is undone. netd's labels count once it has services.
-create idle --replicas 0 web:1
+# A change after an interrupted move is not lost, and a removed service has not moved.
+"$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move loose 2>progress &
+eventually grep -q 'switching the ports' progress
+kill -KILL $!
+eventually update loose --label-add changed=yes
+refuses 'loose has changed in netd' migrate back loose --force
+migrate move loose >&2
+refuses 'loose has changed in netd' migrate back loose
+netctl service rm loose >/dev/null
+refuses 'only the swarm has loose' migrate move loose
+
+# A move that fails is undone.
 netctl node update --label-add disk=slow n2 >/dev/null
 refuses 'placed by the label disk' migrate move db
 refuses 'undoing the move*the swarm runs these services again' migrate move db --ignore labels

@@ -27,7 +27,7 @@ pub(super) struct Loss {
     /// The label that states such restrictions.
     label: &'static str,
     /// Whether a wider restriction remains.
-    is_partial: bool,
+    pub(super) is_partial: bool,
     pub(super) text: String,
 }
 
@@ -84,6 +84,7 @@ impl<'a> Access<'a> {
                 warnings.push(loss.text);
             }
         }
+        warnings.extend(self.dropped_rules(next).filter(|_| replaces_all));
         let removed = now.endpoint.ports.iter().filter(|old| {
             (old.rate.is_some() || !old.from.is_empty())
                 && !spec
@@ -137,6 +138,23 @@ impl<'a> Access<'a> {
             .iter()
             .flat_map(|it| self.number_losses(other, it));
         losses.map(|it| it.text).collect()
+    }
+
+    /// A warning of the rules that a remaining list lacks: a command may have added them, for clients that are in use.
+    fn dropped_rules(&self, next: &Self) -> Option<String> {
+        let (old, new) = self.enforced().zip(next.enforced())?;
+        let from = old
+            .from
+            .iter()
+            .find_map(|(network, old)| added(new.from.get(network)?, old));
+        let to = new.to.zip(old.to).and_then(|(new, old)| added(&new, &old));
+        let rules = Vec::from_iter(from.into_iter().chain(to)).join(", ");
+        (!rules.is_empty()).then(|| {
+            format!(
+                "service {} loses these rules, and refuses their traffic: {rules}",
+                next.spec.name
+            )
+        })
     }
 
     fn enforced(&self) -> Option<TaskPolicy> {
@@ -303,13 +321,18 @@ pub fn changes_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
             .any(|it| old.any_label(it) != new.any_label(it))
 }
 
-/// Gives `spec` the restrictions in which `new` differs from `old`.
+/// Gives `spec` the restrictions, closed ports and plain labels in which `new` differs from `old`.
 pub(super) fn copy_restrictions(spec: &mut ServiceSpec, old: &ServiceSpec, new: &ServiceSpec) {
-    for name in LABELS
-        .into_iter()
-        .chain([MODE])
-        .filter(|it| old.labels.get(*it) != new.labels.get(*it))
-    {
+    let names = old
+        .labels
+        .keys()
+        .chain(new.labels.keys())
+        .map(String::as_str);
+    let names = names
+        .filter(|it| !it.starts_with("netd."))
+        .chain(LABELS)
+        .chain([MODE]);
+    for name in names.filter(|it| old.labels.get(*it) != new.labels.get(*it)) {
         spec.labels.remove(name);
         spec.labels
             .extend(new.labels.get(name).map(|it| (name.to_owned(), it.clone())));
@@ -322,6 +345,10 @@ pub(super) fn copy_restrictions(spec: &mut ServiceSpec, old: &ServiceSpec, new: 
             .or_else(|| ports().find(|it| (it.target, it.protocol) == (port.target, port.protocol)))
             .cloned()
     };
+    let is_closed = |old: PublishSpec| new.endpoint.ports.iter().all(|it| key(it) != key(&old));
+    spec.endpoint
+        .ports
+        .retain(|it| !find(old, it).is_some_and(is_closed));
     for port in &mut spec.endpoint.ports {
         if let Some((old, new)) = find(old, port).zip(find(new, port)) {
             if old.from != new.from {

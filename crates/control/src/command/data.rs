@@ -1,7 +1,7 @@
 //! Secrets and configs. Their data never changes: otherwise tasks of one service could have different data.
 
 use model::Id;
-use model::spec::{ConfigSpec, DataFile, JOURNAL_LABEL, Process, SecretSpec};
+use model::spec::{ConfigSpec, DataFile, Process, SecretSpec};
 
 use super::{CommandError, check_releases, check_version};
 use crate::draft::Draft;
@@ -109,16 +109,8 @@ pub fn update_config(
 /// When a service uses it.
 pub fn remove_config(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
     check_unused::<Config>(draft, id, |process| &process.configs)?;
-    let label = |it: &Config| it.spec.labels.get(JOURNAL_LABEL).cloned();
-    let config = draft.existing::<Config>(id)?;
-    let is_replaced = || {
-        draft
-            .all::<Config>()
-            .any(|it| label(it).is_some() && it.meta.version > config.meta.version)
-    };
-    if label(&config).is_some_and(|it| it == "true") && !is_replaced() {
-        return Err(CommandError::Journal);
-    }
+    draft.existing::<Config>(id)?;
+    super::takeover::check_removal(draft, id)?;
     draft.remove::<Config>(id);
     Ok(())
 }

@@ -58,6 +58,11 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         ));
     }
     let [before, now] = [&old.spec, spec].map(|it| Policy::of_service(it).unwrap_or_default());
+    if before.is_audit && now.is_audit && before != now {
+        warnings.push(format!(
+            "service {name} is under audit, and refuses nothing until it has the policy `enforce`"
+        ));
+    }
     let has_names = now
         .to
         .iter()
@@ -101,7 +106,7 @@ fn idle_removals(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> Vec<Str
     .collect()
 }
 
-fn still_allowed<P: Peer>(
+pub(super) fn still_allowed<P: Peer>(
     old: Option<Vec<Rule<P>>>,
     new: Option<Vec<Rule<P>>>,
     defaults: &[Rule<P>],

@@ -231,6 +231,11 @@ pub enum CommandError {
         "this config is the journal of a takeover: it can go after `netctl migrate finish` or `back`"
     )]
     Journal,
+    /// The journal of a takeover has a service with this name in the swarm.
+    #[error(
+        "the swarm has service {0}, with its data: deploy it there, or use `netctl migrate move`; if it is gone there, run `netctl migrate prepare`, or give it the label moved-from-swarm=true"
+    )]
+    InSwarm(String),
     /// Name and data of secrets and configs are immutable.
     #[error("only updates to Labels are allowed")]
     OnlyLabels,
@@ -336,6 +341,7 @@ impl CommandError {
             | Self::Log(_)
             | Self::DataUsed { .. }
             | Self::Journal
+            | Self::InSwarm(_)
             | Self::BadAlias { .. }
             | Self::SubnetTaken { .. }
             | Self::SubnetKept { .. }

@@ -79,7 +79,7 @@ pub(super) fn note_lost_records(draft: &mut Draft) {
 }
 
 /// Gives a network the list of clients that `change` makes of its present one, if it makes any; an empty text removes the list.
-/// Returns a warning of the members with lists of their own that admit more clients.
+/// Returns warnings of the members with lists of their own that admit more clients, or still those of a removed rule.
 ///
 /// # Errors
 /// When there is no such network, or it cannot have that list.
@@ -87,10 +87,10 @@ pub fn change_network_clients(
     draft: &mut Draft,
     id: Id,
     change: impl FnOnce(Option<&String>) -> Option<String>,
-) -> Result<Option<String>, CommandError> {
+) -> Result<Vec<String>, CommandError> {
     let mut spec = draft.find::<Network>(&id.to_string())?.spec.clone();
     let Some(list) = change(spec.driver_options.get(FROM).or(spec.labels.get(FROM))) else {
-        return Ok(None);
+        return Ok(Vec::new());
     };
     let rules = |it: &NetworkSpec| {
         Policy::of_network(it)
@@ -109,12 +109,28 @@ pub fn change_network_clients(
         it.task.networks.iter().any(|it| it.network == id)
             && Policy::of_service(it).is_ok_and(|it| it.from.is_some())
     });
-    let names = Vec::from_iter(guarded.map(|it| it.name.as_str())).join(", ");
+    let guarded = Vec::from_iter(guarded);
+    let idle = guarded.iter().flat_map(|member| {
+        let own = Policy::of_service(member)
+            .unwrap_or_default()
+            .from
+            .unwrap_or_default();
+        let kept = super::disruptions::still_allowed(Some(old.clone()), Some(rules(&spec)), &own);
+        kept.into_iter().map(|[gone, other]| {
+            format!(
+                "{} still admits `{gone}`, by the rule `{other}`",
+                member.name
+            )
+        })
+    });
+    let mut warnings = Vec::from_iter(idle);
+    let names = Vec::from_iter(guarded.iter().map(|it| it.name.as_str())).join(", ");
     let warning = super::access::added(&old, &rules(&spec)).filter(|_| !names.is_empty()).map(|rules| {
         format!("{names} now admit {rules} too, beside their own lists; to open only the other members, remove all rules, and then `none`")
     });
     draft.change(id, |it: &mut Network| it.spec = spec);
-    Ok(warning)
+    warnings.extend(warning);
+    Ok(warnings)
 }
 
 /// Warnings for the parts of a service's policy that do not restrict what they seem to. The services that are `coming` count as present.

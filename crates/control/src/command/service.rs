@@ -45,12 +45,14 @@ pub fn create_service(draft: &mut Draft, spec: ServiceSpec) -> Result<Id, Comman
     let id = draft.new_id();
     check(draft, id, &spec)?;
     draft.check_name((Kind::Service, id), spec.name.as_str())?;
+    super::takeover::check_name(draft, &spec)?;
     let earlier = unnamed::left_for(draft, &spec).cloned();
     let mut service = Service::new(id, spec);
     service.runs = runs::of(draft, None, &service.spec)?;
     if let Some(earlier) = earlier {
         (service.predecessor, service.unnamed_volumes) = (Some(earlier.holder), earlier.paths);
     }
+    super::stack::note_creation(draft, &service.spec);
     draft.put(service);
     Ok(id)
 }
@@ -106,6 +108,7 @@ pub fn update_service(
         });
         return Ok(());
     }
+    super::stack::note_ports(draft, &before.spec, Some(&spec));
     if rollback == Rollback::None && only_restricts_release(&before, &spec) {
         draft.change(id, |service: &mut Service| {
             service
@@ -118,7 +121,6 @@ pub fn update_service(
         });
         return Ok(());
     }
-    super::stack::note_ports(draft, &before.spec, Some(&spec));
     unnamed::follow_update(draft, &before, &spec);
     draft.change(id, |service: &mut Service| {
         service.update = update;

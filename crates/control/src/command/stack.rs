@@ -13,6 +13,7 @@ mod places;
 mod refusal;
 mod revision;
 mod service;
+mod successors;
 mod writers;
 
 use std::collections::BTreeSet;
@@ -42,6 +43,8 @@ pub use losses::is_changing_access;
 pub use places::check_docker_deploy;
 pub use refusal::StackRefusal;
 pub use service::{has_failed as has_job_failed, keep_completed};
+pub(super) use successors::note_creation;
+pub use successors::refuse_once;
 pub use writers::check_successor;
 
 /// The first format with [`StackHistory`].

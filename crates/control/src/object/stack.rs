@@ -69,11 +69,13 @@ pub struct StackHistory {
     pub is_previous_unfinished: bool,
 }
 
-/// A restricted service that has just been removed, and may return under another name.
+/// A restricted service that has been removed, and may return, also under another name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PrunedService {
     pub(crate) spec: ServiceSpec,
     pub(crate) time: Time,
+    #[serde(default)]
+    pub(crate) networks: Vec<Network>,
 }
 
 impl StackHistory {

@@ -248,7 +248,15 @@ impl<'a> ServiceUpdate<'a> {
         if let Some(end) = end.filter(|end| *end > self.now) {
             self.wait_until(end);
         } else if self.state == Some(RollbackStarted) {
-            self.set_state(RollbackCompleted, "rollback completed".to_owned());
+            // The restrictions that it has lifted follow its reason.
+            let losses = self
+                .service
+                .update
+                .iter()
+                .flat_map(|it| it.message.split("; ").skip(1));
+            let message =
+                Vec::from_iter(["rollback completed"].into_iter().chain(losses)).join("; ");
+            self.set_state(RollbackCompleted, message);
         } else {
             self.set_state(Completed, "update completed".to_owned());
         }

@@ -12,6 +12,8 @@ use crate::error::{Error, Result};
 use crate::names::Names;
 
 const AFFINITY: &str = wire::ServiceSpec::AFFINITY_LABEL;
+/// Lists that Docker's client sorts in an update. Their order has no meaning, and must replace no task.
+const SORTED: [&str; 2] = ["Mounts", "Ports"];
 
 impl ServiceSpec {
     /// `current` with the changes that this spec asks for.
@@ -73,6 +75,11 @@ fn merge(current: &Value, shown: &Value, sent: Value) -> Value {
                 let shown = shown.get(&name).cloned().or_else(none);
                 match (current.get(&name), shown, sent.remove(&name).or_else(none)) {
                     (_, shown, sent) if shown == sent => None,
+                    (_, Some(shown), Some(sent))
+                        if SORTED.contains(&&*name) && has_same_items(&shown, &sent) =>
+                    {
+                        None
+                    }
                     (Some(current), Some(shown), Some(sent)) => {
                         merged.insert(name, merge(current, &shown, sent))
                     }
@@ -97,6 +104,15 @@ fn merge(current: &Value, shown: &Value, sent: Value) -> Value {
         }
         (_, _, sent) => sent,
     }
+}
+
+fn has_same_items(one: &Value, other: &Value) -> bool {
+    let [one, other] = [one, other].map(|list| {
+        let mut items = Vec::from_iter(list.as_array()?.iter().map(Value::to_string));
+        items.sort();
+        Some(items)
+    });
+    one.is_some() && one == other
 }
 
 /// A port that gets another number, target or mode stays the same port: above all it keeps its list of allowed clients.
@@ -269,5 +285,24 @@ mod tests {
         let mut expected = current();
         expected.ports[1].port = Some(81);
         assert_eq!(moved, expected);
+    }
+
+    #[test]
+    fn sorted_mounts_and_limits_are_no_change() {
+        let with = |names: [&str; 2]| {
+            let mounts =
+                names.map(|it| json!({"Type": "volume", "Source": it, "Target": format!("/{it}")}));
+            let limits = names.map(|it| json!({"Name": it, "Soft": 1, "Hard": 1}));
+            let spec = json!({"TaskTemplate": {"ContainerSpec": {"Image": "a", "Mounts": mounts, "Ulimits": limits}}});
+            read::<ServiceSpec>(spec.to_string().as_bytes()).unwrap()
+        };
+        let before = with(["nproc", "core"]).wire(None).unwrap();
+        assert_eq!(
+            with(["core", "nproc"])
+                .apply_to(&before, None)
+                .unwrap()
+                .task,
+            before.task
+        );
     }
 }

@@ -8,9 +8,9 @@ use serde_json::Value;
 use crate::data::names;
 use crate::engine::Call;
 use crate::error::{Result, found, refuse};
-use crate::journal::{Group, Member};
-use crate::objects::{Object, service_of_task, text};
-use crate::plan::Remarks;
+use crate::journal::{Group, Member, Phase};
+use crate::objects::{Object, items, service_of_task, text};
+use crate::plan::{NO_JOURNAL, Remarks};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
@@ -25,24 +25,66 @@ impl Migration {
         all: &[Group],
     ) -> Result<()> {
         let mut remarks = Remarks::default();
-        survey
-            .absences()
-            .into_iter()
-            .for_each(|it| remarks.object(&self.options, "nodes", it));
+        match group.phase {
+            Phase::Swarm => remarks.blockers.extend(unrecorded(survey, group)),
+            Phase::Switching => self.check_changes(survey, group, &mut remarks).await?,
+            Phase::Moved => {
+                for reason in survey.absences() {
+                    remarks.object(&self.options, "nodes", reason);
+                }
+                self.check_changes(survey, group, &mut remarks).await?;
+                self.check_neighbours(survey, group, all, &mut remarks)
+                    .await?;
+                self.check_places(survey, group, &mut remarks).await?;
+            }
+            Phase::Starting | Phase::Returning | Phase::Resuming => {}
+        }
+        refuse(remarks.blockers.into_iter().collect())
+    }
+
+    /// Settings that only one of the clusters has.
+    async fn check_changes(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        let has_blocks = !self.netd.blocks().await?.is_empty();
         for (name, member) in &group.services {
-            let own = survey.own.iter().find(|it| it.name() == name);
-            if survey.service(&member.id).is_none() {
-                remarks.blockers.insert(format!(
-                    "{name} has been removed from the swarm, and cannot return"
-                ));
-            } else if survey.service(&member.id).is_some_and(|it| {
-                spec::is_parked(&it.spec) && spec::origin(&it.spec) != member.origin
-            }) {
+            let Some(theirs) = survey.service(&member.id) else {
+                remarks.blockers.extend(
+                    survey.own(name).map(|_| {
+                        format!("{name} has been removed from the swarm, and cannot return")
+                    }),
+                );
+                continue;
+            };
+            let own = survey.own(name).map(|it| spec::fingerprint(&it.spec));
+            if spec::is_parked(&theirs.spec) && spec::origin(&theirs.spec) != member.origin {
                 remarks.object(&self.options, name, format!("{name} has changed in the swarm, and would run with that spec: undo the change"));
-            } else if own.map(|it| spec::fingerprint(&it.spec)) != member.fingerprint {
+            }
+            if member.fingerprint.is_some() && own != member.fingerprint {
                 remarks.object(&self.options, name, format!("{name} has changed in netd, and the swarm would run its earlier spec and placement: undo the change"));
             }
+            if has_blocks && !items(&theirs.endpoint["Ports"]).is_empty() {
+                remarks.object(
+                    &self.options,
+                    "blocks",
+                    format!("the swarm would admit the clients of `netctl block ls` to {name}"),
+                );
+            }
         }
+        Ok(())
+    }
+
+    /// Networks and volumes that the group shares with others in netd.
+    async fn check_neighbours(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        all: &[Group],
+        remarks: &mut Remarks,
+    ) -> Result<()> {
         let networks = |it: &Object| {
             BTreeSet::from_iter(
                 attachments(&it.spec)
@@ -103,9 +145,7 @@ impl Migration {
         }
         let shared = listed.iter().filter(|it| used.contains(text(&it["Id"])));
         let shared = Vec::from_iter(shared.map(|it| text(&it["Name"]).to_owned()));
-        self.check_containers(survey, &shared, &mut remarks).await?;
-        self.check_places(survey, group, &mut remarks).await?;
-        refuse(remarks.blockers.into_iter().collect())
+        self.check_containers(survey, &shared, remarks).await
     }
 
     /// Standalone containers of netd do not reach the swarm's `networks`.
@@ -260,6 +300,18 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+/// An obstacle for each service that does not simply run in the swarm, although the journal has no move of it.
+fn unrecorded(survey: &Survey, group: &Group) -> impl Iterator<Item = String> {
+    group.services.iter().filter_map(|(name, member)| {
+        if spec::is_parked(&survey.service(&member.id)?.spec) {
+            return Some(format!("{name}: {NO_JOURNAL}"));
+        }
+        survey
+            .own(name)
+            .map(|_| format!("netd has a service {name} that no move has created: remove it there"))
+    })
 }
 
 /// The reason why the swarm's other tasks leave no room for one of a service on a node.

@@ -198,7 +198,6 @@ impl Check<'_> {
                 || !self.member.volumes.is_empty();
             if is_bound
                 && json!(machine.node.spec.availability) != "active"
-                && (!survey.own.is_empty() || theirs.spec["Availability"] == "pause")
                 && survey.tasks(&service.id).any(|it| it.0.node.name == *name)
             {
                 self.remarks.object(
@@ -294,7 +293,7 @@ impl Check<'_> {
         }
     }
 
-    /// Files that a move leaves in their place.
+    /// Files for which a move leaves no guard.
     fn writers(&mut self) {
         let (survey, service) = (self.survey, self.service);
         let devices = spec::named_volumes(&service.spec).filter(|mount| {
@@ -306,7 +305,15 @@ impl Check<'_> {
         let written = binds(&service.spec)
             .chain(devices)
             .filter(|it| it["ReadOnly"] != true);
-        let written = list(written.map(|it| text(&it["Source"])));
+        // The guard of a named volume keeps the whole task from starting.
+        let is_guarded = self.member.volumes.iter().any(|it| it.unnamed_at.is_none());
+        let unnamed = self
+            .member
+            .volumes
+            .iter()
+            .filter(|it| it.had_files && !is_guarded);
+        let unnamed = BTreeSet::from_iter(unnamed.filter_map(|it| it.unnamed_at.as_deref()));
+        let written = list(written.map(|it| text(&it["Source"])).chain(unnamed));
         if !written.is_empty() {
             self.remarks.object(self.options, "writers", format!("a deploy to the swarm after the move would start a second writer of {written}: first stop all that deploys there"));
         }

@@ -170,11 +170,14 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     let creating = manager.command(|draft| {
         let before = State::clone(draft);
         command::check_successor(draft, &wanted, caller.age())?;
+        if let Some(refusal) = command::refuse_once(draft, &wanted, caller.age()) {
+            return Ok(Err(refusal));
+        }
         let id = command::create_service(draft, wanted.clone())?;
         existing.apply(draft, id)?;
-        Ok(conclude(draft, &before, id))
+        Ok(Ok(conclude(draft, &before, id)))
     });
-    let mut accepted = creating.await?;
+    let mut accepted = creating.await?.map_err(raft::NotDone::from)?;
 
     accepted.warnings.extend(warning);
     accepted

@@ -66,7 +66,8 @@ fn a_wider_list_is_warned_of_unless_the_command_has_named_it() {
         "service web admits more clients: c"
     );
     assert_eq!(warnings(&old, &new, false), "");
-    assert_eq!(warnings(&new, &old, true), "");
+    assert_eq!(warnings(&new, &old, false), "");
+    assert!(warnings(&new, &old, true).ends_with("refuses their traffic: c"));
 }
 
 #[test]

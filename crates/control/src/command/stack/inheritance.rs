@@ -1,21 +1,16 @@
 //! The settings that files cannot state, and that pass from one release to the next: the restrictions of a port, which
 //! follow it to another service, and the node of a directory.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use model::spec::{Process, PublishSpec, ServiceSpec, Source};
+use model::spec::{PublishSpec, ServiceSpec, Source};
 
-use super::{HOLDS_SINCE, StackRefusal, stack_members};
+use super::{HOLDS_SINCE, stack_members};
 use crate::command::access::{Access, has_same_number, has_same_target};
 use crate::draft::Draft;
-use crate::object::{PrunedService, Service, StackHistory, stack_of};
+use crate::object::{Service, StackHistory, stack_of};
 use crate::state::State;
 use crate::volumes::claim::{mounts, written_paths};
-
-/// Longest time from the removal of a service to the creation of its successor.
-const DEPLOY: Duration = Duration::from_secs(300);
 
 /// Adds them to all services of a stack's files. Returns warnings.
 pub fn inherit(state: &State, stack: &str, specs: &mut [ServiceSpec]) -> Vec<String> {
@@ -94,44 +89,6 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
     changed.map(|it| format!("port {it} keeps the restrictions that it has had in its stack: see `netctl port ls`")).chain(kept).chain(foreign_restrictions(state, spec)).collect()
 }
 
-/// Refuses a new service that lacks a restriction of one that its client has just removed, with the same program.
-/// `docker stack deploy --prune` renames that way, and shows no warning of a new service.
-pub(super) fn check_rename(
-    draft: &Draft,
-    (stack, spec): (&str, &ServiceSpec),
-    window: Duration,
-) -> Result<(), StackRefusal> {
-    let (history, new) = (draft.named::<StackHistory>(stack), Access::of(draft, spec));
-    let program = |it: &ServiceSpec| it.task.process.program().unwrap_or_default();
-    let targets =
-        |it: &ServiceSpec| BTreeSet::from_iter(it.endpoint.ports.iter().map(|it| it.target));
-    let removed = history.iter().flat_map(|it| &it.removed_services);
-    let mut twins = Vec::from_iter(removed.filter(|it| {
-        draft.time().since(it.time) <= window
-            && Process::is_same_program(&program(&it.spec), &program(spec))
-    }));
-    if twins.iter().any(|it| targets(&it.spec) == targets(spec)) {
-        twins.retain(|it| targets(&it.spec) == targets(spec));
-    }
-    let lacking = twins.iter().map(|old| {
-        Some((
-            old,
-            Access::of(draft, &old.spec)
-                .losses(&new)
-                .into_iter()
-                .next()?
-                .text,
-        ))
-    });
-    match lacking.collect::<Option<Vec<_>>>().as_deref() {
-        Some([(old, loss), ..]) => Err(StackRefusal::Unrestricted {
-            old: old.spec.name.to_string(),
-            loss: loss.clone(),
-        }),
-        Some([]) | None => Ok(()),
-    }
-}
-
 /// A port with the number of an automatic one replaces that if either is restricted. Else one of the two would be open.
 fn pin_ports(spec: &mut ServiceSpec, now: &Service) {
     let key = |it: &PublishSpec| (it.target, it.protocol, it.mode);
@@ -172,6 +129,9 @@ pub(in crate::command) fn note_ports(
         return;
     };
     note_endpoint(draft, stack, spec, next);
+    if next.is_none() {
+        super::successors::note_removal(draft, stack, spec);
+    }
     let mut spec = spec.clone();
     spec.endpoint
         .ports
@@ -179,7 +139,7 @@ pub(in crate::command) fn note_ports(
     if next.is_some() && spec.endpoint.ports.is_empty() {
         return;
     }
-    let (spec, time) = (&spec, draft.time());
+    let spec = &spec;
     let is_restricted = Access::of(draft, spec).is_restricted();
     let mut history = match draft.named::<StackHistory>(stack).cloned() {
         Some(known) => Arc::unwrap_or_clone(known),
@@ -208,20 +168,6 @@ pub(in crate::command) fn note_ports(
             from: spec.clients(it),
             ..it.clone()
         }));
-    history
-        .removed_services
-        .retain(|it| time.since(it.time) <= DEPLOY);
-    if next.is_none() && is_restricted {
-        let mut spec = spec.clone();
-        // Passwords go with the service.
-        spec.task.process.environment.clear();
-        spec.task
-            .process
-            .container
-            .iter_mut()
-            .for_each(|it| it.login = None);
-        history.removed_services.push(PrunedService { spec, time });
-    }
     draft.put(history);
 }
 
@@ -286,7 +232,6 @@ pub(in crate::command) fn forget_ports(draft: &mut Draft, stack: &str) {
     {
         draft.change(id, |it: &mut StackHistory| {
             it.removed_labelled_ports.clear();
-            it.removed_services.clear();
         });
     }
 }
@@ -355,9 +300,11 @@ fn is_restricted(port: &PublishSpec) -> bool {
     port.rate.is_some() || has_clients(port)
 }
 
-/// A file can state the node itself as the only client, and so also take that back.
+/// A file can state 127.0.0.0/8 as the only clients, and so also take that back.
 fn has_clients(port: &PublishSpec) -> bool {
-    port.from.iter().any(|it| !it.ip().is_loopback())
+    port.from
+        .iter()
+        .any(|it| !it.ip().is_loopback() || it.prefix() != 8)
 }
 
 fn publishes(spec: &ServiceSpec, port: &PublishSpec) -> bool {

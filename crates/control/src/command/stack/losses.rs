@@ -44,7 +44,13 @@ impl Transition<'_> {
             });
             present.map(|it| &it.spec).or(wanted.map(|it| &it.spec))
         };
-        let mut warnings = Vec::new();
+        let new = specs
+            .iter()
+            .filter(|it| state.named::<Service>(it.name.as_str()).is_none());
+        let mut warnings =
+            Vec::from_iter(new.filter_map(|it| {
+                super::successors::warning(&state, &Access::new(it, network), it)
+            }));
         for now in stack_members::<Service>(&state, self.name) {
             let old = Access::of(&state, &now.spec);
             for spec in specs.iter().filter(|_| old.is_restricted()) {

@@ -110,7 +110,7 @@ pub enum StackRefusal {
     },
     /// Docker's client has removed a restricted service, and creates one like it.
     #[error(
-        "this deploy has removed {old}, and in its place {loss}: state the restriction in the file, or deploy again to run it as it is"
+        "{loss}: state the restrictions of the removed {old} in the file, or deploy again to do without them"
     )]
     Unrestricted { old: String, loss: String },
 }

@@ -1,4 +1,5 @@
 mod others;
+mod restrictions;
 mod returns;
 
 use std::time::Duration;

@@ -35,16 +35,7 @@ pub fn check_successor(
 ) -> Result<(), CommandError> {
     let stack = stack_of(&spec.labels).filter(|_| !spec.docker.is_empty());
     if let Some(stack) = stack {
-        check_pruned(
-            draft,
-            (stack, spec),
-            client_age.unwrap_or(GAP).min(PRUNE_GAP),
-        )?;
-        super::inheritance::check_rename(
-            draft,
-            (stack, spec),
-            client_age.unwrap_or(GAP).min(PRUNE_GAP),
-        )?;
+        check_pruned(draft, (stack, spec), prune_window(client_age))?;
     }
     let stack =
         stack.filter(|_| mounts(&spec.task).next().is_some() && !has_many_writers(&spec.labels));
@@ -80,6 +71,11 @@ pub fn check_successor(
         }
     }
     Ok(())
+}
+
+/// The time in which a client of this age may have pruned services.
+pub(super) fn prune_window(client_age: Option<Duration>) -> Duration {
+    client_age.unwrap_or(GAP).min(PRUNE_GAP)
 }
 
 fn check_pruned(

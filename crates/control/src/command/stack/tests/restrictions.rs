@@ -1,0 +1,77 @@
+//! Restrictions that commands have added to the services of a stack.
+
+use model::spec::policy::TO;
+
+use super::others::{newest, revision};
+use super::*;
+use crate::command::{Rollback, update_service};
+use crate::object::Update;
+use crate::testing::port;
+
+#[test]
+fn a_service_that_returns_without_its_list_is_warned_of_or_refused_once() {
+    let removed = || {
+        let mut world = confined("none");
+        world.decide(|it| drop(remove_stack_services(it, SHOP)));
+        world
+    };
+    let warnings = deploy(&mut removed(), &revision(vec![spec("web")]));
+    assert!(warnings[0].contains("loses the restriction netd.allow.to"));
+    assert!(deploy(&mut removed(), &with_list("none")).is_empty());
+
+    let (mut world, mut open) = (removed(), spec("web"));
+    open.docker = "{}".into();
+    for is_refused in [true, false] {
+        world.decide(|it| assert_eq!(refuse_once(it, &open, None).is_some(), is_refused));
+    }
+}
+
+#[test]
+fn a_deploy_names_the_rules_that_it_drops() {
+    let warnings = deploy(&mut confined("203.0.113.7"), &with_list("none"));
+    assert!(warnings[0].contains("refuses their traffic: 203.0.113.7"));
+}
+
+#[test]
+fn a_port_that_is_closed_during_a_release_stays_closed_in_its_rollback() {
+    let (mut world, mut good) = (newest(), spec("web"));
+    good.update.failure_action = model::spec::FailureAction::Rollback;
+    good.endpoint.ports.push(model::spec::PublishSpec {
+        mode: model::PublishMode::Host,
+        ..port(80)
+    });
+    let mut bad = good.clone();
+    bad.task.process.environment.push("RELEASE=bad".to_owned());
+    for release in [&good, &bad] {
+        deploy(&mut world, &revision(vec![release.clone()]));
+    }
+    let (id, started) = (web(&world).id, world.time);
+    let update = Update {
+        state: UpdateState::Updating,
+        started,
+        ended: None,
+        message: String::new(),
+    };
+    world.decide(|it| it.change(id, |it: &mut Service| it.update = Some(update)));
+    for release in [&mut good, &mut bad] {
+        release.endpoint.ports.clear();
+        release.labels.insert("ticket".to_owned(), "42".to_owned());
+    }
+    let version = web(&world).meta.version;
+    world
+        .ask(|it| update_service(it, id, version, bad, Rollback::None))
+        .unwrap();
+    assert_eq!(web(&world).previous.as_deref(), Some(&good));
+}
+
+fn with_list(list: &str) -> Revision {
+    let mut web = spec("web");
+    web.labels.insert(TO.to_owned(), list.to_owned());
+    revision(vec![web])
+}
+
+fn confined(list: &str) -> World {
+    let mut world = newest();
+    deploy(&mut world, &with_list(list));
+    world
+}
