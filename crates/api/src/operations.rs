@@ -184,7 +184,8 @@ macro_rules! operations {
         /// One node.
         fn node(path name: &'a str) -> json Node = GET "/nodes/{name}" Usual;
         /// Gives a node another spec.
-        fn update_node(path name: &'a str, json change: &'a Change<NodeSpec>) -> json Accepted = POST "/nodes/{name}/update" Usual;
+        /// With `strict`, a change that leaves a floating address without a node is refused.
+        fn update_node(path name: &'a str, option strict: bool, json change: &'a Change<NodeSpec>) -> json Accepted = POST "/nodes/{name}/update" Usual;
         /// A step of `netctl migrate` on a node. Its form is private to each release.
         fn migration_step(path name: &'a str, large_json step: &'a Value) -> json Value = POST "/nodes/{name}/migration" Never;
         /// Removes a node, though it may come back.

@@ -80,7 +80,8 @@ pub(crate) async fn update(
         availability: word(&spec.availability, "availability")?,
     };
     let change = Change { version, spec };
-    let updated = engine.client.update_node(&name, &change).await;
+    // Docker's answer has no warnings.
+    let updated = engine.client.update_node(&name, true, &change).await;
     updated.map_err(Error::of_managers)?;
     Ok(StatusCode::OK)
 }

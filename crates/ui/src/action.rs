@@ -66,7 +66,8 @@ async fn attempt(api: &dyn NodeApi, action: &Action) -> Result<Vec<String>, Clie
             let node = api.node(name).await?;
             let (version, mut spec) = (node.version, node.spec);
             spec.availability = *availability;
-            api.update_node(&node.id, &Change { version, spec }).await?
+            api.update_node(&node.id, false, &Change { version, spec })
+                .await?
         }
     };
     Ok(accepted.warnings)

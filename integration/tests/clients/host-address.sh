@@ -2,6 +2,9 @@
 source "$(dirname "$0")/prelude.sh"
 make_cluster
 address=${NODE%.*}.50
+netctl address create "$address" --constraint node.hostname==n1 --constraint node.labels.edge!=no >&2
+eventually refuses 'no other node can hold' docker node update --label-add edge=no n1
+netctl address rm "$address" >&2
 create web --constraint node.hostname!=n1 --publish published=80,target=8080,mode=host --update-order start-first web:1
 runs web 1
 netctl address create "$address" >&2

@@ -61,7 +61,7 @@ async fn update(client: &Client, args: &NodeArgs, out: &mut impl Write) -> Resul
             let (version, mut spec) = (node.version, node.spec);
             args.apply(&mut spec);
             client
-                .update_node(&node.id, &Change { version, spec })
+                .update_node(&node.id, false, &Change { version, spec })
                 .await
                 .inspect(|it| print::warn(&it.warnings))
         })

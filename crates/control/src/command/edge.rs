@@ -41,6 +41,11 @@ pub enum BadEdge {
     /// The address has no single holder.
     #[error("address {0} is on all nodes, and cannot move")]
     OnAll(IpAddr),
+    /// A change of a node would leave it without a holder.
+    #[error(
+        "no other node can hold address {0}: first make one eligible, or use `netctl node update`"
+    )]
+    LastNode(IpAddr),
     /// The kernel allows no such name.
     #[error("`{0}` is not the name of an interface")]
     Interface(String),
@@ -221,11 +226,7 @@ pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
     let containers = containers.filter(|it| it.ports.iter().any(ports::is_public));
     let names = Vec::from_iter(containers.map(|it| it.name.as_str())).join(", ");
     let warning = |(address, floating): (&IpAddr, &FloatingAddress)| {
-        let is_eligible = |it: &Node| {
-            it.spec.availability != model::spec::Availability::Drain
-                && it.is_present()
-                && meets(it, &floating.constraints)
-        };
+        let is_eligible = |it: &Node| is_eligible(it, floating);
         if !is_eligible(before)
             || state
                 .get::<Node>(before.id)
@@ -247,6 +248,27 @@ pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
         .flat_map(|it| &it.addresses)
         .filter_map(warning)
         .collect()
+}
+
+/// Checks the change of a node for a client that shows no warnings. A drained node keeps an address by itself.
+///
+/// # Errors
+/// When it has met the constraints of an address `before`, and no node is left for that.
+pub fn check_last_holder(state: &State, before: &Node) -> Result<(), CommandError> {
+    let mut all = state.all::<Edge>().flat_map(|it| &it.addresses);
+    let vacant = all.find(|(_, floating)| {
+        meets(before, &floating.constraints)
+            && !state.all::<Node>().any(|it| {
+                is_eligible(it, floating) || it.id == before.id && meets(it, &floating.constraints)
+            })
+    });
+    vacant.map_or(Ok(()), |it| Err(BadEdge::LastNode(*it.0).into()))
+}
+
+fn is_eligible(node: &Node, address: &FloatingAddress) -> bool {
+    node.spec.availability != model::spec::Availability::Drain
+        && node.is_present()
+        && meets(node, &address.constraints)
 }
 
 #[cfg(test)]

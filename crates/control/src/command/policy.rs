@@ -105,10 +105,13 @@ pub fn change_network_clients(
         .extend((!list.is_empty()).then(|| (FROM.to_owned(), list)));
     spec.check()?;
     check_network(draft, &spec)?;
-    let guarded = draft.all::<Service>().map(|it| &it.spec).filter(|it| {
-        it.task.networks.iter().any(|it| it.network == id)
-            && Policy::of_service(it).is_ok_and(|it| it.from.is_some())
-    });
+    let members = || {
+        draft
+            .all::<Service>()
+            .map(|it| &it.spec)
+            .filter(|it| it.task.networks.iter().any(|it| it.network == id))
+    };
+    let guarded = members().filter(|it| Policy::of_service(it).is_ok_and(|it| it.from.is_some()));
     let guarded = Vec::from_iter(guarded);
     let idle = guarded.iter().flat_map(|member| {
         let own = Policy::of_service(member)
@@ -128,8 +131,10 @@ pub fn change_network_clients(
     let warning = super::access::added(&old, &rules(&spec)).filter(|_| !names.is_empty()).map(|rules| {
         format!("{names} now admit {rules} too, beside their own lists; to open only the other members, remove all rules, and then `none`")
     });
-    draft.change(id, |it: &mut Network| it.spec = spec);
     warnings.extend(warning);
+    let audited = members().filter(|it| it.any_label(MODE) == Some("audit"));
+    warnings.extend(audited.map(|it| format!("{} is under audit, and refuses nothing", it.name)));
+    draft.change(id, |it: &mut Network| it.spec = spec);
     Ok(warnings)
 }
 
@@ -219,7 +224,14 @@ pub fn network_warnings(state: &State, spec: &NetworkSpec, coming: &[ServiceSpec
                 && !INTERNAL_OPTIONS.iter().any(|own| it.starts_with(own))
         });
     let unknown = unknown.map(|it| format!("{it} of {what} has no effect: netd knows {FROM}"));
+    let lists = spec.driver_options.get(FROM).zip(spec.labels.get(FROM));
+    let hidden = lists
+        .filter(|(option, label)| option != label)
+        .map(|(option, _)| {
+            format!("the label {FROM} of {what} has no effect: its option counts, `{option}`")
+        });
     unknown
+        .chain(hidden)
         .chain(unmatched(
             state,
             &what,

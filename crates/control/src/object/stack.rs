@@ -67,9 +67,12 @@ pub struct StackHistory {
     /// Whether `previous` is an unfinished deploy that a rollback has undone.
     #[serde(default)]
     pub is_previous_unfinished: bool,
+    /// The reasons for which new services of Docker's client have been refused once, by their names.
+    #[serde(default)]
+    pub refusals: BTreeMap<String, String>,
 }
 
-/// A restricted service that has been removed, and may return, also under another name.
+/// A service that has been removed, and may return, also under another name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PrunedService {
     pub(crate) spec: ServiceSpec,
@@ -79,12 +82,13 @@ pub struct PrunedService {
 }
 
 impl StackHistory {
-    /// Whether it remembers any of removed services.
+    /// Whether it remembers any of removed or refused services.
     pub(crate) fn has_restrictions(&self) -> bool {
         self.removed_ports.len()
             + self.removed_labelled_ports.len()
             + self.removed_endpoints.len()
             + self.removed_services.len()
+            + self.refusals.len()
             > 0
     }
 
@@ -108,6 +112,7 @@ impl StackHistory {
             applied_since: None,
             was_forced: false,
             is_previous_unfinished: false,
+            refusals: BTreeMap::new(),
         }
     }
 
@@ -120,6 +125,7 @@ impl StackHistory {
             removed_labelled_ports: self.removed_labelled_ports.clone(),
             removed_endpoints: self.removed_endpoints.clone(),
             removed_services: self.removed_services.clone(),
+            refusals: self.refusals.clone(),
             ..Self::new(self.id, &self.name)
         }
     }

@@ -35,6 +35,7 @@ pub(super) async fn service(
 pub(super) async fn node(
     api: &dyn NodeApi,
     name: &str,
+    strict: bool,
     change: &Change<NodeSpec>,
 ) -> Result<Accepted, ClientError> {
     let current = api.node(name).await?;
@@ -46,7 +47,7 @@ pub(super) async fn node(
     if change.spec != permitted {
         return Err(forbidden("change the availability of a node"));
     }
-    api.update_node(&current.id, change).await
+    api.update_node(&current.id, strict, change).await
 }
 
 /// The comparison holds only for the version that the update replaces.

@@ -82,6 +82,7 @@ pub(crate) async fn show(agent: &ThisNode, name: &str) -> Result<Node, Refusal> 
 pub(crate) async fn update(
     agent: &ThisNode,
     name: &str,
+    strict: bool,
     change: &Change<NodeSpec>,
 ) -> Result<api::Accepted, Refusal> {
     let manager = agent.manager()?;
@@ -93,6 +94,9 @@ pub(crate) async fn update(
         let node = draft.find::<control::Node>(name)?;
         command::update_node(draft, node.id, change.version, wanted.clone())?;
         unprotected.check(draft)?;
+        if strict {
+            command::check_last_holder(draft, &node)?;
+        }
         Ok((
             node.id,
             node.spec.role,

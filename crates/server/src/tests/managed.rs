@@ -252,8 +252,8 @@ async fn a_node_is_changed_and_removed() {
         spec: node.spec,
     };
     change.spec.availability = Availability::Drain;
-    client.update_node("n1", &change).await.unwrap();
-    let error = client.update_node("n1", &change).await.unwrap_err();
+    client.update_node("n1", false, &change).await.unwrap();
+    let error = client.update_node("n1", false, &change).await.unwrap_err();
     assert!(
         error.is_out_of_sequence() && status(&error) == 500,
         "{error}"

@@ -17,11 +17,12 @@ use crate::state::{Refusal, State};
 /// The first format with them.
 pub const ADDRESS_PORTS_SINCE: Format = Format::new(9);
 
-/// HTTPS and HTTP, and the ports of the only service that has any. These go first, unless it answers on every node anyway.
+/// HTTPS and HTTP, one in use first, and the ports of the only service that has any. These go first, unless it answers on every node anyway.
 #[must_use]
 pub fn automatic_ports(state: &State) -> FollowedPorts {
     let web = [443_i64, 80].into_iter().flat_map(Port::try_from);
     let mut order = Vec::from_iter(web.map(|it| (it, Protocol::Tcp)));
+    order.sort_by_key(|port| !specs(state).any(|it| has_any(it, &[*port])));
     let servers = specs(state).filter(|it| !it.endpoint.ports.is_empty() || is_on_host(it));
     if let [only] = Vec::from_iter(servers.take(2))[..]
         && containers(state, &FloatingAddress::default())
@@ -84,6 +85,24 @@ pub(in crate::command) fn warnings(
     all.flat_map(|it| it.warnings(spec, coming)).collect()
 }
 
+/// Those about the addresses that a new service may take from containers, or from `is_earlier` services.
+pub(in crate::command) fn displacements(
+    state: &State,
+    spec: &ServiceSpec,
+    is_earlier: impl Fn(&Service) -> bool,
+) -> Vec<String> {
+    let earlier = || {
+        state
+            .all::<Service>()
+            .filter(|it| is_earlier(it))
+            .map(|it| &it.spec)
+    };
+    addresses(state)
+        .filter(|it| it.follows(spec))
+        .filter_map(|it| it.rival(spec, earlier()))
+        .collect()
+}
+
 /// Those warnings of one address, and one for each given port that no service publishes in host mode.
 #[must_use]
 pub fn address_warnings(state: &State, address: IpAddr, floating: &FloatingAddress) -> Vec<String> {
@@ -122,12 +141,12 @@ struct Follower<'a> {
     floating: &'a FloatingAddress,
 }
 
-impl Follower<'_> {
-    fn warnings(&self, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
+impl<'a> Follower<'a> {
+    fn warnings(&self, spec: &ServiceSpec, coming: &'a [ServiceSpec]) -> Vec<String> {
         if self.follows(spec) {
             self.beyond(spec)
                 .into_iter()
-                .chain(self.rival(spec, coming))
+                .chain(self.rival(spec, specs(self.state).chain(coming)))
                 .collect()
         } else {
             Vec::from_iter(self.unfollowed(spec))
@@ -165,27 +184,42 @@ impl Follower<'_> {
         ))
     }
 
-    /// Another server answers only on its own nodes, and the operator has not said which matters more.
-    fn rival(&self, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Option<String> {
+    /// Another server answers only on its own nodes, and the list does not say which matters more: it is the default, or has a port of both.
+    fn rival(
+        &self,
+        spec: &ServiceSpec,
+        mut others: impl Iterator<Item = &'a ServiceSpec>,
+    ) -> Option<String> {
         let (address, ports) = (self.address, &self.floating.ports);
-        if !ports.is_automatic || is_everywhere(spec) {
+        if is_everywhere(spec) || !self.reaches(spec) {
             return None;
         }
-        let own = Vec::from_iter(host_ports(spec));
-        let services = specs(self.state).chain(coming).filter(|it| {
+        let own = Vec::from_iter(host_ports(spec).filter(|it| ports.order.contains(it)));
+        let is_local =
+            |it| !is_everywhere(it) && (is_on_host(it) || host_ports(it).next().is_some());
+        let service = others.find(|it| {
             it.name != spec.name
-                && !is_everywhere(it)
-                && (is_on_host(it) || host_ports(it).any(|it| !own.contains(&it)))
+                && (has_any(it, &own) || ports.is_automatic && is_local(it))
+                && self.reaches(it)
         });
-        let rival = services
-            .map(|it| it.name.as_str())
-            .chain(containers(self.state, self.floating))
-            .next()?;
+        let container = || {
+            containers(self.state, self.floating)
+                .next()
+                .filter(|_| ports.is_automatic)
+        };
+        let rival = service.map(|it| it.name.as_str()).or_else(container)?;
         Some(format!(
-            "address {address} serves only one of {} and {rival} where no node has both, and follows {}: choose with `netctl address update {address} --port`",
+            "address {address} serves only one of {} and {rival} where no node has both, and follows any task with {}: choose by its constraints, or with `netctl address update {address} --port`",
             spec.name,
             port_names(&ports.order).join(",")
         ))
+    }
+
+    /// Whether a service may run on a node of the address.
+    fn reaches(&self, spec: &ServiceSpec) -> bool {
+        self.state.all::<Node>().any(|it| {
+            meets(it, &spec.task.placement.constraints) && meets(it, &self.floating.constraints)
+        })
     }
 }
 
@@ -234,7 +268,7 @@ fn has_any(spec: &ServiceSpec, ports: &[HostPort]) -> bool {
 
 fn is_on_host(spec: &ServiceSpec) -> bool {
     let container = spec.task.process.container.as_ref();
-    container.is_some_and(|it| it.host_access.has_host_network)
+    !spec.mode.is_job() && container.is_some_and(|it| it.host_access.has_host_network)
 }
 
 fn is_everywhere(spec: &ServiceSpec) -> bool {
@@ -264,7 +298,7 @@ mod tests {
         for (services, expected) in [
             (vec![], "443 80"),
             (vec![server(25)], "25 443 80"),
-            (vec![server(80)], "443 80"),
+            (vec![server(80)], "80 443"),
             (vec![global], "443 80 9100"),
             (vec![server(25), server(5432)], "443 80"),
         ] {
@@ -287,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_given_list_warns_only_of_a_service_that_leaves_it() {
+    fn a_given_list_warns_of_a_service_that_leaves_it_or_shares_a_port() {
         let mut world = world(&[server(25)]);
         let ports = FollowedPorts {
             is_automatic: false,
@@ -302,6 +336,12 @@ mod tests {
             ..server(587)
         };
         assert!(warnings(&world.state, &changed, &[])[0].contains("does not follow"));
+
+        let twin = ServiceSpec {
+            name: server(587).name,
+            ..server(25)
+        };
+        assert!(displacements(&world.state, &twin, |_| true)[0].contains("one of s587 and s25"));
 
         let mut narrow = floating(&world);
         narrow.constraints = vec!["node.labels.edge==yes".parse().unwrap()];

@@ -108,11 +108,9 @@ pub enum StackRefusal {
         new: String,
         volume: String,
     },
-    /// Docker's client has removed a restricted service, and creates one like it.
-    #[error(
-        "{loss}: state the restrictions of the removed {old} in the file, or deploy again to do without them"
-    )]
-    Unrestricted { old: String, loss: String },
+    /// Docker's client would hide these warnings.
+    #[error("{0}; to accept that, deploy again, or with netctl")]
+    Unconfirmed(String),
 }
 
 impl StackRefusal {
@@ -133,7 +131,7 @@ impl StackRefusal {
             | Self::SecondRun { .. }
             | Self::SecondWriter { .. }
             | Self::Twin { .. }
-            | Self::Unrestricted { .. }
+            | Self::Unconfirmed(_)
             | Self::NeedsNetctl { .. }
             | Self::Absolute { .. }
             | Self::Renamed { .. } => CommandErrorKind::FailedPrecondition,

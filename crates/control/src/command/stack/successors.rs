@@ -7,11 +7,12 @@ use std::time::Duration;
 use model::spec::{Process, ServiceSpec};
 
 use super::writers::prune_window;
-use super::{HOLDS_SINCE, StackRefusal};
+use super::{HOLDS_SINCE, StackRefusal, stack_members};
 use crate::command::CommandError;
-use crate::command::access::{Access, has_same_number};
+use crate::command::access::{Access, Loss, has_same_number};
+use crate::command::edge::ports::displacements;
 use crate::draft::Draft;
-use crate::object::{Network, PrunedService, StackHistory, stack_of};
+use crate::object::{Network, PrunedService, Service, StackHistory, stack_of};
 use crate::state::State;
 
 /// Time after which the next removal drops a record.
@@ -19,36 +20,57 @@ const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Maximum records of a stack; the oldest go first.
 const MAX_RECORDS: usize = 256;
 
-/// The refusal of a service of `docker stack deploy` that lacks a restriction of its predecessor: that client shows no warning of a new
-/// service. The draft then forgets that stack's records, so that the deploy can be repeated.
+/// The refusal of a new service of `docker stack deploy` that lifts a restriction or takes an address, since that client shows no warning
+/// of one. The draft records it, so that the same deploy passes the next time.
 pub fn refuse_once(
     draft: &mut Draft,
     spec: &ServiceSpec,
     client_age: Option<Duration>,
 ) -> Option<CommandError> {
-    stack_of(&spec.labels).filter(|_| !spec.docker.is_empty())?;
-    let is_pruned = |it: &PrunedService| draft.time().since(it.time) <= prune_window(client_age);
-    let (history, loss) = losses(draft, &Access::of(draft, spec), spec, is_pruned)?;
-    let names = history
-        .removed_services
+    let stack = stack_of(&spec.labels)
+        .filter(|_| !spec.docker.is_empty() && draft.format() >= HOLDS_SINCE)?;
+    let is_earlier = |it: &Service| {
+        stack_of(&it.spec.labels) != Some(stack)
+            || draft.time().since(it.meta.created) > prune_window(client_age)
+    };
+    let new = Access::of(draft, spec);
+    let mut removed = draft
+        .named::<StackHistory>(stack)
+        .into_iter()
+        .flat_map(|it| &it.removed_services);
+    let returns = removed.any(|it| it.spec.name == spec.name);
+    // Without `--prune`, a renamed service stays.
+    let members = stack_members::<Service>(draft, stack);
+    let originals = members
         .iter()
-        .map(|it| it.spec.name.as_str());
-    let (id, old) = (history.id, Vec::from_iter(names).join(", "));
-    draft.change(id, |it: &mut StackHistory| it.removed_services.clear());
-    Some(StackRefusal::Unrestricted { old, loss }.into())
+        .filter(|it| !returns && is_earlier(it) && is_copy(&it.spec, spec));
+    let original =
+        originals.filter_map(|it| describe(&it.spec, Access::of(draft, &it.spec).losses(&new)));
+    let reasons = warning(draft, &new, spec)
+        .into_iter()
+        .chain(original.take(1))
+        .chain(overridden_label(spec))
+        .chain(displacements(draft, spec, is_earlier));
+    let reasons = Some(Vec::from_iter(reasons).join("; ")).filter(|it| !it.is_empty())?;
+    let mut history = history_of(draft, stack);
+    let told = history
+        .refusals
+        .insert(spec.name.to_string(), reasons.clone());
+    draft.put(history);
+    (told.as_ref() != Some(&reasons)).then(|| StackRefusal::Unconfirmed(reasons).into())
 }
 
-/// The same as a warning, for netctl.
-pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Option<String> {
-    let (_, loss) = losses(state, new, spec, |_| false)?;
-    Some(format!(
-        "compared with the removed service in its place, {loss}"
-    ))
-}
-
-/// Records a service of a stack that is removed, if it has restrictions.
+/// Records a service that is removed from a stack with restrictions. An open one must not pass for the successor of another.
 pub(super) fn note_removal(draft: &mut Draft, stack: &str, spec: &ServiceSpec) {
-    if !Access::of(draft, spec).is_restricted() {
+    let has_records = draft
+        .named::<StackHistory>(stack)
+        .is_some_and(|it| !it.removed_services.is_empty());
+    let members = stack_members::<Service>(draft, stack);
+    if !has_records
+        && !members
+            .iter()
+            .any(|it| Access::of(draft, &it.spec).is_restricted())
+    {
         return;
     }
     let time = draft.time();
@@ -67,11 +89,7 @@ pub(super) fn note_removal(draft: &mut Draft, stack: &str, spec: &ServiceSpec) {
         .iter()
         .filter_map(|it| draft.get::<Network>(it.network));
     let networks = networks.map(|it| Network::clone(it)).collect();
-    let history = draft.named::<StackHistory>(stack).cloned();
-    let mut history = history.map_or_else(
-        || StackHistory::new(draft.new_id(), stack),
-        Arc::unwrap_or_clone,
-    );
+    let mut history = history_of(draft, stack);
     history.removed_services.insert(
         0,
         PrunedService {
@@ -84,32 +102,20 @@ pub(super) fn note_removal(draft: &mut Draft, stack: &str, spec: &ServiceSpec) {
     draft.put(history);
 }
 
-/// Drops the record of a service that is created again.
+/// Drops the records about a service that is created.
 pub(in crate::command) fn note_creation(draft: &mut Draft, spec: &ServiceSpec) {
-    if draft.format() >= HOLDS_SINCE && stack_of(&spec.labels).is_some() {
-        forget(draft, |it| it.spec.name == spec.name);
-    }
-}
-
-fn forget(draft: &mut Draft, is_over: impl Fn(&PrunedService) -> bool) {
-    let histories = draft
-        .all::<StackHistory>()
-        .filter(|it| it.removed_services.iter().any(&is_over));
-    for id in Vec::from_iter(histories.map(|it| it.id)) {
+    let history = stack_of(&spec.labels).and_then(|it| draft.named::<StackHistory>(it));
+    if let Some(id) = history.filter(|it| it.has_restrictions()).map(|it| it.id) {
         draft.change(id, |it: &mut StackHistory| {
-            it.removed_services.retain(|it| !is_over(it))
+            it.removed_services.retain(|it| it.spec.name != spec.name);
+            it.refusals.remove(spec.name.as_str());
         });
     }
 }
 
-/// The restrictions that a service lacks, unless one of its possible predecessors has had no more. These have its name; or else its
-/// program, and one of its ports or a removal by the same deploy.
-fn losses<'a>(
-    state: &'a State,
-    new: &Access<'_>,
-    spec: &ServiceSpec,
-    is_pruned: impl Fn(&PrunedService) -> bool,
-) -> Option<(&'a StackHistory, String)> {
+/// The restrictions that a new service lacks, unless one of its possible predecessors has had no more. These have its name; or else its
+/// program, and its stack or one of its ports.
+pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Option<String> {
     let program = |it: &ServiceSpec| it.task.process.program().unwrap_or_default();
     let targets =
         |it: &ServiceSpec| BTreeSet::from_iter(it.endpoint.ports.iter().map(|it| it.target));
@@ -122,17 +128,15 @@ fn losses<'a>(
                 .any(|it| has_same_number(it, old))
         })
     };
-    let all = state.all::<StackHistory>().flat_map(|history| {
-        history
-            .removed_services
-            .iter()
-            .map(move |it| (&**history, it))
-    });
-    let mut candidates = Vec::from_iter(all.filter(|(history, old)| {
-        let is_own = stack_of(&spec.labels) == Some(&history.name);
+    let is_own = |old: &ServiceSpec| stack_of(&old.labels) == stack_of(&spec.labels);
+    let all = state
+        .all::<StackHistory>()
+        .flat_map(|it| &it.removed_services);
+    let mut candidates = Vec::from_iter(all.filter(|old| {
         old.spec.name == spec.name
-            || Process::is_same_program(&program(&old.spec), &program(spec))
-                && (shares_port(&old.spec) || is_own && is_pruned(old))
+            || access(old).is_restricted()
+                && Process::is_same_program(&program(&old.spec), &program(spec))
+                && (is_own(&old.spec) || shares_port(&old.spec))
     }));
     let likeness = |it: &PrunedService| {
         (
@@ -140,20 +144,66 @@ fn losses<'a>(
             targets(&it.spec) == targets(spec),
         )
     };
-    let best = candidates.iter().map(|it| likeness(it.1)).max()?;
-    candidates.retain(|it| likeness(it.1) == best);
-    let lacks = candidates.into_iter().map(|(history, old)| {
-        let network = |id| Some(&old.networks.iter().find(|it| it.id == id)?.spec);
-        let mut losses = Access::new(&old.spec, network).losses(new);
+    let best = candidates.iter().map(|it| likeness(it)).max()?;
+    candidates.retain(|it| likeness(it) == best);
+    let lacks = candidates.into_iter().map(|old| {
+        let mut losses = access(old).losses(new);
         // The rules of another stack name other services.
-        losses.retain(|it| !it.is_partial || stack_of(&spec.labels) == Some(&history.name));
-        losses.dedup();
-        (
-            history,
-            Vec::from_iter(losses.into_iter().map(|it| it.text)).join("; "),
-        )
+        losses.retain(|it| !it.is_partial || is_own(&old.spec));
+        describe(&old.spec, losses)
     });
-    lacks
-        .min_by_key(|it| it.1.len())
-        .filter(|it| !it.1.is_empty())
+    lacks.min()?
+}
+
+fn access(old: &PrunedService) -> Access<'_> {
+    Access::new(&old.spec, |id| {
+        Some(&old.networks.iter().find(|it| it.id == id)?.spec)
+    })
+}
+
+fn describe(old: &ServiceSpec, mut losses: Vec<Loss>) -> Option<String> {
+    losses.dedup();
+    let losses = Vec::from_iter(losses.into_iter().map(|it| it.text)).join("; ");
+    (!losses.is_empty()).then(|| format!("compared with the earlier {}, {losses}", old.name))
+}
+
+fn is_copy(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let [one, other] =
+        [one, other].map(|it| (it.task.process.program(), &it.task.process.environment));
+    one == other
+}
+
+/// Docker's client states no list of a port, so that is inherited.
+fn overridden_label(spec: &ServiceSpec) -> Option<String> {
+    let mut ports = spec
+        .endpoint
+        .ports
+        .iter()
+        .filter(|_| spec.has_default_clients());
+    let port = ports.find(|it| !it.from.is_empty())?;
+    Some(format!(
+        "the port to {} keeps its earlier clients, {}, in place of {}, until `netctl service update --publish-add` sets from=any",
+        port.target,
+        port.from,
+        ServiceSpec::PORTS_FROM
+    ))
+}
+
+fn history_of(draft: &mut Draft, stack: &str) -> StackHistory {
+    let known = draft.named::<StackHistory>(stack).cloned();
+    known.map_or_else(
+        || StackHistory::new(draft.new_id(), stack),
+        Arc::unwrap_or_clone,
+    )
+}
+
+fn forget(draft: &mut Draft, is_over: impl Fn(&PrunedService) -> bool) {
+    let histories = draft
+        .all::<StackHistory>()
+        .filter(|it| it.removed_services.iter().any(&is_over));
+    for id in Vec::from_iter(histories.map(|it| it.id)) {
+        draft.change(id, |it: &mut StackHistory| {
+            it.removed_services.retain(|it| !is_over(it))
+        });
+    }
 }

@@ -27,6 +27,16 @@ fn a_service_that_returns_without_its_list_is_warned_of_or_refused_once() {
 }
 
 #[test]
+fn a_rename_in_two_steps_names_the_list_that_it_loses() {
+    let (mut world, mut renamed) = (confined("none"), spec("front"));
+    renamed.docker = "{}".into();
+    world.time = world.time.after(Duration::from_secs(3600));
+    world.decide(|it| assert!(refuse_once(it, &renamed, None).is_some()));
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
+    assert!(deploy(&mut world, &revision(vec![spec("front")]))[0].contains("the earlier web"));
+}
+
+#[test]
 fn a_deploy_names_the_rules_that_it_drops() {
     let warnings = deploy(&mut confined("203.0.113.7"), &with_list("none"));
     assert!(warnings[0].contains("refuses their traffic: 203.0.113.7"));
