@@ -222,7 +222,7 @@ impl Migration {
                 self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
                     .await?;
             }
-            self.update(swarm, &service.id, |_| {}).await?;
+            self.update(swarm, &service.id, spec::rejoin_stack).await?;
         }
         if !group.stops_first {
             // Swarm's mesh learns of tasks by gossip.
@@ -246,14 +246,19 @@ impl Migration {
                     .await?;
             }
 
+            let occasion = if spec::is_job(&service.spec) {
+                "run"
+            } else {
+                "deploy"
+            };
             for volume in &member.volumes {
                 let mount = volume
                     .unnamed_at
                     .as_ref()
-                    .map(|it| format!(", and mount it at {it}"))
+                    .map(|it| format!(", and the volume at {it}"))
                     .unwrap_or_default();
                 (self.report)(format!(
-                    "{} has volume {} on {}: its next deploy must keep it there{mount}",
+                    "{} has volume {} on {}: its next {occasion} needs a constraint for that node{mount}",
                     service.name(),
                     volume.name,
                     volume.node

@@ -59,6 +59,29 @@ pub(crate) fn names(service: &Object, mount: &Value, name: &str) -> bool {
     template == name || template.split_once(SLOT).and_then(slot).is_some()
 }
 
+/// The named volumes with files that no service has, each after its node. No move takes them.
+pub(crate) fn stray_volumes(survey: &Survey) -> impl Iterator<Item = (&str, &str)> {
+    let is_unnamed = |name: &str| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_used = |name: &str| {
+        survey.services.iter().any(|service| {
+            spec::named_volumes(&service.spec).any(|it| names(service, it, name))
+                || survey
+                    .tasks(&service.id)
+                    .flat_map(|it| it.1.volumes())
+                    .any(|it| it.name == name)
+        })
+    };
+    let filled = survey.members().flat_map(|(_, machine)| {
+        machine
+            .facts
+            .volumes
+            .iter()
+            .filter(|it| it.has_files)
+            .map(|it| (&*machine.node.name, &*it.name))
+    });
+    filled.filter(move |(_, it)| !is_unnamed(it) && !is_used(it))
+}
+
 pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
     let (spec, tasks) = (&service.spec, Vec::from_iter(survey.tasks(&service.id)));
     let member = Member {

@@ -120,7 +120,6 @@ impl Migration {
                 continue;
             };
             let mut spec = spec::translate(service, survey, member);
-            spec::set_label(&mut spec, spec::MOVED, Some("false"));
             if !items(&spec["EndpointSpec"]["Ports"]).is_empty() {
                 spec::set_label(&mut spec, Handover::LABEL, Some(Handover::Standby.as_str()));
             }

@@ -46,9 +46,9 @@ pub enum Phase {
 pub(crate) struct Journal {
     #[serde(skip)]
     number: u64,
-    /// The names of the swarm's services, as this command has found them.
+    /// The parts of [`IN_SWARM_LABEL`] as this command has found them, by service; those of none under an empty name.
     #[serde(skip)]
-    pub(crate) names: BTreeSet<String>,
+    pub(crate) claims: BTreeMap<String, Vec<String>>,
     /// The groups that the swarm does not simply run.
     pub(crate) groups: Vec<Group>,
     /// The numbers of tasks that the swarm has failed to start after a return, by the IDs of their services.
@@ -184,10 +184,11 @@ impl Journal {
                 .any(|it| it.phase == Phase::Moved && it.services.contains_key(name))
         };
         let in_swarm = self
-            .names
+            .claims
             .iter()
-            .map(String::as_str)
-            .filter(|it| !has_moved(it));
+            .filter(|it| !has_moved(it.0))
+            .flat_map(|it| it.1)
+            .map(String::as_str);
         let labels = json!({JOURNAL_LABEL: is_open.to_string(), IN_SWARM_LABEL: Vec::from_iter(in_swarm).join(",")});
         let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
         Call::post("/configs/create", spec)

@@ -23,14 +23,18 @@ pub(crate) struct Object {
 }
 
 impl Object {
+    /// The label with the stack of a parked service.
+    pub(crate) const FORMER_STACK: &str = "netd.migrate.stack";
+
     pub(crate) fn name(&self) -> &str {
         text(&self.spec["Name"])
     }
 
     /// The stack of a service, or else its own name.
     pub(crate) fn stack(&self) -> &str {
-        self.spec["Labels"]["com.docker.stack.namespace"]
-            .as_str()
+        [model::spec::STACK_LABEL, Self::FORMER_STACK]
+            .iter()
+            .find_map(|it| self.spec["Labels"][it].as_str())
             .unwrap_or(self.name())
     }
 

@@ -9,7 +9,7 @@ use api::NodeApi as _;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::data::locate;
+use crate::data::{locate, stray_volumes};
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
@@ -129,7 +129,10 @@ pub(crate) fn groups(survey: &Survey, journal: &Journal) -> Vec<Group> {
         all.push((links, group));
     }
     let mut known = journal.groups.clone();
-    for group in known.iter_mut().filter(|it| it.phase == Phase::Moved) {
+    for group in known
+        .iter_mut()
+        .filter(|it| matches!(it.phase, Phase::Moved | Phase::Resuming))
+    {
         group.services.retain(|name, member| {
             survey.service(&member.id).is_some() || survey.own.iter().any(|it| it.name() == name)
         });
@@ -163,7 +166,7 @@ pub(crate) fn removed<'a>(
         .services
         .keys()
         .filter(|it| group.phase == Phase::Moved && survey.own(it).is_none());
-    names.map(|it| (it, format!("only the swarm has {it} now: deploy it to netd, remove it from the swarm, or run `netctl migrate back`")))
+    names.map(|it| (it, format!("only the swarm has {it} now: deploy it to netd, use `docker service rm` there, or run `netctl migrate back`")))
 }
 
 pub(crate) fn lost_change(name: &str) -> String {
@@ -323,7 +326,9 @@ impl Migration {
             });
         }
         let survey = self.survey().await?;
-        self.examine(&survey, &groups(&survey, &journal)).await
+        let mut plan = self.examine(&survey, &groups(&survey, &journal)).await?;
+        plan.remarks.notes.extend(stray_volumes(&survey).map(|(node, name)| format!("{node}: volume {name} has files and no service, and stays in dockerd: see `netctl volume import`")));
+        Ok(plan)
     }
 
     pub(crate) async fn examine(&self, survey: &Survey, groups: &[Group]) -> Result<Plan> {
@@ -393,7 +398,6 @@ impl Migration {
 
     /// Has netd check a spec, without the objects that only `prepare` brings.
     async fn try_spec(&self, mut spec: Value, remarks: &mut Remarks) -> Result<()> {
-        spec::set_label(&mut spec, spec::MOVED, Some("false"));
         let task = &mut spec["TaskTemplate"];
         task["Networks"] = items(&task["Networks"])
             .iter()

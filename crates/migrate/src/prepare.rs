@@ -8,6 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
+use crate::data::stray_volumes;
 use crate::engine::Call;
 use crate::error::{Error, Result, found, refuse};
 use crate::journal::{Group, Journal, Phase};
@@ -54,11 +55,7 @@ impl Migration {
             ));
         }
         let survey = self.survey().await?;
-        journal.names = survey
-            .services
-            .iter()
-            .map(|it| it.name().to_owned())
-            .collect();
+        journal.claims = claims(&survey);
         journal.write(&self.netd).await?;
         Ok((journal, survey))
     }
@@ -100,7 +97,16 @@ impl Migration {
 
     /// Copies the networks, secrets and configs of no service.
     pub(crate) async fn copy_unused(&self, survey: &Survey, secrets: &Secrets) -> Result<()> {
-        let used = used_ids(survey.services.iter());
+        let mut used = used_ids(survey.services.iter());
+        for (id, network) in &survey.networks {
+            let own = self.own_network(network).await?;
+            if own.is_some_and(|it| network_conflict(network, &it).is_some()) && used.insert(id) {
+                (self.report)(format!(
+                    "the unused network {} is not copied: netd has another of that name",
+                    text(&network["Name"])
+                ));
+            }
+        }
         self.copy_node_specs(survey).await?;
         self.copy_objects(survey, secrets, |id| !used.contains(id))
             .await
@@ -319,6 +325,31 @@ impl Migration {
             .first()
             .map(|digest| format!("{tag}@{digest}")))
     }
+}
+
+/// The value of [`Journal::claims`].
+fn claims(survey: &Survey) -> BTreeMap<String, Vec<String>> {
+    let of_service = |it: &Object| {
+        let ports = items(&it.endpoint["Ports"])
+            .iter()
+            .map(|it| format!("port {}/{}", it["PublishedPort"], text(&it["Protocol"])));
+        let volumes =
+            spec::named_volumes(&it.spec).map(|it| format!("volume {}", text(&it["Source"])));
+        (
+            it.name().to_owned(),
+            ports
+                .chain(volumes)
+                .chain([format!("service {}", it.name())])
+                .collect(),
+        )
+    };
+    let others = stray_volumes(survey).map(|(_, it)| format!("volume {it}"));
+    survey
+        .services
+        .iter()
+        .map(of_service)
+        .chain([(String::new(), others.collect())])
+        .collect()
 }
 
 /// The IDs of the networks, secrets and configs of services.

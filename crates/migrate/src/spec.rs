@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(crate) use model::spec::MOVED_LABEL as MOVED;
+use model::spec::STACK_LABEL;
 use serde_json::{Value, json};
 
 use crate::journal::Member;
@@ -109,6 +110,25 @@ pub(crate) fn park(spec: &mut Value) {
     }
 }
 
+/// Parks it, outside of its stack: `docker stack deploy` then fails on its name, and `docker stack rm` leaves it for the return.
+pub(crate) fn retire(spec: &mut Value) {
+    park(spec);
+    rename_label(spec, STACK_LABEL, Object::FORMER_STACK);
+}
+
+pub(crate) fn rejoin_stack(spec: &mut Value) {
+    rename_label(spec, Object::FORMER_STACK, STACK_LABEL);
+}
+
+fn rename_label(spec: &mut Value, from: &str, to: &str) {
+    if let Some(value) = spec["Labels"]
+        .as_object_mut()
+        .and_then(|it| it.remove(from))
+    {
+        spec["Labels"][to] = value;
+    }
+}
+
 /// Constraints that allow only the `wanted` of `all` nodes, each a name and the value of `key`.
 fn pins<'a>(
     key: &str,
@@ -144,7 +164,7 @@ pub(crate) fn unpin(spec: &mut Value, added: &[String]) {
     set_label(spec, PINS, None);
 }
 
-/// Undoes [`park`] in the swarm, which does not know where volumes are, and has no unnamed ones that last.
+/// Undoes [`retire`] in the swarm, which does not know where volumes are, and has no unnamed ones that last.
 pub(crate) fn resume(spec: &mut Value, survey: &Survey, member: &Member) {
     let mut nodes = BTreeSet::from_iter(member.volumes.iter().map(|it| it.node.clone()));
     if nodes.is_empty() || is_global(spec) {
@@ -164,6 +184,7 @@ pub(crate) fn resume(spec: &mut Value, survey: &Survey, member: &Member) {
         PINS,
         Some(&*added.join(",")).filter(|it| !it.is_empty()),
     );
+    rejoin_stack(spec);
     set_replicas(spec, member.replicas.filter(|_| is_parked(spec)));
     spec["TaskTemplate"]["Placement"]["Constraints"] = [stated, added].concat().into();
     for (path, name) in member
@@ -245,6 +266,8 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
     }
     set_replicas(&mut spec, member.replicas);
     set_label(&mut spec, PINS, None);
+    set_label(&mut spec, MOVED, Some("false"));
+    rejoin_stack(&mut spec);
     let added = added_constraints(service, survey, member).join(",");
     set_label(
         &mut spec,
@@ -255,6 +278,32 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
         set_label(&mut spec, "netd.schedule", Some("manual"));
     }
     spec
+}
+
+/// Whether a node of the swarm meets the stated constraints, other than those on addresses.
+pub(crate) fn allows(spec: &Value, node: &Object) -> bool {
+    let label = |labels: &Value, name: &str| text(&labels[name]).to_owned();
+    let value = |key: &str| {
+        Some(match &*key.to_lowercase() {
+            "node.id" => node.id.clone(),
+            "node.hostname" => label(&node.description, "Hostname"),
+            "node.role" => label(&node.spec, "Role"),
+            "node.platform.os" => label(&node.description["Platform"], "OS"),
+            "node.platform.arch" => label(&node.description["Platform"], "Architecture"),
+            it if it.starts_with("engine.") => label(
+                &node.description["Engine"]["Labels"],
+                key.splitn(3, '.').nth(2)?,
+            ),
+            _ => label(&node.spec["Labels"], key.splitn(3, '.').nth(2)?),
+        })
+    };
+    let holds = |constraint: &str| {
+        let (key, wanted) = constraint
+            .split_once("==")
+            .or_else(|| constraint.split_once("!="))?;
+        Some(value(key.trim())?.eq_ignore_ascii_case(wanted.trim()) == constraint.contains("=="))
+    };
+    constraints(spec).all(|it| holds(it) != Some(false))
 }
 
 fn translate_constraint(constraint: &str, survey: &Survey) -> String {
@@ -278,6 +327,7 @@ fn translate_constraint(constraint: &str, survey: &Survey) -> String {
 /// A hash of a spec in the swarm, parked or not.
 pub(crate) fn origin(spec: &Value) -> u64 {
     let mut spec = spec.clone();
+    rejoin_stack(&mut spec);
     spec["Mode"] = json!(BTreeSet::from_iter(constraints(&spec)));
     spec["TaskTemplate"]["Placement"] = Value::Null;
     fingerprint(&spec)

@@ -217,7 +217,7 @@ impl Migration {
         try_join_all(
             services
                 .iter()
-                .map(|it| self.update(swarm, &it.id, spec::park)),
+                .map(|it| self.update(swarm, &it.id, spec::retire)),
         )
         .await?;
         let running = async |machine: &Machine| {

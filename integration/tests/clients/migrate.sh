@@ -56,11 +56,15 @@ mkdir shared
 for node in n1 n2; do start on-$node --constraint node.hostname==$node --mount src=split,dst=/data --mount "type=bind,src=$PWD/shared,dst=/shared" web:1; done
 for node in n1 n2; do eventually in_swarm $node on-$node true; done
 refuses '*separate volumes split on n1, n2' migrate move on-n1 on-n2
-refuses 'second writer of*shared' migrate move on-n1 on-n2
+start job --mode replicated-job --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 true
+refuses 'second writer of*shared' migrate move job
+swarm network create -d overlay --internal closed >/dev/null
+start closed --replicas 0 --network closed --endpoint-mode dnsrr --publish published=8082,target=8080,mode=host web:1
+refuses 'would be open in netd' migrate move closed
 start slots --mode global --mount 'src=of-{{.Task.Slot}},dst=/data' web:1
 start reader --replicas 0 --mount "type=bind,src=$(swarm info -f '{{.DockerRootDir}}')/volumes,dst=/all,readonly" web:1
 refuses 'reader binds*slots*has an ID' migrate plan
-swarm service rm on-n1 on-n2 slots reader >/dev/null
+swarm service rm on-n1 on-n2 job closed slots reader >/dev/null
 echo other | netctl secret create name - >/dev/null
 netctl node update --availability pause n2 >/dev/null
 refuses 'n2 stays "pause"*secret name has other data' migrate prepare
@@ -75,7 +79,7 @@ migrate move web >&2
 prints '' swarm ps -q
 inside web cat /run/secrets/bytes | cmp - bytes
 prints web inside web cat /run/secrets/name
-prints '' service web '{{index .PreviousSpec.Labels "netd.handover"}}'
+refuses 'previous spec' netctl service rollback web
 refuses 'journal of a takeover' netctl config rm "$(netctl config ls -q)"
 swarm service update -d --env-add A=1 web >/dev/null
 prints '*web has changed in the swarm*' migrate status
@@ -83,13 +87,15 @@ swarm service update -d --env-rm A web >/dev/null
 update web --label-add changed=yes
 refuses 'web has changed in netd' migrate back web
 swarm node update --availability drain n1 >/dev/null
-refuses 'may have no node for web' migrate back web --ignore web
+refuses 'cannot start web on n1' migrate back web --ignore web
 swarm node update --availability active n1 >/dev/null
 netctl block add 203.0.113.9 >/dev/null
 refuses 'would admit the clients' migrate back web --ignore web
 netctl block rm 203.0.113.9 >/dev/null
 migrate back web --ignore web >&2
-refuses 'the swarm has service web' create web web:1
+refuses 'service web has not moved' create web web:1
+refuses 'port 8080/tcp has not moved' create other --publish 8080:80 web:1
+refuses 'volume twice has not moved' create other --mount src=twice,dst=/data web:1
 touch stop
 wait $client
 prints 'from an image' sort -u answers
@@ -102,8 +108,10 @@ swarm service update -d --replicas 1 --constraint-rm node.id==moved-to-netd db >
 prints '*started db in the swarm again*' migrate status
 migrate move db >&2
 swarm node update --availability drain n2 >/dev/null
-refuses 'takes no tasks of the swarm' migrate back db
-swarm node update --availability active n2 >/dev/null
+refuses 'on n2: the node is not active' migrate back db
+swarm node update --availability active --label-rm disk n2 >/dev/null
+refuses 'on n2: its constraints exclude' migrate back db
+swarm node update --label-add disk=fast n2 >/dev/null
 swarm node update --label-add late=yes n2 >/dev/null
 prints '*n2 keeps late=null*' migrate prepare
 on swarm/n2 system prune --volumes -f >/dev/null

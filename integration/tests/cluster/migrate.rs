@@ -39,6 +39,12 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
         });
         sales?.check()?;
         ensure!(lab.dockerd("n1", &["ps", "-q"])?.is_empty() == (verb == "move"));
+        // A deploy or a removal finds the services of a stack by this list.
+        ensure!(
+            lab.dockerd("n1", &["stack", "services", "shop"])?
+                .contains("shop_db")
+                == (verb == "back")
+        );
     }
     let stock = shop::apples(&lab)?;
     interrupt(&lab, "finish --yes", "has left")?;

@@ -231,9 +231,9 @@ pub enum CommandError {
         "this config is the journal of a takeover: it can go after `netctl migrate finish` or `back`"
     )]
     Journal,
-    /// The journal of a takeover has a service with this name in the swarm.
+    /// The journal of a takeover has this name, port or volume in the swarm.
     #[error(
-        "the swarm has service {0}, with its data: deploy it there, or use `netctl migrate move`; if it is gone there, run `netctl migrate prepare`, or give it the label moved-from-swarm=true"
+        "{0} has not moved from the swarm: see `netctl migrate plan`; if it is gone there, run `netctl migrate prepare`; the label moved-from-swarm=no overrides this"
     )]
     InSwarm(String),
     /// Name and data of secrets and configs are immutable.

@@ -45,7 +45,6 @@ pub fn create_service(draft: &mut Draft, spec: ServiceSpec) -> Result<Id, Comman
     let id = draft.new_id();
     check(draft, id, &spec)?;
     draft.check_name((Kind::Service, id), spec.name.as_str())?;
-    super::takeover::check_name(draft, &spec)?;
     let earlier = unnamed::left_for(draft, &spec).cloned();
     let mut service = Service::new(id, spec);
     service.runs = runs::of(draft, None, &service.spec)?;
@@ -73,7 +72,11 @@ pub fn update_service(
     let spec = match rollback {
         Rollback::None => spec,
         Rollback::Previous => {
-            let previous = before.previous.as_deref().cloned();
+            let previous = before
+                .previous
+                .as_deref()
+                .filter(|it| !super::takeover::is_step(it))
+                .cloned();
             previous.ok_or(CommandError::NoPrevious { service: id })?
         }
     };
@@ -277,6 +280,7 @@ fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> 
     check_networks(draft, spec)?;
     addresses::check(draft, id, spec)?;
     check_ports(draft, id, spec)?;
+    super::takeover::check_claims(draft, id, spec)?;
     clients::check(draft, id, spec)?;
     let health = spec.task.process.health.as_ref();
     if health.is_some_and(|it| it.test.is_empty()) {

@@ -184,57 +184,37 @@ impl Migration {
             service.name(),
             text(&spec::container(&service.spec)["Image"]),
         );
-        let (tasks, mut active) = (self.netd.tasks().await?, Vec::new());
-        // Only the nodes of its tasks in netd are known to meet its constraints.
-        let is_narrow = spec::constraints(&service.spec).next().is_some()
-            && survey
-                .members()
-                .any(|it| it.0.spec["Availability"] != "active");
+        let (mut lacks, mut has_node) = (Vec::new(), false);
         for (theirs, machine) in survey.members() {
-            let node = &machine.node.name;
-            let path = format!("/images/{image}/json");
-            let has_image = member.image.is_none()
-                || found(self.dockerd::<Value>(&machine.node, Call::get(path)).await)?.is_some();
-            if !has_image
-                && (member.nodes.contains(node) || member.volumes.iter().any(|it| it.node == *node))
+            let (node, path) = (&machine.node.name, format!("/images/{image}/json"));
+            let is_allowed = spec::allows(&service.spec, theirs);
+            let lack = if !is_allowed {
+                Some("its constraints exclude the node".to_owned())
+            } else if theirs.spec["Availability"] != "active" {
+                Some("the node is not active".to_owned())
+            } else if member.image.is_some()
+                && found(self.dockerd::<Value>(&machine.node, Call::get(path)).await)?.is_none()
             {
-                remarks.object(
-                    &self.options,
-                    "images",
-                    format!("dockerd on {node} lacks {image} for {name}: pull or load it there"),
-                );
-            }
-            let runs_it = tasks
-                .iter()
-                .any(|it| it.service == name && it.node == *node && it.state == "running");
-            let lack = lack_of_room(survey, service, (theirs, machine));
-            if let Some(lack) = &lack
-                && member.running > 0
-                && (member.nodes.contains(node) || member.volumes.iter().any(|it| it.node == *node))
-            {
-                remarks.object(
-                    &self.options,
-                    "room",
-                    format!("the swarm cannot start {name} on {node}: {lack}"),
-                );
-            }
-            if theirs.spec["Availability"] == "active" && (runs_it || !is_narrow) && lack.is_none()
-            {
-                active.push(has_image);
-            }
+                Some(format!("dockerd lacks {image}"))
+            } else {
+                lack_of_room(survey, service, (theirs, machine)).filter(|_| member.running > 0)
+            };
+            has_node |= lack.is_none();
+            let is_needed = member.nodes.contains(node)
+                || member.volumes.iter().any(|it| it.node == *node)
+                || spec::is_global(&service.spec)
+                    && is_allowed
+                    && theirs.spec["Availability"] == "active";
+            lacks.extend(lack.map(|it| {
+                (
+                    is_needed,
+                    format!("the swarm cannot start {name} on {node}: {it}"),
+                )
+            }));
         }
-        if member.running > 0 && active.is_empty() {
-            remarks.object(
-                &self.options,
-                "nodes",
-                format!("the swarm may have no node for {name}: make its nodes active, and leave it room"),
-            );
-        } else if member.running > 0 && !active.contains(&true) {
-            remarks.object(
-                &self.options,
-                "images",
-                format!("no dockerd has {image} for {name}: pull or load it"),
-            );
+        lacks.retain(|(is_needed, _)| *is_needed || !has_node && member.running > 0);
+        for (_, reason) in lacks {
+            remarks.object(&self.options, "nodes", reason);
         }
         Ok(())
     }
@@ -250,29 +230,6 @@ impl Migration {
         self.find_volumes(survey, &mut group).await?;
         let all = self.netd.cluster_volumes().await?;
         for (name, member) in &group.services {
-            let is_constrained = survey
-                .service(&member.id)
-                .is_some_and(|it| spec::constraints(&it.spec).next().is_some());
-            for node in member
-                .volumes
-                .iter()
-                .map(|it| &it.node)
-                .chain(&member.nodes)
-            {
-                if survey.members().any(|(it, machine)| {
-                    machine.node.name == *node && it.spec["Availability"] != "active"
-                }) {
-                    remarks.object(&self.options, node, format!("{name} has data on {node}, which takes no tasks of the swarm: make it active"));
-                } else if is_constrained
-                    && !member.nodes.contains(node)
-                    && before.services[name]
-                        .volumes
-                        .iter()
-                        .all(|it| it.node != *node)
-                {
-                    remarks.object(&self.options, node, format!("{name} has data on {node} now, which its constraints in the swarm may exclude: move it back"));
-                }
-            }
             for volume in member.volumes.iter().filter(|it| it.had_files) {
                 if let Some(path) = &volume.unnamed_at {
                     remarks.object(&self.options, "unnamed", format!("a deploy to the swarm would start {name} with an empty {path}: first add `{}:{path}` to its Compose file, as an external volume", volume.name));

@@ -55,6 +55,7 @@ pub(super) fn examine(
     check.nodes();
     check.volumes(taken);
     check.writers();
+    check.ports();
     check.slots();
     check.images();
     check.readers();
@@ -293,7 +294,7 @@ impl Check<'_> {
         }
     }
 
-    /// Files for which a move leaves no guard.
+    /// A job cannot be parked, and only volumes that move get a guard.
     fn writers(&mut self) {
         let (survey, service) = (self.survey, self.service);
         let devices = spec::named_volumes(&service.spec).filter(|mount| {
@@ -305,17 +306,39 @@ impl Check<'_> {
         let written = binds(&service.spec)
             .chain(devices)
             .filter(|it| it["ReadOnly"] != true);
-        // The guard of a named volume keeps the whole task from starting.
-        let is_guarded = self.member.volumes.iter().any(|it| it.unnamed_at.is_none());
-        let unnamed = self
-            .member
-            .volumes
-            .iter()
-            .filter(|it| it.had_files && !is_guarded);
-        let unnamed = BTreeSet::from_iter(unnamed.filter_map(|it| it.unnamed_at.as_deref()));
-        let written = list(written.map(|it| text(&it["Source"])).chain(unnamed));
-        if !written.is_empty() {
+        let written = list(written.map(|it| text(&it["Source"])));
+        if !written.is_empty() && spec::is_job(&service.spec) {
             self.remarks.object(self.options, "writers", format!("a deploy to the swarm after the move would start a second writer of {written}: first stop all that deploys there"));
+        }
+    }
+
+    fn ports(&mut self) {
+        let (survey, service) = (self.survey, self.service);
+        let mut ports = items(&service.endpoint["Ports"]).iter().peekable();
+        let is_internal = survey
+            .networks_of(service)
+            .map(|it| it["Internal"] == true)
+            .min()
+            == Some(true);
+        if is_internal && ports.peek().is_some() && ports.all(|it| it["PublishMode"] == "host") {
+            self.remarks.object(self.options, service.name(), "its ports are closed by its internal networks, and would be open in netd: remove them".to_owned());
+        }
+        for port in spec::host_ports(&service.spec) {
+            if let Some(other) = survey
+                .own
+                .iter()
+                .find(|it| spec::host_ports(&it.spec).any(|it| it == port))
+            {
+                self.remarks.object(
+                    self.options,
+                    other.name(),
+                    format!(
+                        "{} of netd has its port {} too: keep them on different nodes",
+                        other.name(),
+                        port.0
+                    ),
+                );
+            }
         }
     }
 
