@@ -17,6 +17,8 @@ use crate::{Body, Table};
 
 pub use offer::{Offer, Side};
 
+/// Lead of the term of an operator's move: failovers that the manager has not heard of yet do not outrun it.
+pub const MOVE_LEAD: u64 = 16;
 /// Prefix of the records' keys, followed by the address.
 const PREFIX: &str = "address/";
 

@@ -5,6 +5,22 @@ address=${NODE%.*}.50
 netctl address create "$address" --constraint node.hostname==n1 --constraint node.labels.edge!=no >&2
 eventually refuses 'no other node can hold' docker node update --label-add edge=no n1
 netctl address rm "$address" >&2
+
+# It returns after the restart of a proxy on all nodes.
+create proxy --mode global --publish published=443,target=8080,mode=host web:1
+runs proxy 3
+netctl address create "$address" --constraint node.labels.edge!=no >&2
+for node in n1 n2 n3; do
+    [[ -z $(ip -n "$LAB-$node" address show to "$address") ]] || home=$node
+done
+netctl service restart proxy >&2
+eventually prints "$home" netctl address ls --format '{{range .Holders}}{{.}}{{end}}'
+update proxy --constraint-add "node.hostname==$home"
+runs proxy 1
+eventually refuses 'loses proxy' docker node update --label-add edge=no "$home"
+netctl service rm proxy >&2
+netctl address rm "$address" >&2
+
 create web --constraint node.hostname!=n1 --publish published=80,target=8080,mode=host --update-order start-first web:1
 runs web 1
 netctl address create "$address" >&2

@@ -141,7 +141,7 @@ impl<'a> Access<'a> {
     }
 
     /// A warning of the rules that a remaining list lacks: a command may have added them, for clients that are in use.
-    fn dropped_rules(&self, next: &Self) -> Option<String> {
+    pub(super) fn dropped_rules(&self, next: &Self) -> Option<String> {
         let (old, new) = self.enforced().zip(next.enforced())?;
         let from = old
             .from

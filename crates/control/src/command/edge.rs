@@ -9,10 +9,11 @@ use std::time::Duration;
 use formats::Format;
 use ipnetwork::IpNetwork;
 use model::Id;
+use model::spec::Availability;
 
 use super::CommandError;
 use crate::draft::Draft;
-use crate::object::{Edge, FloatingAddress, Meta, Network, Node};
+use crate::object::{Edge, FloatingAddress, Meta, Network, Node, Service};
 use crate::scheduler::meets;
 use crate::state::{Refusal, State};
 
@@ -41,11 +42,9 @@ pub enum BadEdge {
     /// The address has no single holder.
     #[error("address {0} is on all nodes, and cannot move")]
     OnAll(IpAddr),
-    /// A change of a node would leave it without a holder.
-    #[error(
-        "no other node can hold address {0}: first make one eligible, or use `netctl node update`"
-    )]
-    LastNode(IpAddr),
+    /// A change of a node would take an address from its clients.
+    #[error("{0}: to do that all the same, use `netctl node update`")]
+    Stranded(String),
     /// The kernel allows no such name.
     #[error("`{0}` is not the name of an interface")]
     Interface(String),
@@ -233,10 +232,8 @@ pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
                 .is_some_and(|it| is_eligible(it))
         {
             None
-        } else if !state.all::<Node>().any(|it| is_eligible(it)) {
-            Some(format!(
-                "no other node can hold address {address}: see `netctl address ls`"
-            ))
+        } else if let Some(loss) = loss(state, before.id, (*address, floating)) {
+            Some(format!("{loss}: see `netctl address ls`"))
         } else {
             (!names.is_empty()).then(|| format!(
                 "the ports of the containers {names} answer on {address} only while this node has it: `netctl address move` brings it back"
@@ -253,27 +250,58 @@ pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
 /// Checks the change of a node for a client that shows no warnings. A drained node keeps an address by itself.
 ///
 /// # Errors
-/// When it has met the constraints of an address `before`, and no node is left for that.
+/// When it has met the constraints of an address `before`, and no node is left for that, or for a service that it follows.
 pub fn check_last_holder(state: &State, before: &Node) -> Result<(), CommandError> {
     let mut all = state.all::<Edge>().flat_map(|it| &it.addresses);
-    let vacant = all.find(|(_, floating)| {
-        meets(before, &floating.constraints)
-            && !state.all::<Node>().any(|it| {
-                is_eligible(it, floating) || it.id == before.id && meets(it, &floating.constraints)
-            })
+    let loss = all.find_map(|(address, floating)| {
+        let is_out = meets(before, &floating.constraints)
+            && !meets(state.get::<Node>(before.id)?, &floating.constraints);
+        loss(state, before.id, (*address, floating)).filter(|_| is_out)
     });
-    vacant.map_or(Ok(()), |it| Err(BadEdge::LastNode(*it.0).into()))
+    loss.map_or(Ok(()), |it| Err(BadEdge::Stranded(it).into()))
+}
+
+/// The harm of an address that cannot stay on a node.
+fn loss(
+    state: &State,
+    node: Id,
+    (address, floating): (IpAddr, &FloatingAddress),
+) -> Option<String> {
+    if !state.all::<Node>().any(|it| is_eligible(it, floating)) {
+        return Some(format!("no other node can hold address {address}"));
+    }
+    let host = state
+        .get::<Node>(node)
+        .filter(|it| it.spec.availability != Availability::Drain)?;
+    let is_served = |service: Id| {
+        let tasks = state.tasks_of(service).filter(|it| it.is_wanted());
+        tasks
+            .filter_map(|it| state.get::<Node>(it.node?))
+            .any(|it| is_eligible(it, floating))
+    };
+    let tasks = state.tasks_on(node).filter(|it| it.is_wanted());
+    // A task that the change evicts goes to another node.
+    let left = tasks
+        .filter_map(|it| state.get::<Service>(it.service))
+        .find(|it| {
+            ports::has_any(&it.spec, &floating.ports.order)
+                && meets(host, &it.spec.task.placement.constraints)
+                && !is_served(it.id)
+        })?;
+    Some(format!(
+        "address {address} loses {}, which runs on no other node that can hold it",
+        left.spec.name
+    ))
 }
 
 fn is_eligible(node: &Node, address: &FloatingAddress) -> bool {
-    node.spec.availability != model::spec::Availability::Drain
+    node.spec.availability != Availability::Drain
         && node.is_present()
         && meets(node, &address.constraints)
 }
 
 #[cfg(test)]
 mod tests {
-    use model::spec::Availability;
 
     use super::*;
     use crate::Assignment;

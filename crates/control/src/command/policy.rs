@@ -241,6 +241,28 @@ pub fn network_warnings(state: &State, spec: &NetworkSpec, coming: &[ServiceSpec
         .collect()
 }
 
+/// Warnings for the rules outside of its stack that have named only a service that is `gone`.
+pub(super) fn orphaned_rules(
+    state: &State,
+    gone: &ServiceSpec,
+    coming: &[ServiceSpec],
+) -> Vec<String> {
+    let name = gone.name.as_str().to_ascii_lowercase();
+    let others = state
+        .all::<Service>()
+        .map(|it| &it.spec)
+        .filter(|it| crate::stack_of(&it.labels) != crate::stack_of(&gone.labels));
+    let of_server = |server: &ServiceSpec| {
+        let mut rules = Policy::of_service(server)
+            .unwrap_or_default()
+            .from
+            .unwrap_or_default();
+        rules.retain(|it| it.peer.matches(&name));
+        unmatched(state, server.name.as_str(), Some(rules), coming)
+    };
+    others.flat_map(of_server).collect()
+}
+
 /// A warning for each rule that names no service.
 fn unmatched(
     state: &State,

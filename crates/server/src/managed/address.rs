@@ -8,7 +8,7 @@ use std::time::Duration;
 use api::{Accepted, AddressMode, AddressSpec, AddressUpdate, FloatingAddress};
 use control::{Edge, Node, Service, State, command};
 use dataplane::floating::reaches_any;
-use gossip::floating::Stance;
+use gossip::floating::{MOVE_LEAD, Stance};
 use model::edge::{FollowedPorts, port_names};
 use model::steering::Prefer;
 use model::{Algorithm, PublishMode};
@@ -20,8 +20,6 @@ use crate::refusal::Refusal;
 use crate::{Handle, ThisNode};
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Lead of a move's term: failovers that this node has not heard of yet do not outrun it.
-const MOVE_LEAD: u64 = 16;
 
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refusal> {
     let state = agent.manager()?.latest().await?;

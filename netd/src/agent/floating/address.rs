@@ -1,4 +1,6 @@
-//! One floating address on this node: fitness, takeover, lease and announcements.
+//! One floating address on this node: its fitness, and the takeover.
+
+mod lease;
 
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -17,28 +19,21 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::TICK;
+use super::departures::Loan;
 use super::hook::Hook;
-use super::nodes::{better_lost_holder, has_heir, has_heir_for, holders_offers, relief_delay};
+use super::nodes::{RELIEF, better_lost_holder, has_heir, holders_offers, relief_delay};
 use super::paths::Paths;
 use super::probe::{Pending, Probe, Question};
 use super::round::{Round, is_forgotten};
 
 /// Time in which a node hears of the others' claims before it takes an address that is new to it.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// Lease in seconds while another node can take over: two nodes answer for that long after netd has died.
-const SHORT_LEASE: u32 = 10;
-/// Lease in seconds otherwise: the address outlives an upgrade.
-const LONG_LEASE: u32 = 600;
 /// Time for which a live holder counts as such without a claim: a netd that restarts joins gossip without one.
 const RESTART: Duration = Duration::from_secs(5);
 /// Interval of the renewals of a short lease, and of probes and attempts after a failure.
 const RETRY: Duration = Duration::from_secs(3);
-/// Announcements in consecutive ticks, after a change and in each [`REMINDER`].
-const ANNOUNCEMENTS: u32 = 5;
 /// Interval of announcements, calls of the hook, and renewals of a long lease.
 const REMINDER: Duration = Duration::from_secs(60);
-/// Calls of the hook, one in each [`RETRY`], by which the stronger side undoes that of a node that is cut off.
-const RECLAIMS: u32 = 10;
 
 pub(super) struct Address {
     address: IpAddr,
@@ -71,6 +66,7 @@ pub(super) struct Address {
     broken_path: Option<String>,
     /// Since when the address is due to move because of ports in host mode.
     relieves_since: Option<Instant>,
+    loan: Loan,
 
     /// The live nodes with a claim, and whether each is a holder. A change calls for announcements.
     company: Vec<(NodeName, bool)>,
@@ -115,6 +111,7 @@ impl Address {
             rival: None,
             broken_path: None,
             relieves_since: None,
+            loan: Loan::default(),
             company: Vec::new(),
             ethernet: None,
             announcements: 0,
@@ -174,38 +171,13 @@ impl Address {
                 info!(address = %self.address, term = self.claim.term, "floating address taken")
             }
             (true, false) => {
+                let is_replacing = self.claim.stance == Stance::Standby
+                    && round.nodes.is_replacing(&spec.ports.order);
+                self.loan.give(is_replacing.then_some(self.claim.term));
                 info!(address = %self.address, now = ?self.claim.stance, "floating address released")
             }
             (false, false) | (true, true) => {}
         }
-    }
-
-    /// A cloud routes the address here until the hook of a successor has succeeded, so it stays until then.
-    async fn release(
-        &mut self,
-        spec: &Floating,
-        round: &mut Round<'_>,
-        peers: &[Peer<'_>],
-    ) -> Result<(), FloatingError> {
-        let is_taken = peers
-            .iter()
-            .any(|it| it.is_alive && it.claim.stance == Stance::Holder(String::new()));
-        if let Some(hook) = self.hook.as_ref().filter(|it| it.may_be_routed())
-            && !is_taken
-            && (has_heir(peers) || spec.exclusion.iter().all(|it| it == Floating::DRAINED))
-            && let Some(Ok(interface)) = &self.interface
-        {
-            hook.rest();
-            if round.is_tick {
-                round
-                    .host
-                    .lease(interface, self.address, SHORT_LEASE)
-                    .await?;
-            }
-            return Ok(());
-        }
-        self.release_hook();
-        round.host.release(self.address).await
     }
 
     /// Notes the live holder, or adds it to `peers` while its netd restarts.
@@ -328,7 +300,21 @@ impl Address {
             Step::Take(term) if self.claim.is_holder() => Ok(term),
             _ if self.known_since.elapsed() < WARM_UP => Err(Stance::Standby),
 
+            Step::Relieve(_) | Step::Wait
+                if !self.claim.is_holder()
+                    && self.loan.is_due(&spec.ports.order, nodes.offer, peers) =>
+            {
+                // The offer may still have the old task, and another standby may relieve the holder with the next term.
+                let since = self
+                    .relieves_since
+                    .insert(relieves_since.unwrap_or_else(Instant::now));
+                let term = self.claim.highest_term(peers).saturating_add(2);
+                (since.elapsed() >= RELIEF)
+                    .then_some(term)
+                    .ok_or(Stance::Standby)
+            }
             Step::Relieve(term) => {
+                self.loan.borrow();
                 let since = self
                     .relieves_since
                     .insert(relieves_since.unwrap_or_else(Instant::now));
@@ -515,82 +501,5 @@ impl Address {
         let jitter = Duration::from_millis(RandomState::new().hash_one(self.address) % 1500);
         self.due = Instant::now() + RETRY + jitter;
         self.setback.insert(stance).clone()
-    }
-
-    async fn hold(
-        &mut self,
-        (interface, term): (&Interface, u64),
-        spec: &Floating,
-        round: &mut Round<'_>,
-        peers: &[Peer<'_>],
-    ) -> Stance {
-        let (now, is_new) = (Instant::now(), !self.claim.is_holder());
-        let alive = || peers.iter().filter(|it| it.is_alive);
-
-        // Managers replace the tasks of a node without netd, so a standby soon has its ports, unless they are tied.
-        let first = round.nodes.offer.and_then(|it| it.first(&spec.ports.order));
-        let tied = first.filter(|it| spec.tied_ports.contains(it));
-        let (lease, renewal) = if has_heir_for(tied, peers) && !spec.is_on_all {
-            (SHORT_LEASE, RETRY)
-        } else {
-            (LONG_LEASE, REMINDER)
-        };
-        if is_new
-            || lease != self.lease
-            || now >= self.due
-            || !round.host.leased().contains(&self.address)
-        {
-            if let Err(error) = round.host.lease(interface, self.address, lease).await {
-                return self.fail(Stance::Unfit(chain(&error)));
-            }
-            (self.lease, self.due) = (lease, now + renewal);
-        }
-        (self.claim.term, self.was_last_holder) = (term, true);
-        let company = Vec::from_iter(alive().map(|it| (it.name.clone(), it.claim.is_holder())));
-        // The other side may have taken over.
-        let has_shrunk = company.len() < self.company.len();
-        let has_lost = self.side != Side::Stronger && has_shrunk;
-        let has_changed = is_new
-            | (std::mem::replace(&mut self.company, company) != self.company && !has_lost)
-            | (std::mem::replace(&mut self.ethernet, interface.ethernet()) != self.ethernet);
-        if has_changed || (now - self.announced >= REMINDER && self.side != Side::Idle) {
-            (self.announcements, self.announced) = (ANNOUNCEMENTS, now);
-        }
-        // After a restart another node may have taken over.
-        if let Some(hook) = self
-            .hook
-            .as_ref()
-            .filter(|_| is_new || self.known_since.elapsed() >= WARM_UP)
-        {
-            let (left, last) = &mut self.hook_calls;
-            if has_shrunk {
-                *left = RECLAIMS;
-            }
-            let is_due = self.announced == now || (*left > 0 && now - *last >= RETRY);
-            if has_changed || (is_due && self.side == Side::Stronger) {
-                (*left, *last) = (left.saturating_sub(1), now);
-                hook.repeat();
-            } else {
-                hook.take();
-            }
-        }
-        if !spec.is_on_all && self.announcements > 0 && (has_changed || round.is_tick) {
-            self.announcements -= 1;
-            if let Err(error) = interface.announce(self.address) {
-                return Stance::Holder(format!("announce the address: {error}"));
-            }
-        }
-        let rival = self
-            .rival
-            .as_ref()
-            .map(|it| format!("second holder: {it} answers for the address too"));
-        Stance::Holder(
-            self.hook
-                .as_ref()
-                .map(Hook::fault)
-                .or(rival)
-                .or_else(|| self.broken_path.clone())
-                .unwrap_or_default(),
-        )
     }
 }

@@ -12,7 +12,7 @@ use swim::{Presence, Snapshot};
 use topology::{TaskId, Topology};
 
 /// Time for which a holder may lack the first port that a better node has.
-const RELIEF: Duration = Duration::from_secs(1);
+pub(super) const RELIEF: Duration = Duration::from_secs(1);
 /// Time for which it may lack later ones. It outlasts the restart of a task, since a move resets connections to the others.
 const LATE_RELIEF: Duration = Duration::from_secs(30);
 
@@ -89,6 +89,11 @@ impl<'a> Nodes<'a> {
     /// Whether another node can take an address without the loss of its first port.
     pub(super) fn has_equal_heir(&self, ports: &[HostPort], peers: &[Peer<'_>]) -> bool {
         has_heir_for(self.full_offer.and_then(|it| it.first(ports)), peers)
+    }
+
+    /// Whether a task of this node with one of these ports is about to stop.
+    pub(super) fn is_replacing(&self, ports: &[HostPort]) -> bool {
+        self.offer.map(|it| it.serves(ports)) != self.full_offer.map(|it| it.serves(ports))
     }
 
     /// Whether this node admits other clients than a holder, and a standby with the same ports does not.

@@ -262,7 +262,7 @@ fn host_ports(spec: &ServiceSpec) -> impl Iterator<Item = HostPort> {
     ports.filter_map(|it| Some((it.published?, it.protocol)))
 }
 
-fn has_any(spec: &ServiceSpec, ports: &[HostPort]) -> bool {
+pub(super) fn has_any(spec: &ServiceSpec, ports: &[HostPort]) -> bool {
     host_ports(spec).any(|it| ports.contains(&it))
 }
 

@@ -30,6 +30,13 @@ impl<'a> Transition<'a> {
             crate::command::service::remove(&mut self.draft, &service);
             self.is_revised = true;
             self.warn_of_volumes(&service);
+            for warning in crate::command::policy::orphaned_rules(
+                &self.draft,
+                &service.spec,
+                &self.wanted.services,
+            ) {
+                self.warn(warning);
+            }
             let placed = self.draft.tasks_of(service.id).filter(|it| is_placed(it));
             let down = placed
                 .filter_map(|it| it.node)

@@ -1,6 +1,5 @@
 //! Compares a new service with the removed one whose place it takes: commands may have restricted that beyond its files.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,7 +42,7 @@ pub fn refuse_once(
     let members = stack_members::<Service>(draft, stack);
     let originals = members
         .iter()
-        .filter(|it| !returns && is_earlier(it) && is_copy(&it.spec, spec));
+        .filter(|it| !returns && is_earlier(it) && has_same_program(&it.spec, spec));
     let original =
         originals.filter_map(|it| describe(&it.spec, Access::of(draft, &it.spec).losses(&new)));
     let reasons = warning(draft, &new, spec)
@@ -113,12 +112,8 @@ pub(in crate::command) fn note_creation(draft: &mut Draft, spec: &ServiceSpec) {
     }
 }
 
-/// The restrictions that a new service lacks, unless one of its possible predecessors has had no more. These have its name; or else its
-/// program, and its stack or one of its ports.
+/// The restrictions that a new service lacks, against the removed one with its name, or else any that it may be a rename of.
 pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Option<String> {
-    let program = |it: &ServiceSpec| it.task.process.program().unwrap_or_default();
-    let targets =
-        |it: &ServiceSpec| BTreeSet::from_iter(it.endpoint.ports.iter().map(|it| it.target));
     let shares_port = |old: &ServiceSpec| {
         let mut ports = old.endpoint.ports.iter();
         ports.any(|old| {
@@ -129,30 +124,24 @@ pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Op
         })
     };
     let is_own = |old: &ServiceSpec| stack_of(&old.labels) == stack_of(&spec.labels);
-    let all = state
-        .all::<StackHistory>()
-        .flat_map(|it| &it.removed_services);
-    let mut candidates = Vec::from_iter(all.filter(|old| {
-        old.spec.name == spec.name
-            || access(old).is_restricted()
-                && Process::is_same_program(&program(&old.spec), &program(spec))
-                && (is_own(&old.spec) || shares_port(&old.spec))
-    }));
-    let likeness = |it: &PrunedService| {
-        (
-            it.spec.name == spec.name,
-            targets(&it.spec) == targets(spec),
-        )
+    let all = || {
+        state
+            .all::<StackHistory>()
+            .flat_map(|it| &it.removed_services)
     };
-    let best = candidates.iter().map(|it| likeness(it)).max()?;
-    candidates.retain(|it| likeness(it) == best);
-    let lacks = candidates.into_iter().map(|old| {
+    if let Some(old) = all().find(|it| it.spec.name == spec.name) {
+        return describe(&old.spec, access(old).losses(new))
+            .or_else(|| access(old).dropped_rules(new));
+    }
+    let mut candidates = all().filter(|PrunedService { spec: old, .. }| {
+        has_same_program(old, spec) && (is_own(old) || key(old) == key(spec) || shares_port(old))
+    });
+    candidates.find_map(|old| {
         let mut losses = access(old).losses(new);
         // The rules of another stack name other services.
         losses.retain(|it| !it.is_partial || is_own(&old.spec));
         describe(&old.spec, losses)
-    });
-    lacks.min()?
+    })
 }
 
 fn access(old: &PrunedService) -> Access<'_> {
@@ -167,10 +156,14 @@ fn describe(old: &ServiceSpec, mut losses: Vec<Loss>) -> Option<String> {
     (!losses.is_empty()).then(|| format!("compared with the earlier {}, {losses}", old.name))
 }
 
-fn is_copy(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    let [one, other] =
-        [one, other].map(|it| (it.task.process.program(), &it.task.process.environment));
-    one == other
+fn has_same_program(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let [one, other] = [one, other].map(|it| it.task.process.program().unwrap_or_default());
+    Process::is_same_program(&one, &other)
+}
+
+/// Its name in the files of its stack.
+fn key(spec: &ServiceSpec) -> Option<&str> {
+    spec.name.as_str().strip_prefix(stack_of(&spec.labels)?)
 }
 
 /// Docker's client states no list of a port, so that is inherited.

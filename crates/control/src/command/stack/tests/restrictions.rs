@@ -30,10 +30,22 @@ fn a_service_that_returns_without_its_list_is_warned_of_or_refused_once() {
 fn a_rename_in_two_steps_names_the_list_that_it_loses() {
     let (mut world, mut renamed) = (confined("none"), spec("front"));
     renamed.docker = "{}".into();
+    renamed.task.process.environment.push("A=1".to_owned());
     world.time = world.time.after(Duration::from_secs(3600));
     world.decide(|it| assert!(refuse_once(it, &renamed, None).is_some()));
     world.decide(|it| drop(remove_stack_services(it, SHOP)));
     assert!(deploy(&mut world, &revision(vec![spec("front")]))[0].contains("the earlier web"));
+}
+
+#[test]
+fn a_rule_of_another_service_that_loses_its_client_is_named() {
+    let (mut world, mut db) = (newest(), spec("db"));
+    db.labels = [(model::spec::policy::FROM.to_owned(), "web".to_owned())].into();
+    world
+        .ask(|it| crate::command::create_service(it, db))
+        .unwrap();
+    let count = |gone| crate::command::policy::orphaned_rules(&world.state, &spec(gone), &[]).len();
+    assert_eq!(["web", "other"].map(count), [1, 0]);
 }
 
 #[test]

@@ -1,0 +1,128 @@
+//! The part of a holder: the lease on the interface, announcements, and calls of the hook.
+
+use dataplane::floating::{FloatingError, Interface};
+use gossip::floating::{Peer, Side, Stance};
+use model::chain;
+use model::edge::Floating;
+use tokio::time::Instant;
+
+use super::{Address, REMINDER, RETRY, WARM_UP};
+use crate::agent::floating::hook::Hook;
+use crate::agent::floating::nodes::{has_heir, has_heir_for};
+use crate::agent::floating::round::Round;
+
+/// Lease in seconds while another node can take over: two nodes answer for that long after netd has died.
+const SHORT_LEASE: u32 = 10;
+/// Lease in seconds otherwise: the address outlives an upgrade.
+const LONG_LEASE: u32 = 600;
+/// Announcements in consecutive ticks, after a change and in each [`REMINDER`].
+const ANNOUNCEMENTS: u32 = 5;
+/// Calls of the hook, one in each [`RETRY`], by which the stronger side undoes that of a node that is cut off.
+const RECLAIMS: u32 = 10;
+
+impl Address {
+    pub(super) async fn hold(
+        &mut self,
+        (interface, term): (&Interface, u64),
+        spec: &Floating,
+        round: &mut Round<'_>,
+        peers: &[Peer<'_>],
+    ) -> Stance {
+        let (now, is_new) = (Instant::now(), !self.claim.is_holder());
+        let alive = || peers.iter().filter(|it| it.is_alive);
+
+        // Managers replace the tasks of a node without netd, so a standby soon has its ports, unless they are tied.
+        let first = round.nodes.offer.and_then(|it| it.first(&spec.ports.order));
+        let tied = first.filter(|it| spec.tied_ports.contains(it));
+        let (lease, renewal) = if has_heir_for(tied, peers) && !spec.is_on_all {
+            (SHORT_LEASE, RETRY)
+        } else {
+            (LONG_LEASE, REMINDER)
+        };
+        if is_new
+            || lease != self.lease
+            || now >= self.due
+            || !round.host.leased().contains(&self.address)
+        {
+            if let Err(error) = round.host.lease(interface, self.address, lease).await {
+                return self.fail(Stance::Unfit(chain(&error)));
+            }
+            (self.lease, self.due) = (lease, now + renewal);
+        }
+        (self.claim.term, self.was_last_holder) = (term, true);
+        let company = Vec::from_iter(alive().map(|it| (it.name.clone(), it.claim.is_holder())));
+        // The other side may have taken over.
+        let has_shrunk = company.len() < self.company.len();
+        let has_lost = self.side != Side::Stronger && has_shrunk;
+        let has_changed = is_new
+            | (std::mem::replace(&mut self.company, company) != self.company && !has_lost)
+            | (std::mem::replace(&mut self.ethernet, interface.ethernet()) != self.ethernet);
+        if has_changed || (now - self.announced >= REMINDER && self.side != Side::Idle) {
+            (self.announcements, self.announced) = (ANNOUNCEMENTS, now);
+        }
+        // After a restart another node may have taken over.
+        if let Some(hook) = self
+            .hook
+            .as_ref()
+            .filter(|_| is_new || self.known_since.elapsed() >= WARM_UP)
+        {
+            let (left, last) = &mut self.hook_calls;
+            if has_shrunk {
+                *left = RECLAIMS;
+            }
+            let is_due = self.announced == now || (*left > 0 && now - *last >= RETRY);
+            if has_changed || (is_due && self.side == Side::Stronger) {
+                (*left, *last) = (left.saturating_sub(1), now);
+                hook.repeat();
+            } else {
+                hook.take();
+            }
+        }
+        if !spec.is_on_all && self.announcements > 0 && (has_changed || round.is_tick) {
+            self.announcements -= 1;
+            if let Err(error) = interface.announce(self.address) {
+                return Stance::Holder(format!("announce the address: {error}"));
+            }
+        }
+        let rival = self
+            .rival
+            .as_ref()
+            .map(|it| format!("second holder: {it} answers for the address too"));
+        Stance::Holder(
+            self.hook
+                .as_ref()
+                .map(Hook::fault)
+                .or(rival)
+                .or_else(|| self.broken_path.clone())
+                .unwrap_or_default(),
+        )
+    }
+
+    /// A cloud routes the address here until the hook of a successor has succeeded, so it stays until then.
+    pub(super) async fn release(
+        &mut self,
+        spec: &Floating,
+        round: &mut Round<'_>,
+        peers: &[Peer<'_>],
+    ) -> Result<(), FloatingError> {
+        let is_taken = peers
+            .iter()
+            .any(|it| it.is_alive && it.claim.stance == Stance::Holder(String::new()));
+        if let Some(hook) = self.hook.as_ref().filter(|it| it.may_be_routed())
+            && !is_taken
+            && (has_heir(peers) || spec.exclusion.iter().all(|it| it == Floating::DRAINED))
+            && let Some(Ok(interface)) = &self.interface
+        {
+            hook.rest();
+            if round.is_tick {
+                round
+                    .host
+                    .lease(interface, self.address, SHORT_LEASE)
+                    .await?;
+            }
+            return Ok(());
+        }
+        self.release_hook();
+        round.host.release(self.address).await
+    }
+}
