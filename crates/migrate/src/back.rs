@@ -37,6 +37,8 @@ impl Migration {
                 if journal.awaited.keys().any(|it| group.has(it)) {
                     self.await_tasks(Side::Swarm(survey.manager()), group)
                         .await?;
+                    journal.awaited.retain(|it, _| !group.has(it));
+                    journal.write(&self.netd).await?;
                 }
                 self.undo(&mut journal, group).await?;
                 (self.report)(format!("{}: runs in the swarm", group.name()));
@@ -78,7 +80,7 @@ impl Migration {
         let foreign = survey.own.iter().filter(|it| {
             group.phase == Phase::Starting
                 && group.services.contains_key(it.name())
-                && it.spec["Labels"][spec::MOVED].is_null()
+                && it.spec["Labels"][spec::MOVED] != "false"
         });
         refuse(
             foreign

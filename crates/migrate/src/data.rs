@@ -92,6 +92,7 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
             .iter()
             .filter(|it| **it == service.id)
             .count(),
+        image_id: tasks.first().map(|it| it.1.image_id.clone()),
         origin: spec::origin(spec),
         ..Member::default()
     };

@@ -37,6 +37,12 @@ impl Migration {
                     self.park_again(&survey, &group).await?;
                 } else if group.phase == Phase::Switching && is_current(&group, &survey) {
                     let switched = self.switch(&mut journal, &survey, &mut group).await;
+                    if let Err(error) = &switched {
+                        (self.report)(format!("{}: {error}", group.name()));
+                        self.check_return(&self.survey().await?, &group, &[])
+                            .await
+                            .map_err(|it| group.unfinished(it))?;
+                    }
                     self.conclude(&mut journal, &mut group, switched).await?;
                 } else if group.phase == Phase::Resuming && group.stops_first {
                     // The swarm has all, and its tasks may never start.
@@ -49,6 +55,7 @@ impl Migration {
                     journal.enter(&self.netd, &mut group, Phase::Swarm).await?;
                 } else {
                     // The swarm may have changed since, so the move begins anew.
+                    self.check_return(&survey, &group, &[]).await?;
                     self.undo(&mut journal, &mut group).await?;
                 }
             }
@@ -59,9 +66,20 @@ impl Migration {
 
     async fn park_again(&self, survey: &Survey, group: &Group) -> Result<()> {
         refuse(removed(group, survey).map(|it| it.1).collect())?;
-        self.park(survey, group).await?;
+        self.park_for_good(survey, group).await?;
         (self.report)(format!("{}: has moved before", group.name()));
         Ok(())
+    }
+
+    /// With a second update, so that a rollback in the swarm starts no task.
+    async fn park_for_good(&self, survey: &Survey, group: &Group) -> Result<()> {
+        self.park(survey, group).await?;
+        let swarm = Side::Swarm(survey.manager());
+        let services = self.services(swarm, group).await?;
+        let parked = services.iter().filter(|it| !spec::is_job(&it.spec));
+        try_join_all(parked.map(|it| self.update(swarm, &it.id, spec::retire)))
+            .await
+            .map(drop)
     }
 
     async fn move_waiting(&self, journal: &mut Journal, stacks: &[String]) -> Result<()> {
@@ -81,7 +99,12 @@ impl Migration {
         for group in &mut waiting {
             journal.enter(&self.netd, group, Phase::Starting).await?;
             let moving = async {
-                self.start(&survey, &secrets, group).await?;
+                self.create(&survey, &secrets, group).await?;
+                if !group.stops_first {
+                    self.note_specs(group).await?;
+                    journal.enter(&self.netd, group, Phase::Starting).await?;
+                    self.await_health(&survey, group).await?;
+                }
                 let now = self.survey().await?;
                 if !is_current(group, &now) {
                     return Err(Error::blocked(format!(
@@ -113,7 +136,7 @@ impl Migration {
         Err(Error::Undone(error.into()))
     }
 
-    async fn start(&self, survey: &Survey, secrets: &Secrets, group: &mut Group) -> Result<()> {
+    async fn create(&self, survey: &Survey, secrets: &Secrets, group: &mut Group) -> Result<()> {
         (self.report)(format!("{}: creating the services in netd", group.name()));
         for (name, member) in &mut group.services {
             let Some(service) = survey.service(&member.id) else {
@@ -144,12 +167,7 @@ impl Migration {
             };
             member.volumes = member.volumes.iter().map(rename).collect();
         }
-        if group.stops_first {
-            Ok(())
-        } else {
-            self.note_specs(group).await?;
-            self.await_health(survey, group).await
-        }
+        Ok(())
     }
 
     async fn switch(
@@ -172,7 +190,7 @@ impl Migration {
         }
         self.set_ports(survey, group, None).await?;
         // A deploy may have reached the swarm meanwhile.
-        self.park(survey, group).await?;
+        self.park_for_good(survey, group).await?;
         for service in self.services(Side::Swarm(survey.manager()), group).await? {
             if spec::origin(&service.spec) != group.services[service.name()].origin {
                 (self.report)(crate::plan::lost_change(service.name()));
@@ -189,6 +207,7 @@ impl Migration {
                     .fingerprint
                     .take_if(|it| *it == spec::fingerprint(&service.spec));
                 let added = spec::added_constraints(theirs, survey, member);
+                journal.enter(&self.netd, group, Phase::Switching).await?;
                 self.update(Side::Netd, &service.id, |it| spec::unpin(it, &added))
                     .await?;
             }

@@ -90,6 +90,8 @@ pub(crate) struct Member {
     pub(crate) volumes: BTreeSet<VolumeCopy>,
     /// The name by which netd finds its image, if that is another.
     pub(crate) image: Option<String>,
+    /// The ID of the image that its tasks have run in the swarm.
+    pub(crate) image_id: Option<String>,
     /// A hash of its spec in the swarm, which parking does not change.
     pub(crate) origin: u64,
     /// A hash of its spec in netd as the move has written it.

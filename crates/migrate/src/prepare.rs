@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::ImagePull;
+use api::{ImagePull, NodeApi as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::try_join_all;
@@ -13,7 +13,7 @@ use crate::engine::Call;
 use crate::error::{Error, Result, found, refuse};
 use crate::journal::{Group, Journal, Phase};
 use crate::objects::{Object, items, list, text};
-use crate::plan::{groups, network_conflict};
+use crate::plan::{Remarks, groups, network_conflict};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::{Secrets, Step};
@@ -308,15 +308,14 @@ impl Migration {
         let Some(id) = ids.first() else {
             return Ok(None);
         };
+        let replaces = self.may_replace(survey, tag, id).await?;
         let load = |it| {
             self.on::<String>(
                 it,
                 Step::Load {
                     id: id.clone(),
                     name: tag.to_owned(),
-                    replaces: survey.own.iter().all(|it| {
-                        text(&spec::container(&it.spec)["Image"]).split('@').next() != Some(tag)
-                    }),
+                    replaces,
                 },
             )
         };
@@ -324,6 +323,20 @@ impl Migration {
             .await?
             .first()
             .map(|digest| format!("{tag}@{digest}")))
+    }
+
+    /// Whether no service of netd has this tag. Otherwise it has to stand for the image `id` there, too.
+    async fn may_replace(&self, survey: &Survey, tag: &str, id: &str) -> Result<bool> {
+        let has_tag =
+            |it: &&Object| text(&spec::container(&it.spec)["Image"]).split('@').next() == Some(tag);
+        let Some(user) = survey.own.iter().find(has_tag) else {
+            return Ok(true);
+        };
+        let mut remarks = Remarks::default();
+        if found(self.netd.image(tag).await)?.is_some_and(|it| !id.ends_with(&it.id)) {
+            remarks.object(&self.options, "images", format!("netd has another {tag}, for {}, and the next deploy would run that: give one of them another tag", user.name()));
+        }
+        refuse(remarks.blockers.into_iter().collect()).map(|()| false)
     }
 }
 

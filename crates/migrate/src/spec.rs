@@ -338,6 +338,8 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
     let mut spec = spec.clone();
     set_label(&mut spec, model::steering::Handover::LABEL, None);
     set_label(&mut spec, MOVED, None);
+    // Docker's client fills these in.
+    spec["TaskTemplate"]["Placement"]["Platforms"] = Value::Null;
     // A move states the volumes of the image, and a deploy does not.
     if let Some(all) = spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array_mut() {
         all.retain(|it| it["Type"] != "volume" || !text(&it["Source"]).is_empty());

@@ -79,6 +79,7 @@ migrate move web >&2
 prints '' swarm ps -q
 inside web cat /run/secrets/bytes | cmp - bytes
 prints web inside web cat /run/secrets/name
+prints '*moved-to-netd*' swarm service inspect -f '{{.PreviousSpec.TaskTemplate.Placement.Constraints}}' web
 refuses 'previous spec' netctl service rollback web
 refuses 'journal of a takeover' netctl config rm "$(netctl config ls -q)"
 swarm service update -d --env-add A=1 web >/dev/null
@@ -139,7 +140,15 @@ migrate move loose >&2
 prints 0 service loose '{{len .Spec.TaskTemplate.Placement.Constraints}}'
 docker run -d --name guest --network near --stop-signal KILL "$(service loose '{{.Spec.TaskTemplate.ContainerSpec.Image}}')" >/dev/null
 refuses 'container guest on n1 stays in netd' migrate back loose
-migrate back loose --ignore guest >&2
+create loose_late --label com.docker.stack.namespace=loose --replicas 0 web:1
+refuses 'the swarm lacks loose_late' migrate back loose
+netctl service rm loose_late >/dev/null
+"$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m back loose --ignore guest 2>returning &
+eventually grep -q 'starting the swarm' returning
+kill -KILL $!
+eventually update loose --label-add changed=yes
+refuses 'loose has changed in netd' migrate back loose --force
+migrate back loose --ignore loose >&2
 prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose
 
 # A change after an interrupted move is not lost, and a removed service has not moved.

@@ -18,7 +18,7 @@ use crate::survey::{Machine, Survey, attachments};
 
 impl Migration {
     /// The swarm runs the specs that it has, and reaches nothing that stays in netd.
-    pub(super) async fn check_return(
+    pub(crate) async fn check_return(
         &self,
         survey: &Survey,
         group: &Group,
@@ -27,7 +27,9 @@ impl Migration {
         let mut remarks = Remarks::default();
         match group.phase {
             Phase::Swarm => remarks.blockers.extend(unrecorded(survey, group)),
-            Phase::Switching => self.check_changes(survey, group, &mut remarks).await?,
+            Phase::Starting | Phase::Switching | Phase::Returning | Phase::Resuming => {
+                self.check_changes(survey, group, &mut remarks).await?
+            }
             Phase::Moved => {
                 for reason in survey.absences() {
                     remarks.object(&self.options, "nodes", reason);
@@ -37,7 +39,6 @@ impl Migration {
                     .await?;
                 self.check_places(survey, group, &mut remarks).await?;
             }
-            Phase::Starting | Phase::Returning | Phase::Resuming => {}
         }
         refuse(remarks.blockers.into_iter().collect())
     }
@@ -49,7 +50,7 @@ impl Migration {
         group: &Group,
         remarks: &mut Remarks,
     ) -> Result<()> {
-        let has_blocks = !self.netd.blocks().await?.is_empty();
+        let has_blocks = group.phase != Phase::Starting && !self.netd.blocks().await?.is_empty();
         for (name, member) in &group.services {
             let Some(theirs) = survey.service(&member.id) else {
                 remarks.blockers.extend(
@@ -60,6 +61,9 @@ impl Migration {
                 continue;
             };
             let own = survey.own(name).map(|it| spec::fingerprint(&it.spec));
+            if own.is_none() && group.phase != Phase::Moved {
+                continue;
+            }
             if spec::is_parked(&theirs.spec) && spec::origin(&theirs.spec) != member.origin {
                 remarks.object(&self.options, name, format!("{name} has changed in the swarm, and would run with that spec: undo the change"));
             }
@@ -77,7 +81,7 @@ impl Migration {
         Ok(())
     }
 
-    /// Networks and volumes that the group shares with others in netd.
+    /// Stacks, networks and volumes that the group shares with others in netd.
     async fn check_neighbours(
         &self,
         survey: &Survey,
@@ -132,6 +136,14 @@ impl Migration {
                     "{name} stays in netd, and has a volume of {}: remove it",
                     group.name()
                 ));
+            } else if group.stacks.contains(other.stack()) {
+                remarks.object(
+                    &self.options,
+                    name,
+                    format!(
+                        "the swarm lacks {name}, which would stay in netd with its data: remove it"
+                    ),
+                );
             } else if !networks(other).is_disjoint(&used) {
                 remarks.object(
                     &self.options,
@@ -193,9 +205,10 @@ impl Migration {
             } else if theirs.spec["Availability"] != "active" {
                 Some("the node is not active".to_owned())
             } else if member.image.is_some()
-                && found(self.dockerd::<Value>(&machine.node, Call::get(path)).await)?.is_none()
+                && found(self.dockerd::<Value>(&machine.node, Call::get(path)).await)?
+                    .is_none_or(|it| member.image_id.as_ref().is_some_and(|id| it["Id"] != *id))
             {
-                Some(format!("dockerd lacks {image}"))
+                Some(format!("dockerd lacks the {image} that it has run"))
             } else {
                 lack_of_room(survey, service, (theirs, machine)).filter(|_| member.running > 0)
             };
@@ -267,6 +280,7 @@ fn unrecorded(survey: &Survey, group: &Group) -> impl Iterator<Item = String> {
         }
         survey
             .own(name)
+            .filter(|it| it.spec["Labels"][spec::MOVED] != "no")
             .map(|_| format!("netd has a service {name} that no move has created: remove it there"))
     })
 }

@@ -309,6 +309,8 @@ impl Check<'_> {
         let written = list(written.map(|it| text(&it["Source"])));
         if !written.is_empty() && spec::is_job(&service.spec) {
             self.remarks.object(self.options, "writers", format!("a deploy to the swarm after the move would start a second writer of {written}: first stop all that deploys there"));
+        } else if !written.is_empty() {
+            self.note(format!("a new or renamed service of the swarm could still write {written}: stop all that deploys there"));
         }
     }
 
