@@ -35,8 +35,8 @@ pub use data::{
 pub use disruptions::{disruption_warnings, unready_warnings};
 pub use edge::ports::{ADDRESS_PORTS_SINCE, address_warnings, automatic_ports, set_address_ports};
 pub use edge::{
-    BadEdge, block, check_last_holder, create_address, move_address, remove_address, unblock,
-    vacated_addresses,
+    BadEdge, block, check_last_holder, create_address, left_containers, move_address,
+    remove_address, unblock, vacated_addresses,
 };
 pub use error::{CommandError, CommandErrorKind};
 pub(crate) use keys::revoke_keys;

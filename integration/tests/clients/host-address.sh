@@ -2,8 +2,9 @@
 source "$(dirname "$0")/prelude.sh"
 make_cluster
 address=${NODE%.*}.50
-netctl address create "$address" --constraint node.hostname==n1 --constraint node.labels.edge!=no >&2
-eventually refuses 'no other node can hold' docker node update --label-add edge=no n1
+netctl address create "$address" --constraint node.hostname==n2 --constraint node.labels.edge!=no >&2
+eventually refuses 'no other node can hold' docker node update --label-add edge=no n2
+refuses 'no other node can hold' on n2 swarm leave
 netctl address rm "$address" >&2
 
 # It returns after the restart of a proxy on all nodes.

@@ -147,12 +147,11 @@ impl<'a> Access<'a> {
             .from
             .iter()
             .find_map(|(network, old)| added(new.from.get(network)?, old));
-        let from = from.filter(|_| next.spec.any_label(FROM).is_some());
         let to = new.to.zip(old.to).and_then(|(new, old)| added(&new, &old));
         let rules = Vec::from_iter(from.into_iter().chain(to)).join(", ");
         (!rules.is_empty()).then(|| {
             format!(
-                "service {} loses these rules, and refuses their traffic: {rules}",
+                "service {} loses the rules that allow: {rules}",
                 next.spec.name
             )
         })

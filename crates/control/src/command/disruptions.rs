@@ -21,7 +21,7 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     warnings.extend(crate::backups::exclusions(state, spec));
     if super::service::only_restricts_release(old, spec) {
         warnings.push(format!(
-            "service {name} is being updated: a rollback undoes that update, and keeps this change"
+            "service {name} is being updated: a rollback undoes that update, and keeps this change; if it is paused, `service update --force` resumes it"
         ));
     }
     warnings.extend(idle_removals(state, &old.spec, spec));

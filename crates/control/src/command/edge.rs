@@ -218,12 +218,6 @@ fn change<T>(
 /// containers, which cannot follow.
 #[must_use]
 pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
-    let containers = state
-        .get::<crate::object::NodeContainers>(before.id)
-        .into_iter()
-        .flat_map(|it| &it.containers);
-    let containers = containers.filter(|it| it.ports.iter().any(ports::is_public));
-    let names = Vec::from_iter(containers.map(|it| it.name.as_str())).join(", ");
     let warning = |(address, floating): (&IpAddr, &FloatingAddress)| {
         let is_eligible = |it: &Node| is_eligible(it, floating);
         if !is_eligible(before)
@@ -235,9 +229,7 @@ pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
         } else if let Some(loss) = loss(state, before.id, (*address, floating)) {
             Some(format!("{loss}: see `netctl address ls`"))
         } else {
-            (!names.is_empty()).then(|| format!(
-                "the ports of the containers {names} answer on {address} only while this node has it: `netctl address move` brings it back"
-            ))
+            left_containers(state, before, *address)
         }
     };
     state
@@ -245,6 +237,22 @@ pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
         .flat_map(|it| &it.addresses)
         .filter_map(warning)
         .collect()
+}
+
+/// A warning if an address leaves a node whose standalone containers publish ports.
+#[must_use]
+pub fn left_containers(state: &State, node: &Node, address: IpAddr) -> Option<String> {
+    let all = &state
+        .get::<crate::object::NodeContainers>(node.id)?
+        .containers;
+    let public = all
+        .iter()
+        .filter(|it| it.ports.iter().any(ports::is_public));
+    let (names, node) = (
+        Vec::from_iter(public.map(|it| it.name.as_str())).join(", "),
+        &node.description.hostname,
+    );
+    (!names.is_empty()).then(|| format!("the ports of the containers {names} answer on {address} only while {node} has it: `netctl address move` brings it back"))
 }
 
 /// Checks the change of a node for a client that shows no warnings. A drained node keeps an address by itself.

@@ -118,6 +118,15 @@ pub fn update_service(
                 .previous
                 .iter_mut()
                 .for_each(|it| copy_restrictions(it, &before.spec, &spec));
+            // Only a new task gives up a port in host mode.
+            let [old, new] = [&before.spec, &spec].map(|it| {
+                it.endpoint
+                    .ports
+                    .iter()
+                    .filter(|it| it.mode == PublishMode::Host)
+                    .count()
+            });
+            service.generation += u64::from(old != new);
             service.has_audit_gap &=
                 Policy::of_service(&spec).ok() == Policy::of_service(&before.spec).ok();
             service.spec = spec;
@@ -210,23 +219,26 @@ fn leaves_update_alone(before: &Service, spec: &ServiceSpec) -> bool {
             || unnamed::passes_on(spec) == unnamed::passes_on(&before.spec))
 }
 
-/// Whether a spec changes only the restrictions of a service whose new tasks may still be rolled back automatically. The rollback then has to
-/// undo those, and keep that change.
+/// Whether a spec changes only the restrictions of a service whose update is paused, or may still be rolled back automatically. That must not
+/// spread a bad release, and a rollback has to undo the release and keep the change.
 pub(super) fn only_restricts_release(before: &Service, spec: &ServiceSpec) -> bool {
     let mut restricted = ServiceSpec {
         docker: spec.docker.clone(),
         ..before.spec.clone()
     };
     copy_restrictions(&mut restricted, &before.spec, spec);
-    before
-        .update
-        .as_ref()
-        .is_some_and(|it| it.state == UpdateState::Updating)
+    let state = before.update.as_ref().map(|it| it.state);
+    let may_roll_back = state == Some(UpdateState::Updating)
         && before.spec.update.failure_action == FailureAction::Rollback
         && before
             .previous
             .as_ref()
-            .is_some_and(|it| it.task != spec.task)
+            .is_some_and(|it| it.task != spec.task);
+    (may_roll_back
+        || matches!(
+            state,
+            Some(UpdateState::Paused | UpdateState::RollbackPaused)
+        ))
         && super::changes_access(&before.spec, spec)
         && restricted == *spec
 }

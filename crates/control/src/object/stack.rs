@@ -1,6 +1,7 @@
 //! The part of a stack that its objects do not show.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use model::Id;
 use model::spec::{Labels, PublishSpec, ServiceSpec};
@@ -69,7 +70,7 @@ pub struct StackHistory {
     pub is_previous_unfinished: bool,
     /// The reasons for which new services of Docker's client have been refused once, by their names.
     #[serde(default)]
-    pub refusals: BTreeMap<String, String>,
+    pub refusals: BTreeMap<String, (Time, String)>,
 }
 
 /// A service that has been removed, and may return, also under another name.
@@ -114,6 +115,14 @@ impl StackHistory {
             is_previous_unfinished: false,
             refusals: BTreeMap::new(),
         }
+    }
+
+    /// Forgets removed services after 30 days, and refusals after an hour: an old one is no consent.
+    pub(crate) fn expire(&mut self, now: Time) {
+        const HOUR: Duration = Duration::from_secs(3600);
+        self.removed_services
+            .retain(|it| now.since(it.time) <= 30 * 24 * HOUR);
+        self.refusals.retain(|_, it| now.since(it.0) <= HOUR);
     }
 
     /// The part that outlasts the stack's services.

@@ -127,9 +127,11 @@ pub(crate) fn tied_to(state: &State, node: Id) -> Vec<String> {
 
 /// Removes the history of a stack that is gone, but for the nodes of its directories and its restrictions.
 pub(crate) fn clear_history(draft: &mut Draft, history: &StackHistory) {
+    let mut history = history.emptied();
+    history.expire(draft.time());
     if history.removed_ties.is_empty() && !history.has_restrictions() {
         draft.remove::<StackHistory>(history.id);
     } else {
-        draft.put(history.emptied());
+        draft.put(history);
     }
 }

@@ -54,6 +54,30 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
     faults.collect()
 }
 
+/// Refuses the leave of a node that the rest of its cluster needs for an address.
+pub(super) fn check_leave(agent: &Handle) -> Result<(), Refusal> {
+    let own = agent.state.borrow().node.to_string();
+    let mut addresses = agent
+        .containers
+        .assigned()
+        .get()
+        .edge()
+        .addresses
+        .into_iter();
+    let needed = addresses.find(|(address, spec)| {
+        let claims = Claims::of(agent, *address);
+        !spec.is_on_all
+            && claims.holder_names() == [&own]
+            && claims.alive.len() > 1
+            && claims.alive.iter().all(|it| it.1.stance != Stance::Standby)
+    });
+    needed.map_or(Ok(()), |(address, _)| {
+        Err(Refusal::Busy(format!(
+            "no other node can hold address {address}: make one eligible, or use --force"
+        )))
+    })
+}
+
 pub(crate) async fn create(
     agent: &ThisNode,
     spec: &AddressSpec,
@@ -241,11 +265,17 @@ async fn hand_over(
     });
     let (target, stored) = moving.await?;
     let has_moved = |it: &Claims| it.holders().all(|it| it.term >= term) && it.highest_term >= term;
-    let claims = Claims::wait(agent, address, |it| has_moved(it) && !it.awaits_hook()).await;
+    let claims = Claims::wait(agent, address, |it| {
+        has_moved(it) && it.holders().count() < 2 && !it.awaits_hook()
+    })
+    .await;
     // Otherwise the node would take the address whenever it can, or after all nodes have restarted.
     manager
         .command(|draft| command::move_address(draft, address, None))
         .await?;
+    let former = before.holder_names().into_iter().filter(|it| *it != target);
+    let containers = former
+        .filter_map(|it| command::left_containers(&state, &*state.find::<Node>(it).ok()?, address));
     let now = FloatingAddress {
         warnings: Vec::from_iter(
             claims
@@ -259,6 +289,7 @@ async fn hand_over(
                             format!("node {it} does not answer, and may still have the address")
                         }),
                 )
+                .chain(containers)
                 .chain(resets(&manager.state())),
         ),
         ..wire(address, &stored, &claims)

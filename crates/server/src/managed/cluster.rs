@@ -165,6 +165,7 @@ pub(crate) async fn rotate_unlock_key(agent: &ThisNode) -> Result<UnlockKey, Ref
 }
 
 pub(crate) async fn leave(agent: &Handle) -> Result<Reference, Refusal> {
+    super::address::check_leave(agent)?;
     Ok(reference(membership(agent)?.leave(false).await?))
 }
 

@@ -314,7 +314,6 @@ impl Address {
                     .ok_or(Stance::Standby)
             }
             Step::Relieve(term) => {
-                self.loan.borrow();
                 let since = self
                     .relieves_since
                     .insert(relieves_since.unwrap_or_else(Instant::now));
@@ -325,6 +324,7 @@ impl Address {
                         })
                     })
                     .then_some(term)
+                    .inspect(|_| self.loan.borrow())
                     .ok_or(Stance::Standby)
             }
             Step::Take(term) if !self.was_cut_off && term == spec.move_term => Ok(term),

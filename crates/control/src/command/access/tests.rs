@@ -67,7 +67,7 @@ fn a_wider_list_is_warned_of_unless_the_command_has_named_it() {
     );
     assert_eq!(warnings(&old, &new, false), "");
     assert_eq!(warnings(&new, &old, false), "");
-    assert!(warnings(&new, &old, true).ends_with("refuses their traffic: c"));
+    assert!(warnings(&new, &old, true).ends_with("rules that allow: c"));
 }
 
 #[test]

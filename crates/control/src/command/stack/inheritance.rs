@@ -203,7 +203,7 @@ fn note_endpoint(draft: &mut Draft, stack: &str, spec: &ServiceSpec, next: Optio
 }
 
 /// A warning for each new open port whose number has had restrictions in another stack, as before a rename of that.
-fn foreign_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String> {
+pub(super) fn foreign_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let now = state.named::<Service>(spec.name.as_str());
     let open = spec.endpoint.ports.iter().filter(|port| {
         spec.clients(port).is_empty() && !now.is_some_and(|it| publishes(&it.spec, port))

@@ -10,12 +10,11 @@ use super::{HOLDS_SINCE, StackRefusal, stack_members};
 use crate::command::CommandError;
 use crate::command::access::{Access, Loss, has_same_number};
 use crate::command::edge::ports::displacements;
+use crate::command::takeover::is_step;
 use crate::draft::Draft;
 use crate::object::{Network, PrunedService, Service, StackHistory, stack_of};
 use crate::state::State;
 
-/// Time after which the next removal drops a record.
-const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Maximum records of a stack; the oldest go first.
 const MAX_RECORDS: usize = 256;
 
@@ -27,7 +26,7 @@ pub fn refuse_once(
     client_age: Option<Duration>,
 ) -> Option<CommandError> {
     let stack = stack_of(&spec.labels)
-        .filter(|_| !spec.docker.is_empty() && draft.format() >= HOLDS_SINCE)?;
+        .filter(|_| !spec.docker.is_empty() && !is_step(spec) && draft.format() >= HOLDS_SINCE)?;
     let is_earlier = |it: &Service| {
         stack_of(&it.spec.labels) != Some(stack)
             || draft.time().since(it.meta.created) > prune_window(client_age)
@@ -37,7 +36,11 @@ pub fn refuse_once(
         .named::<StackHistory>(stack)
         .into_iter()
         .flat_map(|it| &it.removed_services);
-    let returns = removed.any(|it| it.spec.name == spec.name);
+    let returns = removed.any(|it| {
+        it.spec.name == spec.name
+            || has_same_program(&it.spec, spec)
+                && draft.time().since(it.time) <= prune_window(client_age)
+    });
     // Without `--prune`, a renamed service stays.
     let members = stack_members::<Service>(draft, stack);
     let originals = members
@@ -49,14 +52,16 @@ pub fn refuse_once(
         .into_iter()
         .chain(original.take(1))
         .chain(overridden_label(spec))
+        .chain(super::inheritance::foreign_restrictions(draft, spec))
         .chain(displacements(draft, spec, is_earlier));
     let reasons = Some(Vec::from_iter(reasons).join("; ")).filter(|it| !it.is_empty())?;
     let mut history = history_of(draft, stack);
     let told = history
         .refusals
-        .insert(spec.name.to_string(), reasons.clone());
+        .insert(spec.name.to_string(), (draft.time(), reasons.clone()));
     draft.put(history);
-    (told.as_ref() != Some(&reasons)).then(|| StackRefusal::Unconfirmed(reasons).into())
+    told.is_none_or(|it| it.1 != reasons)
+        .then(|| StackRefusal::Unconfirmed(reasons).into())
 }
 
 /// Records a service that is removed from a stack with restrictions. An open one must not pass for the successor of another.
@@ -73,7 +78,6 @@ pub(super) fn note_removal(draft: &mut Draft, stack: &str, spec: &ServiceSpec) {
         return;
     }
     let time = draft.time();
-    forget(draft, |it| time.since(it.time) > KEPT);
     let mut spec = spec.clone();
     // Passwords go with the service.
     spec.task.process.environment.clear();
@@ -184,19 +188,10 @@ fn overridden_label(spec: &ServiceSpec) -> Option<String> {
 
 fn history_of(draft: &mut Draft, stack: &str) -> StackHistory {
     let known = draft.named::<StackHistory>(stack).cloned();
-    known.map_or_else(
+    let mut history = known.map_or_else(
         || StackHistory::new(draft.new_id(), stack),
         Arc::unwrap_or_clone,
-    )
-}
-
-fn forget(draft: &mut Draft, is_over: impl Fn(&PrunedService) -> bool) {
-    let histories = draft
-        .all::<StackHistory>()
-        .filter(|it| it.removed_services.iter().any(&is_over));
-    for id in Vec::from_iter(histories.map(|it| it.id)) {
-        draft.change(id, |it: &mut StackHistory| {
-            it.removed_services.retain(|it| !is_over(it))
-        });
-    }
+    );
+    history.expire(draft.time());
+    history
 }

@@ -21,7 +21,8 @@ fn a_service_that_returns_without_its_list_is_warned_of_or_refused_once() {
 
     let (mut world, mut open) = (removed(), spec("web"));
     open.docker = "{}".into();
-    for is_refused in [true, false] {
+    for (hours, is_refused) in [(0, true), (2, true), (0, false)] {
+        world.time = world.time.after(Duration::from_secs(hours * 3600));
         world.decide(|it| assert_eq!(refuse_once(it, &open, None).is_some(), is_refused));
     }
 }
@@ -49,13 +50,33 @@ fn a_rule_of_another_service_that_loses_its_client_is_named() {
 }
 
 #[test]
+fn the_rename_of_an_open_service_passes_beside_a_restricted_one() {
+    let (mut world, mut renamed) = (confined("none"), spec("site"));
+    renamed.docker = "{}".into();
+    let id = world
+        .ask(|it| crate::command::create_service(it, spec("front")))
+        .unwrap();
+    world.time = world.time.after(Duration::from_secs(3600));
+    world
+        .ask(|it| crate::command::remove_service(it, id))
+        .unwrap();
+    world.decide(|it| assert!(refuse_once(it, &renamed, None).is_none()));
+}
+
+#[test]
 fn a_deploy_names_the_rules_that_it_drops() {
     let warnings = deploy(&mut confined("203.0.113.7"), &with_list("none"));
-    assert!(warnings[0].contains("refuses their traffic: 203.0.113.7"));
+    assert!(warnings[0].contains("rules that allow: 203.0.113.7"));
 }
 
 #[test]
 fn a_port_that_is_closed_during_a_release_stays_closed_in_its_rollback() {
+    [UpdateState::Updating, UpdateState::Paused]
+        .into_iter()
+        .for_each(close_a_port_in);
+}
+
+fn close_a_port_in(state: UpdateState) {
     let (mut world, mut good) = (newest(), spec("web"));
     good.update.failure_action = model::spec::FailureAction::Rollback;
     good.endpoint.ports.push(model::spec::PublishSpec {
@@ -69,7 +90,7 @@ fn a_port_that_is_closed_during_a_release_stays_closed_in_its_rollback() {
     }
     let (id, started) = (web(&world).id, world.time);
     let update = Update {
-        state: UpdateState::Updating,
+        state,
         started,
         ended: None,
         message: String::new(),
@@ -84,6 +105,7 @@ fn a_port_that_is_closed_during_a_release_stays_closed_in_its_rollback() {
         .ask(|it| update_service(it, id, version, bad, Rollback::None))
         .unwrap();
     assert_eq!(web(&world).previous.as_deref(), Some(&good));
+    assert_eq!(web(&world).update.as_ref().map(|it| it.state), Some(state));
 }
 
 fn with_list(list: &str) -> Revision {
