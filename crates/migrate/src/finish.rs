@@ -39,6 +39,8 @@ impl Migration {
                     .members()
                     .map(|(it, machine)| (machine.node.id.clone(), it.id.clone()))
                     .collect();
+                let ids = journal.nodes.values().map(|it| format!("node {it}"));
+                journal.claims.insert(String::new(), ids.collect());
                 journal.write(&self.netd).await?;
             }
             let machines = self.machines().await?;

@@ -361,7 +361,12 @@ fn claims(survey: &Survey) -> BTreeMap<String, Vec<String>> {
         .services
         .iter()
         .map(of_service)
-        .chain([(String::new(), others.collect())])
+        .chain([(
+            String::new(),
+            others
+                .chain(survey.nodes.iter().map(|it| format!("node {}", it.id)))
+                .collect(),
+        )])
         .collect()
 }
 

@@ -43,7 +43,7 @@ pub use update::{FailureAction, UpdateOrder, UpdateSpec};
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The label of the configs that record a takeover; `true` while the newest is the way back to a swarm.
 pub const JOURNAL_LABEL: &str = "netd.migrate.is-open";
-/// Its label with the things that have not moved, as `service web,port 80/tcp,volume data`.
+/// Its label with the things that have not moved, as `service web,port 80/tcp,volume data,node ID`.
 pub const IN_SWARM_LABEL: &str = "netd.migrate.in-swarm";
 /// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
 pub const MOVED_LABEL: &str = "moved-from-swarm";

@@ -91,9 +91,16 @@ swarm node update --availability drain n1 >/dev/null
 refuses 'cannot start web on n1' migrate back web --ignore web
 swarm node update --availability active n1 >/dev/null
 netctl block add 203.0.113.9 >/dev/null
-refuses 'would admit the clients' migrate back web --ignore web
+update web --label-add netd.rate=1000/s
+netctl address create "${NODE%.*}.50" --port 8080 >&2
+refuses 'would not follow*does not enforce netd.rate*would admit the clients' migrate back web --ignore web
+netctl address rm "${NODE%.*}.50" >&2
 netctl block rm 203.0.113.9 >/dev/null
-migrate back web --ignore web >&2
+migrate back web --ignore web --ignore restrictions >&2
+refuses 'ID of a node in the swarm' create other --constraint "node.id!=$(swarm node inspect -f '{{.ID}}' n2)" web:1
+swarm node update --availability pause n2 >/dev/null
+refuses 'n2 is paused in the swarm' migrate move db
+swarm node update --availability active n2 >/dev/null
 refuses 'service web has not moved' create web web:1
 refuses 'port 8080/tcp has not moved' create other --publish 8080:80 web:1
 refuses 'volume twice has not moved' create other --mount src=twice,dst=/data web:1

@@ -236,6 +236,11 @@ pub enum CommandError {
         "{0} has not moved from the swarm: see `netctl migrate plan`; if it is gone there, run `netctl migrate prepare`, or without a swarm remove the config netd-migrate.N; the label moved-from-swarm=no overrides this"
     )]
     InSwarm(String),
+    /// A constraint has the ID that a node has had in the swarm.
+    #[error(
+        "{0} is the ID of a node in the swarm: use its hostname, or the ID from `netctl node ls`"
+    )]
+    SwarmNode(String),
     /// Name and data of secrets and configs are immutable.
     #[error("only updates to Labels are allowed")]
     OnlyLabels,
@@ -342,6 +347,7 @@ impl CommandError {
             | Self::DataUsed { .. }
             | Self::Journal
             | Self::InSwarm(_)
+            | Self::SwarmNode(_)
             | Self::BadAlias { .. }
             | Self::SubnetTaken { .. }
             | Self::SubnetKept { .. }

@@ -8,7 +8,8 @@ use crate::object::{Config, Service};
 use crate::state::State;
 use crate::volumes::claim::mounts;
 
-/// Refuses a name, port or volume that is new to a service, and still dockerd's: it would take the clients, without the data.
+/// Refuses a name, port or volume that is new to a service, and still dockerd's: it would take the clients, without the data. A
+/// constraint with the ID of a node in the swarm would exclude nothing.
 pub(super) fn check_claims(state: &State, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     let taken = journal(state).and_then(|it| it.spec.labels.get(IN_SWARM_LABEL));
     let Some(taken) = taken.filter(|_| spec.labels.get(MOVED_LABEL).is_none_or(|it| it == "true"))
@@ -23,7 +24,12 @@ pub(super) fn check_claims(state: &State, id: Id, spec: &ServiceSpec) -> Result<
         .into_iter()
         .filter(|it| !had.contains(it));
     let clash = new.find(|claim| taken.split(',').any(|it| it == claim));
-    clash.map_or(Ok(()), |it| Err(CommandError::InSwarm(it)))
+    clash.map_or(Ok(()), |it| {
+        Err(match it.strip_prefix("node ") {
+            Some(id) => CommandError::SwarmNode(id.to_owned()),
+            None => CommandError::InSwarm(it),
+        })
+    })
 }
 
 /// Whether a spec is a step of a move, and no release to roll back to.
@@ -48,7 +54,18 @@ fn claims(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let volumes = mounts(&spec.task)
         .filter_map(|it| it.volume_name())
         .filter(|it| state.volume_owner(it).is_none());
-    let all = [format!("service {}", spec.name)].into_iter().chain(ports);
+    let nodes = spec.task.placement.constraints.iter().filter_map(|it| {
+        let text = it.to_string();
+        Some(format!(
+            "node {}",
+            text.strip_prefix("node.id")?
+                .trim_start_matches([' ', '!', '='])
+        ))
+    });
+    let all = [format!("service {}", spec.name)]
+        .into_iter()
+        .chain(ports)
+        .chain(nodes);
     all.chain(volumes.map(|it| format!("volume {it}")))
         .collect()
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
+use model::spec::ServiceSpec;
+use model::spec::policy::{FROM, TO};
 use serde_json::Value;
 
 use crate::data::names;
@@ -37,6 +39,7 @@ impl Migration {
                 self.check_changes(survey, group, &mut remarks).await?;
                 self.check_neighbours(survey, group, all, &mut remarks)
                     .await?;
+                self.check_clients(survey, group, &mut remarks).await?;
                 self.check_places(survey, group, &mut remarks).await?;
             }
         }
@@ -81,6 +84,74 @@ impl Migration {
         Ok(())
     }
 
+    /// Addresses and restrictions that only netd has, and runs that a return would end.
+    async fn check_clients(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        let (addresses, tasks) = (self.netd.addresses().await?, self.netd.tasks().await?);
+        let services = || group.services.keys().filter_map(|it| survey.own(it));
+        let has_ports = services().any(|it| !items(&it.endpoint["Ports"]).is_empty());
+        for node in survey.reachable().filter(|_| has_ports).map(|it| &it.node) {
+            let findings: Vec<api::Finding> = self.on(node, Step::Doctor).await?;
+            if findings.iter().any(|it| it.about == "ingress_from") {
+                remarks.object(
+                    &self.options,
+                    "restrictions",
+                    format!("the swarm does not enforce ingress_from of {}", node.name),
+                );
+            }
+        }
+        for own in services() {
+            let name = own.name();
+            if spec::is_job(&own.spec)
+                && tasks
+                    .iter()
+                    .any(|it| it.service == name && ["starting", "running"].contains(&&*it.state))
+            {
+                remarks.object(
+                    &self.options,
+                    name,
+                    format!("job {name} runs: wait for its end"),
+                );
+            }
+            let has_label = |label: &&str| {
+                [&own.spec, spec::container(&own.spec)]
+                    .iter()
+                    .any(|it| !it["Labels"][label].is_null())
+            };
+            for label in [FROM, TO, ServiceSpec::PORTS_FROM, ServiceSpec::RATE]
+                .into_iter()
+                .filter(has_label)
+            {
+                remarks.object(
+                    &self.options,
+                    "restrictions",
+                    format!("the swarm does not enforce {label} of {name}"),
+                );
+            }
+            let ports = Vec::from_iter(
+                spec::host_ports(&own.spec).map(|(port, protocol)| format!("{port}/{protocol}")),
+            );
+            for it in addresses
+                .iter()
+                .filter(|it| it.ports.iter().any(|it| ports.contains(it)))
+            {
+                remarks.object(
+                    &self.options,
+                    "addresses",
+                    format!(
+                        "address {} would not follow the swarm's tasks of {name}",
+                        it.address
+                    ),
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// Stacks, networks and volumes that the group shares with others in netd.
     async fn check_neighbours(
         &self,
@@ -112,7 +183,7 @@ impl Migration {
         for network in listed.iter().filter(|it| used.contains(text(&it["Id"]))) {
             let name = text(&network["Name"]);
             let theirs = survey.networks.values().find(|it| it["Name"] == name);
-            for option in [model::spec::policy::FROM, "encrypted"] {
+            for option in [FROM, "encrypted"] {
                 if !network["Options"][option].is_null()
                     && theirs.is_some_and(|it| it["Options"][option].is_null())
                 {

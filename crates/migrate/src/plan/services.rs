@@ -193,6 +193,11 @@ impl Check<'_> {
             {
                 self.remarks.object(self.options, "labels", format!("it is placed by the label {key}, which differs on {name} in netd: see `netctl node update`"));
             }
+            if theirs.spec["Availability"] == "pause"
+                && survey.tasks(&service.id).any(|it| it.0.node.name == *name)
+            {
+                self.remarks.object(self.options, name, format!("{name} is paused in the swarm, which could not start it again after a failed move: make it active"));
+            }
             let is_bound = spec::is_global(&service.spec)
                 || spec::constraints(&service.spec).next().is_some()
                 || !self.member.nodes.is_empty()
