@@ -19,6 +19,11 @@ eventually prints "$home" netctl address ls --format '{{range .Holders}}{{.}}{{e
 update proxy --constraint-add "node.hostname==$home"
 runs proxy 1
 eventually refuses 'loses proxy' docker node update --label-add edge=no "$home"
+netctl address rm "$address" >&2
+netctl address create "$address" --constraint "node.hostname==$home" >&2
+update proxy --constraint-rm "node.hostname==$home" --constraint-add node.labels.proxy!=no
+runs proxy 3
+eventually refuses 'loses proxy, which may run' docker node update --label-add proxy=no "$home"
 netctl service rm proxy >&2
 netctl address rm "$address" >&2
 

@@ -235,7 +235,7 @@ pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
     state
         .all::<Edge>()
         .flat_map(|it| &it.addresses)
-        .filter_map(warning)
+        .filter_map(|it| warning(it).or_else(|| evicted(state, before, it)))
         .collect()
 }
 
@@ -261,10 +261,15 @@ pub fn left_containers(state: &State, node: &Node, address: IpAddr) -> Option<St
 /// When it has met the constraints of an address `before`, and no node is left for that, or for a service that it follows.
 pub fn check_last_holder(state: &State, before: &Node) -> Result<(), CommandError> {
     let mut all = state.all::<Edge>().flat_map(|it| &it.addresses);
+    let is_drained = state
+        .get::<Node>(before.id)
+        .is_some_and(|it| it.spec.availability == Availability::Drain);
     let loss = all.find_map(|(address, floating)| {
         let is_out = meets(before, &floating.constraints)
             && !meets(state.get::<Node>(before.id)?, &floating.constraints);
-        loss(state, before.id, (*address, floating)).filter(|_| is_out)
+        loss(state, before.id, (*address, floating))
+            .filter(|_| is_out)
+            .or_else(|| evicted(state, before, (address, floating)).filter(|_| !is_drained))
     });
     loss.map_or(Ok(()), |it| Err(BadEdge::Stranded(it).into()))
 }
@@ -299,6 +304,31 @@ fn loss(
     Some(format!(
         "address {address} loses {}, which runs on no other node that can hold it",
         left.spec.name
+    ))
+}
+
+/// The harm of a service that has had its last node with an address `before` a change of that, and goes on elsewhere.
+fn evicted(
+    state: &State,
+    before: &Node,
+    (address, floating): (&IpAddr, &FloatingAddress),
+) -> Option<String> {
+    let tasks = state
+        .tasks_on(before.id)
+        .filter(|it| it.is_wanted() && is_eligible(before, floating));
+    let lost = tasks
+        .filter_map(|it| state.get::<Service>(it.service))
+        .find(|service| {
+            let places = state.all::<Node>().filter(|it| {
+                it.spec.availability != Availability::Drain
+                    && meets(it, &service.spec.task.placement.constraints)
+            });
+            ports::has_any(&service.spec, &floating.ports.order)
+                && places.map(|it| is_eligible(it, floating)).max() == Some(false)
+        })?;
+    Some(format!(
+        "address {address} loses {}, which may run on no other node that can hold it",
+        lost.spec.name
     ))
 }
 

@@ -248,19 +248,31 @@ pub(super) fn orphaned_rules(
     coming: &[ServiceSpec],
 ) -> Vec<String> {
     let name = gone.name.as_str().to_ascii_lowercase();
-    let others = state
-        .all::<Service>()
-        .map(|it| &it.spec)
-        .filter(|it| crate::stack_of(&it.labels) != crate::stack_of(&gone.labels));
-    let of_server = |server: &ServiceSpec| {
-        let mut rules = Policy::of_service(server)
-            .unwrap_or_default()
-            .from
-            .unwrap_or_default();
-        rules.retain(|it| it.peer.matches(&name));
-        unmatched(state, server.name.as_str(), Some(rules), coming)
-    };
-    others.flat_map(of_server).collect()
+    let services = state.all::<Service>().map(|it| &it.spec).map(|it| {
+        (
+            it.name.as_str(),
+            &it.labels,
+            Policy::of_service(it).unwrap_or_default().from,
+        )
+    });
+    let networks = state.all::<Network>().map(|it| &it.spec).map(|it| {
+        (
+            it.name.as_str(),
+            &it.labels,
+            Policy::of_network(it).unwrap_or_default(),
+        )
+    });
+    let others = services
+        .chain(networks)
+        .filter(|it| crate::stack_of(it.1) != crate::stack_of(&gone.labels));
+    let warnings = others.flat_map(|(owner, _, rules)| {
+        let named = rules
+            .into_iter()
+            .flatten()
+            .filter(|it| it.peer.matches(&name));
+        unmatched(state, owner, Some(named.collect()), coming)
+    });
+    warnings.collect()
 }
 
 /// A warning for each rule that names no service.

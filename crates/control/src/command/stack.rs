@@ -294,7 +294,9 @@ pub fn remove_stack_services(draft: &mut Draft, name: &str) -> Vec<String> {
     }
     services
         .iter()
-        .flat_map(|it| losses::left_behind(it))
+        .flat_map(|it| {
+            losses::left_behind(it).chain(super::policy::orphaned_rules(draft, &it.spec, &[]))
+        })
         .chain(policies)
         .collect()
 }

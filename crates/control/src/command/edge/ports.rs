@@ -173,10 +173,11 @@ impl<'a> Follower<'a> {
 
     /// A service may run where the address cannot go.
     fn beyond(&self, spec: &ServiceSpec) -> Option<String> {
+        if spec.mode == Mode::Global && self.reaches(spec) {
+            return None;
+        }
         let node = self.state.all::<Node>().find(|it| {
-            spec.mode != Mode::Global
-                && meets(it, &spec.task.placement.constraints)
-                && !meets(it, &self.floating.constraints)
+            meets(it, &spec.task.placement.constraints) && !meets(it, &self.floating.constraints)
         })?;
         Some(format!(
             "address {} loses {} if that runs only on a node such as {}: give the service the constraints of the address",
@@ -346,6 +347,19 @@ mod tests {
         let mut narrow = floating(&world);
         narrow.constraints = vec!["node.labels.edge==yes".parse().unwrap()];
         assert!(address_warnings(&world.state, ADDRESS, &narrow)[0].contains("loses s25"));
+        let follower = Follower {
+            state: &world.state,
+            address: ADDRESS,
+            floating: &narrow,
+        };
+        assert!(
+            follower
+                .beyond(&ServiceSpec {
+                    mode: Mode::Global,
+                    ..server(25)
+                })
+                .is_some()
+        );
     }
 
     fn server(number: i64) -> ServiceSpec {
