@@ -61,8 +61,9 @@ shows_loss() {
 }
 eventually shows_loss
 daemon kill "$other"
+# n1 may have that note before gossip has lost the holder.
 is_refused() {
-    netctl address ls --no-trunc | grep 'n1: the address is in use'
+    netctl address ls --no-trunc | grep 'one  *- .*n1: the address is in use'
 }
 eventually is_refused
 refuses "start netd on*$other" netctl address move "$address" n1
