@@ -49,7 +49,7 @@ pub use node::{
     Removal, add_node, register_manager, remove_node, remove_other_managers, reset_other_nodes,
     set_node_role, update_node,
 };
-pub use policy::{change_network_clients, network_warnings};
+pub use policy::{change_network_clients, network_warnings, orphaned_rules};
 pub use service::{
     BadAddress, Rollback, adjust_service, create_service, remove_service, roll_back_service,
     run_job, update_service,
@@ -62,6 +62,7 @@ pub use stack::{
     stack_members,
 };
 pub use standalone::report_containers;
+pub use takeover::{new_swarm_claims, takeover_journal};
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 use upkeep::check_upkeep;
 pub use upkeep::{UpkeepRefusal, disable_backups, enable_backups, rebalance, request_backups};

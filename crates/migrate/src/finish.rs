@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use model::spec::SwarmClaim;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
@@ -39,7 +40,7 @@ impl Migration {
                     .members()
                     .map(|(it, machine)| (machine.node.id.clone(), it.id.clone()))
                     .collect();
-                let ids = journal.nodes.values().map(|it| format!("node {it}"));
+                let ids = journal.nodes.values().cloned().map(SwarmClaim::Node);
                 journal.claims.insert(String::new(), ids.collect());
                 journal.write(&self.netd).await?;
             }

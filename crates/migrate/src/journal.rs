@@ -3,11 +3,12 @@
 //! Configs cannot change: each write creates `netd-migrate.N` with the next number, and then removes the one before.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use api::Client;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use model::spec::{IN_SWARM_LABEL, JOURNAL_LABEL};
+use model::spec::{IN_SWARM_LABEL, JOURNAL_LABEL, SwarmClaim};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -48,7 +49,10 @@ pub(crate) struct Journal {
     number: u64,
     /// The parts of [`IN_SWARM_LABEL`] as this command has found them, by service; those of none under an empty name.
     #[serde(skip)]
-    pub(crate) claims: BTreeMap<String, Vec<String>>,
+    pub(crate) claims: BTreeMap<String, Vec<SwarmClaim>>,
+    /// The sockets of the swarm's managers, by the IDs of their nodes in netd.
+    #[serde(default)]
+    pub(crate) managers: BTreeMap<String, PathBuf>,
     /// The groups that the swarm does not simply run.
     pub(crate) groups: Vec<Group>,
     /// The numbers of tasks that the swarm has failed to start after a return, by the IDs of their services.
@@ -155,6 +159,12 @@ impl Journal {
             .is_some_and(|it| swarm_id.is_empty() || it == swarm_id)
     }
 
+    pub(crate) fn has_moved(&self, service: &str) -> bool {
+        self.groups
+            .iter()
+            .any(|it| it.phase == Phase::Moved && it.services.contains_key(service))
+    }
+
     /// Records a group in a phase.
     pub(crate) async fn enter(
         &mut self,
@@ -180,17 +190,12 @@ impl Journal {
             ));
         }
         let is_open = !self.is_final && !self.groups.is_empty();
-        let has_moved = |name: &str| {
-            self.groups
-                .iter()
-                .any(|it| it.phase == Phase::Moved && it.services.contains_key(name))
-        };
         let in_swarm = self
             .claims
             .iter()
-            .filter(|it| !has_moved(it.0))
+            .filter(|it| !self.has_moved(it.0))
             .flat_map(|it| it.1)
-            .map(String::as_str);
+            .map(SwarmClaim::to_string);
         let labels = json!({JOURNAL_LABEL: is_open.to_string(), IN_SWARM_LABEL: Vec::from_iter(in_swarm).join(",")});
         let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
         Call::post("/configs/create", spec)

@@ -14,6 +14,7 @@
 )]
 
 mod back;
+mod claims;
 mod data;
 mod engine;
 mod error;
@@ -32,6 +33,7 @@ mod step;
 mod survey;
 mod switch;
 
+pub use claims::live_claims;
 pub use error::Error;
 pub use journal::Phase;
 #[cfg(target_os = "linux")]

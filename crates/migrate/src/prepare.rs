@@ -8,7 +8,6 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
-use crate::data::stray_volumes;
 use crate::engine::Call;
 use crate::error::{Error, Result, found, refuse};
 use crate::journal::{Group, Journal, Phase};
@@ -55,7 +54,11 @@ impl Migration {
             ));
         }
         let survey = self.survey().await?;
-        journal.claims = claims(&survey);
+        journal.claims = crate::claims::of_swarm(&survey);
+        let managers = survey.reachable().filter(|it| it.manages_swarm());
+        journal.managers = managers
+            .map(|it| (it.node.id.clone(), self.socket(&it.node)))
+            .collect();
         journal.write(&self.netd).await?;
         Ok((journal, survey))
     }
@@ -338,36 +341,6 @@ impl Migration {
         }
         refuse(remarks.blockers.into_iter().collect()).map(|()| false)
     }
-}
-
-/// The value of [`Journal::claims`].
-fn claims(survey: &Survey) -> BTreeMap<String, Vec<String>> {
-    let of_service = |it: &Object| {
-        let ports = items(&it.endpoint["Ports"])
-            .iter()
-            .map(|it| format!("port {}/{}", it["PublishedPort"], text(&it["Protocol"])));
-        let volumes =
-            spec::named_volumes(&it.spec).map(|it| format!("volume {}", text(&it["Source"])));
-        (
-            it.name().to_owned(),
-            ports
-                .chain(volumes)
-                .chain([format!("service {}", it.name())])
-                .collect(),
-        )
-    };
-    let others = stray_volumes(survey).map(|(_, it)| format!("volume {it}"));
-    survey
-        .services
-        .iter()
-        .map(of_service)
-        .chain([(
-            String::new(),
-            others
-                .chain(survey.nodes.iter().map(|it| format!("node {}", it.id)))
-                .collect(),
-        )])
-        .collect()
 }
 
 /// The IDs of the networks, secrets and configs of services.

@@ -1,5 +1,6 @@
 //! The connection of one command to both clusters.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use api::cluster::Node;
@@ -45,8 +46,13 @@ pub struct Migration {
 }
 
 impl Migration {
+    /// That of dockerd.
+    pub(crate) fn socket(&self, node: &Node) -> PathBuf {
+        self.options.socket.replace("{name}", &node.name).into()
+    }
+
     pub(crate) async fn on<T: DeserializeOwned>(&self, node: &Node, step: Step) -> Result<T> {
-        let socket = self.options.socket.replace("{name}", &node.name).into();
+        let socket = self.socket(node);
         let request = serde_json::to_value(Request { socket, step })?;
         Ok(serde_json::from_value(
             self.netd.migration_step(&node.id, &request).await?,

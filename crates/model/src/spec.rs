@@ -13,6 +13,7 @@ mod node;
 mod placement;
 pub mod policy;
 mod service;
+mod takeover;
 mod task;
 mod unnamed;
 mod update;
@@ -33,6 +34,7 @@ pub use network::{BadNetwork, NetworkSpec, SubnetSpec};
 pub use node::{Availability, NodeSpec, Role};
 pub use placement::{BadConstraint, Constraint, Operator, Placement, Platform};
 pub use service::{BadService, EndpointSpec, MAX_REPLICAS, Mode, PublishSpec, ServiceSpec};
+pub use takeover::{IN_SWARM_LABEL, JOURNAL_LABEL, MOVED_LABEL, SwarmClaim};
 pub use task::{
     DataFile, Health, NetworkUse, Process, Resources, RestartCondition, RestartSpec, TaskSpec,
 };
@@ -41,12 +43,6 @@ pub use update::{FailureAction, UpdateOrder, UpdateSpec};
 
 /// The label with the name of an object's stack.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
-/// The label of the configs that record a takeover; `true` while the newest is the way back to a swarm.
-pub const JOURNAL_LABEL: &str = "netd.migrate.is-open";
-/// Its label with the things that have not moved, as `service web,port 80/tcp,volume data,node ID`.
-pub const IN_SWARM_LABEL: &str = "netd.migrate.in-swarm";
-/// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
-pub const MOVED_LABEL: &str = "moved-from-swarm";
 
 /// What people and programs note about an object.
 pub type Labels = BTreeMap<String, String>;

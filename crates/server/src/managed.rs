@@ -112,9 +112,13 @@ pub(crate) async fn remove(
         let node = before.node_name(it);
         format!("node {node} does not answer: tasks of {name} may run there, with their ports, until managers reach it")
     });
+    let rules = before
+        .get::<control::Service>(id)
+        .into_iter()
+        .flat_map(|it| command::orphaned_rules(&manager.state(), &it.spec, &[]));
     Ok(Accepted {
         id: id.to_string(),
-        warnings: warnings.collect(),
+        warnings: warnings.chain(rules).collect(),
     })
 }
 

@@ -104,6 +104,10 @@ swarm node update --availability active n2 >/dev/null
 refuses 'service web has not moved' create web web:1
 refuses 'port 8080/tcp has not moved' create other --publish 8080:80 web:1
 refuses 'volume twice has not moved' create other --mount src=twice,dst=/data web:1
+start newer --replicas 0 --mount src=fresh,dst=/data web:1
+refuses 'service newer has not moved' create newer web:1
+refuses 'volume fresh has not moved' create other --mount src=fresh,dst=/data web:1
+swarm service rm newer >/dev/null
 touch stop
 wait $client
 prints 'from an image' sort -u answers

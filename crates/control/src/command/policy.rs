@@ -242,11 +242,8 @@ pub fn network_warnings(state: &State, spec: &NetworkSpec, coming: &[ServiceSpec
 }
 
 /// Warnings for the rules outside of its stack that have named only a service that is `gone`.
-pub(super) fn orphaned_rules(
-    state: &State,
-    gone: &ServiceSpec,
-    coming: &[ServiceSpec],
-) -> Vec<String> {
+#[must_use]
+pub fn orphaned_rules(state: &State, gone: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
     let name = gone.name.as_str().to_ascii_lowercase();
     let services = state.all::<Service>().map(|it| &it.spec).map(|it| {
         (
@@ -262,9 +259,9 @@ pub(super) fn orphaned_rules(
             Policy::of_network(it).unwrap_or_default(),
         )
     });
-    let others = services
-        .chain(networks)
-        .filter(|it| crate::stack_of(it.1) != crate::stack_of(&gone.labels));
+    let others = services.chain(networks).filter(|it| {
+        crate::stack_of(it.1).is_none_or(|it| Some(it) != crate::stack_of(&gone.labels))
+    });
     let warnings = others.flat_map(|(owner, _, rules)| {
         let named = rules
             .into_iter()

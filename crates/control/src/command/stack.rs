@@ -10,6 +10,7 @@ mod losses;
 mod network;
 mod other_data;
 mod places;
+mod records;
 mod refusal;
 mod revision;
 mod service;
@@ -41,9 +42,9 @@ pub(super) use inheritance::{forget_ports, note_ports};
 pub use inheritance::{inherit, inherit_ports};
 pub use losses::is_changing_access;
 pub use places::check_docker_deploy;
+pub(super) use records::note_creation;
 pub use refusal::StackRefusal;
 pub use service::{has_failed as has_job_failed, keep_completed};
-pub(super) use successors::note_creation;
 pub use successors::refuse_once;
 pub use writers::check_successor;
 

@@ -1,6 +1,9 @@
-//! Carries the steps of `netctl migrate` to the node whose dockerd and files they concern.
+//! Carries the steps of `netctl migrate` to the node whose dockerd and files they concern, and asks the swarm about new services.
 
 use api::NodeApi as _;
+use control::State;
+use control::command::{self, CommandError};
+use model::spec::ServiceSpec;
 use serde_json::Value;
 
 use super::volume::{client, refused};
@@ -24,4 +27,26 @@ pub(crate) async fn step(agent: &ThisNode, name: &str, step: &Value) -> Result<V
         .migration_step(&node.to_string(), step)
         .await;
     answer.map_err(refused(&state, node))
+}
+
+/// Refuses the names, ports and volumes that the swarm has got since the journal was written.
+pub(super) async fn check_claims(
+    agent: &ThisNode,
+    state: &State,
+    specs: &[ServiceSpec],
+) -> Result<(), Refusal> {
+    let new = Vec::from_iter(
+        specs
+            .iter()
+            .flat_map(|it| command::new_swarm_claims(state, it)),
+    );
+    if !new.is_empty()
+        && let Some(journal) = command::takeover_journal(state)
+    {
+        let taken = migrate::live_claims(agent, &journal.spec.data).await;
+        if let Some(claim) = new.into_iter().find(|it| taken.contains(it)) {
+            return Err(raft::NotDone::from(CommandError::from(claim)).into());
+        }
+    }
+    Ok(())
 }

@@ -1,3 +1,5 @@
+use std::slice;
+
 use api::cluster::{Change, Scale, Service, ServicePort, ServiceSpec, ServiceVip, UpdateStatus};
 use api::{Accepted, Caller};
 use control::command::{self, Rollback};
@@ -9,7 +11,7 @@ use model::spec::{Capabilities, Container, Mode};
 
 use super::spec::{self, Same as _};
 use super::volume::existing;
-use super::{BadSpec, own_ports, timestamp};
+use super::{BadSpec, migration, own_ports, timestamp};
 use crate::Handle;
 use crate::ThisNode;
 use crate::refusal::Refusal;
@@ -162,6 +164,7 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     let stated = wanted;
     let mut wanted = accept(agent, &state, stated)?;
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
+    migration::check_claims(agent, &state, slice::from_ref(&wanted)).await?;
     let inherited = command::inherit_ports(&state, &mut wanted);
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
@@ -233,6 +236,7 @@ pub(crate) async fn update(
     }
     keep_login(&mut wanted, &found.spec);
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
+    migration::check_claims(agent, &state, slice::from_ref(&wanted)).await?;
     let inherited = command::inherit_ports(&state, &mut wanted);
     let kept = command::keep_completed(&state, &found, &mut wanted);
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;

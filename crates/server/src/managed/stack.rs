@@ -73,6 +73,7 @@ pub(crate) async fn plan(
     let manager = agent.manager()?;
     let state = manager.latest().await?;
     let (mut wanted, inherited) = wanted::revision(agent, &state, name, step).await?;
+    super::migration::check_claims(agent, &state, &wanted.services).await?;
     let lookups = if step.hold.is_some() {
         Lookups::All
     } else {
@@ -128,6 +129,7 @@ pub(crate) async fn apply(
     let manager = agent.manager()?;
     let state = manager.latest().await?;
     let (mut wanted, inherited) = wanted::revision(agent, &state, name, step).await?;
+    super::migration::check_claims(agent, &state, &wanted.services).await?;
     let mut pinned = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
     pinned.warnings.extend(inherited);
     let existing = existing(agent, &state, name, &wanted, step).await?;

@@ -1,10 +1,9 @@
 //! The settings that files cannot state, and that pass from one release to the next: the restrictions of a port, which
 //! follow it to another service, and the node of a directory.
 
-use std::sync::Arc;
-
 use model::spec::{PublishSpec, ServiceSpec, Source};
 
+use super::records::{history_of, note_removal, removed_namesake};
 use super::{HOLDS_SINCE, stack_members};
 use crate::command::access::{Access, has_same_number, has_same_target};
 use crate::draft::Draft;
@@ -47,6 +46,8 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
     if let Some(now) = state.named::<Service>(spec.name.as_str()) {
         pin_ports(spec, now);
         kept = keep_added_constraints(spec, &now.spec);
+    } else if let Some(old) = removed_namesake(state, spec) {
+        kept = keep_added_constraints(spec, &old.spec);
     }
     let stated = spec.endpoint.ports.clone();
     if let Some(history) = stack_of(&spec.labels).and_then(|it| state.named::<StackHistory>(it)) {
@@ -130,7 +131,7 @@ pub(in crate::command) fn note_ports(
     };
     note_endpoint(draft, stack, spec, next);
     if next.is_none() {
-        super::successors::note_removal(draft, stack, spec);
+        note_removal(draft, stack, spec);
     }
     let mut spec = spec.clone();
     spec.endpoint
@@ -140,12 +141,10 @@ pub(in crate::command) fn note_ports(
         return;
     }
     let spec = &spec;
-    let is_restricted = Access::of(draft, spec).is_restricted();
-    let mut history = match draft.named::<StackHistory>(stack).cloned() {
-        Some(known) => Arc::unwrap_or_clone(known),
-        None if !is_restricted => return,
-        None => StackHistory::new(draft.new_id(), stack),
-    };
+    if draft.named::<StackHistory>(stack).is_none() && !Access::of(draft, spec).is_restricted() {
+        return;
+    }
+    let mut history = history_of(draft, stack);
     let numbered = || {
         spec.endpoint
             .ports
@@ -189,10 +188,7 @@ fn note_endpoint(draft: &mut Draft, stack: &str, spec: &ServiceSpec, next: Optio
     if gone.is_empty() || known.is_none() && !gone.iter().any(is_restricted) {
         return;
     }
-    let mut history = history.map_or_else(
-        || StackHistory::new(draft.new_id(), stack),
-        Arc::unwrap_or_clone,
-    );
+    let mut history = history_of(draft, stack);
     let mut ports = history.removed_endpoints.remove(&name).unwrap_or_default();
     ports.retain(|port| gone.iter().all(|it| !has_same_target(it, port)));
     ports.extend(gone);

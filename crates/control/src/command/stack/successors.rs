@@ -1,10 +1,10 @@
 //! Compares a new service with the removed one whose place it takes: commands may have restricted that beyond its files.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use model::spec::{Process, ServiceSpec};
 
+use super::records::{history_of, removed_namesake};
 use super::writers::prune_window;
 use super::{HOLDS_SINCE, StackRefusal, stack_members};
 use crate::command::CommandError;
@@ -12,11 +12,8 @@ use crate::command::access::{Access, Loss, has_same_number};
 use crate::command::edge::ports::displacements;
 use crate::command::takeover::is_step;
 use crate::draft::Draft;
-use crate::object::{Network, PrunedService, Service, StackHistory, stack_of};
+use crate::object::{PrunedService, Service, StackHistory, stack_of};
 use crate::state::State;
-
-/// Maximum records of a stack; the oldest go first.
-const MAX_RECORDS: usize = 256;
 
 /// The refusal of a new service of `docker stack deploy` that lifts a restriction or takes an address, since that client shows no warning
 /// of one. The draft records it, so that the same deploy passes the next time.
@@ -64,58 +61,6 @@ pub fn refuse_once(
         .then(|| StackRefusal::Unconfirmed(reasons).into())
 }
 
-/// Records a service that is removed from a stack with restrictions. An open one must not pass for the successor of another.
-pub(super) fn note_removal(draft: &mut Draft, stack: &str, spec: &ServiceSpec) {
-    let has_records = draft
-        .named::<StackHistory>(stack)
-        .is_some_and(|it| !it.removed_services.is_empty());
-    let members = stack_members::<Service>(draft, stack);
-    if !has_records
-        && !members
-            .iter()
-            .any(|it| Access::of(draft, &it.spec).is_restricted())
-    {
-        return;
-    }
-    let time = draft.time();
-    let mut spec = spec.clone();
-    // Passwords go with the service.
-    spec.task.process.environment.clear();
-    spec.task
-        .process
-        .container
-        .iter_mut()
-        .for_each(|it| it.login = None);
-    let networks = spec
-        .task
-        .networks
-        .iter()
-        .filter_map(|it| draft.get::<Network>(it.network));
-    let networks = networks.map(|it| Network::clone(it)).collect();
-    let mut history = history_of(draft, stack);
-    history.removed_services.insert(
-        0,
-        PrunedService {
-            spec,
-            time,
-            networks,
-        },
-    );
-    history.removed_services.truncate(MAX_RECORDS);
-    draft.put(history);
-}
-
-/// Drops the records about a service that is created.
-pub(in crate::command) fn note_creation(draft: &mut Draft, spec: &ServiceSpec) {
-    let history = stack_of(&spec.labels).and_then(|it| draft.named::<StackHistory>(it));
-    if let Some(id) = history.filter(|it| it.has_restrictions()).map(|it| it.id) {
-        draft.change(id, |it: &mut StackHistory| {
-            it.removed_services.retain(|it| it.spec.name != spec.name);
-            it.refusals.remove(spec.name.as_str());
-        });
-    }
-}
-
 /// The restrictions that a new service lacks, against the removed one with its name, or else any that it may be a rename of.
 pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Option<String> {
     let shares_port = |old: &ServiceSpec| {
@@ -133,7 +78,7 @@ pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Op
             .all::<StackHistory>()
             .flat_map(|it| &it.removed_services)
     };
-    if let Some(old) = all().find(|it| it.spec.name == spec.name) {
+    if let Some(old) = removed_namesake(state, spec) {
         return describe(&old.spec, access(old).losses(new))
             .or_else(|| access(old).dropped_rules(new));
     }
@@ -184,14 +129,4 @@ fn overridden_label(spec: &ServiceSpec) -> Option<String> {
         port.from,
         ServiceSpec::PORTS_FROM
     ))
-}
-
-fn history_of(draft: &mut Draft, stack: &str) -> StackHistory {
-    let known = draft.named::<StackHistory>(stack).cloned();
-    let mut history = known.map_or_else(
-        || StackHistory::new(draft.new_id(), stack),
-        Arc::unwrap_or_clone,
-    );
-    history.expire(draft.time());
-    history
 }

@@ -64,6 +64,21 @@ fn the_rename_of_an_open_service_passes_beside_a_restricted_one() {
 }
 
 #[test]
+fn the_constraint_of_a_takeover_outlives_a_removal_of_its_stack() {
+    let (mut world, mut moved, mut again) = (newest(), spec("web"), spec("web"));
+    let pin = "node.hostname!=n9";
+    moved
+        .labels
+        .insert(ServiceSpec::ADDED_CONSTRAINTS.to_owned(), pin.to_owned());
+    moved.task.placement.constraints.push(pin.parse().unwrap());
+    deploy(&mut world, &revision(vec![moved.clone()]));
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
+    world.decide(|it| drop(remove_stack_resources(it, SHOP)));
+    assert!(inherit_ports(&world.state, &mut again)[0].contains("from its takeover"));
+    assert_eq!(again, moved);
+}
+
+#[test]
 fn a_deploy_names_the_rules_that_it_drops() {
     let warnings = deploy(&mut confined("203.0.113.7"), &with_list("none"));
     assert!(warnings[0].contains("rules that allow: 203.0.113.7"));

@@ -1,0 +1,34 @@
+//! The labels by which `netctl migrate` tells managers about a takeover.
+
+use std::fmt;
+
+/// The label of the configs that record a takeover; `true` while the newest is the way back to a swarm.
+pub const JOURNAL_LABEL: &str = "netd.migrate.is-open";
+/// Its label with the [`SwarmClaim`]s at the time of writing, separated by commas.
+pub const IN_SWARM_LABEL: &str = "netd.migrate.in-swarm";
+/// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
+pub const MOVED_LABEL: &str = "moved-from-swarm";
+
+/// A name or number that belongs to the swarm, and that netd's services must not take.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SwarmClaim {
+    /// The name of a service.
+    Service(String),
+    /// A published port, and its protocol.
+    Port(u64, String),
+    /// The name of a volume.
+    Volume(String),
+    /// The ID of a node.
+    Node(String),
+}
+
+impl fmt::Display for SwarmClaim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Service(name) => write!(f, "service {name}"),
+            Self::Port(number, protocol) => write!(f, "port {number}/{protocol}"),
+            Self::Volume(name) => write!(f, "volume {name}"),
+            Self::Node(id) => write!(f, "node {id}"),
+        }
+    }
+}
