@@ -36,6 +36,34 @@ pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
     differ(&moved, wanted) || !may_stay && !state.is_pinned(task.id)
 }
 
+impl Service {
+    /// The targets that a task of the previous release keeps until its replacement, by the published port. One that would get more
+    /// clients is left out.
+    pub fn kept_targets<'a>(
+        &'a self,
+        task: &'a Task,
+    ) -> impl Iterator<Item = ((model::Port, model::Protocol), model::Port)> {
+        let previous = self.previous.as_deref().filter(|_| {
+            task.generation != self.generation && task.endpoint.ports != self.endpoint.ports
+        });
+        task.endpoint.ports.iter().filter_map(move |own| {
+            let (previous, key, target) =
+                (previous?, (own.port, own.spec.protocol), own.spec.target);
+            let new = self
+                .endpoint
+                .ports
+                .iter()
+                .find(|it| (it.port, it.spec.protocol) == key)
+                .filter(|it| it.spec.target != target)?;
+            let old = previous.endpoint.ports.iter().find(|it| {
+                (it.published, it.protocol, it.target) == (own.spec.published, key.1, target)
+            })?;
+            crate::lost::covers(&previous.clients(old), &self.spec.clients(&new.spec))
+                .then_some((key, target))
+        })
+    }
+}
+
 /// Whether another task of the slot is to run until this one can take its place.
 pub(crate) fn is_preceded(task: &Task, slot: &[Arc<Task>]) -> bool {
     let mut others = slot.iter().filter(|other| other.id != task.id);

@@ -75,6 +75,8 @@ pub struct PartService {
     pub published: Vec<(Port, PublishSpec)>,
     /// Its endpoints on this node.
     pub backends: Vec<(String, BackendState)>,
+    /// Of those that have their own.
+    pub targets: BTreeMap<String, crate::raw::Targets>,
 }
 
 impl NodePart {

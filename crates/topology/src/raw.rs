@@ -1,6 +1,8 @@
 //! A topology as somebody wrote it: nothing checked but the shape, every value with its line. Its parts
 //! also travel between nodes that find each other, each node's own.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// A value and the line, from 1, on which it was written.
@@ -220,7 +222,13 @@ pub struct Backend {
     pub weight: Field<i64>,
     /// Whether it takes new flows.
     pub state: Field<String>,
+    /// They have a record of their own, and no key in a file.
+    #[serde(skip)]
+    pub targets: Targets,
 }
+
+/// The targets that one backend has in place of its service's, by the published port.
+pub type Targets = BTreeMap<(model::Port, model::Protocol), model::Port>;
 
 /// A part of a topology that can be moved to another line, whole.
 pub trait Relocate {

@@ -10,6 +10,7 @@ mod assigned;
 mod own;
 mod spans;
 mod steering;
+mod targets;
 pub mod tombstones;
 pub mod unheard;
 
@@ -62,6 +63,13 @@ type Filtered = Vec<(Located<Publish>, Vec<String>)>;
 /// Prefix of the key of a [`Filtered`]. It sorts after that of services: these records are written last, and the last
 /// ones are sent first.
 const FILTERED: &str = "source/";
+/// The prefixes of the records that add to a service, before its name.
+const PARTS: [&str; 4] = [
+    FILTERED,
+    steering::HANDOVER,
+    steering::STEERING,
+    targets::TARGETS,
+];
 pub(crate) const ENDPOINT: &str = "endpoint/";
 pub(crate) const SERVICE: &str = "service/";
 
@@ -69,6 +77,7 @@ pub(crate) const SERVICE: &str = "service/";
 #[must_use]
 pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
     let services = std::mem::take(&mut file.services);
+    let targets = Vec::from_iter(services.iter().filter_map(|it| targets::cut(&it.value)));
     let single = [
         file.ingress.map(Record::Ingress),
         file.gateway.map(Record::Gateway),
@@ -82,6 +91,7 @@ pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
     records
         .map(|record| (record.key(), record.encode()))
         .chain(services.into_iter().flat_map(cut_service))
+        .chain(targets)
         .collect()
 }
 
@@ -110,10 +120,8 @@ fn cut_service(mut service: Located<Service>) -> Vec<(String, Arc<[u8]>)> {
 #[must_use]
 pub fn object(key: &str) -> Cow<'_, str> {
     let of_spans = || Some(spans::parse_key(key)?.0);
-    let of_steering = key
-        .strip_prefix(steering::STEERING)
-        .or(key.strip_prefix(steering::HANDOVER));
-    match key.strip_prefix(FILTERED).or(of_steering).or_else(of_spans) {
+    let of_part = PARTS.iter().find_map(|it| key.strip_prefix(it));
+    match of_part.or_else(of_spans) {
         Some(service) => format!("{SERVICE}{service}").into(),
         None => key.into(),
     }
@@ -126,7 +134,7 @@ pub(crate) fn of_object<'a>(
 ) -> Vec<(&'a str, &'a Arc<[u8]>)> {
     let mut found = Vec::from_iter(records.get_key_value(key));
     if let Some(name) = key.strip_prefix(SERVICE) {
-        let keys = [FILTERED, steering::HANDOVER, steering::STEERING].map(|it| [it, name].concat());
+        let keys = PARTS.map(|it| [it, name].concat());
         found.extend(
             keys.iter()
                 .filter_map(|it| records.get_key_value(it.as_str())),
@@ -164,7 +172,7 @@ pub fn read<'a>(
     records: impl IntoIterator<Item = (&'a str, &'a Arc<[u8]>)>,
 ) -> BTreeMap<&'a str, Result<Record, BadRecord>> {
     let (mut read, mut filtered) = (BTreeMap::new(), Vec::new());
-    let mut ranges = BTreeMap::new();
+    let (mut ranges, mut targets) = (BTreeMap::new(), Vec::new());
     for (key, body) in records {
         if let Some(place) = spans::parse_key(key) {
             ranges.insert(place, (key, body));
@@ -173,6 +181,8 @@ pub fn read<'a>(
                 Ok(ports) => filtered.push((format!("{SERVICE}{service}"), ports)),
                 Err(bad) => drop(read.insert(key, Err(bad))),
             }
+        } else if key.starts_with(targets::TARGETS) {
+            targets.push((key, body));
         } else if Record::has_key(key) && !steering::has_key(key) {
             read.insert(key, Record::decode(body));
         }
@@ -180,6 +190,13 @@ pub fn read<'a>(
     for (key, body) in ranges.into_values() {
         if let Some(Ok(Record::Service(service))) = read.get_mut(&*object(key))
             && let Err(bad) = spans::read(body, &mut service.value.publish)
+        {
+            read.insert(key, Err(bad));
+        }
+    }
+    for (key, body) in targets {
+        if let Some(Ok(Record::Service(service))) = read.get_mut(&*object(key))
+            && let Err(bad) = targets::read(body, &mut service.value)
         {
             read.insert(key, Err(bad));
         }
@@ -268,6 +285,7 @@ impl Record {
         let kind = key.split('/').next().unwrap_or_default();
         [
             "ingress", "gateway", "node", "network", "endpoint", "service", "source", "spans",
+            "targets",
         ]
         .contains(&kind)
             || steering::has_key(key)

@@ -57,10 +57,24 @@ impl Targets {
                 .filter(|it| it.node == *node)
                 .map(|it| it.namespace.clone()),
         );
-        let ports = service
+        let frontends = service
+            .frontends
+            .iter()
+            .filter(|it| matches!(it.kind, topology::FrontendKind::Published(_)));
+        // A task of the previous release may have another target.
+        let own = frontends.flat_map(|frontend| {
+            frontend
+                .backends
+                .iter()
+                .filter_map(|id| Some((frontend.port?.1, topology.backends.get(id)?.port?)))
+        });
+        let stated = service
             .published
             .iter()
-            .map(|it| (it.mapping.protocol.number(), it.mapping.target.get()));
+            .map(|it| (it.mapping.protocol, it.mapping.target));
+        let ports = stated
+            .chain(own)
+            .map(|(protocol, port)| (protocol.number(), port.get()));
         (!tasks.is_empty()).then(|| Self {
             tasks,
             ports: ports.collect(),

@@ -174,6 +174,7 @@ impl Reader {
         }
         let table = self.table_of(value, ("backends", "a backend"))?;
         Some(self.read(table, |reader, table| Backend {
+            targets: topology::raw::Targets::new(),
             endpoint: reader.string(table, "endpoint"),
             weight: reader.integer(table, "weight"),
             state: reader.string(table, "state"),

@@ -282,6 +282,7 @@ impl View<'_> {
             balancing: service.spec.endpoint.balancing,
             published,
             backends: vec![self.backend(task, Home::NONE)],
+            targets: BTreeMap::new(),
         })
     }
 
@@ -329,7 +330,12 @@ impl View<'_> {
             |task: &&&Task| has_ports || id.is_some_and(|id| attachment(task, id).is_some());
         let (name, aliases) = home.call(service.spec.name.as_str());
         let backends = tasks.iter().filter(is_here);
+        let targets = tasks.iter().filter(|_| has_ports).filter_map(|task| {
+            let own = BTreeMap::from_iter(service.kept_targets(task));
+            (!own.is_empty()).then(|| (self.backend(task, home).0, own))
+        });
         Some(PartService {
+            targets: targets.collect(),
             name,
             network: home.name(),
             // Unlike the service's own count, it goes on when a service takes the name of another that is gone.

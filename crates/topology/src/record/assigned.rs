@@ -181,6 +181,7 @@ fn service(service: &PartService) -> raw::Service {
         endpoint: name.as_str().into(),
         weight: Field::Absent,
         state: state.as_str().into(),
+        targets: service.targets.get(name).cloned().unwrap_or_default(),
     });
     raw::Service {
         name: service.name.as_str().into(),

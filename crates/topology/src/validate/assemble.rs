@@ -218,25 +218,33 @@ impl Numbering<'_> {
                     port,
                     balancing: draft.balancing,
                     scope: Scope::default(),
-                    backends: self.backends(draft, &mut known, (BackendKind::Vip, target, family)),
+                    backends: self
+                        .backends(draft, &mut known, (BackendKind::Vip, family), |_| target),
                 });
             }
         }
         for published in &draft.published {
-            let target = Some(published.mapping.target);
+            let mapping = &published.mapping;
+            let target = |endpoint: &EndpointName| {
+                let own = draft
+                    .targets
+                    .get(endpoint.as_str())
+                    .and_then(|it| it.get(&(mapping.port, mapping.protocol)));
+                Some(*own.unwrap_or(&mapping.target))
+            };
             for family in &mesh {
                 let addresses = &published.scope.addresses;
                 let has_family = |address: &IpAddr| Family::of(*address) == *family;
                 if !addresses.is_empty() && !addresses.iter().any(has_family) {
                     continue;
                 }
-                let side = (BackendKind::Published, target, *family);
+                let side = (BackendKind::Published, *family);
                 frontends.push(Frontend {
                     kind: FrontendKind::Published(*family),
                     port: Some((published.mapping.port, published.mapping.protocol)),
                     balancing: published.balancing,
                     scope: published.scope.clone(),
-                    backends: self.backends(draft, &mut known, side),
+                    backends: self.backends(draft, &mut known, side, target),
                 });
             }
         }
@@ -247,7 +255,8 @@ impl Numbering<'_> {
         &mut self,
         draft: &services::Draft,
         known: &mut BTreeMap<BackendKey, BackendId>,
-        (kind, port, family): (BackendKind, Option<Port>, Family),
+        (kind, family): (BackendKind, Family),
+        target: impl Fn(&EndpointName) -> Option<Port>,
     ) -> Vec<BackendId> {
         let mut ids = Vec::new();
         for backend in &draft.endpoints {
@@ -262,6 +271,7 @@ impl Numbering<'_> {
             let Some(address) = addresses.get(family) else {
                 continue;
             };
+            let port = target(&backend.endpoint);
             let id = *known
                 .entry((kind, backend.endpoint.clone(), port, family))
                 .or_insert_with(|| {

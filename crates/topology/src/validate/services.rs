@@ -42,6 +42,17 @@ pub(super) struct Draft {
     pub(super) ports: Vec<PortMapping>,
     pub(super) published: Vec<Published>,
     pub(super) endpoints: Vec<ServiceEndpoint>,
+    /// Of the endpoints that have their own.
+    pub(super) targets: BTreeMap<String, raw::Targets>,
+}
+
+fn own_targets(backends: &[Located<raw::Backend>]) -> BTreeMap<String, raw::Targets> {
+    let own = backends
+        .iter()
+        .map(|it| &it.value)
+        .filter(|it| !it.targets.is_empty());
+    own.filter_map(|it| Some((it.endpoint.given()?.value.clone(), it.targets.clone())))
+        .collect()
 }
 
 /// Reads the services: complete ones, in the order of the file.
@@ -122,6 +133,7 @@ impl Reader<'_> {
         }
         let published = published.into_iter().map(|(_, it)| it).collect();
         Some(Draft {
+            targets: own_targets(&raw.backends),
             line,
             name: name?,
             network: network?,
