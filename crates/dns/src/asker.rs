@@ -1,7 +1,10 @@
 //! One task's view of the names.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+
+use model::NetworkName;
 
 use super::zone::{Named, Zone};
 
@@ -10,6 +13,8 @@ use super::zone::{Named, Zone};
 pub struct Asker {
     /// In the order of the search.
     pub(super) zones: Vec<Arc<Zone>>,
+    /// The networks that answer for a service only if no other has it.
+    pub(super) avoided: BTreeSet<NetworkName>,
     /// Whether none of its networks has a gateway.
     pub(super) is_isolated: bool,
 }
@@ -27,18 +32,38 @@ impl Asker {
             .filter_map(|it| Some((&**it, it.find(name)?)));
         let mut whole = all.next();
         // A service that joins or leaves a network has its tasks on others. Another service with that name is no substitute.
+        let faults =
+            |(zone, it): &(&Zone, &Named)| (it.lacks_tasks, self.avoided.contains(zone.network()));
         if let Some(service) = whole
-            .filter(|it| it.1.lacks_tasks)
+            .filter(|it| faults(it) != (false, false))
             .and_then(|it| it.0.service(name))
         {
-            whole = all
-                .find(|(zone, it)| !it.lacks_tasks && zone.service(name).as_ref() == Some(&service))
-                .or(whole);
+            let others = all.filter(|it| it.0.service(name).as_ref() == Some(&service));
+            whole = whole.into_iter().chain(others).min_by_key(faults);
         }
         whole.or_else(|| {
             let mut zones = self.zones.iter();
             zones.find_map(|it| Some((&**it, it.find_full(name)?)))
         })
+    }
+
+    /// The same answers by the order of zones alone, as saved views give them.
+    pub(super) fn flattened(mut self) -> Self {
+        let is_avoided = |it: &&Arc<Zone>| self.avoided.contains(it.network());
+        let later = self
+            .zones
+            .iter()
+            .skip_while(|it| !is_avoided(it))
+            .filter(|it| !is_avoided(it));
+        let chosen = later.map(|zone| {
+            zone.with_services(|name| {
+                self.find(name)
+                    .is_some_and(|it| std::ptr::eq(it.0, &raw const **zone))
+            })
+        });
+        let chosen = Vec::from_iter(chosen.map(Arc::new));
+        self.zones.splice(..0, chosen);
+        self
     }
 
     /// As [`Zone::owner`], in the network of the address.

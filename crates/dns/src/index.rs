@@ -1,19 +1,25 @@
 //! All names of a topology.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use model::persistent::{OrdMap, Persistent as _, changes};
+use model::policy::TaskPolicy;
 use model::{EndpointName, NetworkName, ServiceName};
 use topology::{Changes, TaskId, Topology};
 
 use super::asker::Asker;
 use super::zone::{self, Zone};
 
+/// The policies of this node's tasks, by their namespaces.
+pub type TaskPolicies = Arc<BTreeMap<PathBuf, TaskPolicy>>;
+
 /// The names of a topology.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Index {
     topology: Arc<Topology>,
+    pub(crate) policies: TaskPolicies,
     zones: OrdMap<NetworkName, Arc<Zone>>,
     /// The number of services that have drained an endpoint, and of those that have not.
     uses: OrdMap<(EndpointName, Use), u32>,
@@ -25,6 +31,7 @@ impl Index {
     pub fn new(topology: Arc<Topology>) -> Self {
         let empty = Self {
             topology: Topology::empty(topology.data_path_port).into(),
+            policies: Arc::default(),
             zones: OrdMap::new(),
             uses: OrdMap::new(),
         };
@@ -136,6 +143,9 @@ impl Index {
         let mut asker = self.on(&networks);
         let links = names.iter().filter_map(|name| self.links(name));
         asker.zones.splice(..0, links);
+        if let Some(policy) = self.policies.get(&task.namespace) {
+            asker.avoided.clone_from(&policy.avoided);
+        }
         Some(asker)
     }
 
@@ -161,6 +171,7 @@ impl Index {
         let zones = networks.iter().filter_map(|name| self.zones.get(*name));
         Asker {
             zones: zones.cloned().collect(),
+            avoided: BTreeSet::new(),
             // A task without a network has a gateway.
             is_isolated: !networks.is_empty() && networks.iter().copied().all(is_internal),
         }

@@ -30,7 +30,7 @@ mod zone;
 mod tests;
 
 pub use asker::Asker;
-pub use index::Index;
+pub use index::{Index, TaskPolicies};
 pub use saved::{BadNames, Saved};
 
 /// TTL of answers in seconds. With 0 resolvers do not cache them: a drain would have to wait for caches, and the next

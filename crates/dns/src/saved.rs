@@ -1,6 +1,6 @@
 //! The names of one node's tasks in a serialised form: another process answers with them while netd restarts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ impl Index {
     pub fn save(&self, node: &NodeName) -> Vec<u8> {
         let tasks = self.topology().tasks_on(node);
         let askers: Vec<_> = tasks
-            .filter_map(|(task, _)| Some((&*task.namespace, self.asker(task)?)))
+            .filter_map(|(task, _)| Some((&*task.namespace, self.asker(task)?.flattened())))
             .collect();
         let mut zones: Vec<&Zone> = Vec::new();
         let mut places = BTreeMap::new();
@@ -92,6 +92,7 @@ impl Saved {
             let own = view.zones.into_iter().map(|it| zones.get(it).cloned());
             let asker = Asker {
                 zones: own.collect::<Option<_>>().ok_or(BadNames)?,
+                avoided: BTreeSet::new(),
                 is_isolated: view.is_isolated,
             };
             Ok((namespace, asker))

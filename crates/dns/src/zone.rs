@@ -194,6 +194,19 @@ impl Zone {
         }
     }
 
+    /// A zone with only some names of its services.
+    pub(super) fn with_services(&self, is_kept: impl Fn(&[u8]) -> bool) -> Self {
+        let kept = self.services.iter().filter(|it| is_kept(it.0.as_bytes()));
+        Self {
+            services: kept.map(|(name, it)| (name.clone(), it.clone())).collect(),
+            ..self.with_links(&BTreeMap::new())
+        }
+    }
+
+    pub(super) const fn network(&self) -> &NetworkName {
+        &self.network
+    }
+
     fn disown(&mut self, addresses: &PerFamily<IpAddr>) {
         for address in addresses.iter() {
             self.owners.remove(address);

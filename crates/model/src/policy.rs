@@ -27,6 +27,9 @@ pub struct TaskPolicy {
     /// Whether its service has a list of clients, which holds against nodes even without a network.
     #[serde(default)]
     pub has_own_clients: bool,
+    /// The networks whose lists lack this task. Its other networks lead to the same services at least as well.
+    #[serde(default)]
+    pub avoided: BTreeSet<NetworkName>,
     /// The destinations outside; `None` for all.
     pub to: Option<Vec<Rule<Destination>>>,
 }

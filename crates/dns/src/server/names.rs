@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::Index;
+use crate::{Index, TaskPolicies};
 use dataplane::{Desired, Problem, ProblemCode, Resolver};
 use model::NodeName;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -112,17 +112,25 @@ impl Names {
 
     /// Call before applying `desired`, this node's part of the topology. Opens the sockets of new
     /// tasks, and restricts answers to those valid both before and after.
-    pub async fn prepare(&mut self, topology: &Arc<Topology>, desired: &mut Desired) {
+    pub async fn prepare(
+        &mut self,
+        topology: &Arc<Topology>,
+        policies: TaskPolicies,
+        desired: &mut Desired,
+    ) {
         self.open(topology).await;
         let tasks = topology.tasks_on(&self.node).map(|(id, _)| &id.namespace);
         desired.resolvers = tasks
             .filter_map(|it| Some((it.clone(), self.served.get(it)?.resolver)))
             .collect();
-        let coming = match &self.current {
+        let mut coming = match &self.current {
             Some(current) if Arc::ptr_eq(current.topology(), topology) => Arc::clone(current),
             Some(current) => Arc::new(current.updated(Arc::clone(topology))),
             None => Arc::new(Index::new(Arc::clone(topology))),
         };
+        if coming.policies != policies {
+            Arc::make_mut(&mut coming).policies = policies;
+        }
         if let Some(current) = &self.current
             && !Arc::ptr_eq(current, &coming)
         {

@@ -141,7 +141,14 @@ impl TaskPolicy {
             Some((network.name.clone(), rules))
         });
         let from: BTreeMap<_, _> = guarded.collect();
+        let avoided = networks.iter().filter(|network| {
+            let rules = Policy::of_network(network).unwrap_or_default();
+            rules.is_some_and(|all| all.iter().all(|it| !it.peer.matches(&identity)))
+                && (!network.is_encrypted()
+                    || networks.iter().all(|it| it.is_encrypted() || it.ingress))
+        });
         (!from.is_empty() || own.is_some()).then_some(Self {
+            avoided: avoided.map(|it| it.name.clone()).collect(),
             has_own_clients: own.from.is_some(),
             identity,
             is_audit: own.is_audit,

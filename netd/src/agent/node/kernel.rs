@@ -238,7 +238,9 @@ impl NodeAgent {
         if self.peers.is_none() {
             self.grace_ends = self.new_backends.hold_back(&mut desired, Instant::now());
         }
-        self.names.prepare(topology, &mut desired).await;
+        self.names
+            .prepare(topology, self.policies.input().tasks, &mut desired)
+            .await;
         let (requested, passes) = (self.full_pass.take(), dataplane.last_status().full_passes);
         let outcome = match requested {
             Some(_) => dataplane.audit(&desired).await,
