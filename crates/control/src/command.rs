@@ -15,6 +15,7 @@ mod labels;
 mod network;
 mod node;
 mod policy;
+mod policy_paths;
 mod service;
 mod stack;
 mod standalone;
@@ -33,11 +34,9 @@ pub use data::{
     create_config, create_secret, remove_config, remove_secret, update_config, update_secret,
 };
 pub use disruptions::{disruption_warnings, unready_warnings};
+pub use edge::holders::{AddressLoss, AddressReport, address_losses, left_servers};
 pub use edge::ports::{ADDRESS_PORTS_SINCE, address_warnings, automatic_ports, set_address_ports};
-pub use edge::{
-    BadEdge, block, check_last_holder, create_address, left_containers, move_address,
-    remove_address, unblock, vacated_addresses,
-};
+pub use edge::{BadEdge, block, create_address, move_address, remove_address, unblock};
 pub use error::{CommandError, CommandErrorKind};
 pub(crate) use keys::revoke_keys;
 pub use keys::{adopt_keys, advance_keys, rotate_keys};
@@ -50,6 +49,7 @@ pub use node::{
     set_node_role, update_node,
 };
 pub use policy::{change_network_clients, network_warnings, orphaned_rules};
+pub use policy_paths::path_warnings;
 pub use service::{
     BadAddress, Rollback, adjust_service, create_service, remove_service, roll_back_service,
     run_job, update_service,
@@ -58,11 +58,11 @@ pub use stack::{
     DeployStep, HoldRequest, RollbackScope, StackMember, StackRefusal, StackRemarks, VERSION_LABEL,
     check_docker_deploy, check_hold, check_successor, deploy_stack, has_job_failed, hold_stack,
     inherit, inherit_ports, is_changing_access, keep_completed, note_other_client, refuse_once,
-    release_stack, remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack,
-    stack_members,
+    release_stack, remove_stack_resources, remove_stack_services, renew_hold, restricted_successor,
+    roll_back_stack, stack_members,
 };
 pub use standalone::report_containers;
-pub use takeover::{new_swarm_claims, takeover_journal};
+pub use takeover::{check_swarm_claims, may_add_claims, takeover_journal};
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 use upkeep::check_upkeep;
 pub use upkeep::{UpkeepRefusal, disable_backups, enable_backups, rebalance, request_backups};
@@ -84,6 +84,7 @@ use crate::state::{Refusal, State};
 pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
     [
         policy::warnings(state, spec, coming),
+        policy_paths::of_service(state, spec),
         steering::warnings(state, spec),
         edge::ports::warnings(state, spec, coming),
         labels::warnings(spec),

@@ -56,6 +56,19 @@ pub enum FloatingError {
     Refused(#[from] io::Error),
 }
 
+impl FloatingError {
+    /// Whether a text says that a node has no usable interface. Gossip carries only the text.
+    #[must_use]
+    pub fn is_about_interface(text: &str) -> bool {
+        let all = [
+            Self::NoInterface(String::new()),
+            Self::NoSubnet,
+            Self::NoCarrier(String::new()),
+        ];
+        all.iter().any(|it| text.contains(&it.to_string()))
+    }
+}
+
 fn refused(error: NetlinkError) -> FloatingError {
     io::Error::other(error).into()
 }

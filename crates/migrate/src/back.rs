@@ -257,10 +257,15 @@ impl Migration {
                 let mount = volume
                     .unnamed_at
                     .as_ref()
-                    .map(|it| format!(", and the volume at {it}"))
+                    .map(|it| {
+                        format!(
+                            ", and `{}:{it}` as an external volume in its Compose file",
+                            volume.name
+                        )
+                    })
                     .unwrap_or_default();
                 (self.report)(format!(
-                    "{} has volume {} on {}: its next {occasion} needs a constraint for that node{mount}",
+                    "{} has volume {} on {}: its next {occasion} needs a constraint for that node{mount}, or it may start with an empty one",
                     service.name(),
                     volume.name,
                     volume.node

@@ -44,18 +44,36 @@ pub async fn live_claims(netd: &dyn NodeApi, journal: &[u8]) -> Vec<SwarmClaim> 
 
 /// By service; those of none under an empty name.
 pub(crate) fn of_swarm(survey: &Survey) -> BTreeMap<String, Vec<SwarmClaim>> {
-    let volumes = stray_volumes(survey).map(|(_, it)| SwarmClaim::Volume(it.to_owned()));
-    let nodes = survey
-        .nodes
-        .iter()
-        .map(|it| SwarmClaim::Node(it.id.clone()));
+    let containers = survey
+        .containers()
+        .filter(|(_, it)| it.runs() && it.service().is_none());
+    let public = containers
+        .flat_map(|(_, it)| items(&it.ports))
+        .filter(|it| !text(&it["IP"]).starts_with("127."));
+    let ports = public.filter_map(|it| {
+        Some(SwarmClaim::Port(
+            it["PublicPort"].as_u64()?,
+            text(&it["Type"]).to_owned(),
+        ))
+    });
     let services = survey
         .services
         .iter()
         .map(|it| (it.name().to_owned(), of_service(it)));
     services
-        .chain([(String::new(), volumes.chain(nodes).collect())])
+        .chain([(String::new(), lasting(survey).chain(ports).collect())])
         .collect()
+}
+
+/// Those that outlive the swarm.
+pub(crate) fn lasting(survey: &Survey) -> impl Iterator<Item = SwarmClaim> {
+    let volumes = stray_volumes(survey).map(|(_, it)| SwarmClaim::Volume(it.to_owned()));
+    volumes.chain(
+        survey
+            .nodes
+            .iter()
+            .map(|it| SwarmClaim::Node(it.id.clone())),
+    )
 }
 
 fn of_service(service: &Object) -> Vec<SwarmClaim> {

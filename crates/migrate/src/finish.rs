@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use model::spec::SwarmClaim;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
@@ -40,8 +39,9 @@ impl Migration {
                     .members()
                     .map(|(it, machine)| (machine.node.id.clone(), it.id.clone()))
                     .collect();
-                let ids = journal.nodes.values().cloned().map(SwarmClaim::Node);
-                journal.claims.insert(String::new(), ids.collect());
+                journal
+                    .claims
+                    .insert(String::new(), crate::claims::lasting(&survey).collect());
                 journal.write(&self.netd).await?;
             }
             let machines = self.machines().await?;

@@ -53,6 +53,8 @@ pub(crate) struct Container {
     pub(crate) id: String,
     #[serde(deserialize_with = "or_default")]
     pub(crate) names: Vec<String>,
+    /// A name, or the ID once the name has passed to another image.
+    pub(crate) image: String,
     #[serde(rename = "ImageID")]
     pub(crate) image_id: String,
     pub(crate) state: String,

@@ -152,7 +152,10 @@ pub(crate) fn changed<'a>(
     let all = group.services.iter().filter(|(_, member)| {
         let service = survey.service(&member.id);
         group.phase == Phase::Moved
-            && service.is_some_and(|it| spec::origin(&it.spec) != member.origin)
+            && service.is_some_and(|it| {
+                spec::origin(&it.spec) != member.origin
+                    || spec::is_parked(&it.spec) && spec::replicas(&it.spec) > Some(0)
+            })
     });
     all.map(|it| it.0)
 }
@@ -327,7 +330,7 @@ impl Migration {
         }
         let survey = self.survey().await?;
         let mut plan = self.examine(&survey, &groups(&survey, &journal)).await?;
-        plan.remarks.notes.extend(stray_volumes(&survey).map(|(node, name)| format!("{node}: volume {name} has files and no service, and stays in dockerd: see `netctl volume import`")));
+        plan.remarks.notes.extend(stray_volumes(&survey).map(|(node, name)| format!("{node}: volume {name} has files and no service, and stays in dockerd: see `netctl volume import --node`")));
         Ok(plan)
     }
 

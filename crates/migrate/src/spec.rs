@@ -17,6 +17,7 @@ const PARKED: &str = "node.id==moved-to-netd";
 const UNNAMED: &str = "netd.migrate.unnamed";
 /// The label with the constraints that a return has added.
 const PINS: &str = "netd.migrate.pins";
+const DEFAULT_GRACE_NS: u64 = 10_000_000_000;
 
 pub(crate) fn container(spec: &Value) -> &Value {
     &spec["TaskTemplate"]["ContainerSpec"]
@@ -340,6 +341,10 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
     set_label(&mut spec, MOVED, None);
     // Docker's client fills these in.
     spec["TaskTemplate"]["Placement"]["Platforms"] = Value::Null;
+    let grace = &mut spec["TaskTemplate"]["ContainerSpec"]["StopGracePeriod"];
+    if *grace == DEFAULT_GRACE_NS {
+        grace.take();
+    }
     // A move states the volumes of the image, and a deploy does not.
     if let Some(all) = spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array_mut() {
         all.retain(|it| it["Type"] != "volume" || !text(&it["Source"]).is_empty());

@@ -7,6 +7,27 @@ eventually refuses 'no other node can hold' docker node update --label-add edge=
 refuses 'no other node can hold' on n2 swarm leave
 netctl address rm "$address" >&2
 
+# Only n1 has the interface.
+ip -n "$LAB-n1" link add edge0 up type veth peer edge1
+ip -n "$LAB-n1" link set edge1 up
+netctl address create 198.19.61.50 --interface edge0 --constraint node.labels.edge!=no >&2
+refuses 'no other node can hold' docker node update --label-add edge=no n1
+netctl address rm 198.19.61.50 >&2
+ip -n "$LAB-n1" link delete edge0
+
+# Servers that it cannot follow.
+docker run -d --name solo --stop-signal KILL -p 8300:8080 web:1 >&2
+create bare --network host --constraint node.hostname==n1 web:1
+runs bare 1
+netctl address create "$address" --port none --constraint node.labels.edge!=no >&2
+netctl address move "$address" n1 >&2
+refuses 'does not follow bare, solo' docker node update --label-add edge=no n1
+refuses 'does not follow bare, solo' docker node update --availability drain n1
+netctl address move "$address" n2 2>&1 | grep 'does not follow bare, solo' >&2
+docker rm -f solo >&2
+netctl service rm bare >&2
+netctl address rm "$address" >&2
+
 # It returns after the restart of a proxy on all nodes.
 create proxy --mode global --publish published=443,target=8080,mode=host web:1
 runs proxy 3
@@ -23,7 +44,7 @@ netctl address rm "$address" >&2
 netctl address create "$address" --constraint "node.hostname==$home" >&2
 update proxy --constraint-rm "node.hostname==$home" --constraint-add node.labels.proxy!=no
 runs proxy 3
-eventually refuses 'loses proxy, which may run' docker node update --label-add proxy=no "$home"
+eventually refuses 'loses proxy' docker node update --label-add proxy=no "$home"
 netctl service rm proxy >&2
 netctl address rm "$address" >&2
 

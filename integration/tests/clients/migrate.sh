@@ -104,6 +104,15 @@ swarm node update --availability active n2 >/dev/null
 refuses 'service web has not moved' create web web:1
 refuses 'port 8080/tcp has not moved' create other --publish 8080:80 web:1
 refuses 'volume twice has not moved' create other --mount src=twice,dst=/data web:1
+swarm run -d --name solo --stop-signal KILL -p 8090:8080 -v slot1:/data web:1 sh -c 'touch /data/file; sleep 999' >/dev/null
+eventually swarm exec solo ls /data/file
+migrate prepare >&2
+refuses 'port 8090/tcp has not moved' create other --publish 8090:80 web:1
+refuses 'volume slot1 has not moved' create other --mount 'src=slot{{.Task.Slot}},dst=/data' web:1
+swarm rm -f solo >/dev/null
+netctl volume import --node n1 slot1 -i web.tar >&2
+create imported --replicas 0 --mount src=slot1,dst=/data web:1
+netctl service rm imported >&2
 start newer --replicas 0 --mount src=fresh,dst=/data web:1
 refuses 'service newer has not moved' create newer web:1
 refuses 'volume fresh has not moved' create other --mount src=fresh,dst=/data web:1
@@ -137,6 +146,17 @@ migrate move db >&2
 refuses 'named/_data' swarm run --rm --network none -v named:/data web:1 true
 migrate back db --ignore unnamed >&2
 prints stale swarm run --rm --network none -v named:/data web:1 ls /data
+
+# Of two copies, the swarm gets that of the last task.
+start pair --replicas 2 --replicas-max-per-node 1 --mount src=pair,dst=/data web:1
+for node in n1 n2; do eventually in_swarm $node pair touch /data/old; done
+eventually migrate move pair
+docker service scale -d pair=1 >/dev/null
+runs pair 1
+last=$(running pair '{{.Node}}')
+eventually migrate back pair --ignore pair
+prints "?node.id==$(swarm node inspect -f '{{.ID}}' "$last")?" swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' pair
+swarm service rm pair >/dev/null
 
 # A host port ties a task to its node only for the switch.
 swarm network create -d overlay --attachable near >/dev/null

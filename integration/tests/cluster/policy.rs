@@ -290,3 +290,11 @@ fn policy_holds_for_connections_that_ebpf_masquerades() -> Result<()> {
     })?;
     lab.down()
 }
+
+#[test]
+fn a_stack_of_dockers_client_keeps_its_paths_and_its_lists() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    crate::clients::run_in_lab(crate::docker::nodes("polstack", 1)?, "policy")
+}

@@ -25,7 +25,7 @@ impl Row for PolicyRule {
 
     fn cells(&self, width: Width) -> Vec<String> {
         let clients = self.clients.as_deref().map(|all| match all {
-            [] => "no such service".to_owned(),
+            [] => "no such service on the network".to_owned(),
             all => cell::shorten(cell::list(all), width),
         });
         vec![

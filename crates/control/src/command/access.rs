@@ -8,6 +8,7 @@ use model::spec::policy::{FROM, MODE, TO};
 use model::spec::{NetworkSpec, PublishSpec, ServiceSpec};
 use model::{Id, NetworkName};
 
+use super::edge::ports::is_on_host;
 use crate::lost::covers;
 use crate::object::Network;
 use crate::state::State;
@@ -85,6 +86,7 @@ impl<'a> Access<'a> {
             }
         }
         warnings.extend(self.dropped_rules(next).filter(|_| replaces_all));
+        warnings.extend(self.replaced_clients(next));
         let removed = now.endpoint.ports.iter().filter(|old| {
             (old.rate.is_some() || !old.from.is_empty())
                 && !spec
@@ -104,6 +106,15 @@ impl<'a> Access<'a> {
 
     /// All that `next` admits as the successor of this service, and that this one refuses.
     pub(super) fn losses(&self, next: &Self) -> Vec<Loss> {
+        if is_on_host(next.spec) && self.is_restricted() {
+            return vec![Loss::whole(
+                MODE,
+                format!(
+                    "on the network host, service {} is open to all",
+                    next.spec.name
+                ),
+            )];
+        }
         let mut losses = self.policy_losses(next);
         for port in &next.spec.endpoint.ports {
             // Clients that reach the target by one of its ports gain nothing by another. A new target would have had the labels.
@@ -154,6 +165,24 @@ impl<'a> Access<'a> {
                 "service {} loses the rules that allow: {rules}",
                 next.spec.name
             )
+        })
+    }
+
+    /// A warning for each port whose list is replaced by other clients: `--publish-add` does not add them.
+    fn replaced_clients(&self, next: &Self) -> impl Iterator<Item = String> {
+        next.spec.endpoint.ports.iter().filter_map(|new| {
+            let old = self
+                .spec
+                .endpoint
+                .ports
+                .iter()
+                .find(|it| has_same_number(it, new))?;
+            (!covers(&old.from, &new.from) && !covers(&new.from, &old.from)).then(|| {
+                format!(
+                    "the port to {} of {} admits {} in place of {}",
+                    new.target, next.spec.name, new.from, old.from
+                )
+            })
         })
     }
 
@@ -319,6 +348,17 @@ pub fn changes_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
             .iter()
             .chain(&[MODE])
             .any(|it| old.any_label(it) != new.any_label(it))
+}
+
+/// Gives `spec` the labels that restrict `other`.
+pub(super) fn copy_labels(spec: &mut ServiceSpec, other: &ServiceSpec) {
+    for name in LABELS.into_iter().chain([MODE]) {
+        spec.labels.extend(
+            other
+                .any_label(name)
+                .map(|it| (name.to_owned(), it.to_owned())),
+        );
+    }
 }
 
 /// Gives `spec` the restrictions, closed ports and plain labels in which `new` differs from `old`.

@@ -1,5 +1,6 @@
 //! Floating addresses, and blocks of clients.
 
+pub(super) mod holders;
 pub(super) mod ports;
 
 use std::collections::BTreeMap;
@@ -9,13 +10,11 @@ use std::time::Duration;
 use formats::Format;
 use ipnetwork::IpNetwork;
 use model::Id;
-use model::spec::Availability;
 
 use super::CommandError;
 use crate::draft::Draft;
-use crate::object::{Edge, FloatingAddress, Meta, Network, Node, Service};
-use crate::scheduler::meets;
-use crate::state::{Refusal, State};
+use crate::object::{Edge, FloatingAddress, Meta, Network, Node};
+use crate::state::Refusal;
 
 /// The first format with an [`Edge`].
 const EDGE_SINCE: Format = Format::new(8);
@@ -214,132 +213,9 @@ fn change<T>(
     Ok(outcome)
 }
 
-/// Warnings of the addresses for which a node was eligible `before` its change, and is not: it may have been the last, or have
-/// containers, which cannot follow.
-#[must_use]
-pub fn vacated_addresses(state: &State, before: &Node) -> Vec<String> {
-    let warning = |(address, floating): (&IpAddr, &FloatingAddress)| {
-        let is_eligible = |it: &Node| is_eligible(it, floating);
-        if !is_eligible(before)
-            || state
-                .get::<Node>(before.id)
-                .is_some_and(|it| is_eligible(it))
-        {
-            None
-        } else if let Some(loss) = loss(state, before.id, (*address, floating)) {
-            Some(format!("{loss}: see `netctl address ls`"))
-        } else {
-            left_containers(state, before, *address)
-        }
-    };
-    state
-        .all::<Edge>()
-        .flat_map(|it| &it.addresses)
-        .filter_map(|it| warning(it).or_else(|| evicted(state, before, it)))
-        .collect()
-}
-
-/// A warning if an address leaves a node whose standalone containers publish ports.
-#[must_use]
-pub fn left_containers(state: &State, node: &Node, address: IpAddr) -> Option<String> {
-    let all = &state
-        .get::<crate::object::NodeContainers>(node.id)?
-        .containers;
-    let public = all
-        .iter()
-        .filter(|it| it.ports.iter().any(ports::is_public));
-    let (names, node) = (
-        Vec::from_iter(public.map(|it| it.name.as_str())).join(", "),
-        &node.description.hostname,
-    );
-    (!names.is_empty()).then(|| format!("the ports of the containers {names} answer on {address} only while {node} has it: `netctl address move` brings it back"))
-}
-
-/// Checks the change of a node for a client that shows no warnings. A drained node keeps an address by itself.
-///
-/// # Errors
-/// When it has met the constraints of an address `before`, and no node is left for that, or for a service that it follows.
-pub fn check_last_holder(state: &State, before: &Node) -> Result<(), CommandError> {
-    let mut all = state.all::<Edge>().flat_map(|it| &it.addresses);
-    let is_drained = state
-        .get::<Node>(before.id)
-        .is_some_and(|it| it.spec.availability == Availability::Drain);
-    let loss = all.find_map(|(address, floating)| {
-        let is_out = meets(before, &floating.constraints)
-            && !meets(state.get::<Node>(before.id)?, &floating.constraints);
-        loss(state, before.id, (*address, floating))
-            .filter(|_| is_out)
-            .or_else(|| evicted(state, before, (address, floating)).filter(|_| !is_drained))
-    });
-    loss.map_or(Ok(()), |it| Err(BadEdge::Stranded(it).into()))
-}
-
-/// The harm of an address that cannot stay on a node.
-fn loss(
-    state: &State,
-    node: Id,
-    (address, floating): (IpAddr, &FloatingAddress),
-) -> Option<String> {
-    if !state.all::<Node>().any(|it| is_eligible(it, floating)) {
-        return Some(format!("no other node can hold address {address}"));
-    }
-    let host = state
-        .get::<Node>(node)
-        .filter(|it| it.spec.availability != Availability::Drain)?;
-    let is_served = |service: Id| {
-        let tasks = state.tasks_of(service).filter(|it| it.is_wanted());
-        tasks
-            .filter_map(|it| state.get::<Node>(it.node?))
-            .any(|it| is_eligible(it, floating))
-    };
-    let tasks = state.tasks_on(node).filter(|it| it.is_wanted());
-    // A task that the change evicts goes to another node.
-    let left = tasks
-        .filter_map(|it| state.get::<Service>(it.service))
-        .find(|it| {
-            ports::has_any(&it.spec, &floating.ports.order)
-                && meets(host, &it.spec.task.placement.constraints)
-                && !is_served(it.id)
-        })?;
-    Some(format!(
-        "address {address} loses {}, which runs on no other node that can hold it",
-        left.spec.name
-    ))
-}
-
-/// The harm of a service that has had its last node with an address `before` a change of that, and goes on elsewhere.
-fn evicted(
-    state: &State,
-    before: &Node,
-    (address, floating): (&IpAddr, &FloatingAddress),
-) -> Option<String> {
-    let tasks = state
-        .tasks_on(before.id)
-        .filter(|it| it.is_wanted() && is_eligible(before, floating));
-    let lost = tasks
-        .filter_map(|it| state.get::<Service>(it.service))
-        .find(|service| {
-            let places = state.all::<Node>().filter(|it| {
-                it.spec.availability != Availability::Drain
-                    && meets(it, &service.spec.task.placement.constraints)
-            });
-            ports::has_any(&service.spec, &floating.ports.order)
-                && places.map(|it| is_eligible(it, floating)).max() == Some(false)
-        })?;
-    Some(format!(
-        "address {address} loses {}, which may run on no other node that can hold it",
-        lost.spec.name
-    ))
-}
-
-fn is_eligible(node: &Node, address: &FloatingAddress) -> bool {
-    node.spec.availability != Availability::Drain
-        && node.is_present()
-        && meets(node, &address.constraints)
-}
-
 #[cfg(test)]
 mod tests {
+    use model::spec::Availability;
 
     use super::*;
     use crate::Assignment;

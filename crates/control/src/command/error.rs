@@ -233,7 +233,7 @@ pub enum CommandError {
     Journal,
     /// The journal of a takeover has this name, port or volume in the swarm.
     #[error(
-        "{0} has not moved from the swarm: see `netctl migrate plan`; if it is gone there, run `netctl migrate prepare`, or without a swarm remove the config netd-migrate.N; the label moved-from-swarm=no overrides this"
+        "{0} has not moved from dockerd: see `netctl migrate plan`, or `volume import --node`; if it is gone there, run `netctl migrate prepare`, or without a swarm remove the config netd-migrate.N; the label moved-from-swarm=no overrides this"
     )]
     InSwarm(String),
     /// A constraint has the ID that a node has had in the swarm.

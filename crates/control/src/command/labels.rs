@@ -40,6 +40,13 @@ pub(super) fn is_meant_for_netd(label: &str) -> bool {
         })
 }
 
+/// Warnings of the labels that would restrict a service without their prefix, as in `com.netd.allow.from`.
+pub(super) fn idle_restrictions(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let labels = spec.labels.keys().chain(spec.task.process.labels.keys());
+    let idle = labels.filter(|it| is_meant_for_netd(it) && !it.starts_with("netd."));
+    idle.map(|it| format!("the label {it} restricts nothing: netd's labels begin with `netd.`"))
+}
+
 pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
     let is_unknown = |it: &&String| {
         is_meant_for_netd(it) && !it.starts_with("netd.tags.") && !KNOWN.contains(&it.as_str())

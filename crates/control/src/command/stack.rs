@@ -45,7 +45,7 @@ pub use places::check_docker_deploy;
 pub(super) use records::note_creation;
 pub use refusal::StackRefusal;
 pub use service::{has_failed as has_job_failed, keep_completed};
-pub use successors::refuse_once;
+pub use successors::{refuse_once, restricted_successor};
 pub use writers::check_successor;
 
 /// The first format with [`StackHistory`].

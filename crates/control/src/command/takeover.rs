@@ -6,40 +6,59 @@ use model::spec::{IN_SWARM_LABEL, JOURNAL_LABEL, MOVED_LABEL, ServiceSpec, Swarm
 use super::CommandError;
 use crate::object::{Config, Service};
 use crate::state::State;
-use crate::volumes::claim::mounts;
+use crate::volumes::claim::{mounts, named_mounts};
+use crate::volumes::usage::may_name;
 
-/// Refuses a name, port or volume that is new to a service, and dockerd's by the journal.
+/// As [`check_swarm_claims`], with those in the journal.
 pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
-    let new = new_swarm_claims(state, spec).into_iter();
-    let mut taken = new.filter(|claim| {
-        let all = takeover_journal(state).and_then(|it| it.spec.labels.get(IN_SWARM_LABEL));
-        all.is_some_and(|all| all.split(',').any(|it| it == claim.to_string()))
-    });
-    taken.next().map_or(Ok(()), |it| Err(it.into()))
-}
-
-/// The claims that a spec adds to its service. The steps of a move have none.
-#[must_use]
-pub fn new_swarm_claims(state: &State, spec: &ServiceSpec) -> Vec<SwarmClaim> {
-    if spec.labels.get(MOVED_LABEL).is_some_and(|it| it != "true") {
-        return Vec::new();
+    if !may_add_claims(state, spec) {
+        return Ok(());
     }
-    let now = state.named::<Service>(spec.name.as_str());
-    let (had, mut all) = (
-        now.map(|it| claims(state, &it.spec)).unwrap_or_default(),
-        claims(state, spec),
-    );
-    all.retain(|it| !had.contains(it));
-    all
+    check_swarm_claims(state, spec, &recorded_claims(state))
 }
 
-impl From<SwarmClaim> for CommandError {
-    fn from(claim: SwarmClaim) -> Self {
-        if let SwarmClaim::Node(id) = claim {
-            Self::SwarmNode(id)
-        } else {
-            Self::InSwarm(claim.to_string())
-        }
+pub(super) fn recorded_claims(state: &State) -> Vec<SwarmClaim> {
+    let label = takeover_journal(state).and_then(|it| it.spec.labels.get(IN_SWARM_LABEL));
+    label
+        .into_iter()
+        .flat_map(|it| SwarmClaim::read_all(it))
+        .collect()
+}
+
+/// Whether a spec has a new name, or other ports, mounts or constraints. The steps of a move do not count.
+#[must_use]
+pub fn may_add_claims(state: &State, spec: &ServiceSpec) -> bool {
+    let now = state
+        .named::<Service>(spec.name.as_str())
+        .map(|it| &it.spec);
+    spec.labels.get(MOVED_LABEL).is_none_or(|it| it == "true")
+        && now.is_none_or(|it| {
+            it.endpoint != spec.endpoint
+                || it.task.placement != spec.task.placement
+                || mounts(&it.task).ne(mounts(&spec.task))
+        })
+}
+
+/// Checks that a service would take no clients from dockerd, and start beside none of its data.
+///
+/// # Errors
+/// When one of the `taken` is new to it.
+pub fn check_swarm_claims(
+    state: &State,
+    spec: &ServiceSpec,
+    taken: &[SwarmClaim],
+) -> Result<(), CommandError> {
+    let (now, next) = (
+        state.named::<Service>(spec.name.as_str()),
+        state.service_with(spec),
+    );
+    let clash = taken
+        .iter()
+        .find(|claim| has(state, &next, claim) && !now.is_some_and(|it| has(state, it, claim)));
+    match clash {
+        None => Ok(()),
+        Some(SwarmClaim::Node(id)) => Err(CommandError::SwarmNode(id.clone())),
+        Some(other) => Err(CommandError::InSwarm(other.to_string())),
     }
 }
 
@@ -58,26 +77,25 @@ pub(super) fn check_removal(state: &State, config: Id) -> Result<(), CommandErro
     Ok(())
 }
 
-fn claims(state: &State, spec: &ServiceSpec) -> Vec<SwarmClaim> {
-    let ports = spec.endpoint.ports.iter().filter_map(|it| {
-        Some(SwarmClaim::Port(
-            it.published?.get().into(),
-            it.protocol.to_string(),
-        ))
-    });
-    let volumes = mounts(&spec.task)
-        .filter_map(|it| it.volume_name())
-        .filter(|it| state.volume_owner(it).is_none());
-    let constraints = spec.task.placement.constraints.iter();
-    let nodes = constraints
-        .filter(|it| it.key.eq_ignore_ascii_case("node.id"))
-        .map(|it| SwarmClaim::Node(it.value.clone()));
-    let all = [SwarmClaim::Service(spec.name.to_string())]
-        .into_iter()
-        .chain(ports)
-        .chain(nodes);
-    all.chain(volumes.map(|it| SwarmClaim::Volume(it.to_owned())))
-        .collect()
+fn has(state: &State, service: &Service, claim: &SwarmClaim) -> bool {
+    let spec = &service.spec;
+    match claim {
+        SwarmClaim::Service(name) => spec.name.as_str() == name,
+        SwarmClaim::Port(number, protocol) => spec.endpoint.ports.iter().any(|it| {
+            it.published.map(|it| it.get().into()) == Some(*number)
+                && it.protocol.to_string() == *protocol
+        }),
+        SwarmClaim::Volume(name) => {
+            state.volume_owner(name).is_none()
+                && named_mounts(&spec.task).any(|it| may_name(&it, service, name))
+        }
+        SwarmClaim::Node(id) => spec
+            .task
+            .placement
+            .constraints
+            .iter()
+            .any(|it| it.key.eq_ignore_ascii_case("node.id") && it.value == *id),
+    }
 }
 
 /// The newest record of a takeover.

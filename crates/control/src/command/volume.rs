@@ -235,7 +235,10 @@ pub fn own_imported(draft: &mut Draft, name: &str, node: Id) {
     let is_written = tasks
         .iter()
         .any(|(task, claim)| claim.writes && is_placed(task));
-    if !is_written && draft.all::<Service>().any(is_awaited) {
+    let is_from_swarm = draft.named::<Volume>(name).is_none()
+        && super::takeover::recorded_claims(draft)
+            .contains(&model::spec::SwarmClaim::Volume(name.to_owned()));
+    if !is_written && (is_from_swarm || draft.all::<Service>().any(is_awaited)) {
         volumes::create(draft, name, Some(node), VolumeFiles::Adopted);
     }
 }

@@ -85,7 +85,7 @@ impl<'a> VolumeUsers<'a> {
     }
 }
 
-fn may_name(mount: &DataMount<'_>, service: &Service, volume: &str) -> bool {
+pub(crate) fn may_name(mount: &DataMount<'_>, service: &Service, volume: &str) -> bool {
     if !volume.starts_with(mount.name.split_once("{{").map_or("", |(it, _)| it)) {
         return false;
     }

@@ -11,7 +11,7 @@ use crate::data::names;
 use crate::engine::Call;
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Member, Phase};
-use crate::objects::{Object, items, service_of_task, text};
+use crate::objects::{Object, items, list, service_of_task, text};
 use crate::plan::{NO_JOURNAL, Remarks};
 use crate::session::Migration;
 use crate::spec;
@@ -318,6 +318,19 @@ impl Migration {
                 if let Some(path) = &volume.unnamed_at {
                     remarks.object(&self.options, "unnamed", format!("a deploy to the swarm would start {name} with an empty {path}: first add `{}:{path}` to its Compose file, as an external volume", volume.name));
                 }
+            }
+            let nodes = BTreeSet::from_iter(
+                member
+                    .volumes
+                    .iter()
+                    .filter(|it| it.had_files)
+                    .map(|it| &it.node),
+            );
+            if member
+                .replicas
+                .is_some_and(|it| (1..nodes.len() as u64).contains(&it))
+            {
+                remarks.object(&self.options, "copies", format!("{name} has fewer tasks than copies of its volumes, and the swarm would pick any of {}: see `netctl volume ls`", list(nodes)));
             }
             self.check_start(survey, member, remarks).await?;
             let owned = all.iter().filter(|it| {

@@ -140,29 +140,23 @@ fn relocate(member: &mut Member, copies: &[&api::Volume], is_global: bool) {
                     it < 2 || copies.iter().filter(|it| it.name == *name).count() == 1
                 })
         });
-        if owner.is_some_and(|it| *it != node)
-            || member
-                .volumes
-                .iter()
-                .any(|it| it.name == *name && it.node == node)
-        {
+        if owner.is_some_and(|it| *it != node) {
             continue;
         }
-        let unnamed_at = member
-            .volumes
-            .iter()
-            .find(|it| it.name == *name)
-            .and_then(|it| it.unnamed_at.clone());
+        let known = || member.volumes.iter().filter(|it| it.name == *name);
+        if known().all(|it| it.node != node) {
+            let unnamed_at = known().find_map(|it| it.unnamed_at.clone());
+            member.volumes.insert(VolumeCopy {
+                node,
+                source: name.clone(),
+                name: name.clone(),
+                unnamed_at,
+                had_files: volume.size_bytes.is_some_and(|it| it > 0),
+            });
+        }
         member
             .volumes
-            .retain(|it| owner.is_none() || it.name != *name);
-        member.volumes.insert(VolumeCopy {
-            node,
-            source: name.clone(),
-            name: name.clone(),
-            unnamed_at,
-            had_files: volume.size_bytes.is_some_and(|it| it > 0),
-        });
+            .retain(|it| it.name != *name || owner.is_none_or(|owner| *owner == it.node));
     }
 }
 

@@ -234,6 +234,9 @@ impl Check<'_> {
             else {
                 continue;
             };
+            if copy.unnamed_at.is_some() && copy.had_files {
+                self.note(format!("its unnamed volume {name} gets a name; after a failed move or `back`, its Compose file for the swarm has to state that"));
+            }
             if volume.driver != "local" {
                 self.block(format!(
                     "volume {name} has the driver {}, and netd has no plugins",
@@ -369,6 +372,13 @@ impl Check<'_> {
         let (survey, service) = (self.survey, self.service);
         let name = text(&spec::container(&service.spec)["Image"]);
         let ids = BTreeSet::from_iter(survey.tasks(&service.id).map(|(_, it)| &it.image_id));
+        if !name.contains("sha256:")
+            && survey
+                .tasks(&service.id)
+                .any(|(_, it)| it.image == it.image_id)
+        {
+            self.note(format!("its tasks run an older image than dockerd's {name}: netd gets theirs, but after a failed move the swarm would not start that"));
+        }
         if ids.len() > 1 && !name.contains('@') {
             self.block(format!("its tasks run different images as {name}: load one on all nodes, and run `docker service update --force`"));
         }

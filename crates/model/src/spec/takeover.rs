@@ -22,6 +22,23 @@ pub enum SwarmClaim {
     Node(String),
 }
 
+impl SwarmClaim {
+    /// Reads the value of [`IN_SWARM_LABEL`].
+    pub fn read_all(label: &str) -> impl Iterator<Item = Self> {
+        label.split(',').filter_map(|it| {
+            Some(match it.split_once(' ')? {
+                ("service", name) => Self::Service(name.to_owned()),
+                ("volume", name) => Self::Volume(name.to_owned()),
+                ("node", id) => Self::Node(id.to_owned()),
+                (_, port) => {
+                    let (number, protocol) = port.split_once('/')?;
+                    Self::Port(number.parse().ok()?, protocol.to_owned())
+                }
+            })
+        })
+    }
+}
+
 impl fmt::Display for SwarmClaim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -2,6 +2,7 @@
 
 mod claims;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -52,6 +53,12 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
             .map(move |it| (address, it))
     });
     faults.collect()
+}
+
+pub(super) fn reports(agent: &Handle, state: &State) -> BTreeMap<IpAddr, command::AddressReport> {
+    let all = state.all::<Edge>().flat_map(|it| it.addresses.keys());
+    all.map(|it| (*it, Claims::of(agent, *it).report()))
+        .collect()
 }
 
 /// Refuses the leave of a node that the rest of its cluster needs for an address.
@@ -274,8 +281,10 @@ async fn hand_over(
         .command(|draft| command::move_address(draft, address, None))
         .await?;
     let former = before.holder_names().into_iter().filter(|it| *it != target);
-    let containers = former
-        .filter_map(|it| command::left_containers(&state, &*state.find::<Node>(it).ok()?, address));
+    let containers = former.filter_map(|it| {
+        let [former, heir] = [it, node].map(|it| state.find::<Node>(it).ok());
+        command::left_servers(&state, address, &*former?, &[&*heir?])
+    });
     let now = FloatingAddress {
         warnings: Vec::from_iter(
             claims

@@ -2,7 +2,7 @@
 
 use api::NodeApi as _;
 use control::State;
-use control::command::{self, CommandError};
+use control::command;
 use model::spec::ServiceSpec;
 use serde_json::Value;
 
@@ -35,18 +35,15 @@ pub(super) async fn check_claims(
     state: &State,
     specs: &[ServiceSpec],
 ) -> Result<(), Refusal> {
-    let new = Vec::from_iter(
-        specs
-            .iter()
-            .flat_map(|it| command::new_swarm_claims(state, it)),
-    );
-    if !new.is_empty()
+    let specs = Vec::from_iter(specs.iter().filter(|it| command::may_add_claims(state, it)));
+    if !specs.is_empty()
         && let Some(journal) = command::takeover_journal(state)
     {
         let taken = migrate::live_claims(agent, &journal.spec.data).await;
-        if let Some(claim) = new.into_iter().find(|it| taken.contains(it)) {
-            return Err(raft::NotDone::from(CommandError::from(claim)).into());
-        }
+        specs
+            .into_iter()
+            .try_for_each(|it| command::check_swarm_claims(state, it, &taken))
+            .map_err(raft::NotDone::from)?;
     }
     Ok(())
 }

@@ -116,6 +116,7 @@ pub(crate) async fn update(
                 &*draft.find::<control::Network>(name)?,
             ));
         }
+        warnings.extend(command::path_warnings(draft, id));
         Ok(Accepted {
             id: id.to_string(),
             warnings,

@@ -90,17 +90,19 @@ pub(crate) async fn update(
     let state = manager.state();
     let id = state.find::<control::Node>(name).ok().map(|it| it.id);
     let unprotected = Unprotected::find(agent, &state, |_, task| task.node == id).await;
+    let addresses = super::address::reports(agent, &state);
     let updating = manager.command(|draft| {
         let node = draft.find::<control::Node>(name)?;
         command::update_node(draft, node.id, change.version, wanted.clone())?;
         unprotected.check(draft)?;
+        let losses = command::address_losses(draft, &node, &addresses);
         if strict {
-            command::check_last_holder(draft, &node)?;
+            losses.iter().try_for_each(command::AddressLoss::check)?;
         }
         Ok((
             node.id,
             node.spec.role,
-            command::vacated_addresses(draft, &node),
+            losses.into_iter().map(|it| it.text).collect(),
         ))
     });
     let (id, former_role, warnings) = updating.await?;

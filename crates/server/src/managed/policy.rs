@@ -24,10 +24,23 @@ pub(crate) async fn rules(agent: &ThisNode) -> Result<Vec<PolicyRule>, Refusal> 
 }
 
 fn rules_of(state: &State, spec: &ServiceSpec, all: &[&ServiceSpec]) -> Vec<PolicyRule> {
-    let networks = spec.task.networks.iter();
-    let networks: Vec<_> = networks
-        .filter_map(|it| state.get::<Network>(it.network))
-        .collect();
+    // An update may have left tasks on former networks.
+    let service = state.named::<Service>(spec.name.as_str());
+    let tasks = service
+        .into_iter()
+        .flat_map(|it| state.tasks_of(it.id))
+        .filter(|it| it.is_wanted());
+    let (uses, mut seen) = (
+        spec.task
+            .networks
+            .iter()
+            .chain(tasks.flat_map(|it| &it.spec.networks)),
+        BTreeSet::new(),
+    );
+    let networks = Vec::from_iter(
+        uses.filter(|it| seen.insert(it.network))
+            .filter_map(|it| state.get::<Network>(it.network)),
+    );
     let specs: Vec<_> = networks.iter().map(|it| &it.spec).collect();
     let policy = TaskPolicy::new(identity(spec), Some(spec), &specs);
     let mode = match &policy {

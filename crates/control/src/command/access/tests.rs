@@ -94,6 +94,21 @@ fn a_port_that_admits_more_clients_is_warned_of() {
     );
     assert!(warnings("192.0.2.0/24").contains("admits more clients"));
     assert_eq!(warnings("192.0.2.0/26"), "");
+    assert!(warnings("203.0.113.0/24").ends_with("in place of 192.0.2.0/25"));
+}
+
+#[test]
+fn the_network_host_lifts_the_list_of_a_port() {
+    let mut new = service(&[], &[], &[]);
+    new.task
+        .process
+        .container
+        .get_or_insert_default()
+        .host_access
+        .has_host_network = true;
+    let old = service(&[], &[], &[(80, SOURCES[0])]);
+    assert!(warnings(&old, &new, false).starts_with("on the network host"));
+    assert_eq!(warnings(&new, &new, true), "");
 }
 
 #[test]

@@ -267,7 +267,7 @@ pub(super) fn has_any(spec: &ServiceSpec, ports: &[HostPort]) -> bool {
     host_ports(spec).any(|it| ports.contains(&it))
 }
 
-fn is_on_host(spec: &ServiceSpec) -> bool {
+pub(in crate::command) fn is_on_host(spec: &ServiceSpec) -> bool {
     let container = spec.task.process.container.as_ref();
     !spec.mode.is_job() && container.is_some_and(|it| it.host_access.has_host_network)
 }

@@ -111,6 +111,11 @@ pub enum StackRefusal {
     /// Docker's client would hide these warnings.
     #[error("{0}; to accept that, deploy again, or with netctl")]
     Unconfirmed(String),
+    /// The same, but the service has been created: its predecessor is gone.
+    #[error(
+        "it runs with the restrictions of the pruned service, and the deploy stops here. As its file states it: {0}"
+    )]
+    Restricted(String),
 }
 
 impl StackRefusal {
@@ -132,6 +137,7 @@ impl StackRefusal {
             | Self::SecondWriter { .. }
             | Self::Twin { .. }
             | Self::Unconfirmed(_)
+            | Self::Restricted(_)
             | Self::NeedsNetctl { .. }
             | Self::Absolute { .. }
             | Self::Renamed { .. } => CommandErrorKind::FailedPrecondition,

@@ -7,10 +7,10 @@ use model::spec::{Process, ServiceSpec};
 use super::records::{history_of, removed_namesake};
 use super::writers::prune_window;
 use super::{HOLDS_SINCE, StackRefusal, stack_members};
-use crate::command::CommandError;
-use crate::command::access::{Access, Loss, has_same_number};
+use crate::command::access::{Access, Loss, copy_labels, has_same_number};
 use crate::command::edge::ports::displacements;
 use crate::command::takeover::is_step;
+use crate::command::{CommandError, labels};
 use crate::draft::Draft;
 use crate::object::{PrunedService, Service, StackHistory, stack_of};
 use crate::state::State;
@@ -49,6 +49,7 @@ pub fn refuse_once(
         .into_iter()
         .chain(original.take(1))
         .chain(overridden_label(spec))
+        .chain(labels::idle_restrictions(spec))
         .chain(super::inheritance::foreign_restrictions(draft, spec))
         .chain(displacements(draft, spec, is_earlier));
     let reasons = Some(Vec::from_iter(reasons).join("; ")).filter(|it| !it.is_empty())?;
@@ -59,6 +60,30 @@ pub fn refuse_once(
     draft.put(history);
     told.is_none_or(|it| it.1 != reasons)
         .then(|| StackRefusal::Unconfirmed(reasons).into())
+}
+
+/// The spec that takes the place of a refused one if its deploy has pruned the predecessor already: it has the labels of that.
+#[must_use]
+pub fn restricted_successor(
+    draft: &Draft,
+    spec: &ServiceSpec,
+    client_age: Option<Duration>,
+) -> Option<ServiceSpec> {
+    let history = draft.named::<StackHistory>(stack_of(&spec.labels)?)?;
+    let pruned = history.removed_services.iter().filter(|it| {
+        it.spec.name != spec.name
+            && has_same_program(&it.spec, spec)
+            && draft.time().since(it.time) <= prune_window(client_age)
+    });
+    let [old] = Vec::from_iter(pruned)[..] else {
+        return None;
+    };
+    let mut spec = spec.clone();
+    copy_labels(&mut spec, &old.spec);
+    let is_safe = access(old).losses(&Access::of(draft, &spec)).is_empty()
+        && access(old).is_restricted()
+        && displacements(draft, &spec, |_| true).is_empty();
+    is_safe.then_some(spec)
 }
 
 /// The restrictions that a new service lacks, against the removed one with its name, or else any that it may be a rename of.

@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use api::FloatingAddress;
+use control::command::AddressReport;
+use dataplane::floating::FloatingError;
 use gossip::floating::{Claim, Offer, Stance};
 use model::edge::{FollowedPorts, HostPort, port_names};
 use swim::Presence;
@@ -124,6 +126,14 @@ impl Claims {
             .filter(|it| it.1.is_holder())
             .map(|it| it.0.as_str())
             .collect()
+    }
+
+    pub(super) fn report(&self) -> AddressReport {
+        let unconnected = self.alive.iter().filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if FloatingError::is_about_interface(reason)));
+        AddressReport {
+            holders: self.holder_names().into_iter().map(str::to_owned).collect(),
+            unconnected: unconnected.map(|it| it.0.clone()).collect(),
+        }
     }
 
     /// A note if a takeover could change the clients that are admitted.

@@ -79,6 +79,30 @@ fn the_constraint_of_a_takeover_outlives_a_removal_of_its_stack() {
 }
 
 #[test]
+fn a_service_runs_with_the_list_of_the_one_that_its_deploy_has_pruned() {
+    let mut world = confined("none");
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
+    world.decide(|it| {
+        assert_eq!(
+            restricted_successor(it, &spec("front"), None)
+                .unwrap()
+                .labels[TO],
+            "none"
+        )
+    });
+    world.time = world.time.after(Duration::from_secs(3600));
+    world.decide(|it| assert_eq!(restricted_successor(it, &spec("front"), None), None));
+}
+
+#[test]
+fn a_list_under_another_prefix_is_refused_once() {
+    let mut web = spec("web");
+    web.docker = "{}".into();
+    web.labels.insert(format!("com.{TO}"), "none".to_owned());
+    newest().decide(|it| assert!(refuse_once(it, &web, None).is_some()));
+}
+
+#[test]
 fn a_deploy_names_the_rules_that_it_drops() {
     let warnings = deploy(&mut confined("203.0.113.7"), &with_list("none"));
     assert!(warnings[0].contains("rules that allow: 203.0.113.7"));
