@@ -40,6 +40,7 @@ impl Migration {
                     journal.awaited.retain(|it, _| !group.has(it));
                     journal.write(&self.netd).await?;
                 }
+                self.check_unchanged(group).await?;
                 self.undo(&mut journal, group).await?;
                 (self.report)(format!("{}: runs in the swarm", group.name()));
             }
@@ -132,6 +133,7 @@ impl Migration {
         }
         if group.phase == Phase::Resuming {
             self.resume(survey, group).await?;
+            self.check_unchanged(group).await?;
         }
         self.remove_services(survey, group).await?;
         self.release_volumes(group).await?;
@@ -229,6 +231,7 @@ impl Migration {
         if !group.stops_first {
             // Swarm's mesh learns of tasks by gossip.
             self.drain(group).await?;
+            self.check_unchanged(group).await?;
             (self.report)(format!("{}: switching the ports", group.name()));
             self.set_ports(survey, group, Some(Handover::Standby))
                 .await?;

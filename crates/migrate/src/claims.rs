@@ -56,18 +56,26 @@ pub(crate) fn of_swarm(survey: &Survey) -> BTreeMap<String, Vec<SwarmClaim>> {
             text(&it["Type"]).to_owned(),
         ))
     });
+    let devices = stray_volumes(survey)
+        .filter(|it| it.1.is_device())
+        .map(|(_, it)| SwarmClaim::Volume(it.name.clone()));
     let services = survey
         .services
         .iter()
         .map(|it| (it.name().to_owned(), of_service(it)));
     services
-        .chain([(String::new(), lasting(survey).chain(ports).collect())])
+        .chain([(
+            String::new(),
+            lasting(survey).chain(ports).chain(devices).collect(),
+        )])
         .collect()
 }
 
 /// Those that outlive the swarm.
 pub(crate) fn lasting(survey: &Survey) -> impl Iterator<Item = SwarmClaim> {
-    let volumes = stray_volumes(survey).map(|(_, it)| SwarmClaim::Volume(it.to_owned()));
+    let volumes = stray_volumes(survey)
+        .filter(|it| !it.1.is_device())
+        .map(|(_, it)| SwarmClaim::Volume(it.name.clone()));
     volumes.chain(
         survey
             .nodes

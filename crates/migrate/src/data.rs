@@ -6,9 +6,9 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::journal::{Member, VolumeCopy};
-use crate::objects::{Object, items, list, text};
+use crate::objects::{Object, Volume, items, list, text};
 use crate::spec;
-use crate::survey::Survey;
+use crate::survey::{Machine, Survey};
 
 const SLOT: &str = "{{.Task.Slot}}";
 /// Sources of binds that every node has, and that hold no data.
@@ -41,6 +41,20 @@ pub(crate) fn binds(spec: &Value) -> impl Iterator<Item = &Value> {
         .filter(|it| it["Type"] == "bind" && !is_below(text(&it["Source"]), &OF_SYSTEM))
 }
 
+/// The paths that a node needs for a new task of a service. A running one outlives their removal.
+pub(crate) fn needed_paths(spec: &Value, machine: &Machine) -> Vec<String> {
+    let devices = spec::named_volumes(spec)
+        .filter_map(|it| machine.volume(text(&it["Source"]))?.bound_path());
+    let stated = binds(spec)
+        .filter(|it| it["BindOptions"]["CreateMountpoint"] != true)
+        .map(|it| text(&it["Source"]));
+    stated
+        .chain(devices)
+        .filter(|it| !it.contains("{{"))
+        .map(str::to_owned)
+        .collect()
+}
+
 pub(crate) fn has_volumes_by_slot(spec: &Value) -> bool {
     spec::named_volumes(spec).any(|it| text(&it["Source"]).contains(".Task.Slot"))
 }
@@ -59,8 +73,8 @@ pub(crate) fn names(service: &Object, mount: &Value, name: &str) -> bool {
     template == name || template.split_once(SLOT).and_then(slot).is_some()
 }
 
-/// The named volumes with files that no service has, each after its node. No move takes them.
-pub(crate) fn stray_volumes(survey: &Survey) -> impl Iterator<Item = (&str, &str)> {
+/// The named volumes that may have files, and that no service has. No move takes them.
+pub(crate) fn stray_volumes(survey: &Survey) -> impl Iterator<Item = (&Machine, &Volume)> {
     let is_unnamed = |name: &str| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
     let is_used = |name: &str| {
         survey.services.iter().any(|service| {
@@ -76,10 +90,10 @@ pub(crate) fn stray_volumes(survey: &Survey) -> impl Iterator<Item = (&str, &str
             .facts
             .volumes
             .iter()
-            .filter(|it| it.has_files)
-            .map(|it| (&*machine.node.name, &*it.name))
+            .filter(|it| it.has_files || it.is_device() || it.driver != "local")
+            .map(move |it| (machine, it))
     });
-    filled.filter(move |(_, it)| !is_unnamed(it) && !is_used(it))
+    filled.filter(move |(_, it)| !is_unnamed(&it.name) && !is_used(&it.name))
 }
 
 pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
+use crate::data::stray_volumes;
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::{Journal, Phase};
@@ -26,6 +27,7 @@ impl Migration {
                 self.check_end(&survey, &journal).await?;
                 self.copy_unused(&survey, &self.on(survey.manager(), Step::Secrets).await?)
                     .await?;
+                self.declare_devices(&survey).await?;
                 for (_, machine) in survey.members().filter(|it| it.1.manages_swarm()) {
                     let path: PathBuf = self.on(&machine.node, Step::SaveSwarm).await?;
                     (self.report)(format!(
@@ -72,6 +74,19 @@ impl Migration {
             refuse(rest.blockers.into_iter().collect())
         })
         .await
+    }
+
+    /// Gives netd the volumes on devices that no service has now. A later one would get an empty directory under that name.
+    async fn declare_devices(&self, survey: &Survey) -> Result<()> {
+        for (machine, it) in stray_volumes(survey).filter(|it| it.1.is_device()) {
+            let spec = api::VolumeSpec {
+                name: Some(it.name.clone()),
+                options: it.options.clone(),
+                labels: it.labels.clone(),
+            };
+            self.on::<()>(&machine.node, Step::Declare(spec)).await?;
+        }
+        Ok(())
     }
 
     async fn check_end(&self, survey: &Survey, journal: &Journal) -> Result<()> {

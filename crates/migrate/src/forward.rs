@@ -128,6 +128,12 @@ impl Migration {
         moved: Result<()>,
     ) -> Result<()> {
         let Err(error) = moved else {
+            if group.services.values().any(|it| it.image.is_some()) {
+                (self.report)(format!(
+                    "{}: its images are copies: from now on, build or load them in netd",
+                    group.name()
+                ));
+            }
             (self.report)(format!("{}: runs in netd", group.name()));
             return Ok(());
         };
@@ -185,6 +191,13 @@ impl Migration {
             self.set_ports(survey, group, Some(Handover::Active))
                 .await?;
             self.drain(group).await?;
+            for it in self.services(Side::Swarm(survey.manager()), group).await? {
+                if !spec::is_parked(&it.spec)
+                    && spec::replicas(&it.spec) != group.services[it.name()].replicas
+                {
+                    (self.report)(crate::plan::lost_change(it.name()));
+                }
+            }
             (self.report)(format!("{}: stopping the swarm's tasks", group.name()));
             self.park(survey, group).await?;
         }

@@ -7,12 +7,10 @@ use serde_json::{Value, json};
 use crate::engine::Call;
 use crate::error::{Result, found};
 use crate::journal::Group;
+use crate::objects::Volume;
 use crate::session::Migration;
 use crate::step::Step;
 use crate::survey::Survey;
-
-/// It does not exist, and dockerd's error names it.
-const DEVICE: &str = "/proc/this-volume-has-moved-to-netd";
 
 fn names(group: &Group) -> BTreeSet<&String> {
     group
@@ -38,7 +36,7 @@ impl Migration {
                     .iter()
                     .filter(|it| it.service().is_none() && it.runs());
                 if machine.volume(name).is_none() {
-                    let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": DEVICE}});
+                    let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": Volume::GUARD}});
                     self.dockerd::<Value>(&machine.node, Call::post("/volumes/create", spec))
                         .await?;
                 } else if !has_moved && !others.any(|it| it.volumes().any(|it| it.name == *name)) {
@@ -53,12 +51,7 @@ impl Migration {
     /// With the containers that have failed on them.
     pub(crate) async fn remove_guards(&self, group: &Group) -> Result<()> {
         for machine in self.machines().await? {
-            let is_guard = |name: &&String| {
-                machine
-                    .volume(name)
-                    .and_then(|it| it.options.get("device"))
-                    .is_some_and(|it| it == DEVICE)
-            };
+            let is_guard = |name: &&String| machine.volume(name).is_some_and(Volume::is_guard);
             for name in names(group)
                 .into_iter()
                 .filter(|it| machine.volume(it).is_some())

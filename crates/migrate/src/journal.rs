@@ -190,12 +190,21 @@ impl Journal {
             ));
         }
         let is_open = !self.is_final && !self.groups.is_empty();
+        // A Compose file may state the name that an unnamed volume has got at a return.
+        let renamed = self
+            .groups
+            .iter()
+            .flat_map(Group::volumes)
+            .filter(|it| it.source != it.name)
+            .map(|it| SwarmClaim::Volume(it.source.clone()));
         let in_swarm = self
             .claims
             .iter()
             .filter(|it| !self.has_moved(it.0))
             .flat_map(|it| it.1)
-            .map(SwarmClaim::to_string);
+            .cloned()
+            .chain(renamed)
+            .map(|it| it.to_string());
         let labels = json!({JOURNAL_LABEL: is_open.to_string(), IN_SWARM_LABEL: Vec::from_iter(in_swarm).join(",")});
         let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
         Call::post("/configs/create", spec)

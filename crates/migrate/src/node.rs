@@ -62,6 +62,15 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::Load { id, name, replaces } => json!(node.load(&id, name, replaces).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
         Step::Give { name, former } => json!(node.give(&name, former).await?),
+        Step::Declare(spec) => json!(netd.create_volume(&spec).await.map(drop)?),
+        Step::Missing(paths) => {
+            let missing = move |_: &Path| {
+                Ok(Vec::from_iter(
+                    paths.into_iter().filter(|it| !Path::new(it).exists()),
+                ))
+            };
+            json!(blocking("/".into(), missing).await?)
+        }
         Step::Hide(name) => json!(node.rename_unused(&name, files::hide).await?),
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),
         Step::SaveSwarm => {
@@ -202,6 +211,11 @@ impl Daemons<'_> {
                     .await?
             }
         };
+        if own.is_some_and(|it| it.options != target.options) {
+            return Err(Error::blocked(format!(
+                "dockerd's volume {name} has other options than netd's: remove it there"
+            )));
+        }
         if !target.options.is_empty() {
             return Ok(None);
         }

@@ -116,6 +116,28 @@ pub(crate) struct Volume {
     pub(crate) copy_bytes: Option<u64>,
 }
 
+impl Volume {
+    /// The device of a guard. It does not exist, and dockerd's error names it.
+    pub(crate) const GUARD: &str = "/proc/this-volume-has-moved-to-netd";
+
+    pub(crate) fn is_guard(&self) -> bool {
+        self.options
+            .get("device")
+            .is_some_and(|it| it == Self::GUARD)
+    }
+
+    /// Whether its options alone lead to its files.
+    pub(crate) fn is_device(&self) -> bool {
+        self.driver == "local" && self.options.contains_key("device") && !self.is_guard()
+    }
+
+    /// The directory of one with `o=bind`.
+    pub(crate) fn bound_path(&self) -> Option<&str> {
+        let is_bind = self.is_device() && self.options.get("o")?.contains("bind");
+        Some(self.options.get("device").filter(|_| is_bind)?)
+    }
+}
+
 /// Go writes empty lists and maps as `null`.
 fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     input: D,

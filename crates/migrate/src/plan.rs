@@ -9,14 +9,15 @@ use api::NodeApi as _;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::data::{locate, stray_volumes};
+use crate::data::{locate, needed_paths, stray_volumes};
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
 use crate::session::{Migration, Options};
 use crate::spec;
-use crate::survey::Survey;
+use crate::step::Step;
+use crate::survey::{Machine, Survey};
 
 pub(crate) const NO_JOURNAL: &str = "an earlier move has parked it, and the journal is gone: see with `netctl volume ls` whether netd has its data before you remove it anywhere";
 
@@ -330,7 +331,11 @@ impl Migration {
         }
         let survey = self.survey().await?;
         let mut plan = self.examine(&survey, &groups(&survey, &journal)).await?;
-        plan.remarks.notes.extend(stray_volumes(&survey).map(|(node, name)| format!("{node}: volume {name} has files and no service, and stays in dockerd: see `netctl volume import --node`")));
+        plan.remarks.notes.extend(stray_volumes(&survey).map(|(machine, volume)| {
+let (node, name) = (&machine.node.name, &volume.name);
+if volume.is_device() { format!("{node}: volume {name} is on a device and has no service: netd gets it at `finish`") } else {
+format!("{node}: volume {name} has files and no service, and stays in dockerd: see `netctl volume import --node`") }
+}));
         Ok(plan)
     }
 
@@ -371,6 +376,12 @@ impl Migration {
                             .blockers
                             .extend(own.and_then(|it| network_conflict(network, &it)));
                     }
+                    for (machine, _) in survey.tasks(&service.id) {
+                        shown
+                            .remarks
+                            .blockers
+                            .extend(self.missing_paths(service, machine).await?);
+                    }
                     self.try_spec(spec::translate(service, survey, member), &mut shown.remarks)
                         .await?;
                 }
@@ -397,6 +408,25 @@ impl Migration {
             });
         }
         Ok(plan)
+    }
+
+    /// An obstacle if neither cluster could start another task of a service on a node.
+    pub(crate) async fn missing_paths(
+        &self,
+        service: &Object,
+        machine: &Machine,
+    ) -> Result<Option<String>> {
+        let mut paths = needed_paths(&service.spec, machine);
+        if !paths.is_empty() {
+            paths = self.on(&machine.node, Step::Missing(paths)).await?;
+        }
+        Ok((!paths.is_empty()).then(|| {
+            format!(
+                "a new task needs {}, which {} lacks",
+                list(paths),
+                machine.node.name
+            )
+        }))
     }
 
     /// Has netd check a spec, without the objects that only `prepare` brings.

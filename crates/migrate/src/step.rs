@@ -48,6 +48,10 @@ pub(crate) enum Step {
         name: String,
         former: Option<String>,
     },
+    /// Gives netd a volume on a device.
+    Declare(api::VolumeSpec),
+    /// Returns those of these paths that do not exist.
+    Missing(Vec<String>),
     /// Renames the files of an unused volume of dockerd, so that no task can mount it.
     Hide(String),
     /// Undoes that.

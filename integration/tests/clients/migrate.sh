@@ -141,11 +141,27 @@ migrate back db --ignore unnamed >&2
 prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
 
 # An old copy cannot be mounted until the return.
+returned=$(swarm service inspect -f '{{(index .Spec.TaskTemplate.ContainerSpec.Mounts 1).Source}}' db)
 swarm run --name exited --network none -v named:/data web:1 touch /data/stale
 migrate move db >&2
+refuses 'has not moved' create other --mount "src=$returned,dst=/data" web:1
 refuses 'named/_data' swarm run --rm --network none -v named:/data web:1 true
 migrate back db --ignore unnamed >&2
 prints stale swarm run --rm --network none -v named:/data web:1 ls /data
+
+# Neither a lost path nor another volume under the same name costs a running task its files.
+mkdir device
+swarm volume create -o type=none -o o=bind -o "device=$PWD/device" disk >/dev/null
+start disk --constraint node.hostname==n1 --mount src=disk,dst=/data web:1
+eventually in_swarm n1 disk true
+mv device renamed
+refuses 'device, which n1 lacks' migrate move disk
+mv renamed device
+eventually migrate move disk
+netctl service scale disk=0 >&2
+eventually netctl volume rm disk
+netctl volume import disk -i web.tar >&2
+refuses 'has other options' migrate back disk --ignore disk
 
 # Of two copies, the swarm gets that of the last task.
 start pair --replicas 2 --replicas-max-per-node 1 --mount src=pair,dst=/data web:1
@@ -174,10 +190,13 @@ refuses 'container guest on n1 stays in netd' migrate back loose
 create loose_late --label com.docker.stack.namespace=loose --replicas 0 web:1
 refuses 'the swarm lacks loose_late' migrate back loose
 netctl service rm loose_late >/dev/null
-"$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m back loose --ignore guest 2>returning &
+"$PROGRAMS/netctl" --socket n1.sock migrate --drain 1s back loose --ignore guest 2>returning &
 eventually grep -q 'starting the swarm' returning
-kill -KILL $!
+kill -STOP $!
 eventually update loose --label-add changed=yes
+kill -CONT $!
+wait $! && fail 'the return has dropped a change'
+prints '*loose has changed in netd*' cat returning
 refuses 'loose has changed in netd' migrate back loose --force
 migrate back loose --ignore loose >&2
 prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose

@@ -390,6 +390,7 @@ impl<'a> Transition<'a> {
         }
         self.sweep(step);
         if step.finish {
+            self.warn_of_paths();
             self.warn_of_silent_nodes();
         }
         Ok(())

@@ -17,6 +17,7 @@ use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
 use crate::survey::{Machine, Survey, attachments};
+use crate::switch::Side;
 
 impl Migration {
     /// The swarm runs the specs that it has, and reaches nothing that stays in netd.
@@ -41,6 +42,20 @@ impl Migration {
                     .await?;
                 self.check_clients(survey, group, &mut remarks).await?;
                 self.check_places(survey, group, &mut remarks).await?;
+            }
+        }
+        refuse(remarks.blockers.into_iter().collect())
+    }
+
+    /// A deploy may reach netd while the swarm's tasks start.
+    pub(super) async fn check_unchanged(&self, group: &Group) -> Result<()> {
+        let mut remarks = Remarks::default();
+        for own in self.services(Side::Netd, group).await? {
+            if group.services[own.name()]
+                .fingerprint
+                .is_some_and(|it| it != spec::fingerprint(&own.spec))
+            {
+                remarks.object(&self.options, own.name(), changed_in_netd(own.name()));
             }
         }
         refuse(remarks.blockers.into_iter().collect())
@@ -71,7 +86,7 @@ impl Migration {
                 remarks.object(&self.options, name, format!("{name} has changed in the swarm, and would run with that spec: undo the change"));
             }
             if member.fingerprint.is_some() && own != member.fingerprint {
-                remarks.object(&self.options, name, format!("{name} has changed in netd, and the swarm would run its earlier spec and placement: undo the change"));
+                remarks.object(&self.options, name, changed_in_netd(name));
             }
             if has_blocks && !items(&theirs.endpoint["Ports"]).is_empty() {
                 remarks.object(
@@ -280,6 +295,10 @@ impl Migration {
                     .is_none_or(|it| member.image_id.as_ref().is_some_and(|id| it["Id"] != *id))
             {
                 Some(format!("dockerd lacks the {image} that it has run"))
+            } else if member.running > 0
+                && let Some(paths) = self.missing_paths(service, machine).await?
+            {
+                Some(paths)
             } else {
                 lack_of_room(survey, service, (theirs, machine)).filter(|_| member.running > 0)
             };
@@ -354,6 +373,12 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+fn changed_in_netd(name: &str) -> String {
+    format!(
+        "{name} has changed in netd, and the swarm would run its earlier spec and placement: undo the change"
+    )
 }
 
 /// An obstacle for each service that does not simply run in the swarm, although the journal has no move of it.

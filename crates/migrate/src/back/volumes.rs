@@ -185,6 +185,17 @@ fn check_copies(
                 volume.name
             )));
         }
+        let node = volume.node.as_deref().unwrap_or_default();
+        let theirs = survey
+            .machine(node)
+            .ok()
+            .and_then(|it| it.volume(&volume.name));
+        if theirs.is_some_and(|it| !it.is_guard() && it.options != volume.options) {
+            return Err(Error::blocked(format!(
+                "dockerd's volume {} on {node} has other options than netd's, and so other files: remove it there, with the containers netd-migrate.* that have it",
+                volume.name
+            )));
+        }
         if let Some(user) = volume.used_by.iter().find(|it| !is_own(it)) {
             return Err(Error::blocked(format!(
                 "container {user} of netd has volume {}: remove it",

@@ -8,7 +8,7 @@ use model::spec::{NetworkSpec, ServiceSpec, policy};
 use super::{DeployStep, Direction, StackRefusal, Transition, about, stack_members};
 use crate::command::access::added;
 use crate::command::{
-    CommandError, create_network, encrypt_network, network_warnings, remove_network,
+    CommandError, create_network, encrypt_network, network_warnings, path_warnings, remove_network,
 };
 use crate::object::{Network, Service, Task};
 use crate::state::State;
@@ -44,6 +44,15 @@ impl Transition<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Needs the networks and all services as the deploy leaves them.
+    pub(super) fn warn_of_paths(&mut self) {
+        for network in stack_members::<Network>(&self.draft, self.name) {
+            for warning in path_warnings(&self.draft, network.id) {
+                self.warn(warning);
+            }
+        }
     }
 
     /// Applies the settings that can change, and warns of the others.
