@@ -38,13 +38,15 @@ pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
 
 impl Service {
     /// The targets that a task of the previous release keeps until its replacement, by the published port. One that would get more
-    /// clients is left out.
+    /// clients is left out, and a change of the target alone is a correction.
     pub fn kept_targets<'a>(
         &'a self,
         task: &'a Task,
     ) -> impl Iterator<Item = ((model::Port, model::Protocol), model::Port)> {
         let previous = self.previous.as_deref().filter(|_| {
-            task.generation != self.generation && task.endpoint.ports != self.endpoint.ports
+            task.generation != self.generation
+                && *task.spec != self.spec.task
+                && task.endpoint.ports != self.endpoint.ports
         });
         task.endpoint.ports.iter().filter_map(move |own| {
             let (previous, key, target) =

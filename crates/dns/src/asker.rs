@@ -57,8 +57,13 @@ impl Asker {
             .filter(|it| !is_avoided(it));
         let chosen = later.map(|zone| {
             zone.with_services(|name| {
-                self.find(name)
-                    .is_some_and(|it| std::ptr::eq(it.0, &raw const **zone))
+                self.zones
+                    .iter()
+                    .filter(is_avoided)
+                    .any(|it| it.find(name).is_some())
+                    && self
+                        .find(name)
+                        .is_some_and(|it| std::ptr::eq(it.0, &raw const **zone))
             })
         });
         let chosen = Vec::from_iter(chosen.map(Arc::new));

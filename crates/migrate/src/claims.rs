@@ -38,7 +38,9 @@ pub async fn live_claims(netd: &dyn NodeApi, journal: &[u8]) -> Vec<SwarmClaim> 
     let Ok(Ok((services, _))) = tokio::time::timeout(TIMEOUT, select_ok(requests)).await else {
         return Vec::new();
     };
-    let left = services.iter().filter(|it| !journal.has_moved(it.name()));
+    let left = services
+        .iter()
+        .filter(|it| !journal.has_moved(it.name()) && !spec::is_parked(&it.spec));
     left.flat_map(of_service).collect()
 }
 

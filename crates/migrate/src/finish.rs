@@ -78,15 +78,25 @@ impl Migration {
 
     /// Gives netd the volumes on devices that no service has now. A later one would get an empty directory under that name.
     async fn declare_devices(&self, survey: &Survey) -> Result<()> {
+        let mut remarks = Remarks::default();
         for (machine, it) in stray_volumes(survey).filter(|it| it.1.is_device()) {
             let spec = api::VolumeSpec {
                 name: Some(it.name.clone()),
                 options: it.options.clone(),
                 labels: it.labels.clone(),
             };
-            self.on::<()>(&machine.node, Step::Declare(spec)).await?;
+            if let Err(error) = self.on::<()>(&machine.node, Step::Declare(spec)).await {
+                remarks.object(
+                    &self.options,
+                    &it.name,
+                    format!(
+                        "netd does not get volume {} on {}: {error}",
+                        it.name, machine.node.name
+                    ),
+                );
+            }
         }
-        Ok(())
+        refuse(remarks.blockers.into_iter().collect())
     }
 
     async fn check_end(&self, survey: &Survey, journal: &Journal) -> Result<()> {

@@ -55,6 +55,16 @@ pub(crate) fn constraints(spec: &Value) -> impl Iterator<Item = &str> {
         .filter(move |it| !is_added(it))
 }
 
+/// The labels of nodes in its constraints.
+pub(crate) fn placing_labels(spec: &Value) -> impl Iterator<Item = &str> {
+    constraints(spec).filter_map(|it| {
+        it.split(['=', '!'])
+            .next()?
+            .trim()
+            .strip_prefix("node.labels.")
+    })
+}
+
 pub(crate) fn is_job(spec: &Value) -> bool {
     ["ReplicatedJob", "GlobalJob"]
         .iter()

@@ -11,6 +11,7 @@ netctl address rm "$address" >&2
 ip -n "$LAB-n1" link add edge0 up type veth peer edge1
 ip -n "$LAB-n1" link set edge1 up
 netctl address create 198.19.61.50 --interface edge0 --constraint node.labels.edge!=no >&2
+eventually prints '*n2: it has no interface*n3: it has no interface*' netctl address ls --no-trunc
 refuses 'no other node can hold' docker node update --label-add edge=no n1
 netctl address rm 198.19.61.50 >&2
 ip -n "$LAB-n1" link delete edge0
@@ -20,10 +21,13 @@ docker run -d --name solo --stop-signal KILL -p 8300:8080 web:1 >&2
 create bare --network host --constraint node.hostname==n1 web:1
 runs bare 1
 netctl address create "$address" --port none --constraint node.labels.edge!=no >&2
+is_warned() {
+    netctl address move "$address" n1 && netctl address move "$address" n2 2>&1 | grep 'does not follow bare, solo'
+}
+eventually is_warned
 netctl address move "$address" n1 >&2
 refuses 'does not follow bare, solo' docker node update --label-add edge=no n1
 refuses 'does not follow bare, solo' docker node update --availability drain n1
-netctl address move "$address" n2 2>&1 | grep 'does not follow bare, solo' >&2
 docker rm -f solo >&2
 netctl service rm bare >&2
 netctl address rm "$address" >&2
@@ -56,10 +60,12 @@ until [[ -e stop ]]; do
     page 80 "$address" || echo failed
     sleep 0.2
 done &>answers &
+trap "kill $!" EXIT
 netctl service restart web >&2
 runs web 1
 touch stop
 wait $!
+trap - EXIT
 # The move resets an open connection.
 (($(grep -c failed answers) <= 1)) || fail "$(uniq -c answers)"
 

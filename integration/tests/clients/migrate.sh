@@ -75,6 +75,7 @@ netctl secret rm name >/dev/null
 request() { outside bash -c "exec 3<>/dev/tcp/$NODE/8080; sleep 0.2; printf 'GET / HTTP/1.0\r\n\r\n' >&3; timeout 10 cat <&3" | grep 'from an image'; }
 until [[ -e stop ]]; do request || echo failed; done &>answers &
 client=$!
+trap "kill $client" EXIT
 migrate move web >&2
 prints '' swarm ps -q
 inside web cat /run/secrets/bytes | cmp - bytes
@@ -119,11 +120,16 @@ refuses 'volume fresh has not moved' create other --mount src=fresh,dst=/data we
 swarm service rm newer >/dev/null
 touch stop
 wait $client
+trap - EXIT
 prints 'from an image' sort -u answers
 
 migrate move db >&2
 prints '1 1' sorted inside db cat /data/file /data/unnamed/file
 inside db sh -c 'echo 2 | tee /data/file /data/unnamed/file' >/dev/null
+refuses 'cannot leave (db)' docker node update --availability drain n2
+netctl node update --label-add disk=fast n1 >/dev/null
+refuses 'label disk, which differs on n1' migrate back db
+netctl node update --label-rm disk n1 >/dev/null
 refuses 'has-moved-to-netd' swarm run --rm --network none -v named:/data web:1 true
 swarm service update -d --replicas 1 --constraint-rm node.id==moved-to-netd db >/dev/null
 prints '*started db in the swarm again*' migrate status
@@ -190,11 +196,11 @@ refuses 'container guest on n1 stays in netd' migrate back loose
 create loose_late --label com.docker.stack.namespace=loose --replicas 0 web:1
 refuses 'the swarm lacks loose_late' migrate back loose
 netctl service rm loose_late >/dev/null
-"$PROGRAMS/netctl" --socket n1.sock migrate --drain 1s back loose --ignore guest 2>returning &
+for node in n1 n2; do swarm node update --availability pause $node >/dev/null; done
+migrate back loose --ignore guest --ignore nodes >returning &
 eventually grep -q 'starting the swarm' returning
-kill -STOP $!
 eventually update loose --label-add changed=yes
-kill -CONT $!
+for node in n1 n2; do swarm node update --availability active $node >/dev/null; done
 wait $! && fail 'the return has dropped a change'
 prints '*loose has changed in netd*' cat returning
 refuses 'loose has changed in netd' migrate back loose --force

@@ -19,10 +19,16 @@ deploy web >&2
 eventually fetch web
 refuses refused fetch web.front
 pid=$(docker inspect -f '{{.State.Pid}}' "$(docker ps -q -f name=shop_api)")
-sleep 2
-daemon kill n1
-eventually nsenter -t "$pid" -n -m -r wget -qO- http://web:8080
-daemon start n1
+# netd saves the names a moment after a change.
+fetch_without_netd() {
+    local status=0
+    sleep 1
+    daemon kill n1
+    nsenter -t "$pid" -n -m -r wget -qO- http://web:8080 || status=$?
+    daemon start n1
+    return $status
+}
+eventually fetch_without_netd
 
 # A rename keeps the service up, and restricted.
 eventually update shop_web --label-add netd.allow.to=none
@@ -40,3 +46,11 @@ update edge --publish-rm 8080 --publish-add 8000:7777 --network-rm front --reser
 eventually prints '*7777*' netctl port ls
 for _ in {1..5}; do page 8000 >&2; done
 netctl policy ls | grep -E '^edge +from +front' >&2
+netctl service update --detach --env-add A=1 edge 2>&1 | grep 'still serve port 8000 on 8080' >&2
+
+# A restricted target gets no more clients that way.
+create admin --label netd.ports.from=203.0.113.9 --publish 8001:8080 --update-order start-first web:1
+runs admin 1
+update admin --label-rm netd.ports.from --publish-rm 8080 --publish-add 8001:7778 --reserve-memory 900T
+eventually prints '*7778*' netctl port ls
+refuses '' page 8001

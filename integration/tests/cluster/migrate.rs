@@ -47,12 +47,15 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
         );
     }
     let stock = shop::apples(&lab)?;
+    let spare = "volume create -o type=none -o o=bind -o device=/srv/spare spare";
+    lab.dockerd("n1", &Vec::from_iter(spare.split(' ')))?;
     interrupt(&lab, "finish --yes", "has left")?;
     ensure!(lab.migrate("finish --yes --force").is_err());
     let rest = lab.migrate("finish --yes --ignore socket")?;
     ensure!(rest.contains("dockerd keeps its socket"), "{rest}");
     ensure!(lab.migrate("status")?.contains("has ended") && lab.migrate("back shop").is_err());
     ensure!(lab.dockerd("n1", &["node", "ls"]).is_err() && shop::apples(&lab)? == stock);
+    super::run_in(&lab, "$netctl volume inspect spare | grep /srv/spare")?;
     let saved = command::run("tar", &["-tf", &lab.file("n1/swarm.tar").to_string_lossy()])?;
     ensure!(saved.contains("swarm/raft/wal-v3-encrypted/"), "{saved}");
     lab.down()

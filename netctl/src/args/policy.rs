@@ -53,7 +53,7 @@ pub(super) struct PolicyChanges {
     /// Allow a client: api:5432. The first rule refuses all other clients
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_from_add: Vec<String>,
-    /// Remove a rule for clients. After the last none is allowed; `--label-rm netd.allow.from` allows all
+    /// Remove a rule for clients. After the last none is allowed; `--label-rm netd.allow.from` leaves only the lists of its networks
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_from_rm: Vec<String>,
     /// Allow a destination outside: 192.0.2.7:443 or api.example.com:443. The first rule refuses all other destinations

@@ -85,7 +85,10 @@ impl<'a> Access<'a> {
                 warnings.push(loss.text);
             }
         }
-        warnings.extend(self.dropped_rules(next).filter(|_| replaces_all));
+        warnings.extend(
+            self.dropped_rules(next)
+                .filter(|_| replaces_all || gone.contains(&FROM)),
+        );
         warnings.extend(self.replaced_clients(next));
         let removed = now.endpoint.ports.iter().filter(|old| {
             (old.rate.is_some() || !old.from.is_empty())
@@ -162,7 +165,7 @@ impl<'a> Access<'a> {
         let rules = Vec::from_iter(from.into_iter().chain(to)).join(", ");
         (!rules.is_empty()).then(|| {
             format!(
-                "service {} loses the rules that allow: {rules}",
+                "service {} stays restricted, and loses the rules that allow: {rules}",
                 next.spec.name
             )
         })
@@ -350,9 +353,9 @@ pub fn changes_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
             .any(|it| old.any_label(it) != new.any_label(it))
 }
 
-/// Gives `spec` the labels that restrict `other`.
+/// Gives `spec` the labels that restrict `other`, and that it lacks.
 pub(super) fn copy_labels(spec: &mut ServiceSpec, other: &ServiceSpec) {
-    for name in LABELS.into_iter().chain([MODE]) {
+    for name in Vec::from_iter(LABELS.into_iter().filter(|it| spec.any_label(it).is_none())) {
         spec.labels.extend(
             other
                 .any_label(name)

@@ -33,6 +33,14 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     if running.is_empty() {
         return warnings;
     }
+    let mut kept = running.iter().flat_map(|it| old.kept_targets(it));
+    if old.spec != *spec
+        && !super::service::only_restricts_release(old, spec)
+        && let Some(((port, _), target)) =
+            kept.find(|kept| spec.endpoint.ports.iter().all(|it| it.target != kept.1))
+    {
+        warnings.push(format!("tasks of {name} still serve port {port} on {target}, and lose its clients now: to undo that, publish that target again"));
+    }
     // Only the nodes with its tasks describe a service to the others.
     let down = running
         .iter()

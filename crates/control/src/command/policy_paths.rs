@@ -1,8 +1,10 @@
 //! Clients that share several networks with a server: its name leads to one of them, and their lists may differ.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use model::Id;
 use model::policy::{Clients, Rule, TaskPolicy};
-use model::spec::{NetworkSpec, ServiceSpec};
+use model::spec::{NetworkSpec, NetworkUse, ServiceSpec};
 
 use crate::object::{Network, Service};
 use crate::state::State;
@@ -15,26 +17,45 @@ pub(super) fn of_service(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let Some(own) = Member::new(state, spec) else {
         return Vec::new();
     };
-    let pairs = members(state).flat_map(|other| [own.warning(&other), other.warning(&own)]);
+    let is_shared = |other: &&NetworkUse| {
+        spec.task
+            .networks
+            .iter()
+            .any(|it| it.network == other.network)
+    };
+    let others = state
+        .all::<Service>()
+        .filter(|it| it.spec.task.networks.iter().filter(is_shared).count() > 1);
+    let pairs = others
+        .filter_map(|it| Member::new(state, &it.spec))
+        .flat_map(|other| [own.warning(&other), other.warning(&own)]);
     pairs.flatten().take(MAX_WARNINGS).collect()
 }
 
 /// Warnings for the members of a network whose names lead clients to a network that allows them less than another.
 #[must_use]
 pub fn path_warnings(state: &State, network: Id) -> Vec<String> {
-    let all = Vec::from_iter(
-        members(state).filter(|it| it.spec.task.networks.iter().any(|it| it.network == network)),
-    );
-    let pairs = all
-        .iter()
-        .flat_map(|client| all.iter().filter_map(|it| client.warning(it)));
-    pairs.take(MAX_WARNINGS).collect()
-}
-
-fn members(state: &State) -> impl Iterator<Item = Member<'_>> {
-    state
+    let joined = state
         .all::<Service>()
-        .filter_map(|it| Member::new(state, &it.spec))
+        .filter(|it| it.spec.task.networks.iter().any(|it| it.network == network));
+    let all = Vec::from_iter(joined.filter_map(|it| Member::new(state, &it.spec)));
+    let mut by_second = BTreeMap::<Id, Vec<&Member<'_>>>::new();
+    for member in &all {
+        for second in member
+            .spec
+            .task
+            .networks
+            .iter()
+            .filter(|it| it.network != network)
+        {
+            by_second.entry(second.network).or_default().push(member);
+        }
+    }
+    let pairs = by_second.values().flat_map(|all| {
+        all.iter()
+            .flat_map(|client| all.iter().filter_map(|it| client.warning(it)))
+    });
+    Vec::from_iter(BTreeSet::from_iter(pairs.take(MAX_WARNINGS)))
 }
 
 /// A service with a policy, on several networks.

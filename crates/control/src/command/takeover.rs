@@ -9,12 +9,15 @@ use crate::state::State;
 use crate::volumes::claim::{mounts, named_mounts};
 use crate::volumes::usage::may_name;
 
-/// As [`check_swarm_claims`], with those in the journal.
+/// As [`check_swarm_claims`], with those in the journal. A volume that netd owns has been imported.
 pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
     if !may_add_claims(state, spec) {
         return Ok(());
     }
-    check_swarm_claims(state, spec, &recorded_claims(state))
+    let mut taken = recorded_claims(state);
+    taken
+        .retain(|it| !matches!(it, SwarmClaim::Volume(name) if state.volume_owner(name).is_some()));
+    check_swarm_claims(state, spec, &taken)
 }
 
 pub(super) fn recorded_claims(state: &State) -> Vec<SwarmClaim> {
@@ -54,7 +57,7 @@ pub fn check_swarm_claims(
     );
     let clash = taken
         .iter()
-        .find(|claim| has(state, &next, claim) && !now.is_some_and(|it| has(state, it, claim)));
+        .find(|claim| has(&next, claim) && !now.is_some_and(|it| has(it, claim)));
     match clash {
         None => Ok(()),
         Some(SwarmClaim::Node(id)) => Err(CommandError::SwarmNode(id.clone())),
@@ -77,7 +80,7 @@ pub(super) fn check_removal(state: &State, config: Id) -> Result<(), CommandErro
     Ok(())
 }
 
-fn has(state: &State, service: &Service, claim: &SwarmClaim) -> bool {
+fn has(service: &Service, claim: &SwarmClaim) -> bool {
     let spec = &service.spec;
     match claim {
         SwarmClaim::Service(name) => spec.name.as_str() == name,
@@ -85,10 +88,7 @@ fn has(state: &State, service: &Service, claim: &SwarmClaim) -> bool {
             it.published.map(|it| it.get().into()) == Some(*number)
                 && it.protocol.to_string() == *protocol
         }),
-        SwarmClaim::Volume(name) => {
-            state.volume_owner(name).is_none()
-                && named_mounts(&spec.task).any(|it| may_name(&it, service, name))
-        }
+        SwarmClaim::Volume(name) => named_mounts(&spec.task).any(|it| may_name(&it, service, name)),
         SwarmClaim::Node(id) => spec
             .task
             .placement

@@ -120,9 +120,21 @@ pub(crate) fn tied_to(state: &State, node: Id) -> Vec<String> {
         .tasks_on(node)
         .filter(|it| it.is_wanted() && it.status.state == TaskState::Running);
     let services = tasks.filter_map(|it| state.get::<Service>(it.service));
-    let tied = services
-        .filter(|it| it.spec.tie().is_some() && matches!(it.spec.mode, Mode::Replicated { .. }));
+    let tied = services.filter(|it| {
+        (it.spec.tie().is_some() || is_pinned_by_takeover(it))
+            && matches!(it.spec.mode, Mode::Replicated { .. })
+    });
     Vec::from_iter(BTreeSet::from_iter(tied.map(|it| it.spec.name.to_string())))
+}
+
+fn is_pinned_by_takeover(service: &Service) -> bool {
+    let added = service
+        .spec
+        .labels
+        .get(ServiceSpec::ADDED_CONSTRAINTS)
+        .and_then(|it| it.parse().ok());
+    added.is_some_and(|it| service.spec.task.placement.constraints.contains(&it))
+        && service.spec.is_pinned()
 }
 
 /// Removes the history of a stack that is gone, but for the nodes of its directories and its restrictions.

@@ -285,6 +285,12 @@ impl Migration {
         let (mut lacks, mut has_node) = (Vec::new(), false);
         for (theirs, machine) in survey.members() {
             let (node, path) = (&machine.node.name, format!("/images/{image}/json"));
+            for key in spec::placing_labels(&service.spec).filter(|it| {
+                machine.node.spec.labels.get(*it).map(String::as_str)
+                    != theirs.spec["Labels"][it].as_str()
+            }) {
+                remarks.object(&self.options, "labels", format!("{name} is placed by the label {key}, which differs on {node} in the swarm: see `docker node update`"));
+            }
             let is_allowed = spec::allows(&service.spec, theirs);
             let lack = if !is_allowed {
                 Some("its constraints exclude the node".to_owned())

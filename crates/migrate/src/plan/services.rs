@@ -178,13 +178,7 @@ impl Check<'_> {
     /// netd has to allow the same nodes.
     fn nodes(&mut self) {
         let (survey, service) = (self.survey, self.service);
-        let keys = spec::constraints(&service.spec).filter_map(|it| {
-            it.split(['=', '!'])
-                .next()?
-                .trim()
-                .strip_prefix("node.labels.")
-        });
-        let keys = Vec::from_iter(keys);
+        let keys = Vec::from_iter(spec::placing_labels(&service.spec));
         for (theirs, machine) in survey.members() {
             let (name, labels) = (&machine.node.name, survey.copied_labels(theirs, machine));
             for key in keys

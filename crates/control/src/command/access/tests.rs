@@ -71,6 +71,12 @@ fn a_wider_list_is_warned_of_unless_the_command_has_named_it() {
 }
 
 #[test]
+fn a_service_that_falls_back_to_the_list_of_its_network_names_the_clients_that_it_loses() {
+    let old = service(&[(FROM, "job")], &[1], &[]);
+    assert!(warnings(&old, &service(&[], &[1], &[]), false).ends_with("rules that allow: job"));
+}
+
+#[test]
 fn an_audit_lifts_the_list_of_a_network() {
     let audited = service(&[(MODE, "audit")], &[1], &[]);
     assert!(warnings(&service(&[], &[1], &[]), &audited, false).ends_with("no longer enforced"));

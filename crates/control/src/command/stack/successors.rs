@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use model::spec::policy::MODE;
 use model::spec::{Process, ServiceSpec};
 
 use super::records::{history_of, removed_namesake};
@@ -78,9 +79,18 @@ pub fn restricted_successor(
     let [old] = Vec::from_iter(pruned)[..] else {
         return None;
     };
+    let stated = Access::of(draft, spec);
     let mut spec = spec.clone();
     copy_labels(&mut spec, &old.spec);
-    let is_safe = access(old).losses(&Access::of(draft, &spec)).is_empty()
+    let new = Access::of(draft, &spec);
+    let earlier = removed_namesake(draft, &spec)
+        .into_iter()
+        .chain([old])
+        .map(access);
+    let is_safe = earlier.chain([stated]).all(|it| it.losses(&new).is_empty())
+        && old.spec.any_label(MODE) != Some("audit")
+        && super::inheritance::foreign_restrictions(draft, &spec).is_empty()
+        && labels::idle_restrictions(&spec).next().is_none()
         && access(old).is_restricted()
         && displacements(draft, &spec, |_| true).is_empty();
     is_safe.then_some(spec)

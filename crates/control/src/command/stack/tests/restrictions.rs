@@ -95,6 +95,19 @@ fn a_service_runs_with_the_list_of_the_one_that_its_deploy_has_pruned() {
 }
 
 #[test]
+fn a_successor_keeps_the_lists_of_its_file() {
+    let (mut world, mut front) = (confined("203.0.113.7"), spec("front"));
+    front.labels.insert(TO.to_owned(), "none".to_owned());
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
+    world.decide(|it| {
+        assert_eq!(
+            restricted_successor(it, &front, None).as_ref(),
+            Some(&front)
+        )
+    });
+}
+
+#[test]
 fn a_list_under_another_prefix_is_refused_once() {
     let mut web = spec("web");
     web.docker = "{}".into();
