@@ -9,8 +9,8 @@ for shared in /run/containerd /run/docker; do
     mount -t tmpfs tmpfs $shared
 done
 echo '{}' >"$1.json"
-# Each task tries to pull its image, which is to fail at once.
-export HTTPS_PROXY=http://127.0.0.1:1
+# A lab has no registry: tasks skip their pulls, and any other fails.
+export DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 HTTPS_PROXY=http://127.0.0.1:1
 dockerd --config-file "$1.json" --data-root "$PWD/$1" --pidfile /run/docker/pid --host "unix://$PWD/$1.sock" \
     --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent "/$2" &
 # As process 1, the shell reaps orphans.

@@ -27,7 +27,7 @@ const HABITS: &[Habit] = &[
     },
     Habit {
         phrases: &["octet", "octets"],
-        limit: 138,
+        limit: 137,
         advice: "say byte",
     },
     Habit {
