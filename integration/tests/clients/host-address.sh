@@ -32,6 +32,21 @@ docker rm -f solo >&2
 netctl service rm bare >&2
 netctl address rm "$address" >&2
 
+# A port for the node itself attracts no address, and a node with a competitor needs netctl.
+create front --constraint node.hostname==n2 --publish published=80,target=8080,mode=host web:1
+create admin --constraint node.hostname==n3 --publish published=443,target=8080,mode=host web:1
+runs front 1
+runs admin 1
+netctl node update --label-add front=yes n2 >&2
+netctl address create "$address" --constraint node.labels.front==yes >&2
+refuses 'only one of admin and front' docker node update --label-add front=yes n3
+update admin --label-add netd.ports.from=127.0.0.0/8
+netctl node update --label-add front=yes n3 >&2
+eventually prints 'n2 n3' netctl address ls --format '{{range .Holders}}{{.}}{{end}} {{range .Standbys}}{{.}}{{end}}'
+refuses 'would not stay' netctl address move "$address" n3
+netctl service rm front admin >&2
+netctl address rm "$address" >&2
+
 # It returns after the restart of a proxy on all nodes.
 create proxy --mode global --publish published=443,target=8080,mode=host web:1
 runs proxy 3

@@ -43,8 +43,8 @@ fn a_task_that_is_to_end_gets_no_node() {
 }
 
 #[test]
-fn the_last_task_behind_an_address_is_replaced_within_its_reach() {
-    for (far, near) in [(2, 3), (3, 2)] {
+fn the_only_task_behind_an_address_is_placed_within_its_reach() {
+    for (far, near, is_first) in [(2, 3, true), (3, 2, true), (2, 3, false), (3, 2, false)] {
         let (mut world, mut address) = (World::with_nodes(3), crate::FloatingAddress::default());
         let (spec, port) = (
             PublishSpec {
@@ -68,11 +68,17 @@ fn the_last_task_behind_an_address_is_replaced_within_its_reach() {
         });
         let mut web = service(10, "web", 1);
         web.endpoint.ports.push(Published { spec, port });
-        world.put(Task {
-            node: Some(Id::new(1)),
-            desired: TaskState::Shutdown,
-            ..task(100, &web, 1)
-        });
+        if !is_first {
+            world.put(Service {
+                endpoint: web.endpoint.clone(),
+                ..service(11, "rival", 0)
+            });
+            world.put(Task {
+                node: Some(Id::new(1)),
+                desired: TaskState::Shutdown,
+                ..task(100, &web, 1)
+            });
+        }
         world.put(Task {
             endpoint: web.endpoint.clone().into(),
             ..task(101, &web, 1)

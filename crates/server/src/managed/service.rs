@@ -380,6 +380,9 @@ pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Accepted, 
     if let Some(previous) = &found.previous {
         accepted
             .warnings
+            .extend(command::service_warnings(&state, previous, &[]));
+        accepted
+            .warnings
             .extend(command::update_losses(&state, &found.spec, previous, true));
         accepted
             .warnings

@@ -205,6 +205,8 @@ pub(super) fn offer(topology: &Topology, node: &NodeName, followed: &BTreeSet<Ho
         let ports = service.published.iter().filter(|it| {
             it.scope.mode == PublishMode::Host
                 && it.scope.addresses.is_empty()
+                && (it.scope.from.is_empty()
+                    || it.scope.from.iter().any(|it| !it.ip().is_loopback()))
                 && it.scope.includes(node)
         });
         let ports = ports

@@ -65,6 +65,7 @@ pub fn address_losses(
         );
         let lost = services_on(state, node).find(|it| {
             is_eligible(before)
+                && !it.spec.mode.is_job()
                 && ports::has_any(&it.spec, &floating.ports.order)
                 && misses(state, it, node, &heirs)
         });
@@ -80,6 +81,19 @@ pub fn address_losses(
                     lost.spec.name
                 ),
                 !is_drained(node),
+            )
+        } else if !admits(before) && is_eligible(node) {
+            let is_new = |own: &&Service| {
+                heirs
+                    .iter()
+                    .all(|it| it.id == node.id || services_on(state, it).all(|it| it.id != own.id))
+            };
+            let mut arrivals = services_on(state, node)
+                .filter(is_new)
+                .filter(|_| !report.holders.is_empty());
+            (
+                arrivals.find_map(|it| ports::rivalry(state, (*address, floating), &it.spec))?,
+                true,
             )
         } else {
             let is_for_them = floating.ports.order.is_empty() && !floating.constraints.is_empty();

@@ -94,7 +94,7 @@ pub(in crate::command) fn displacements(
     let earlier = || {
         state
             .all::<Service>()
-            .filter(|it| is_earlier(it))
+            .filter(|it| is_earlier(it) && !it.spec.mode.is_job())
             .map(|it| &it.spec)
     };
     addresses(state)
@@ -130,6 +130,21 @@ pub fn address_warnings(state: &State, address: IpAddr, floating: &FloatingAddre
         .collect()
 }
 
+/// A warning if an address may leave another server for this one.
+pub(super) fn rivalry(
+    state: &State,
+    (address, floating): (IpAddr, &FloatingAddress),
+    spec: &ServiceSpec,
+) -> Option<String> {
+    Some(Follower {
+        state,
+        address,
+        floating,
+    })
+    .filter(|it| it.follows(spec))?
+    .rival(spec, specs(state))
+}
+
 pub(super) fn is_public(port: &StandalonePort) -> bool {
     port.address.is_none_or(|it| !it.is_loopback())
 }
@@ -143,7 +158,9 @@ struct Follower<'a> {
 
 impl<'a> Follower<'a> {
     fn warnings(&self, spec: &ServiceSpec, coming: &'a [ServiceSpec]) -> Vec<String> {
-        if self.follows(spec) {
+        if spec.mode.is_job() {
+            Vec::from_iter(self.follows(spec).then(|| format!("address {} may leave other servers while job {} runs, since it follows its port", self.address, spec.name)))
+        } else if self.follows(spec) {
             self.beyond(spec)
                 .into_iter()
                 .chain(self.rival(spec, specs(self.state).chain(coming)))
@@ -164,10 +181,14 @@ impl<'a> Follower<'a> {
         let may_be_meant = before.is_some_and(|it| self.follows(&it.spec))
             || ports.is_automatic && !addresses(self.state).any(|it| it.follows(spec));
         let own = Vec::from_iter(host_ports(spec).take(FollowedPorts::PER_SERVICE));
+        let (used, unused): (Vec<_>, Vec<_>) = ports
+            .order
+            .iter()
+            .partition(|port| specs(self.state).any(|it| has_any(it, &[**port])));
         may_be_meant.then(|| format!(
             "address {address} does not follow the ports of {} in host mode: if it should, run `netctl address update {address} --port {}`, with the most important first",
             spec.name,
-            port_names(ports.order.iter().chain(&own)).join(",")
+            port_names(used.into_iter().chain(&own).chain(unused)).join(",")
         ))
     }
 
@@ -257,7 +278,6 @@ fn host_ports(spec: &ServiceSpec) -> impl Iterator<Item = HostPort> {
     let ports = spec.endpoint.ports.iter().filter(|it| {
         let from = spec.clients(it);
         it.mode == PublishMode::Host
-            && !spec.mode.is_job()
             && (from.is_empty() || from.iter().any(|it| !it.ip().is_loopback()))
     });
     ports.filter_map(|it| Some((it.published?, it.protocol)))
@@ -314,11 +334,23 @@ mod tests {
         let before = floating(&world);
         assert!(warnings(&world.state, &server(443), &[]).is_empty());
         assert!(
-            warnings(&world.state, &server(25), &[])[0].contains("--port 443/tcp,80/tcp,25/tcp")
+            warnings(&world.state, &server(25), &[])[0].contains("--port 25/tcp,443/tcp,80/tcp")
         );
         world.ask(|it| create_service(it, server(25))).unwrap();
         assert_eq!(floating(&world), before);
         assert!(warnings(&world.state, &server(443), &[])[0].contains("one of s443 and s25"));
+    }
+
+    #[test]
+    fn a_job_with_a_followed_port_gets_a_warning() {
+        let job = |port| ServiceSpec {
+            mode: Mode::GlobalJob,
+            ..server(port)
+        };
+        assert_eq!(
+            [443, 25].map(|it| warnings(&world(&[]).state, &job(it), &[]).len()),
+            [1, 0]
+        );
     }
 
     #[test]
