@@ -232,10 +232,7 @@ impl Migration {
             // Swarm's mesh learns of tasks by gossip.
             self.drain(group).await?;
             self.check_unchanged(group).await?;
-            (self.report)(format!("{}: switching the ports", group.name()));
-            self.set_ports(survey, group, Some(Handover::Standby))
-                .await?;
-            self.drain(group).await?;
+            self.hand_ports_to(swarm, survey, group).await?;
         }
         Ok(())
     }
@@ -256,7 +253,11 @@ impl Migration {
             } else {
                 "deploy"
             };
-            for volume in &member.volumes {
+            for volume in member
+                .volumes
+                .iter()
+                .filter(|it| it.unnamed_at.is_some() || !spec::is_global(&service.spec))
+            {
                 let mount = volume
                     .unnamed_at
                     .as_ref()

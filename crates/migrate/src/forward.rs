@@ -187,10 +187,7 @@ impl Migration {
             self.add_guards(survey, group).await?;
         } else {
             self.await_tasks(Side::Netd, group).await?;
-            (self.report)(format!("{}: switching the ports", group.name()));
-            self.set_ports(survey, group, Some(Handover::Active))
-                .await?;
-            self.drain(group).await?;
+            self.hand_ports_to(Side::Netd, survey, group).await?;
             for it in self.services(Side::Swarm(survey.manager()), group).await? {
                 if !spec::is_parked(&it.spec)
                     && spec::replicas(&it.spec) != group.services[it.name()].replicas

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use api::cluster::Node;
 use api::{NodeApi as _, Port};
+use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use model::steering::Handover;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
-use crate::error::{Error, Result, found};
+use crate::error::{Error, Result, found, refuse};
 use crate::journal::Group;
 use crate::objects::{Container, Object, items, text};
 use crate::session::Migration;
@@ -89,13 +90,42 @@ impl Migration {
         side: Side<'_>,
         group: &Group,
     ) -> Result<Vec<String>> {
+        self.watch_tasks(side, group, tokio::time::sleep(MONITOR).map(Ok))
+            .await
+    }
+
+    /// Gives the ports to one cluster, and fails unless its tasks last through the drain of the other's.
+    pub(crate) async fn hand_ports_to(
+        &self,
+        side: Side<'_>,
+        survey: &Survey,
+        group: &Group,
+    ) -> Result<()> {
+        (self.report)(format!("{}: switching the ports", group.name()));
+        let handover = match side {
+            Side::Netd => Handover::Active,
+            Side::Swarm(_) => Handover::Standby,
+        };
+        let switching = async {
+            self.set_ports(survey, group, Some(handover)).await?;
+            self.drain(group).await
+        };
+        refuse(self.watch_tasks(side, group, Box::pin(switching)).await?)
+    }
+
+    async fn watch_tasks(
+        &self,
+        side: Side<'_>,
+        group: &Group,
+        during: impl Future<Output = Result<()>>,
+    ) -> Result<Vec<String>> {
         let healthy = async || {
             let mut all: Vec<Value> = self.call(side, Call::get("/tasks")).await?;
             all.retain(is_healthy);
             Ok::<_, Error>(all)
         };
         let (services, before) = (self.services(side, group).await?, healthy().await?);
-        tokio::time::sleep(MONITOR).await;
+        during.await?;
         let after = healthy().await?;
         let ids = |tasks: &[Value], service: &Object| {
             let own = tasks.iter().filter(|it| it["ServiceID"] == service.id);

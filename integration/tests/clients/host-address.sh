@@ -41,6 +41,8 @@ netctl node update --label-add front=yes n2 >&2
 netctl address create "$address" --constraint node.labels.front==yes >&2
 refuses 'only one of admin and front' docker node update --label-add front=yes n3
 update admin --label-add netd.ports.from=127.0.0.0/8
+is_unoffered() { [[ $(netctl address ls --no-trunc) != *'no task for 443'* ]]; }
+eventually is_unoffered
 netctl node update --label-add front=yes n3 >&2
 eventually prints 'n2 n3' netctl address ls --format '{{range .Holders}}{{.}}{{end}} {{range .Standbys}}{{.}}{{end}}'
 refuses 'would not stay' netctl address move "$address" n3

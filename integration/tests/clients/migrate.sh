@@ -207,6 +207,15 @@ refuses 'loose has changed in netd' migrate back loose --force
 migrate back loose --ignore loose >&2
 prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose
 
+# A task that ends during the drain undoes the move.
+netctl migrate --drain "$((PATIENCE / 10))s" move loose 2>progress &
+eventually prints active service loose '{{index .Spec.Labels "netd.handover"}}'
+node=$(running loose '{{.Node}}')
+on "$node" kill "$(on "$node" ps -q -f name=loose)" >/dev/null
+wait $! && fail 'the move has overlooked the end of a task'
+prints '*undoing the move*the swarm runs these services again*' cat progress
+rm progress
+
 # A change after an interrupted move is not lost, and a removed service has not moved.
 "$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move loose 2>progress &
 eventually grep -q 'switching the ports' progress
