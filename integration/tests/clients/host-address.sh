@@ -27,7 +27,8 @@ is_warned() {
 eventually is_warned
 netctl address move "$address" n1 >&2
 refuses 'does not follow bare, solo' docker node update --label-add edge=no n1
-refuses 'does not follow bare, solo' docker node update --availability drain n1
+prints n1 docker node update --availability drain n1
+netctl node update --availability active n1 >&2
 docker rm -f solo >&2
 netctl service rm bare >&2
 netctl address rm "$address" >&2

@@ -23,7 +23,7 @@ pub struct AddressReport {
 #[derive(Debug)]
 pub struct AddressLoss {
     pub text: String,
-    /// Scripts drain nodes, so that passes unless the address was made for servers that stay.
+    /// Scripts drain nodes, so a drain always passes.
     is_refused: bool,
 }
 
@@ -96,10 +96,9 @@ pub fn address_losses(
                 true,
             )
         } else {
-            let is_for_them = floating.ports.order.is_empty() && !floating.constraints.is_empty();
             (
                 left_servers(state, *address, node, &heirs).filter(|_| leaves && is_holder)?,
-                is_excluded || is_for_them,
+                is_excluded,
             )
         };
         Some(AddressLoss { text, is_refused })
