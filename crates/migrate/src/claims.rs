@@ -44,7 +44,7 @@ pub async fn live_claims(netd: &dyn NodeApi, journal: &[u8]) -> Vec<SwarmClaim> 
     left.flat_map(of_service).collect()
 }
 
-/// By service; those of none under an empty name.
+/// All claims by service; those of none under an empty name.
 pub(crate) fn of_swarm(survey: &Survey) -> BTreeMap<String, Vec<SwarmClaim>> {
     let containers = survey
         .containers()
@@ -73,7 +73,7 @@ pub(crate) fn of_swarm(survey: &Survey) -> BTreeMap<String, Vec<SwarmClaim>> {
         .collect()
 }
 
-/// Those that outlive the swarm.
+/// The claims that outlive the swarm.
 pub(crate) fn lasting(survey: &Survey) -> impl Iterator<Item = SwarmClaim> {
     let volumes = stray_volumes(survey)
         .filter(|it| !it.1.is_device())

@@ -213,7 +213,7 @@ impl Daemons<'_> {
         };
         if own.is_some_and(|it| it.options != target.options) {
             return Err(Error::blocked(format!(
-                "dockerd's volume {name} has other options than netd's: remove it there"
+                "dockerd's volume {name} has other options than netd's: save its files, then remove it there"
             )));
         }
         if !target.options.is_empty() {

@@ -331,11 +331,15 @@ impl Migration {
         }
         let survey = self.survey().await?;
         let mut plan = self.examine(&survey, &groups(&survey, &journal)).await?;
-        plan.remarks.notes.extend(stray_volumes(&survey).map(|(machine, volume)| {
-let (node, name) = (&machine.node.name, &volume.name);
-if volume.is_device() { format!("{node}: volume {name} is on a device and has no service: netd gets it at `finish`") } else {
-format!("{node}: volume {name} has files and no service, and stays in dockerd: see `netctl volume import --node`") }
-}));
+        for (machine, volume) in stray_volumes(&survey) {
+            let fate = if volume.is_device() {
+                "is on a device and has no service: netd gets it at `finish`"
+            } else {
+                "has files and no service, and stays in dockerd: see `netctl volume import --node`"
+            };
+            let note = format!("{}: volume {} {fate}", machine.node.name, volume.name);
+            plan.remarks.notes.insert(note);
+        }
         Ok(plan)
     }
 

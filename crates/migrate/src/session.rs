@@ -46,7 +46,7 @@ pub struct Migration {
 }
 
 impl Migration {
-    /// That of dockerd.
+    /// The path of dockerd's socket on a node.
     pub(crate) fn socket(&self, node: &Node) -> PathBuf {
         self.options.socket.replace("{name}", &node.name).into()
     }

@@ -192,7 +192,7 @@ fn check_copies(
             .and_then(|it| it.volume(&volume.name));
         if theirs.is_some_and(|it| !it.is_guard() && it.options != volume.options) {
             return Err(Error::blocked(format!(
-                "dockerd's volume {} on {node} has other options than netd's, and so other files: remove it there, with the containers netd-migrate.* that have it",
+                "dockerd's volume {} on {node} has other options than netd's, and so other files: save those, then remove it there, with the containers netd-migrate.* that have it",
                 volume.name
             )));
         }

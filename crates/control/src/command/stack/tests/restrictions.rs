@@ -76,6 +76,13 @@ fn the_constraint_of_a_takeover_outlives_a_removal_of_its_stack() {
     world.decide(|it| drop(remove_stack_resources(it, SHOP)));
     assert!(inherit_ports(&world.state, &mut again)[0].contains("from its takeover"));
     assert_eq!(again, moved);
+
+    // A second move states its own nodes.
+    let mut step = spec("web");
+    step.labels
+        .insert(model::spec::MOVED_LABEL.to_owned(), "false".to_owned());
+    inherit_ports(&world.state, &mut step);
+    assert!(step.task.placement.constraints.is_empty());
 }
 
 #[test]
