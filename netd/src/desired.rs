@@ -4,6 +4,7 @@
 //! former by the latter. All other entries stay shared with the last desired state.
 
 mod entries;
+mod forwarding;
 mod new_backends;
 mod policy;
 mod spare;
@@ -19,6 +20,8 @@ use model::NodeName;
 use topology::{Changes, Topology};
 
 use entries::Part;
+use forwarding::Forwarding;
+pub(crate) use forwarding::ForwardingInput;
 pub(crate) use new_backends::NewBackends;
 use policy::PolicyIndex;
 pub(crate) use policy::{PolicyInput, ResolvedNames};
@@ -31,6 +34,7 @@ pub(crate) struct Translator {
     topology: Arc<Topology>,
     desired: Desired,
     policy: PolicyIndex,
+    forwarding: Forwarding,
 }
 
 impl Translator {
@@ -41,6 +45,7 @@ impl Translator {
             topology: Topology::empty(first.data_path_port).into(),
             desired: Desired::empty(Ipv4Addr::UNSPECIFIED.into()),
             policy: PolicyIndex::default(),
+            forwarding: Forwarding::default(),
         }
     }
 
@@ -51,12 +56,21 @@ impl Translator {
             topology,
             desired,
             policy,
+            forwarding,
         } = self.clone();
         move || {
-            Self::new(node, &topology)
+            let mut whole = Self::new(node, &topology);
+            whole.set_forwarding(forwarding.input);
+            whole
                 .update(&topology, &policy.input)
                 .is_none_or(|it| it == desired)
         }
+    }
+
+    /// Takes the floating addresses for the next update.
+    pub(crate) fn set_forwarding(&mut self, input: ForwardingInput) {
+        self.forwarding.is_stale |=
+            replace(&mut self.forwarding.input, input) != self.forwarding.input;
     }
 
     /// The desired state for the next topology; `None` when that lacks the node.
@@ -87,7 +101,11 @@ impl Translator {
             &take(&mut after.identities),
             &mut self.desired,
         );
+        self.forwarding
+            .withdraw(&part(new), &changes.services, &mut self.desired.published);
         self.desired.splice(&before, &after);
+        self.forwarding
+            .restore(&part(new), &mut self.desired.published);
         let has_other_tasks =
             before.attachments != after.attachments || before.gateways != after.gateways;
         let has_other_ports = self.policy.note_ports(new, &changes.services, &self.node);

@@ -30,7 +30,7 @@ pub struct AddressSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub struct AddressUpdate {
-    /// The ports in host mode whose tasks it follows, as `443` or `53/udp`, the most important first; `null` for the default.
+    /// The ports in host mode that its holder forwards to other nodes, as `443` or `53/udp`; `null` for all.
     pub ports: Option<Vec<String>>,
 }
 
@@ -57,12 +57,12 @@ pub struct FloatingAddress {
     pub interface: Option<String>,
     /// As in [`AddressSpec`].
     pub constraints: Vec<String>,
-    /// The ports in host mode whose tasks it follows, the most important first.
+    /// The ports in host mode that its holder forwards to other nodes.
     #[serde(default)]
     pub ports: Vec<String>,
-    /// Whether those are the default.
+    /// Whether it forwards all of them instead.
     #[serde(default)]
-    pub has_automatic_ports: bool,
+    pub has_all_ports: bool,
     /// The live nodes that have it.
     pub holders: Vec<String>,
     /// The live nodes that can take it.

@@ -161,7 +161,7 @@ impl Assignment {
             let exclusion = if meets(node, &it.constraints) {
                 (node.spec.availability == Availability::Drain).then_some(Floating::DRAINED)
             } else {
-                Some("it does not meet the constraints")
+                Some(Floating::UNMATCHED)
             };
             let moved = it.moved.filter(|(target, _)| *target == node.id);
             let floating = Floating {
@@ -170,7 +170,6 @@ impl Assignment {
                 exclusion: exclusion.map(str::to_owned),
                 move_term: moved.map_or(0, |(_, term)| term),
                 ports: it.ports.clone(),
-                tied_ports: it.tied_ports.clone(),
             };
             (*address, floating)
         });

@@ -34,8 +34,10 @@ pub use data::{
     create_config, create_secret, remove_config, remove_secret, update_config, update_secret,
 };
 pub use disruptions::{disruption_warnings, unready_warnings};
-pub use edge::holders::{AddressLoss, AddressReport, address_losses, left_servers};
-pub use edge::ports::{ADDRESS_PORTS_SINCE, address_warnings, automatic_ports, set_address_ports};
+pub use edge::holders::{
+    AddressLoss, AddressReport, address_losses, left_servers, unreached_services,
+};
+pub use edge::ports::{ADDRESS_PORTS_SINCE, address_warnings, set_address_ports};
 pub use edge::{BadEdge, block, create_address, move_address, remove_address, unblock};
 pub use error::{CommandError, CommandErrorKind};
 pub(crate) use keys::revoke_keys;

@@ -22,7 +22,6 @@ use crate::restart::Restarts;
 use crate::rewind;
 use crate::scheduler::Scheduler;
 use crate::state::{Event, State, Transaction};
-use crate::tied_ports::TiedPorts;
 use crate::time::Time;
 use crate::timers::Timers;
 use crate::updater::Updater;
@@ -44,7 +43,6 @@ pub struct Leader {
     scheduler: Scheduler,
     reaper: Reaper,
     rebalancer: Rebalancer,
-    tied_ports: TiedPorts,
     /// The next runs of jobs.
     runs: Timers,
     /// The next backups, by the identifier of the cluster or a volume.
@@ -69,7 +67,6 @@ impl Leader {
             scheduler: Scheduler::default(),
             reaper: Reaper::default(),
             rebalancer: Rebalancer::default(),
-            tied_ports: TiedPorts::default(),
             runs: Timers::default(),
             backups: Timers::default(),
             rest: VecDeque::new(),
@@ -171,7 +168,6 @@ impl Leader {
         crate::endings::decide(&mut draft);
         self.reaper.decide(&mut draft);
         ownership::grant(&mut draft);
-        self.tied_ports.decide(&mut draft);
         self.rest = parts::of(draft.finish()?, state.format());
         self.rest.pop_front()
     }

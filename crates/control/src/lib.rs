@@ -47,7 +47,6 @@ mod state;
 mod template;
 #[cfg(test)]
 mod testing;
-mod tied_ports;
 mod time;
 mod timers;
 pub mod trouble;

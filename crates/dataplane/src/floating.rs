@@ -57,6 +57,12 @@ pub enum FloatingError {
 }
 
 impl FloatingError {
+    /// Whether a text is that of [`Self::NoCarrier`].
+    #[must_use]
+    pub fn is_about_carrier(text: &str) -> bool {
+        text.ends_with(&Self::NoCarrier(String::new()).to_string())
+    }
+
     /// Whether a text says that a node has no usable interface. Gossip carries only the text.
     #[must_use]
     pub fn is_about_interface(text: &str) -> bool {

@@ -2,14 +2,13 @@
 //!
 //! Each node publishes a [`Claim`] per address. Without a live holder, the live standby with the best rank takes the
 //! address with the next term. Of two holders, as after a partition, the higher term stays. A node that returns
-//! does not take the address back. A node whose [`Offer`] has earlier ports of the address goes first.
+//! does not take the address back.
 
 mod offer;
 
 use std::net::IpAddr;
 
 use model::NodeName;
-use model::edge::Floating;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh64::xxh64;
 
@@ -66,8 +65,6 @@ pub enum Step {
     Take(u64),
     /// Take it with this term unless a machine answers for it: it has never had a holder.
     Probe(u64),
-    /// Take it with this term from a live holder that lacks ports, unless that is over soon.
-    Relieve(u64),
     /// Leave it to another node.
     Wait,
 }
@@ -115,13 +112,12 @@ impl Claim {
     pub fn step(
         &self,
         (node, address): (&NodeName, IpAddr),
-        offer: Option<&Offer>,
-        spec: &Floating,
+        move_term: u64,
         peers: &[Peer<'_>],
     ) -> Step {
         let highest = self.highest_term(peers);
-        if spec.move_term > highest {
-            return Step::Take(spec.move_term);
+        if move_term > highest {
+            return Step::Take(move_term);
         }
         let rank = |name: &NodeName| {
             (
@@ -136,26 +132,11 @@ impl Claim {
                 holders.any(|it| (it.claim.term, rank(it.name)) > (self.term, rank(node)));
             return if is_beaten { Step::Wait } else { Step::Keep };
         }
-        // A node without an offer elects by rank alone, so all have to.
-        let has_offers = offer.is_some() && alive().all(|it| it.offer.is_some());
-        let holders = Vec::from_iter(holders);
-        let standbys = alive().filter(|it| it.claim.stance == Stance::Standby);
-        let candidates = standbys
-            .map(|it| (it.name, it.offer))
-            .chain([(node, offer)]);
-        let worth = |offer: Option<&Offer>| {
-            offer
-                .filter(|_| has_offers)
-                .map(|it| it.serves(&spec.ports.order))
-        };
-        let best = candidates
-            .filter(|(_, offer)| holders.iter().all(|it| worth(*offer) > worth(it.offer)))
-            .max_by_key(|(name, offer)| (worth(*offer), rank(name)));
-        if best.is_none_or(|(name, _)| name != node) {
+        let mut standbys = alive().filter(|it| it.claim.stance == Stance::Standby);
+        if holders.next().is_some() || standbys.any(|it| rank(it.name) > rank(node)) {
             return Step::Wait;
         }
         match highest {
-            term if !holders.is_empty() => Step::Relieve(term.saturating_add(1)),
             0 => Step::Probe(1),
             term => Step::Take(term.saturating_add(1)),
         }
@@ -181,19 +162,10 @@ mod tests {
                 offer: None,
             });
             let peers: Vec<_> = peers.collect();
-            let (term, stance) = match own.step(
-                (&node, [192, 0, 2, 50].into()),
-                None,
-                &Floating {
-                    move_term,
-                    ..Floating::default()
-                },
-                &peers,
-            ) {
+            let (term, stance) = match own.step((&node, [192, 0, 2, 50].into()), move_term, &peers)
+            {
                 Step::Keep => return,
-                Step::Take(term) | Step::Probe(term) | Step::Relieve(term) => {
-                    (term, Stance::Holder(String::new()))
-                }
+                Step::Take(term) | Step::Probe(term) => (term, Stance::Holder(String::new())),
                 Step::Wait => (own.highest_term(&peers), Stance::Standby),
             };
             self.0[index].2 = Claim { term, stance };
@@ -203,51 +175,6 @@ mod tests {
             (0..3 * self.0.len()).for_each(|it| self.step(it % self.0.len(), 0));
             let holders = self.0.iter().enumerate().filter(|it| it.1.2.is_holder());
             holders.map(|it| it.0).collect()
-        }
-    }
-
-    #[test]
-    fn an_address_goes_to_its_earliest_ports_and_ignores_others() {
-        let port = |it: &str| {
-            (
-                it.parse::<i64>().unwrap().try_into().unwrap(),
-                model::Protocol::Tcp,
-            )
-        };
-        let mut spec = Floating::default();
-        spec.ports.order = ["80", "443", "53", "5432"].map(port).into();
-        let offer = |ports: &str| Offer {
-            has_tasks: true,
-            host_ports: ports.split_whitespace().map(port).collect(),
-        };
-        let claim = |stance| Claim { term: 1, stance };
-        let holder = || Stance::Holder(String::new());
-        for (own, other, stance, step) in [
-            ("80 443", Some("80"), holder(), Step::Relieve(2)),
-            ("80", Some("80"), holder(), Step::Wait),
-            ("53 5432", Some("80"), holder(), Step::Wait),
-            ("80", None, holder(), Step::Wait),
-            ("80", Some("53 5432"), holder(), Step::Relieve(2)),
-            ("25", Some(""), holder(), Step::Wait),
-            ("53 5432", Some("80"), Stance::Standby, Step::Wait),
-            ("80", Some(""), Stance::Standby, Step::Take(2)),
-            ("", Some("80"), Stance::Standby, Step::Wait),
-        ] {
-            let ([node, name], other) =
-                (["n1", "n2"].map(|it| it.parse().unwrap()), other.map(offer));
-            let peers = [Peer {
-                name: &name,
-                is_alive: true,
-                claim: claim(stance),
-                offer: other.as_ref(),
-            }];
-            let taken = claim(Stance::Standby).step(
-                (&node, [192, 0, 2, 50].into()),
-                Some(&offer(own)),
-                &spec,
-                &peers,
-            );
-            assert_eq!(taken, step, "{own} against {other:?}");
         }
     }
 

@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
-use crate::{Port, Protocol};
+use crate::spec::ServiceSpec;
+use crate::{NodeName, Port, Protocol, PublishMode, Sources};
 
 /// A node's part of the edge. Nodes store it as JSON, so later releases only add fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,33 +33,59 @@ pub struct Floating {
     /// The term with which this node takes the address from its holder, unless a term has reached that; 0 for none.
     pub move_term: u64,
     #[serde(default)]
-    pub ports: FollowedPorts,
-    /// Those of the ports whose tasks cannot be replaced on another eligible node.
-    #[serde(default)]
-    pub tied_ports: Vec<HostPort>,
+    pub ports: ForwardedPorts,
 }
 
 impl Floating {
     /// The exclusion with which a holder waits for a successor.
     pub const DRAINED: &str = "it is drained";
+    /// The exclusion with which its tasks are out of reach, too.
+    pub const UNMATCHED: &str = "it does not meet the constraints";
 }
 
 /// A port that is published in host mode.
 pub type HostPort = (Port, Protocol);
 
-/// The ports in host mode whose tasks an address follows.
+/// The nodes that meet the constraints of an address and have an interface for it, each with its `ingress_from`.
+pub type EligibleNodes = BTreeMap<NodeName, Sources>;
+
+/// The ports in host mode that the holder of an address forwards to the tasks of other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FollowedPorts {
-    /// Each is worth more than all later ones.
-    pub order: Vec<HostPort>,
-    /// Whether the operator has left the list to the default.
-    pub is_automatic: bool,
+pub enum ForwardedPorts {
+    /// None: the address is from before format 9.
+    #[default]
+    Unset,
+    Listed(Vec<HostPort>),
+    All,
 }
 
-impl FollowedPorts {
+impl ForwardedPorts {
     pub const MAX: usize = 64;
-    /// Ports of one service that stand for it: a range must leave room for other services.
-    pub const PER_SERVICE: usize = 4;
+
+    #[must_use]
+    pub fn listed(&self) -> &[HostPort] {
+        match self {
+            Self::Listed(ports) => ports,
+            Self::Unset | Self::All => &[],
+        }
+    }
+
+    #[must_use]
+    pub fn contains(&self, port: HostPort) -> bool {
+        *self == Self::All || self.listed().contains(&port)
+    }
+}
+
+impl ServiceSpec {
+    /// The ports in host mode that clients can know and reach.
+    pub fn public_host_ports(&self) -> impl Iterator<Item = HostPort> {
+        let ports = self
+            .endpoint
+            .ports
+            .iter()
+            .filter(|it| it.mode == PublishMode::Host && !self.clients(it).is_loopback());
+        ports.filter_map(|it| Some((it.published?, it.protocol)))
+    }
 }
 
 /// Ports as `80/tcp`.

@@ -69,6 +69,30 @@ impl Sources {
         self.0.is_empty()
     }
 
+    /// Whether only the node itself may connect.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        !self.is_empty() && self.iter().all(|it| it.ip().is_loopback())
+    }
+
+    /// The clients of both lists, if there are any.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Option<Self> {
+        let within = |inner: &Self, outer: &Self| {
+            let is_inside = |own: &IpNetwork| {
+                outer.is_empty()
+                    || outer
+                        .iter()
+                        .any(|it| it.contains(own.ip()) && it.prefix() <= own.prefix())
+            };
+            Vec::from_iter(inner.iter().filter(is_inside))
+        };
+        let mut prefixes = [within(self, other), within(other, self)].concat();
+        prefixes.sort_unstable();
+        prefixes.dedup();
+        (!prefixes.is_empty() || self.is_empty()).then_some(Self(prefixes))
+    }
+
     /// The prefixes.
     pub fn iter(&self) -> impl Iterator<Item = IpNetwork> {
         self.0.iter().copied()
@@ -162,5 +186,20 @@ mod tests {
         let read = |count| list(count).collect::<Vec<_>>().join(",").parse::<Sources>();
         assert_eq!(read(64).unwrap().iter().count(), 64);
         assert_eq!(read(65), Err(BadSources::TooMany { count: 65 }));
+    }
+
+    #[test]
+    fn an_intersection_has_the_clients_of_both_lists() {
+        for (one, other, expected) in [
+            ("", "", Some("")),
+            ("", "10.0.0.0/8", Some("10.0.0.0/8")),
+            ("10.0.0.0/24,::/0", "10.0.0.0/8", Some("10.0.0.0/24")),
+            ("10.0.0.0/24", "10.0.1.0/24", None),
+        ] {
+            let [one, other] = [one, other].map(|it| it.parse::<Sources>().unwrap());
+            let expected = expected.map(|it| it.parse().unwrap());
+            assert_eq!(one.intersection(&other), expected);
+            assert_eq!(other.intersection(&one), expected);
+        }
     }
 }

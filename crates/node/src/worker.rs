@@ -6,7 +6,6 @@
 
 mod assigned;
 mod attachments;
-mod departures;
 mod dependencies;
 mod files;
 mod part;
@@ -41,7 +40,6 @@ use crate::lifecycle::{Lifecycle, Owner, Request, Stop, Workload, driver};
 pub use assigned::Assigned;
 pub(crate) use assigned::Interruption;
 pub use attachments::Attachments;
-pub use departures::{Departure, Departures};
 pub(crate) use files::etc;
 pub use files::open_owned;
 pub use files::volumes;
@@ -349,7 +347,6 @@ impl Worker {
             last_check: Mutex::default(),
             unnamed_volumes: Mutex::default(),
             had_volumes: false.into(),
-            departure: None.into(),
             attaching: self.attaching.clone(),
             permit: Mutex::default(),
             statuses: self.statuses.clone(),

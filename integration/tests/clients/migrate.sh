@@ -93,8 +93,8 @@ refuses 'cannot start web on n1' migrate back web --ignore web
 swarm node update --availability active n1 >/dev/null
 netctl block add 203.0.113.9 >/dev/null
 update web --label-add netd.rate=1000/s
-netctl address create "${NODE%.*}.50" --port 8080 >&2
-refuses 'would not follow*does not enforce netd.rate*would admit the clients' migrate back web --ignore web
+netctl address create "${NODE%.*}.50" >&2
+refuses 'would not forward*does not enforce netd.rate*would admit the clients' migrate back web --ignore web
 netctl address rm "${NODE%.*}.50" >&2
 netctl block rm 203.0.113.9 >/dev/null
 migrate back web --ignore web --ignore restrictions >&2

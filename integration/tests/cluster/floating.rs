@@ -325,7 +325,7 @@ fn a_client_that_only_listens_outlasts_three_holders() -> Result<()> {
 }
 
 #[test]
-fn an_address_stays_with_the_stronger_side_and_follows_ports_in_host_mode() -> Result<()> {
+fn an_address_stays_with_the_stronger_side() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
@@ -359,11 +359,8 @@ fn an_address_stays_with_the_stronger_side_and_follows_ports_in_host_mode() -> R
     wait_holders(&lab, &both, &["n1"])?;
     heal()?;
 
-    run(
-        "netctl service create --name proxy --constraint node.hostname==n3 --publish published=80,target=80,mode=host sleep 600",
-    )?;
+    run("for address in $V4 $V6; do netctl address move $address n3; done")?;
     wait_holders(&lab, &both, &["n3"])?;
-    run("netctl address move $V4 n1 2>&1 | grep 'no task for 80/tcp'")?;
 
     // A holder gives way to the majority.
     deafen()?;
@@ -375,11 +372,11 @@ fn an_address_stays_with_the_stronger_side_and_follows_ports_in_host_mode() -> R
 }
 
 #[test]
-fn an_address_leaves_a_broken_path_and_returns_to_its_port() -> Result<()> {
+fn an_address_leaves_a_broken_path() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let mut lab = started(Spec::new(&Spec::unique_name("served"), 3))?;
+    let lab = started(Spec::new(&Spec::unique_name("served"), 3))?;
     let address = [lab.underlay().host(50)[0]];
     let run = |script: &str| {
         run_in(
@@ -395,30 +392,7 @@ fn an_address_leaves_a_broken_path_and_returns_to_its_port() -> Result<()> {
         soon pinged; nft add rule ip cut in ip saddr $NODE icmp type echo-request drop"#,
     )?;
     wait_holders(&lab, &address, &["n2"])?;
-    run("netctl address move $V4 n1 2>&1 | grep pings; ip netns exec $N3 nft delete table ip cut
-        for n in 2 1; do
-            netctl service create --name port$n --constraint node.hostname==n$n --publish published=8$n,target=80,mode=host sleep 600 2>warned
-            grep 'does not follow' warned
-        done
-        netctl address update $V4 --port 82,81
-        netctl node update --availability drain n2")?;
-    wait_holders(&lab, &address, &["n1"])?;
-    lab.kill("n1")?;
-    lab.start("n1")?;
-    run_in(&lab, "soon netctl node update --availability active n2")?;
-    wait_holders(&lab, &address, &["n2"])?;
-    run_in(
-        &lab,
-        &format!(
-            "V4={}
-        netctl address update $V4 --port 81,82 2>&1 | grep 'no task for 82/tcp'
-        netctl address ls | grep 'one  *n1 .*81/tcp, *82/tcp'
-        netctl address update $V4 --port 82 | grep 'is on n2'
-        netctl address move $V4 n1 2>&1 | grep 'would not stay'
-        netctl address update $V4 --port http 2>&1 | grep 'not a port'",
-            address[0]
-        ),
-    )?;
+    run("netctl address move $V4 n1 2>&1 | grep pings")?;
     lab.down()
 }
 
@@ -573,7 +547,7 @@ fn an_address_prefers_a_standby_that_admits_the_same_clients() -> Result<()> {
 }
 
 #[test]
-fn an_address_stays_with_the_task_of_its_port() -> Result<()> {
+fn an_address_forwards_ports_in_host_mode() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }

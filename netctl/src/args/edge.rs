@@ -27,9 +27,14 @@ pub(crate) enum AddressVerb {
         /// Only nodes that meet this placement constraint, such as node.labels.edge==yes
         #[arg(long, value_name = "CONSTRAINT")]
         constraint: Vec<String>,
-        /// Ports in host mode whose tasks it follows, the most important first, such as 443,53/udp; or none; auto is 443,80 and, if only one service publishes ports now, its own
-        #[arg(long, value_delimiter = ',', default_value = "auto")]
-        port: Vec<String>,
+        /// Ports in host mode that a holder without a task forwards to other eligible nodes: all, none, or a list such as 443,53/udp
+        #[arg(
+            long,
+            value_name = "PORTS",
+            value_delimiter = ',',
+            default_value = "all"
+        )]
+        forward: Vec<String>,
         #[command(flatten)]
         format: FormatArg,
     },
@@ -49,13 +54,13 @@ pub(crate) enum AddressVerb {
         #[command(flatten)]
         format: FormatArg,
     },
-    /// Change the ports in host mode that an address follows
+    /// Change the ports in host mode that the holder of an address forwards to other nodes
     Update {
         /// The floating address
         address: IpAddr,
-        /// The ports, the most important first, such as 443,53/udp; or none; auto is 443,80 and, if only one service publishes ports now, its own
-        #[arg(long, value_delimiter = ',', required = true)]
-        port: Vec<String>,
+        /// all, none, or a list such as 443,53/udp; the holder's own ports answer anyway
+        #[arg(long, value_name = "PORTS", value_delimiter = ',', required = true)]
+        forward: Vec<String>,
         #[command(flatten)]
         format: FormatArg,
     },

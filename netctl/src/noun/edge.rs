@@ -19,7 +19,7 @@ impl Shown for FloatingAddress {
             faults: Vec::new(),
             is_settling: false,
             ports: vec![String::new()],
-            has_automatic_ports: true,
+            has_all_ports: true,
             notes: vec![String::new()],
             warnings: vec![String::new()],
         }
@@ -27,14 +27,8 @@ impl Shown for FloatingAddress {
 }
 
 impl Row for FloatingAddress {
-    const HEADERS: &'static [&'static str] = &[
-        "ADDRESS",
-        "MODE",
-        "HOLDER",
-        "STANDBY",
-        "NOTES",
-        "HOST PORTS",
-    ];
+    const HEADERS: &'static [&'static str] =
+        &["ADDRESS", "MODE", "HOLDER", "STANDBY", "NOTES", "FORWARDED"];
 
     fn cells(&self, width: Width) -> Vec<String> {
         let mode = match self.mode {
@@ -47,7 +41,11 @@ impl Row for FloatingAddress {
             cell::shorten(cell::list(&self.holders), width),
             cell::shorten(cell::list(&self.standbys), width),
             cell::shorten(cell::text(&self.notes.join("; ")), width),
-            cell::shorten(cell::list(&self.ports), width),
+            if self.has_all_ports {
+                "all".to_owned()
+            } else {
+                cell::shorten(cell::list(&self.ports), width)
+            },
         ]
     }
 

@@ -24,7 +24,7 @@ pub(super) async fn addresses(
             mode,
             interface,
             constraint,
-            port,
+            forward,
             format,
         } => {
             let spec = AddressSpec {
@@ -36,7 +36,7 @@ pub(super) async fn addresses(
                 },
                 interface,
                 constraints: constraint,
-                ports: ports(port),
+                ports: ports(forward),
             };
             held(&client.create_address(&spec).await?, &format, out)
         }
@@ -52,10 +52,12 @@ pub(super) async fn addresses(
         }
         AddressVerb::Update {
             address,
-            port,
+            forward,
             format,
         } => {
-            let update = AddressUpdate { ports: ports(port) };
+            let update = AddressUpdate {
+                ports: ports(forward),
+            };
             held(
                 &client.update_address(&address.to_string(), &update).await?,
                 &format,
@@ -108,7 +110,7 @@ pub(super) async fn blocks(
 
 fn ports(words: Vec<String>) -> Option<Vec<String>> {
     match &words[..] {
-        [word] if word == "auto" => None,
+        [word] if word == "all" => None,
         [word] if word == "none" => Some(Vec::new()),
         _ => Some(words),
     }

@@ -78,7 +78,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         )
     });
     if let Some(place) = &place {
-        agent.hold_addresses(containers.assigned().departures);
+        agent.hold_addresses();
         agent.rejoin(place.desired_state.clone()).await;
     }
     agent.reload().await;

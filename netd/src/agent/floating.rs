@@ -4,7 +4,6 @@
 //! needs no pass: it adds the address to an interface and announces it.
 
 mod address;
-mod departures;
 mod hook;
 mod nodes;
 mod paths;
@@ -15,14 +14,13 @@ mod round;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use dataplane::floating::{FloatingError, Holders, Host};
 use gossip::floating::{Claim, Offer};
-use model::edge::{Floating, HostPort};
-use model::{NodeName, chain};
-use node::worker::{Departure, Departures};
+use model::edge::{EligibleNodes, Floating};
+use model::{NodeName, Sources, chain};
 use swim::{Cluster, Snapshot};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -50,18 +48,12 @@ pub(super) struct Wanted {
     pub(super) answered: BTreeSet<IpAddr>,
     /// The address by which other nodes reach this one.
     pub(super) underlay: Option<IpAddr>,
-    /// A hash of the setting `ingress_from`.
-    pub(super) clients: u64,
+    /// The setting `ingress_from`.
+    pub(super) clients: Sources,
 }
 
-/// The value of [`Wanted::clients`].
-pub(super) fn clients_hash(list: &model::Sources) -> u64 {
-    let sorted = format!(
-        "{:?}",
-        BTreeSet::from_iter(list.iter().map(|it| it.to_string()))
-    );
-    xxhash_rust::xxh3::xxh3_64(sorted.as_bytes())
-}
+/// The nodes to which each address forwards ports in host mode.
+pub(super) type Eligible = BTreeMap<IpAddr, EligibleNodes>;
 
 /// Runs until the agent ends. Addresses then stay until their leases end, so that a restart keeps them.
 pub(super) async fn run(
@@ -69,7 +61,7 @@ pub(super) async fn run(
     mut wanted: watch::Receiver<Wanted>,
     mut cluster: watch::Receiver<Option<Cluster>>,
     view: watch::Receiver<Arc<DataplaneView>>,
-    departures: Departures,
+    eligible: watch::Sender<Eligible>,
 ) {
     let mut holder = match Host::open(&instance) {
         Ok(host) => Holder {
@@ -78,8 +70,7 @@ pub(super) async fn run(
             addresses: BTreeMap::new(),
             tick: Instant::now(),
             offer: None,
-            full_offer: None,
-            offer_source: (Weak::new(), BTreeSet::new()),
+            eligible,
             probed: Arc::default(),
             paths: Paths::default(),
             holders: watch::Sender::default(),
@@ -95,13 +86,11 @@ pub(super) async fn run(
         let mut snapshots = gossip.as_ref().map(Cluster::snapshots);
         let snapshot = snapshots.as_mut().map(|it| it.borrow_and_update().clone());
         let topology = view.borrow().topology.clone();
-        let mut departing = departures.all();
         if let Err(error) = holder
             .round(
                 &now,
                 gossip.as_ref().zip(snapshot.as_deref()),
                 topology.as_ref(),
-                &mut departing,
             )
             .await
         {
@@ -110,9 +99,6 @@ pub(super) async fn run(
         if let Some((gossip, snapshot)) = gossip.as_ref().zip(snapshot) {
             holder.publish(gossip, &snapshot, &now).await;
         }
-        departing
-            .into_iter()
-            .for_each(|it| it.released.notify_one());
         drop((gossip, topology));
         sleep(PAUSE).await;
         let is_busy = !now.addresses.is_empty();
@@ -137,11 +123,8 @@ struct Holder {
     /// The time of the next look at the host.
     tick: Instant,
     /// This node's offer as of that look; none before its first topology.
-    full_offer: Option<Offer>,
-    /// The same without departing tasks, as other nodes get it.
     offer: Option<Offer>,
-    /// The topology and the ports of the offer: an idle node does not visit its services again.
-    offer_source: (Weak<Topology>, BTreeSet<HostPort>),
+    eligible: watch::Sender<Eligible>,
     /// Notified at the end of a probe.
     probed: Arc<Notify>,
     paths: Paths,
@@ -149,35 +132,24 @@ struct Holder {
 }
 
 impl Holder {
-    /// Without gossip, as right after the start, leases only run out. Leaves in `departing` the tasks that may stop.
+    /// Without gossip, as right after the start, leases only run out.
     async fn round(
         &mut self,
         wanted: &Wanted,
         gossip: Option<(&Cluster, &Snapshot)>,
         topology: Option<&Arc<Topology>>,
-        departing: &mut Vec<Arc<Departure>>,
     ) -> Result<(), FloatingError> {
         let is_tick = Instant::now() >= self.tick;
         if is_tick {
             self.tick = Instant::now() + TICK;
             self.host.observe().await?;
-            let source = topology.map(Arc::downgrade).unwrap_or_default();
-            let ports = BTreeSet::from_iter(
-                wanted
-                    .addresses
-                    .values()
-                    .flat_map(|it| &it.ports.order)
-                    .copied(),
-            );
-            if !source.ptr_eq(&self.offer_source.0) || ports != self.offer_source.1 {
-                self.full_offer = topology.map(|it| nodes::offer(it, &wanted.node, &ports));
-                self.offer_source = (source, ports);
-            }
+            self.offer = topology.map(|it| Offer {
+                has_tasks: it
+                    .tasks_on(&wanted.node)
+                    .any(|(_, it)| !it.ingress.is_empty()),
+                clients: wanted.clients.clone(),
+            });
         }
-        self.offer = self
-            .full_offer
-            .as_ref()
-            .map(|it| departures::remaining(it, wanted, departing));
         let leased = self.host.leased();
         let removed = self
             .addresses
@@ -193,10 +165,7 @@ impl Holder {
             return Ok(());
         };
         let nodes = Nodes::new(
-            (
-                &wanted.node,
-                [self.offer.as_ref(), self.full_offer.as_ref()],
-            ),
+            (&wanted.node, self.offer.as_ref()),
             snapshot,
             topology.map(AsRef::as_ref),
         );
@@ -215,7 +184,8 @@ impl Holder {
             probed: &self.probed,
             macs: None,
         };
-        let mut all = BTreeMap::new();
+        let (mut all, mut eligible) = (BTreeMap::new(), self.eligible.borrow().clone());
+        eligible.retain(|it, _| wanted.addresses.contains_key(it));
         for (address, spec) in &wanted.addresses {
             let new = || Address::new(*address, leased.contains(address), self.hook.clone());
             let state = self.addresses.entry(*address).or_insert_with(new);
@@ -226,17 +196,13 @@ impl Holder {
             let others = others
                 .map(|it| it.offer.and(nodes.underlay(it.name)))
                 .collect::<Option<_>>();
-            if leased.contains(address) {
-                let first = self
-                    .full_offer
-                    .as_ref()
-                    .and_then(|it| it.first(&spec.ports.order));
-                departing.retain(|it| !departures::waits(it, spec, first, &peers));
-            }
-            state.step(spec, &mut round, peers).await;
+            state.step(spec, &mut round, peers.clone()).await;
+            nodes.note_eligible(state.claim(), &peers, eligible.entry(*address).or_default());
             let here = round.host.leased_to(*address);
             all.extend(others.map(|others| (*address, Holders { here, others })));
         }
+        self.eligible
+            .send_if_modified(|now| std::mem::replace(now, eligible) != *now);
         self.holders
             .send_if_modified(|now| std::mem::replace(now, all) != *now);
         Ok(())
@@ -260,14 +226,7 @@ impl Holder {
             .addresses
             .iter()
             .map(|(address, it)| (Claim::key(*address), Some(it.claim().encode())));
-        let clients = offer.is_some().then_some(wanted.clients);
-        let records = claims.chain([
-            (Offer::KEY.to_owned(), offer),
-            (
-                Offer::CLIENTS_KEY.to_owned(),
-                clients.map(|it| it.to_be_bytes().into()),
-            ),
-        ]);
+        let records = claims.chain([(Offer::KEY.to_owned(), offer)]);
         changes.extend(
             records.filter(|(key, body)| table.and_then(|it| it.get(key)) != body.as_ref()),
         );

@@ -26,7 +26,7 @@ use tracing::warn;
 use self::audit::{AuditReport, Cause};
 use super::answer::DataplaneView;
 use super::denials::DenialLog;
-use super::floating::Wanted;
+use super::floating::{Eligible, Wanted};
 use super::peers::{MergeOutcome, Peers};
 use super::policies::Policies;
 use super::saved::Saved;
@@ -68,6 +68,9 @@ pub(super) struct NodeAgent {
     policies: Policies,
     edge: Saved<Edge>,
     floating: watch::Sender<Wanted>,
+    /// Stored, since forwarding has to go on before gossip has the claims again.
+    eligible: Saved<Eligible>,
+    reported_eligible: watch::Sender<Eligible>,
     /// The floating addresses on which the data plane answers.
     answered: BTreeSet<IpAddr>,
     /// The end of the next block.
@@ -152,13 +155,16 @@ impl NodeAgent {
             reports,
         };
         let edge = Saved::<Edge>::load(&config.state_dir, "edge.json");
+        let eligible = Saved::<Eligible>::load(&config.state_dir, "eligible.json");
         Self {
+            reported_eligible: watch::Sender::new(eligible.get().clone()),
+            eligible,
             floating: watch::Sender::new(Wanted {
                 node: config.node.clone(),
                 addresses: edge.get().addresses.clone(),
                 answered: BTreeSet::new(),
                 underlay: None,
-                clients: super::floating::clients_hash(&config.ingress_from),
+                clients: config.ingress_from.clone(),
             }),
             edge,
             answered: BTreeSet::new(),
@@ -249,9 +255,17 @@ impl NodeAgent {
     /// # Errors
     /// When gossip has stopped.
     pub(super) async fn heard(&mut self) -> Result<(), swim::Ended> {
-        match &mut self.peers {
-            Some(peers) => peers.changed().await,
-            None => std::future::pending().await,
+        let Some(peers) = &mut self.peers else {
+            return std::future::pending().await;
+        };
+        let mut reported = self.reported_eligible.subscribe();
+        tokio::select! {
+            changed = peers.changed() => changed,
+            Ok(next) = reported.wait_for(|it| it != self.eligible.get()) => {
+                self.eligible.change(|it| it.clone_from(&next));
+                self.apply_due = Some(Instant::now());
+                Ok(())
+            }
         }
     }
 

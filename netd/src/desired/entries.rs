@@ -243,23 +243,7 @@ impl Part<'_> {
         } = desired;
         for frontend in &service.frontends {
             let backends = self.topology.nearest(name, frontend, self.node);
-            let port = frontend
-                .port
-                .filter(|_| matches!(frontend.kind, FrontendKind::Published(_)));
-            let rate = port.and_then(|it| self.topology.steering.rate(name, it));
-            let balanced = Service {
-                id: service.id.get(),
-                algorithm: algorithm(frontend.balancing.algorithm),
-                affinity_seconds: frontend.balancing.affinity.seconds(),
-                returns_direct: frontend.scope.returns == Returns::Direct,
-                from: frontend.scope.from.iter().collect(),
-                handover: port.and_then(|_| self.topology.steering.handover(name)),
-                rate: rate.map(|it| Rate {
-                    count: it.count,
-                    is_per_minute: it.is_per_minute,
-                }),
-                backends: backends.iter().map(|id| id.get()).collect(),
-            };
+            let balanced = self.balanced(name, service, frontend, &backends);
             let port = frontend
                 .port
                 .map(|(port, protocol)| (port.get(), protocol.number()));
@@ -281,6 +265,32 @@ impl Part<'_> {
                 }
                 (FrontendKind::Published(_), None) => {}
             }
+        }
+    }
+
+    pub(super) fn balanced(
+        &self,
+        name: &ServiceName,
+        service: &topology::Service,
+        frontend: &topology::Frontend,
+        backends: &[model::BackendId],
+    ) -> Service {
+        let port = frontend
+            .port
+            .filter(|_| matches!(frontend.kind, FrontendKind::Published(_)));
+        let rate = port.and_then(|it| self.topology.steering.rate(name, it));
+        Service {
+            id: service.id.get(),
+            algorithm: algorithm(frontend.balancing.algorithm),
+            affinity_seconds: frontend.balancing.affinity.seconds(),
+            returns_direct: frontend.scope.returns == Returns::Direct,
+            from: frontend.scope.from.iter().collect(),
+            handover: port.and_then(|_| self.topology.steering.handover(name)),
+            rate: rate.map(|it| Rate {
+                count: it.count,
+                is_per_minute: it.is_per_minute,
+            }),
+            backends: backends.iter().map(|id| id.get()).collect(),
         }
     }
 

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use dataplane::*;
+use model::edge::ForwardedPorts;
 
 use super::entries::algorithm;
 use super::*;
@@ -151,4 +152,38 @@ fn a_node_that_is_not_there_has_no_part() {
 
 pub(super) fn desired(topology: &Arc<Topology>, node: &NodeName) -> Option<Desired> {
     Translator::new(node.clone(), topology).update(topology, &PolicyInput::default())
+}
+
+#[test]
+fn a_node_without_a_task_forwards_a_host_port_to_eligible_nodes_only() {
+    let text = include_str!("../topology_file/tests/cluster.toml")
+        .replace("algorithm = \"rr\"", "mode = \"host\"");
+    let [both, remote] =
+        [&text, &text.replace("  \"web-1\",", "")].map(|it| check_text(it).unwrap());
+    let key = Published {
+        address: at("192.0.2.50"),
+        port: 8080,
+        protocol: 6,
+    };
+    let mut translator = Translator::new("n1".parse().unwrap(), &both);
+    for (topology, ports, other, is_forwarded) in [
+        (&remote, ForwardedPorts::All, "n2", true),
+        (&both, ForwardedPorts::All, "n2", false),
+        (&remote, ForwardedPorts::All, "n2", true),
+        (&remote, ForwardedPorts::All, "n3", false),
+        (&remote, ForwardedPorts::Unset, "n2", false),
+    ] {
+        let nodes = [("n1", ""), (other, "10.0.0.0/8")]
+            .map(|it| (it.0.parse().unwrap(), it.1.parse().unwrap()));
+        translator.set_forwarding([(key.address, (ports, nodes.into()))].into());
+        let desired = translator
+            .update(topology, &PolicyInput::default())
+            .unwrap();
+        let found = desired
+            .published
+            .get(&key)
+            .map(|it| (it.backends.len(), it.from[0].prefix()));
+        assert_eq!(found, is_forwarded.then_some((1, 8)));
+        assert!(translator.audit()());
+    }
 }

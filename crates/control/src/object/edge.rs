@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
 use model::Id;
-use model::edge::{FollowedPorts, HostPort};
-use model::spec::Constraint;
+use model::edge::ForwardedPorts;
+use model::spec::{Constraint, ServiceSpec};
 use serde::{Deserialize, Serialize};
 
 use super::Meta;
@@ -41,8 +41,13 @@ pub struct FloatingAddress {
     /// During a move its target, and the term with which that takes the address.
     pub moved: Option<(Id, u64)>,
     #[serde(default)]
-    pub ports: FollowedPorts,
-    /// Those of the ports whose tasks cannot be replaced on another eligible node.
-    #[serde(default)]
-    pub tied_ports: Vec<HostPort>,
+    pub ports: ForwardedPorts,
+}
+
+impl FloatingAddress {
+    /// Whether it forwards a port of a service.
+    #[must_use]
+    pub fn forwards(&self, spec: &ServiceSpec) -> bool {
+        spec.public_host_ports().any(|it| self.ports.contains(it))
+    }
 }

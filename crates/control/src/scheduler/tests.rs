@@ -56,7 +56,7 @@ fn the_only_task_behind_an_address_is_placed_within_its_reach() {
         address
             .constraints
             .push(format!("node.id!={}", Id::new(far)).parse().unwrap());
-        address.ports.order.push((port, Protocol::Tcp));
+        address.ports = model::edge::ForwardedPorts::All;
         world.decide(|it| it.raise(crate::command::ADDRESS_PORTS_SINCE));
         world
             .ask(|it| crate::command::create_address(it, [198, 51, 100, 50].into(), address))
@@ -67,12 +67,10 @@ fn the_only_task_behind_an_address_is_placed_within_its_reach() {
             })
         });
         let mut web = service(10, "web", 1);
+        web.spec.endpoint.ports.push(spec.clone());
         web.endpoint.ports.push(Published { spec, port });
+        world.put(web.clone());
         if !is_first {
-            world.put(Service {
-                endpoint: web.endpoint.clone(),
-                ..service(11, "rival", 0)
-            });
             world.put(Task {
                 node: Some(Id::new(1)),
                 desired: TaskState::Shutdown,

@@ -1,8 +1,6 @@
 //! The use of a node to the clients of floating addresses, and that of its side of a partition.
 
-use std::collections::BTreeSet;
-
-use model::edge::{HostPort, port_names};
+use model::Sources;
 use serde::{Deserialize, Serialize};
 
 use crate::{Body, Table};
@@ -13,15 +11,12 @@ use crate::{Body, Table};
 pub struct Offer {
     /// Whether it has such a task.
     pub has_tasks: bool,
-    /// The ports in host mode that have a task there; at most [`Self::MAX_PORTS`].
-    pub host_ports: BTreeSet<HostPort>,
+    /// Its setting `ingress_from`.
+    pub clients: Sources,
 }
 
 impl Offer {
     pub const KEY: &str = "offer";
-    /// The key of the record beside it with a hash of the node's `ingress_from`.
-    pub const CLIENTS_KEY: &str = "ingress-from";
-    pub const MAX_PORTS: usize = 256;
 
     /// The offer in a node's table.
     #[must_use]
@@ -34,40 +29,6 @@ impl Offer {
     pub fn encode(&self) -> Body {
         let bytes = postcard::to_allocvec(self);
         bytes.expect("numbers have an encoding").into()
-    }
-
-    /// Whether it has each of these ports. The greater list serves clients better.
-    #[must_use]
-    pub fn serves(&self, ports: &[HostPort]) -> Vec<bool> {
-        ports
-            .iter()
-            .map(|it| self.host_ports.contains(it))
-            .collect()
-    }
-
-    /// The first of these ports that it has.
-    #[must_use]
-    pub fn first(&self, ports: &[HostPort]) -> Option<HostPort> {
-        ports
-            .iter()
-            .find(|it| self.host_ports.contains(it))
-            .copied()
-    }
-
-    /// A note on those of `ports` that only other nodes have, if there are any.
-    pub fn lack<'a>(
-        &'a self,
-        ports: &[HostPort],
-        others: impl IntoIterator<Item = &'a Self>,
-    ) -> Option<String> {
-        let offered = BTreeSet::from_iter(others.into_iter().flat_map(|it| &it.host_ports));
-        let missing = port_names(
-            ports
-                .iter()
-                .filter(|it| offered.contains(it) && !self.host_ports.contains(it)),
-        )
-        .join(", ");
-        (!missing.is_empty()).then(|| format!("it has no task for {missing} in host mode"))
     }
 }
 

@@ -150,15 +150,16 @@ impl Migration {
             let ports = Vec::from_iter(
                 spec::host_ports(&own.spec).map(|(port, protocol)| format!("{port}/{protocol}")),
             );
-            for it in addresses
-                .iter()
-                .filter(|it| it.ports.iter().any(|it| ports.contains(it)))
-            {
+            for it in addresses.iter().filter(|it| {
+                ports
+                    .iter()
+                    .any(|port| it.has_all_ports || it.ports.contains(port))
+            }) {
                 remarks.object(
                     &self.options,
                     "addresses",
                     format!(
-                        "address {} would not follow the swarm's tasks of {name}",
+                        "address {} would not forward to the swarm's tasks of {name}",
                         it.address
                     ),
                 );

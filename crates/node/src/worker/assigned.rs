@@ -37,7 +37,6 @@ pub struct Assigned {
     shutdown: watch::Sender<bool>,
     api_sockets: Arc<ApiSockets>,
     volumes: Volumes,
-    pub departures: super::Departures,
     /// Tasks that netd stops for a client or an import, not for managers.
     interrupted: Arc<Mutex<BTreeMap<Id, Interruption>>>,
 }
@@ -52,7 +51,6 @@ impl Assigned {
             api_sockets: Arc::new(ApiSockets::open(state)),
             volumes: Volumes::new(state),
             interrupted: Arc::default(),
-            departures: super::Departures::default(),
         }
     }
 

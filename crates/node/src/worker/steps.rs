@@ -57,8 +57,6 @@ pub(super) struct TaskSteps {
     pub(super) unnamed_volumes: Mutex<Vec<String>>,
     /// Whether it has had any volume, from before the clean-up.
     pub(super) had_volumes: AtomicBool,
-    /// Keeps floating addresses from its ports while it stops.
-    pub(super) departure: Mutex<Option<Arc<super::Departure>>>,
     /// Limits the tasks that wait for their addresses. It holds a permit until it has them.
     pub(super) attaching: Arc<Semaphore>,
     pub(super) permit: Mutex<Option<OwnedSemaphorePermit>>,
@@ -197,17 +195,6 @@ impl Steps for TaskSteps {
         let Some(live) = &self.host.live else {
             return;
         };
-        if let Some(task) = &self.task
-            && self
-                .host
-                .assigned
-                .get()
-                .all::<control::Edge>()
-                .any(|it| !it.addresses.is_empty())
-        {
-            let departure = self.host.assigned.departures.announce(task).await;
-            *lock(&self.departure) = departure;
-        }
         let begin = Instant::now();
         for endpoint in &self.endpoints {
             let missing = live

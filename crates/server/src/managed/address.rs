@@ -10,7 +10,7 @@ use api::{Accepted, AddressMode, AddressSpec, AddressUpdate, FloatingAddress};
 use control::{Edge, Node, Service, State, command};
 use dataplane::floating::reaches_any;
 use gossip::floating::{MOVE_LEAD, Stance};
-use model::edge::{FollowedPorts, port_names};
+use model::edge::{ForwardedPorts, port_names};
 use model::steering::Prefer;
 use model::{Algorithm, PublishMode};
 use tokio::task::spawn_blocking;
@@ -26,7 +26,13 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refus
     let state = agent.manager()?.latest().await?;
     let all = state.all::<Edge>().flat_map(|it| &it.addresses);
     Ok(all
-        .map(|(address, it)| wire(*address, it, &Claims::of(agent, *address)))
+        .map(|(address, it)| {
+            let claims = Claims::of(agent, *address);
+            let mut wire = wire(*address, it, &claims);
+            wire.notes
+                .extend(command::unreached_services(&state, it, &claims.report()));
+            wire
+        })
         .collect())
 }
 
@@ -49,7 +55,6 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
             .into_iter()
             .filter(|it| !it.ends_with(Stance::HOOK_RUNS))
             .chain(vacancy)
-            .chain(claims.lacks(&spec.ports.order))
             .map(move |it| (address, it))
     });
     faults.collect()
@@ -108,36 +113,27 @@ pub(crate) async fn update(
     update: &AddressUpdate,
 ) -> Result<FloatingAddress, Refusal> {
     let (manager, address) = (agent.manager()?, read(name)?);
-    let (given, before) = (
-        update.ports.as_deref().map(read_ports).transpose()?,
-        Claims::of(agent, address),
-    );
-    let setting = manager.command(|draft| {
-        let ports = given
-            .clone()
-            .unwrap_or_else(|| command::automatic_ports(draft));
-        command::set_address_ports(draft, address, ports)
-    });
-    let stored = setting.await?;
-    let is_settled = |claims: &Claims| {
-        !claims.awaits_hook()
-            && claims.holder_names().iter().all(|it| {
-                claims
-                    .lack_against_candidates(it, &stored.ports.order)
-                    .is_none()
-            })
-    };
-    let claims = Claims::wait(agent, address, is_settled).await;
-    let warnings = [
-        claims.port_notes(&stored.ports),
-        before.given_up(&claims, &stored.ports.order),
-        command::address_warnings(&manager.state(), address, &stored),
-    ]
-    .concat();
+    let ports = read_ports(update.ports.as_deref())?;
+    let stored = manager
+        .command(|draft| command::set_address_ports(draft, address, ports.clone()))
+        .await?;
+    let claims = Claims::of(agent, address);
+    let warnings = port_warnings(&manager.state(), address, &stored, &claims);
     claims.confirm(FloatingAddress {
         warnings,
         ..wire(address, &stored, &claims)
     })
+}
+
+fn port_warnings(
+    state: &State,
+    address: IpAddr,
+    stored: &control::FloatingAddress,
+    claims: &Claims,
+) -> Vec<String> {
+    let mut warnings = command::address_warnings(state, address, stored);
+    warnings.extend(command::unreached_services(state, stored, &claims.report()));
+    warnings
 }
 
 /// Runs the second command of an operation also when its client has gone.
@@ -160,19 +156,13 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
     };
     // No node asks a link about a routed address. Anycast, and a move from another server, begin with one that is in use.
     let is_in_use = answers_pings(address).await;
-    let ports = spec.ports.as_deref().map(read_ports).transpose()?;
+    let ports = read_ports(spec.ports.as_deref())?;
     let creating = manager.command(|draft| {
         command::create_address(draft, address, stored.clone())?;
-        if ports.is_none() && draft.format() < command::ADDRESS_PORTS_SINCE {
+        if ports.listed().is_empty() && draft.format() < command::ADDRESS_PORTS_SINCE {
             return Ok(stored.clone());
         }
-        command::set_address_ports(
-            draft,
-            address,
-            ports
-                .clone()
-                .unwrap_or_else(|| command::automatic_ports(draft)),
-        )
+        command::set_address_ports(draft, address, ports.clone())
     });
     let stored = creating.await?;
     let is_settled = |it: &Claims| {
@@ -200,8 +190,7 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
         warnings: [
             Vec::from_iter(is_in_use.then_some(warning)),
             Vec::from_iter(claims.unequal_clients()),
-            command::address_warnings(&manager.state(), address, &stored),
-            claims.port_notes(&stored.ports),
+            port_warnings(&manager.state(), address, &stored, &claims),
         ]
         .concat(),
         ..wire(address, &stored, &claims)
@@ -233,10 +222,6 @@ async fn hand_over(
     let manager = agent.manager()?;
     let before = Claims::of(agent, address);
     let state = manager.latest().await?;
-    let known = state
-        .all::<Edge>()
-        .find_map(|it| it.addresses.get(&address))
-        .filter(|it| !it.is_on_all);
     if let Some(owner) = before
         .conflict()
         .filter(|_| before.holders().next().is_none())
@@ -251,15 +236,6 @@ async fn hand_over(
         return Err(Refusal::Busy(format!(
             "address {address} is in use by {owner}{remedy}"
         )));
-    }
-    let ports = known.map(|it| it.ports.clone()).unwrap_or_default();
-    if let Ok(target) = state.find::<Node>(node) {
-        let name = &target.description.hostname;
-        if let Some(lack) = before.lack_against_candidates(name, &ports.order) {
-            return Err(Refusal::Busy(format!(
-                "address {address} would not stay on node {node}: {lack}; first change its ports with `netctl address update {address} --port`"
-            )));
-        }
     }
     let was_held = before.holders().next().is_some();
     let term = before.highest_term.saturating_add(MOVE_LEAD);
@@ -287,8 +263,7 @@ async fn hand_over(
     });
     let now = FloatingAddress {
         warnings: Vec::from_iter(
-            claims
-                .port_notes(&ports)
+            command::unreached_services(&state, &stored, &claims.report())
                 .into_iter()
                 .chain(
                     claims
@@ -386,7 +361,10 @@ fn read(text: &str) -> Result<IpAddr, Refusal> {
     text.parse().map_err(refusal)
 }
 
-fn read_ports(texts: &[String]) -> Result<FollowedPorts, Refusal> {
+fn read_ports(texts: Option<&[String]>) -> Result<ForwardedPorts, Refusal> {
+    let Some(texts) = texts else {
+        return Ok(ForwardedPorts::All);
+    };
     let port = |text: &str| {
         let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
         Some((
@@ -398,10 +376,7 @@ fn read_ports(texts: &[String]) -> Result<FollowedPorts, Refusal> {
         port(it)
             .ok_or_else(|| Refusal::Unusable(format!("`{it}` is not a port such as 443 or 53/udp")))
     });
-    Ok(FollowedPorts {
-        order: ports.collect::<Result<_, _>>()?,
-        ..FollowedPorts::default()
-    })
+    ports.collect::<Result<_, _>>().map(ForwardedPorts::Listed)
 }
 
 fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> FloatingAddress {
@@ -416,14 +391,9 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         constraints: stored.constraints.iter().map(ToString::to_string).collect(),
         holders: Vec::new(),
         standbys: Vec::new(),
-        notes: [
-            claims.faults(stored.is_on_all),
-            claims.port_notes(&stored.ports),
-            claims.unserved(&stored.tied_ports),
-        ]
-        .concat(),
-        ports: port_names(&stored.ports.order),
-        has_automatic_ports: stored.ports.is_automatic,
+        notes: claims.faults(stored.is_on_all),
+        ports: port_names(stored.ports.listed()),
+        has_all_ports: stored.ports == ForwardedPorts::All,
         warnings: Vec::new(),
         is_settling: claims.awaits_hook(),
         faults: claims.faults(true),

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use dataplane::floating::{Choice, FloatingError, Interface};
-use gossip::floating::{Claim, Offer, Peer, Side, Stance, Step};
-use model::edge::{Floating, FollowedPorts};
+use gossip::floating::{Claim, Peer, Side, Stance, Step};
+use model::edge::Floating;
 use model::{NodeName, chain};
 use swim::{Presence, Snapshot};
 
@@ -19,9 +19,8 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::TICK;
-use super::departures::Loan;
 use super::hook::Hook;
-use super::nodes::{RELIEF, better_lost_holder, has_heir, holders_offers, relief_delay};
+use super::nodes::has_heir;
 use super::paths::Paths;
 use super::probe::{Pending, Probe, Question};
 use super::round::{Round, is_forgotten};
@@ -64,10 +63,6 @@ pub(super) struct Address {
     rival: Option<String>,
     /// The node with backends that it does not reach, in words.
     broken_path: Option<String>,
-    /// Since when the address is due to move because of ports in host mode.
-    relieves_since: Option<Instant>,
-    loan: Loan,
-
     /// The live nodes with a claim, and whether each is a holder. A change calls for announcements.
     company: Vec<(NodeName, bool)>,
     /// Index and Ethernet address of the interface, likewise.
@@ -110,8 +105,6 @@ impl Address {
             probe_due: now,
             rival: None,
             broken_path: None,
-            relieves_since: None,
-            loan: Loan::default(),
             company: Vec::new(),
             ethernet: None,
             announcements: 0,
@@ -171,9 +164,6 @@ impl Address {
                 info!(address = %self.address, term = self.claim.term, "floating address taken")
             }
             (true, false) => {
-                let is_replacing = self.claim.stance == Stance::Standby
-                    && round.nodes.is_replacing(&spec.ports.order);
-                self.loan.give(is_replacing.then_some(self.claim.term));
                 info!(address = %self.address, now = ?self.claim.stance, "floating address released")
             }
             (false, false) | (true, true) => {}
@@ -210,7 +200,7 @@ impl Address {
             return Err(Stance::Conflict(format!("node {}", round.wanted.node)));
         }
         // A drained node still serves the mesh.
-        let is_last = self.was_last_holder && !round.nodes.has_equal_heir(&spec.ports.order, peers);
+        let is_last = self.was_last_holder && !has_heir(peers);
         if let Some(reason) = spec
             .exclusion
             .as_ref()
@@ -254,17 +244,13 @@ impl Address {
             return Err(Stance::Unfit(Paths::STRANDED.to_owned()));
         }
         if spec.is_on_all {
-            return self
-                .share(&spec.ports, round.nodes.offer, peers)
-                .map(|()| (interface, 1));
+            return Ok((interface, 1));
         }
 
         if let Some((holder, ..)) = &self.holder
             && !is_holder
             && spec.move_term <= self.claim.highest_term(peers)
-            && round
-                .nodes
-                .has_closer_heir(holder, &spec.ports.order, peers)
+            && round.nodes.has_closer_heir(holder, peers)
         {
             return Err(Stance::Unfit(format!(
                 "its ingress_from is not that of {holder}"
@@ -272,7 +258,7 @@ impl Address {
         }
         self.broken_path = round
             .paths
-            .check(&spec.ports.order, round.nodes, peers)
+            .check(round.nodes, peers)
             .map_err(|it| self.fail(it))?;
         let term = self.elect(spec, &interface, round, peers).await?;
         Ok((interface, term))
@@ -286,12 +272,9 @@ impl Address {
         round: &mut Round<'_>,
         peers: &[Peer<'_>],
     ) -> Result<u64, Stance> {
-        let (node, nodes) = (&round.wanted.node, round.nodes);
-
         let step = self
             .claim
-            .step((node, self.address), nodes.offer, spec, peers);
-        let relieves_since = self.relieves_since.take();
+            .step((&round.wanted.node, self.address), spec.move_term, peers);
         match step {
             Step::Keep => {
                 self.look_for_rival(interface, round, peers).await?;
@@ -299,42 +282,13 @@ impl Address {
             }
             Step::Take(term) if self.claim.is_holder() => Ok(term),
             _ if self.known_since.elapsed() < WARM_UP => Err(Stance::Standby),
-
-            Step::Relieve(_) | Step::Wait
-                if !self.claim.is_holder()
-                    && self.loan.is_due(&spec.ports.order, nodes.offer, peers) =>
-            {
-                // The offer may still have the old task, and another standby may relieve the holder with the next term.
-                let since = self
-                    .relieves_since
-                    .insert(relieves_since.unwrap_or_else(Instant::now));
-                let term = self.claim.highest_term(peers).saturating_add(2);
-                (since.elapsed() >= RELIEF)
-                    .then_some(term)
-                    .ok_or(Stance::Standby)
-            }
-            Step::Relieve(term) => {
-                let since = self
-                    .relieves_since
-                    .insert(relieves_since.unwrap_or_else(Instant::now));
-                holders_offers(peers)
-                    .all(|it| {
-                        nodes.offer.is_some_and(|own| {
-                            since.elapsed() >= relief_delay(&spec.ports.order, it, own)
-                        })
-                    })
-                    .then_some(term)
-                    .inspect(|_| self.loan.borrow())
-                    .ok_or(Stance::Standby)
-            }
             Step::Take(term) if !self.was_cut_off && term == spec.move_term => Ok(term),
             Step::Take(term) | Step::Probe(term) => {
                 let is_new = matches!(step, Step::Probe(_));
                 if (is_new || self.was_cut_off) && is_forgotten(round, peers) {
                     return Err(Stance::Standby);
                 }
-                let better = better_lost_holder(&spec.ports.order, nodes.offer, peers);
-                self.check_takeover((is_new, better), interface, round)
+                self.check_takeover(is_new, interface, round)
                     .await
                     .map(|()| term)
             }
@@ -342,36 +296,10 @@ impl Address {
         }
     }
 
-    /// With `--mode all`, leaves the address to better nodes. For a port that no one has asked for, half of them have to be.
-    fn share(
-        &mut self,
-        ports: &FollowedPorts,
-        offer: Option<&Offer>,
-        peers: &[Peer<'_>],
-    ) -> Result<(), Stance> {
-        let since = self.relieves_since.take().unwrap_or_else(Instant::now);
-        let Some(own) = offer else { return Ok(()) };
-        let (better, others): (Vec<_>, Vec<_>) = holders_offers(peers)
-            .partition(|it| it.serves(&ports.order) > own.serves(&ports.order));
-        let delay = better
-            .iter()
-            .map(|it| relief_delay(&ports.order, own, it))
-            .min();
-        let Some(delay) = delay.filter(|_| !ports.is_automatic || better.len() > others.len())
-        else {
-            return Ok(());
-        };
-        self.relieves_since = Some(since);
-        let lack = own
-            .lack(&ports.order, better)
-            .filter(|_| !self.claim.is_holder() || since.elapsed() >= delay);
-        lack.map_or(Ok(()), |it| Err(Stance::Unfit(it)))
-    }
-
     /// Succeeds once a probe has shown that the node may take an address without a live holder.
     async fn check_takeover(
         &mut self,
-        (is_new, better): (bool, Option<NodeName>),
+        is_new: bool,
         interface: &Interface,
         round: &mut Round<'_>,
     ) -> Result<(), Stance> {
@@ -386,7 +314,7 @@ impl Address {
             let owner = match &self.hook {
                 // Otherwise it would answer itself.
                 Some(hook) if hook.may_be_routed() => None,
-                _ if is_free && better.is_none() => None,
+                _ if is_free => None,
                 Some(_) => Some(Question::Ping),
                 None => Some(round.link(interface).await?),
             };
@@ -397,7 +325,6 @@ impl Address {
                     witnesses: Some(round.gossip.clone()),
                     needed,
                     owner,
-                    only_if_up: better.filter(|_| is_free),
                 },
                 round,
             );

@@ -2,19 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::path::PathBuf;
-use std::time::Duration;
 
+use dataplane::floating::FloatingError;
 use gossip::floating::{Claim, Offer, Peer, Side, Stance};
-use model::edge::{FollowedPorts, HostPort};
+use model::edge::{EligibleNodes, Floating};
 use model::{NodeName, PublishMode};
 use swim::{Presence, Snapshot};
-use topology::{TaskId, Topology};
-
-/// Time for which a holder may lack the first port that a better node has.
-pub(super) const RELIEF: Duration = Duration::from_secs(1);
-/// Time for which it may lack later ones. It outlasts the restart of a task, since a move resets connections to the others.
-const LATE_RELIEF: Duration = Duration::from_secs(30);
+use topology::{Service, Topology};
 
 pub(super) struct Nodes<'a> {
     /// This node's.
@@ -23,15 +17,13 @@ pub(super) struct Nodes<'a> {
     topology: Option<&'a Topology>,
     /// This node's offer.
     pub(super) offer: Option<&'a Offer>,
-    /// The same with its departing tasks.
-    full_offer: Option<&'a Offer>,
     pub(super) side: Side,
     others: BTreeMap<&'a NodeName, (Presence, Option<Offer>)>,
 }
 
 impl<'a> Nodes<'a> {
     pub(super) fn new(
-        (node, [offer, full_offer]): (&'a NodeName, [Option<&'a Offer>; 2]),
+        (node, offer): (&'a NodeName, Option<&'a Offer>),
         snapshot: &'a Snapshot,
         topology: Option<&'a Topology>,
     ) -> Self {
@@ -66,7 +58,6 @@ impl<'a> Nodes<'a> {
             snapshot,
             topology,
             offer,
-            full_offer,
             side,
             others,
         }
@@ -86,34 +77,53 @@ impl<'a> Nodes<'a> {
         peers.collect()
     }
 
-    /// Whether another node can take an address without the loss of its first port.
-    pub(super) fn has_equal_heir(&self, ports: &[HostPort], peers: &[Peer<'_>]) -> bool {
-        has_heir_for(self.full_offer.and_then(|it| it.first(ports)), peers)
-    }
-
-    /// Whether a task of this node with one of these ports is about to stop.
-    pub(super) fn is_replacing(&self, ports: &[HostPort]) -> bool {
-        self.offer.map(|it| it.serves(ports)) != self.full_offer.map(|it| it.serves(ports))
-    }
-
-    /// Whether this node admits other clients than a holder, and a standby with the same ports does not.
-    pub(super) fn has_closer_heir(
+    /// Updates the eligible nodes of an address from the claims. One that restarts, is drained or has no carrier stays as it was.
+    pub(super) fn note_eligible(
         &self,
-        holder: &NodeName,
-        ports: &[HostPort],
+        own: &Claim,
         peers: &[Peer<'_>],
-    ) -> bool {
-        let clients = |node| self.snapshot.tables.get(node)?.get(Offer::CLIENTS_KEY);
-        let serves = |offer: Option<&Offer>| offer.map(|it| it.serves(ports));
-        clients(self.name)
-            .zip(clients(holder))
-            .is_some_and(|(own, other)| own != other)
-            && peers.iter().any(|it| {
-                it.is_alive
-                    && it.claim.stance == Stance::Standby
-                    && clients(it.name) == clients(holder)
-                    && serves(it.offer) >= serves(self.offer)
-            })
+        eligible: &mut EligibleNodes,
+    ) {
+        eligible.retain(|it, _| {
+            self.topology.is_none() || it == self.name || self.others.contains_key(it)
+        });
+        let others = peers
+            .iter()
+            .filter(|it| it.is_alive)
+            .map(|it| (it.name, &it.claim, it.offer));
+        for (name, claim, offer) in others.chain([(self.name, own, self.offer)]) {
+            let is_eligible = match &claim.stance {
+                Stance::Unfit(reason)
+                    if reason == Floating::DRAINED || FloatingError::is_about_carrier(reason) =>
+                {
+                    eligible.contains_key(name)
+                }
+                Stance::Unfit(reason) => {
+                    reason != Floating::UNMATCHED && !FloatingError::is_about_interface(reason)
+                }
+                Stance::Holder(_) | Stance::Standby => true,
+                Stance::Conflict(_) => eligible.contains_key(name),
+            };
+            if !is_eligible {
+                eligible.remove(name);
+            } else if let Some(offer) = offer {
+                eligible.insert(name.clone(), offer.clients.clone());
+            }
+        }
+    }
+
+    /// Whether this node admits other clients than a holder, and a standby does not.
+    pub(super) fn has_closer_heir(&self, holder: &NodeName, peers: &[Peer<'_>]) -> bool {
+        let Some((_, Some(holder))) = self.others.get(holder) else {
+            return false;
+        };
+        let standbys = peers
+            .iter()
+            .filter(|it| it.is_alive && it.claim.stance == Stance::Standby);
+        self.offer.is_some_and(|it| it.clients != holder.clients)
+            && standbys
+                .filter_map(|it| it.offer)
+                .any(|it| it.clients == holder.clients)
     }
 
     pub(super) fn has_lost(&self) -> bool {
@@ -150,15 +160,23 @@ impl<'a> Nodes<'a> {
             .collect()
     }
 
-    /// The number of backends of the mesh on the nodes with some names or underlay addresses. It visits all services.
+    /// The number of backends of published ports on the nodes with some names or underlay addresses. It visits all services.
     pub(super) fn backends(&self, is_on: impl Fn(&NodeName, IpAddr) -> bool) -> usize {
         let Some(topology) = self.topology else {
             return 0;
         };
-        let meshed = topology.services.values().filter(|it| {
-            it.published
+        let is_here = |service: &Service| {
+            let mut endpoints = service
+                .endpoints
                 .iter()
-                .any(|it| it.scope.mode == PublishMode::Ingress)
+                .filter_map(|it| topology.endpoints.get(&it.endpoint));
+            endpoints.any(|it| it.task.node == *self.name)
+        };
+        let meshed = topology.services.values().filter(|service| {
+            service
+                .published
+                .iter()
+                .any(|it| it.scope.mode == PublishMode::Ingress || !is_here(service))
         });
         let endpoints = meshed
             .flat_map(|it| &it.endpoints)
@@ -179,99 +197,9 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// A node's offer. The ports of standalone containers, which have no slot, attract no address. A draining task still counts.
-pub(super) fn offer(topology: &Topology, node: &NodeName, followed: &BTreeSet<HostPort>) -> Offer {
-    let first = TaskId {
-        node: node.clone(),
-        namespace: PathBuf::new(),
-    };
-    let own = topology
-        .tasks
-        .range(first..)
-        .take_while(|(id, _)| id.node == *node);
-    let own = Vec::from_iter(own.map(|(_, it)| it).filter(|it| !it.ingress.is_empty()));
-    let endpoints = Vec::from_iter(
-        own.iter()
-            .filter(|it| it.slot.is_some())
-            .flat_map(|it| &it.endpoints),
-    );
-    // No other node could offer the ports of a single task.
-    let shared = topology.services.iter().filter(|(name, it)| {
-        it.endpoints
-            .first()
-            .is_none_or(|it| it.endpoint.as_str() != name.as_str())
-    });
-    let ports = shared.flat_map(|(_, service)| {
-        let ports = service.published.iter().filter(|it| {
-            it.scope.mode == PublishMode::Host
-                && it.scope.addresses.is_empty()
-                && (it.scope.from.is_empty()
-                    || it.scope.from.iter().any(|it| !it.ip().is_loopback()))
-                && it.scope.includes(node)
-        });
-        let ports = ports
-            .map(|it| (it.mapping.port, it.mapping.protocol))
-            .enumerate();
-        let ports = ports.filter_map(|(index, it)| {
-            (index < FollowedPorts::PER_SERVICE || followed.contains(&it)).then_some(it)
-        });
-        ports.filter(|_| {
-            service
-                .endpoints
-                .iter()
-                .any(|it| endpoints.contains(&&it.endpoint))
-        })
-    });
-    let mut ports = Vec::from_iter(ports);
-    ports.sort_by_key(|it| !followed.contains(it));
-    Offer {
-        has_tasks: !own.is_empty(),
-        host_ports: ports.into_iter().take(Offer::MAX_PORTS).collect(),
-    }
-}
-
 /// Whether another live node has the address or can take it.
 pub(super) fn has_heir(peers: &[Peer<'_>]) -> bool {
-    has_heir_for(None, peers)
-}
-
-/// Whether such a node also has this port.
-pub(super) fn has_heir_for(port: Option<HostPort>, peers: &[Peer<'_>]) -> bool {
-    let mut heirs = peers
-        .iter()
-        .filter(|it| it.is_alive && (it.claim.is_holder() || it.claim.stance == Stance::Standby));
-    heirs.any(|it| {
-        port.zip(it.offer)
-            .is_none_or(|(port, it)| it.host_ports.contains(&port))
-    })
-}
-
-/// A lost holder that has had a first port which this offer lacks.
-pub(super) fn better_lost_holder(
-    ports: &[HostPort],
-    own: Option<&Offer>,
-    peers: &[Peer<'_>],
-) -> Option<NodeName> {
-    let lost = peers
-        .iter()
-        .filter(|it| !it.is_alive && it.claim.is_holder());
-    lost.max_by_key(|it| it.claim.term).and_then(|it| {
-        (!own?.host_ports.contains(&it.offer?.first(ports)?)).then(|| it.name.clone())
-    })
-}
-
-/// The time for which a holder may lack ports of a better node.
-pub(super) fn relief_delay(ports: &[HostPort], holder: &Offer, better: &Offer) -> Duration {
-    if holder.first(ports) == better.first(ports) {
-        LATE_RELIEF
-    } else {
-        RELIEF
-    }
-}
-
-pub(super) fn holders_offers<'a>(peers: &[Peer<'a>]) -> impl Iterator<Item = &'a Offer> {
     peers
         .iter()
-        .filter(|it| it.is_alive && it.claim.is_holder())
-        .filter_map(|it| it.offer)
+        .any(|it| it.is_alive && (it.claim.is_holder() || it.claim.stance == Stance::Standby))
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::floating::{Peer, Stance};
-use model::edge::HostPort;
 use tokio::time::Instant;
 
 use super::nodes::Nodes;
@@ -80,11 +79,10 @@ impl Paths {
             });
     }
 
-    /// Fails if a node with backends does not answer, and another can hold the address without the loss of a port and with more backends.
+    /// Fails if a node with backends does not answer, and another can hold the address with more backends.
     /// Returns the fault if there is no such node.
     pub(super) fn check(
         &self,
-        ports: &[HostPort],
         nodes: &Nodes<'_>,
         peers: &[Peer<'_>],
     ) -> Result<Option<String>, Stance> {
@@ -105,7 +103,7 @@ impl Paths {
             .map(|it| (*it.0, nodes.backends(|_, address| address == *it.0)))
             .filter(|it| it.1 > 0)
             .max_by_key(|it| it.1);
-        let Some(((node, backends), own)) = cut.zip(nodes.offer) else {
+        let Some((node, backends)) = cut else {
             return Ok(None);
         };
         // The path is broken for that node, too.
@@ -113,9 +111,7 @@ impl Paths {
         let is_heir = |it: &Peer<'_>| {
             it.is_alive
                 && (it.claim.is_holder() || it.claim.stance == Stance::Standby)
-                && it
-                    .offer
-                    .is_some_and(|it| it.serves(ports) >= own.serves(ports))
+                && it.offer.is_some()
                 && (has_more || nodes.underlay(it.name) != Some(node))
         };
         let fault = format!("{node} has tasks, and does not answer its pings");

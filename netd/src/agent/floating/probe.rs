@@ -1,22 +1,16 @@
 //! Asks the network what gossip cannot tell in a partition. Probes run beside the rounds, since silence takes time.
 
 use std::fmt::Display;
-use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use dataplane::floating::{Interface, reaches_any};
 use gossip::floating::Stance;
-use model::NodeName;
 use swim::Cluster;
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::timeout;
 
 /// The reason of a node that may be cut off, and does not know yet.
 pub(super) const UNHEARD: &str = "its peers do not answer";
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The questions of one probe.
 #[derive(Default)]
@@ -26,8 +20,6 @@ pub(super) struct Probe {
     /// Nodes of which one has to answer a ping.
     pub(super) needed: Option<Vec<IpAddr>>,
     pub(super) owner: Option<Question>,
-    /// The owner is asked only if the kernel of this node answers. It then serves all ports without its netd.
-    pub(super) only_if_up: Option<NodeName>,
 }
 
 /// The way to ask whether another machine has the address.
@@ -45,11 +37,6 @@ impl Probe {
     pub(super) fn start(mut self, address: IpAddr, done: Arc<Notify>) -> Pending {
         let (sender, pending) = oneshot::channel();
         tokio::spawn(async move {
-            if let Some((gossip, node)) = self.witnesses.as_ref().zip(self.only_if_up.as_ref())
-                && !is_up(gossip, node).await
-            {
-                self.owner = None;
-            }
             let answer = if let Some(gossip) = self.witnesses.take()
                 && !gossip.is_heard().await
             {
@@ -82,22 +69,6 @@ impl Probe {
         };
         owner.map_or(Ok(()), |it| Err(Stance::Conflict(it)))
     }
-}
-
-async fn is_up(gossip: &Cluster, node: &NodeName) -> bool {
-    let Some(member) = gossip
-        .members()
-        .await
-        .into_iter()
-        .find(|it| it.name == *node)
-    else {
-        return false;
-    };
-    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(member.address)).await;
-    connected.is_ok_and(|it| {
-        it.err()
-            .is_none_or(|it| it.kind() == ErrorKind::ConnectionRefused)
-    })
 }
 
 pub(super) fn failed(error: impl Display) -> Stance {

@@ -10,10 +10,11 @@ use tokio::time::Instant;
 use super::NodeAgent;
 use crate::agent::floating::{self, Wanted};
 use crate::agent::saved::now_ms;
+use crate::desired::ForwardingInput;
 
 impl NodeAgent {
     /// Starts the task that holds floating addresses. It ends with the agent.
-    pub(in crate::agent) fn hold_addresses(&self, departures: node::worker::Departures) {
+    pub(in crate::agent) fn hold_addresses(&self) {
         let settings = (
             self.config.instance.clone(),
             self.config.address_hook.clone(),
@@ -23,7 +24,7 @@ impl NodeAgent {
             self.floating.subscribe(),
             self.cluster(),
             self.views(),
-            departures,
+            self.reported_eligible.clone(),
         ));
     }
 
@@ -37,6 +38,18 @@ impl NodeAgent {
             // The topology may stay as it is.
             self.apply_due = Some(Instant::now());
         }
+    }
+
+    pub(super) fn forwarding(&self) -> ForwardingInput {
+        let addresses = self.edge.get().addresses.iter();
+        addresses
+            .filter_map(|(address, it)| {
+                Some((
+                    *address,
+                    (it.ports.clone(), self.eligible.get().get(address)?.clone()),
+                ))
+            })
+            .collect()
     }
 
     /// The blocks that are in force.
@@ -60,7 +73,7 @@ impl NodeAgent {
             addresses: self.edge.get().addresses.clone(),
             answered: self.answered.clone(),
             underlay: self.applied.as_ref().map(|it| it.address),
-            clients: self.floating.borrow().clients,
+            clients: self.config.ingress_from.clone(),
         };
         self.floating
             .send_if_modified(|now| std::mem::replace(now, next) != *now);

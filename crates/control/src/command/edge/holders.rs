@@ -19,6 +19,12 @@ pub struct AddressReport {
     pub unconnected: BTreeSet<String>,
 }
 
+impl AddressReport {
+    fn admits(&self, floating: &FloatingAddress, node: &Node) -> bool {
+        meets(node, &floating.constraints) && !self.unconnected.contains(&node.description.hostname)
+    }
+}
+
 /// An address, or a server of one, that clients lose by a change of a node.
 #[derive(Debug)]
 pub struct AddressLoss {
@@ -47,67 +53,97 @@ pub fn address_losses(
     before: &Node,
     reports: &BTreeMap<IpAddr, AddressReport>,
 ) -> Vec<AddressLoss> {
-    let loss = |(address, floating): (&IpAddr, &FloatingAddress)| {
-        let (node, report) = (state.get::<Node>(before.id)?, reports.get(address)?);
-        let admits = |it: &Node| {
-            meets(it, &floating.constraints)
-                && !report.unconnected.contains(&it.description.hostname)
+    let all = state.all::<Edge>().flat_map(|it| &it.addresses);
+    all.filter_map(|(address, floating)| {
+        loss(state, before, (*address, floating), reports.get(address)?)
+    })
+    .collect()
+}
+
+fn loss(
+    state: &State,
+    before: &Node,
+    (address, floating): (IpAddr, &FloatingAddress),
+    report: &AddressReport,
+) -> Option<AddressLoss> {
+    let node = state.get::<Node>(before.id)?;
+    let admits = |it: &Node| report.admits(floating, it);
+    let is_eligible = |it: &Node| admits(it) && it.is_present() && !is_drained(it);
+    let is_holder = report.holders.contains(&node.description.hostname);
+    let is_excluded = admits(before) && !admits(node);
+    let leaves = is_eligible(before) && !is_eligible(node) || is_excluded && is_holder;
+    let heirs = Vec::from_iter(
+        state
+            .all::<Node>()
+            .map(AsRef::as_ref)
+            .filter(|it| is_eligible(it)),
+    );
+    let lost = services_on(state, node).find(|it| {
+        is_eligible(before)
+            && !it.spec.mode.is_job()
+            && floating.forwards(&it.spec)
+            && misses(state, it, node, &heirs)
+    });
+    let (text, is_refused) = if leaves && heirs.is_empty() {
+        (
+            format!("no other node can hold address {address}"),
+            is_excluded,
+        )
+    } else if let Some(name) = lost.map(|it| &it.spec.name) {
+        let text =
+            format!("address {address} loses {name}, which would run on no node that can hold it");
+        (text, !is_drained(node))
+    } else if !admits(before) && is_eligible(node) && !report.holders.is_empty() {
+        let others = || {
+            heirs
+                .iter()
+                .filter(|it| it.id != node.id)
+                .flat_map(|it| services_on(state, it))
         };
-        let is_eligible = |it: &Node| admits(it) && it.is_present() && !is_drained(it);
-        let is_holder = report.holders.contains(&node.description.hostname);
-        let is_excluded = admits(before) && !admits(node);
-        let leaves = is_eligible(before) && !is_eligible(node) || is_excluded && is_holder;
-        let heirs = Vec::from_iter(
-            state
-                .all::<Node>()
-                .map(AsRef::as_ref)
-                .filter(|it| is_eligible(it)),
-        );
-        let lost = services_on(state, node).find(|it| {
-            is_eligible(before)
-                && !it.spec.mode.is_job()
-                && ports::has_any(&it.spec, &floating.ports.order)
-                && misses(state, it, node, &heirs)
-        });
-        let (text, is_refused) = if leaves && heirs.is_empty() {
-            (
-                format!("no other node can hold address {address}"),
-                is_excluded,
-            )
-        } else if let Some(lost) = lost {
-            (
-                format!(
-                    "address {address} loses {}, which would run on no node that can hold it",
-                    lost.spec.name
-                ),
-                !is_drained(node),
-            )
-        } else if !admits(before) && is_eligible(node) {
-            let is_new = |own: &&Service| {
-                heirs
-                    .iter()
-                    .all(|it| it.id == node.id || services_on(state, it).all(|it| it.id != own.id))
-            };
-            let mut arrivals = services_on(state, node)
-                .filter(is_new)
-                .filter(|_| !report.holders.is_empty());
-            (
-                arrivals.find_map(|it| ports::rivalry(state, (*address, floating), &it.spec))?,
-                true,
-            )
-        } else {
-            (
-                left_servers(state, *address, node, &heirs).filter(|_| leaves && is_holder)?,
-                is_excluded,
-            )
-        };
-        Some(AddressLoss { text, is_refused })
+        let mut arrivals =
+            services_on(state, node).filter(|own| others().all(|it| it.id != own.id));
+        (
+            arrivals.find_map(|it| ports::rivalry(state, (address, floating), &it.spec))?,
+            true,
+        )
+    } else {
+        (
+            left_servers(state, address, node, &heirs).filter(|_| leaves && is_holder)?,
+            is_excluded,
+        )
     };
-    state
-        .all::<Edge>()
-        .flat_map(|it| &it.addresses)
-        .filter_map(loss)
-        .collect()
+    Some(AddressLoss { text, is_refused })
+}
+
+/// A note on the services with ports in host mode that have tasks, but none that an address reaches.
+#[must_use]
+pub fn unreached_services(
+    state: &State,
+    floating: &FloatingAddress,
+    report: &AddressReport,
+) -> Option<String> {
+    let is_unreached = |service: &Service| {
+        let tasks = state.tasks_of(service.id).filter(|it| it.is_wanted());
+        let nodes = tasks.filter_map(|it| state.get::<Node>(it.node?));
+        let is_forwarded = floating.forwards(&service.spec);
+        let reached = nodes.map(|it| {
+            report.holders.contains(&it.description.hostname)
+                || is_forwarded && report.admits(floating, it)
+        });
+        service.spec.public_host_ports().next().is_some() && reached.max() == Some(false)
+    };
+    let names = Vec::from_iter(
+        state
+            .all::<Service>()
+            .filter(|it| is_unreached(it))
+            .map(|it| it.spec.name.as_str()),
+    );
+    (!names.is_empty()).then(|| {
+        format!(
+            "the address does not reach the ports of {} in host mode",
+            names.join(", ")
+        )
+    })
 }
 
 /// A warning of the standalone containers and the services on the network `host` that a node has, and one of its `heirs` lacks.
@@ -143,7 +179,7 @@ pub fn left_servers(
     );
     (!names.is_empty()).then(|| {
         format!(
-            "address {address} leaves {}, and does not follow {}",
+            "address {address} leaves {}, and does not reach {}",
             node.description.hostname,
             Vec::from_iter(names).join(", ")
         )

@@ -1,6 +1,6 @@
 //! An address as gossip shows it to this node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use api::FloatingAddress;
 use control::command::AddressReport;
 use dataplane::floating::FloatingError;
 use gossip::floating::{Claim, Offer, Stance};
-use model::edge::{FollowedPorts, HostPort, port_names};
+use model::Sources;
 use swim::Presence;
 use tokio::time::{Instant, sleep};
 
@@ -28,10 +28,8 @@ pub(super) struct Claims {
     pub(super) alive: Vec<(String, Claim)>,
     /// The nodes whose last word is that they hold it, alive or not.
     pub(super) last_holders: Vec<String>,
-    /// The offers of live nodes.
-    offers: BTreeMap<String, Offer>,
-    /// The hashes of `ingress_from` of the live nodes that have the address or could take it.
-    clients: BTreeMap<String, gossip::Body>,
+    /// The `ingress_from` of the live nodes that have the address or could take it.
+    clients: BTreeMap<String, Sources>,
     /// Whether every live node has a claim.
     pub(super) is_complete: bool,
     pub(super) highest_term: u64,
@@ -81,15 +79,10 @@ impl Claims {
                     .as_ref()
                     .is_some_and(|it| it.is_holder() || it.stance == Stance::Standby)
                 {
-                    claims.clients.extend(
-                        table
-                            .get(Offer::CLIENTS_KEY)
-                            .map(|it| (name.to_string(), it.clone())),
-                    );
+                    claims
+                        .clients
+                        .extend(Offer::read(table).map(|it| (name.to_string(), it.clients)));
                 }
-                claims
-                    .offers
-                    .extend(Offer::read(table).map(|it| (name.to_string(), it)));
                 claims.alive.extend(claim.map(|it| (name.to_string(), it)));
             }
         }
@@ -149,76 +142,6 @@ impl Claims {
     pub(super) fn lost_holders(&self) -> impl Iterator<Item = &String> {
         let all = self.last_holders.iter();
         all.filter(|node| self.alive.iter().all(|it| it.0 != **node))
-    }
-
-    /// The ports for which another node would take the address from this one.
-    pub(super) fn lack_against_candidates(&self, node: &str, ports: &[HostPort]) -> Option<String> {
-        let own = self.offers.get(node)?;
-        let fit = self
-            .alive
-            .iter()
-            .filter(|(_, it)| it.is_holder() || it.stance == Stance::Standby);
-        own.lack(
-            ports,
-            fit.filter_map(|(name, _)| self.offers.get(name))
-                .filter(|it| it.serves(ports) > own.serves(ports)),
-        )
-    }
-
-    /// As [`Self::lacks`]. Without a given list, all ports count.
-    pub(super) fn port_notes(&self, ports: &FollowedPorts) -> Vec<String> {
-        if ports.is_automatic || ports.order.is_empty() {
-            let offered = self.offers.values().flat_map(|it| &it.host_ports).copied();
-            return self.lacks(&Vec::from_iter(BTreeSet::from_iter(offered)));
-        }
-        self.lacks(&ports.order)
-    }
-
-    /// A note for each holder that lacks those of these ports that other nodes have.
-    pub(super) fn lacks(&self, ports: &[HostPort]) -> Vec<String> {
-        self.holder_names()
-            .into_iter()
-            .filter_map(|node| {
-                Some(format!(
-                    "{node}: {}",
-                    self.offers.get(node)?.lack(ports, self.offers.values())?
-                ))
-            })
-            .collect()
-    }
-
-    /// A note for each of these ports that no live node has.
-    pub(super) fn unserved(&self, ports: &[HostPort]) -> Vec<String> {
-        let is_unserved = |port: &&HostPort| {
-            !self.offers.is_empty() && !self.offers.values().any(|it| it.host_ports.contains(port))
-        };
-        let names = port_names(ports.iter().filter(is_unserved)).into_iter();
-        names
-            .map(|it| format!("no live node has a task for {it}"))
-            .collect()
-    }
-
-    /// A warning for each port that the holders served, and that those of `later` do not. [`Self::lacks`] has the `listed` ones.
-    pub(super) fn given_up(&self, later: &Self, listed: &[HostPort]) -> Vec<String> {
-        let [old, new] = [self, later].map(|claims| {
-            let offers = claims
-                .holder_names()
-                .into_iter()
-                .filter_map(|it| claims.offers.get(it));
-            BTreeSet::from_iter(offers.flat_map(|it| &it.host_ports))
-        });
-        let lost = port_names(
-            old.difference(&new)
-                .copied()
-                .filter(|it| !listed.contains(it)),
-        );
-        lost.iter()
-            .map(|it| {
-                format!(
-                    "the address has moved away from the task of {it}, which is not in its list"
-                )
-            })
-            .collect()
     }
 
     /// Faults of the holders.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{Address, REMINDER, RETRY, WARM_UP};
 use crate::agent::floating::hook::Hook;
-use crate::agent::floating::nodes::{has_heir, has_heir_for};
+use crate::agent::floating::nodes::has_heir;
 use crate::agent::floating::round::Round;
 
 /// Lease in seconds while another node can take over: two nodes answer for that long after netd has died.
@@ -31,10 +31,7 @@ impl Address {
         let (now, is_new) = (Instant::now(), !self.claim.is_holder());
         let alive = || peers.iter().filter(|it| it.is_alive);
 
-        // Managers replace the tasks of a node without netd, so a standby soon has its ports, unless they are tied.
-        let first = round.nodes.offer.and_then(|it| it.first(&spec.ports.order));
-        let tied = first.filter(|it| spec.tied_ports.contains(it));
-        let (lease, renewal) = if has_heir_for(tied, peers) && !spec.is_on_all {
+        let (lease, renewal) = if has_heir(peers) && !spec.is_on_all {
             (SHORT_LEASE, RETRY)
         } else {
             (LONG_LEASE, REMINDER)
