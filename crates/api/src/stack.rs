@@ -16,6 +16,8 @@ pub const ADDRESSES_LABEL: &str = model::spec::ServiceSpec::ADDRESSES;
 pub const COMPOSE_LABEL: &str = model::spec::ServiceSpec::COMPOSE;
 /// The label of a service that is tied to the node with its directories.
 pub const DATA_DIRS_LABEL: &str = model::spec::ServiceSpec::DATA_DIRS;
+/// The label with the constraints that a takeover has added, and that deploys keep.
+pub const ADDED_CONSTRAINTS_LABEL: &str = model::spec::ServiceSpec::ADDED_CONSTRAINTS;
 /// The label with the services that a node has to reach before it starts a task.
 pub const DEPENDS_ON_LABEL: &str = model::spec::ServiceSpec::DEPENDS_ON;
 

@@ -1,5 +1,6 @@
 //! The rules for replacing a task, which updates and restarts share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::spec::{PublishSpec, TaskSpec, UpdateOrder};
@@ -24,7 +25,7 @@ pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
     }
     let (is, wanted) = (&*task.spec, &service.spec.task);
     if is.placement == wanted.placement {
-        return differ(is, wanted);
+        return differ(task, is, wanted);
     }
     let moved = TaskSpec {
         placement: wanted.placement.clone(),
@@ -33,7 +34,7 @@ pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
     let node = task.node.and_then(|node| state.get::<Node>(node));
     let may_stay = node.is_some_and(|node| meets(node, &wanted.placement.constraints));
     // It leaves with its volume.
-    differ(&moved, wanted) || !may_stay && !state.is_pinned(task.id)
+    differ(task, &moved, wanted) || !may_stay && !state.is_pinned(task.id)
 }
 
 impl Service {
@@ -92,12 +93,15 @@ pub fn awaits_move(state: &State, service: &Service, task: &Task) -> bool {
 
 /// Whether tasks by these specs differ. Another login for the registry changes nothing for a task that has its image, nor do other
 /// labels for volumes that exist, but for their scope.
-fn differ(is: &TaskSpec, wanted: &TaskSpec) -> bool {
+fn differ(task: &Task, is: &TaskSpec, wanted: &TaskSpec) -> bool {
     let without = |spec: &TaskSpec| {
         let mut spec = spec.clone();
         if let Some(container) = &mut spec.process.container {
             container.login = None;
             container.clear_volume_labels();
+        }
+        if task.status.running.is_some() {
+            spec.process.normalise();
         }
         spec
     };
@@ -123,6 +127,6 @@ fn has_same_ports(one: &Endpoint, other: &Endpoint) -> bool {
             *mode,
         )
     };
-    let ports = |endpoint: &Endpoint| endpoint.ports.iter().map(to_tasks).collect::<Vec<_>>();
+    let ports = |endpoint: &Endpoint| BTreeSet::from_iter(endpoint.ports.iter().map(to_tasks));
     ports(one) == ports(other)
 }

@@ -60,6 +60,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         }
         Step::Pull(image) => json!(node.pull(&image).await?),
         Step::Load { id, name, replaces } => json!(node.load(&id, name, replaces).await?),
+        Step::Untag(name) => json!(node.untag(&name).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
         Step::Give { name, former } => json!(node.give(&name, former).await?),
         Step::Declare(spec) => json!(netd.create_volume(&spec).await.map(drop)?),
@@ -127,6 +128,19 @@ impl Daemons<'_> {
             self.netd.tag_image(&image.id, &ImageTag { name }).await?;
         }
         Ok(digest)
+    }
+
+    async fn untag(&self, name: &str) -> Result<()> {
+        let Some(own) = found(self.netd.image(name).await)? else {
+            return Ok(());
+        };
+        let original = Call::get(format!("/images/{}/json", own.id))
+            .to::<Value>(&self.dockerd)
+            .await;
+        if found(original)?.is_some() {
+            self.netd.remove_image(name, true).await?;
+        }
+        Ok(())
     }
 
     async fn copy_image(&self, id: &str) -> Result<api::Image> {

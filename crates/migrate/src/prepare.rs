@@ -312,6 +312,11 @@ impl Migration {
             return Ok(None);
         };
         let replaces = self.may_replace(survey, tag, id).await?;
+        // A deploy would resolve the tag to the older image of another node.
+        let nodes = survey.members().map(|it| &it.1.node);
+        for node in nodes.filter(|it| replaces && !holders.contains(it)) {
+            self.on::<()>(node, Step::Untag(tag.to_owned())).await?;
+        }
         let load = |it| {
             self.on::<String>(
                 it,

@@ -1,5 +1,7 @@
 //! The specification of a service in its three forms: as the swarm runs it, parked there, and in netd.
 
+mod fingerprint;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -7,6 +9,7 @@ pub(crate) use model::spec::MOVED_LABEL as MOVED;
 use model::spec::STACK_LABEL;
 use serde_json::{Value, json};
 
+pub(crate) use self::fingerprint::{fingerprint, origin};
 use crate::journal::Member;
 use crate::objects::{Object, items, text};
 use crate::survey::{Survey, attachments};
@@ -17,7 +20,6 @@ const PARKED: &str = "node.id==moved-to-netd";
 const UNNAMED: &str = "netd.migrate.unnamed";
 /// The label with the constraints that a return has added.
 const PINS: &str = "netd.migrate.pins";
-const DEFAULT_GRACE_NS: u64 = 10_000_000_000;
 
 pub(crate) fn container(spec: &Value) -> &Value {
     &spec["TaskTemplate"]["ContainerSpec"]
@@ -333,58 +335,4 @@ fn translate_constraint(constraint: &str, survey: &Survey) -> String {
         Some(format!("{key}{operator}{own}"))
     });
     translated.unwrap_or_else(|| constraint.to_owned())
-}
-
-/// A hash of a spec in the swarm, parked or not.
-pub(crate) fn origin(spec: &Value) -> u64 {
-    let mut spec = spec.clone();
-    rejoin_stack(&mut spec);
-    spec["Mode"] = json!(BTreeSet::from_iter(constraints(&spec)));
-    spec["TaskTemplate"]["Placement"] = Value::Null;
-    fingerprint(&spec)
-}
-
-/// A hash of a spec in netd, but for restarts and the labels of a move.
-pub(crate) fn fingerprint(spec: &Value) -> u64 {
-    let mut spec = spec.clone();
-    set_label(&mut spec, model::steering::Handover::LABEL, None);
-    set_label(&mut spec, MOVED, None);
-    // Docker's client fills these in.
-    spec["TaskTemplate"]["Placement"]["Platforms"] = Value::Null;
-    let grace = &mut spec["TaskTemplate"]["ContainerSpec"]["StopGracePeriod"];
-    if *grace == DEFAULT_GRACE_NS {
-        grace.take();
-    }
-    // A move states the volumes of the image, and a deploy does not.
-    if let Some(all) = spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array_mut() {
-        all.retain(|it| it["Type"] != "volume" || !text(&it["Source"]).is_empty());
-    }
-    let task = &spec["TaskTemplate"];
-    let mut parts = json!([
-        task["ContainerSpec"],
-        task["Networks"],
-        task["Resources"],
-        task["Placement"],
-        spec["EndpointSpec"],
-        spec["Labels"],
-        task["LogDriver"],
-        // Deploys fill in the defaults of restarts and updates.
-        gives_up(&spec),
-        spec["Mode"]
-    ]);
-    normalise(&mut parts);
-    xxhash_rust::xxh3::xxh3_64(parts.to_string().as_bytes())
-}
-
-/// Docker's client writes fields without a value that netctl leaves out, and sorts mounts and other objects in an update.
-fn normalise(value: &mut Value) {
-    if let Value::Object(fields) = value {
-        fields.values_mut().for_each(normalise);
-        fields.retain(|_, it| ![Value::Null, json!(false), json!({}), json!([])].contains(it));
-    } else if let Value::Array(all) = value {
-        all.iter_mut().for_each(normalise);
-        if all.iter().all(Value::is_object) {
-            all.sort_by_cached_key(Value::to_string);
-        }
-    }
 }

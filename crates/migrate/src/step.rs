@@ -41,6 +41,8 @@ pub(crate) enum Step {
         name: String,
         replaces: bool,
     },
+    /// Takes this name from an image that an earlier `Load` has copied.
+    Untag(String),
     /// Moves the files of dockerd's volume `from` to netd's volume `to`.
     Take { from: String, to: String },
     /// Gives dockerd the volume `name`: that of netd, or else its own volume `former`. Returns the place of files that were in the way.

@@ -227,6 +227,34 @@ refuses 'loose has changed in netd' migrate back loose
 netctl service rm loose >/dev/null
 refuses 'only the swarm has loose' migrate move loose
 
+# A deploy of the unchanged file replaces no task, and leaves the way back. The manager's copy of the image is outdated.
+cat >same.yml <<END
+version: "3.9"
+services:
+  app:
+    image: 127.0.0.1:1/same:1
+    cap_drop: [ALL]
+    configs: [one, another]
+    extra_hosts: ["z:192.0.2.1", "a:192.0.2.2"]
+    healthcheck: {test: "true", interval: 1s}
+    ports: [{target: 81, published: 8092, mode: host}, {target: 80, published: 8091, mode: host}]
+    stop_signal: SIGKILL
+    volumes: ["./shared:/data"]
+    deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.role == worker]}}
+configs: {one: {file: bytes}, another: {file: bytes}}
+END
+for node in n1 n2; do on swarm/$node tag web:1 127.0.0.1:1/same:1; done
+docker load -q -i <(swarm save 127.0.0.1:1/same:1) >&2
+on swarm/n2 commit "$(on swarm/n2 create --network none web:1)" 127.0.0.1:1/same:1 >&2
+swarm stack deploy --resolve-image never -c same.yml same >&2
+eventually prints 1/1 swarm service ls -f name=same --format '{{.Replicas}}'
+migrate move same >&2
+refuses 'No such image' docker image inspect 127.0.0.1:1/same:1
+task=$(running same_app '{{.ID}}')
+netctl stack deploy -c same.yml same >&2
+prints "$task" running same_app '{{.ID}}'
+migrate back same >&2
+
 # A move that fails is undone.
 netctl node update --label-add disk=slow n2 >/dev/null
 refuses 'placed by the label disk' migrate move db

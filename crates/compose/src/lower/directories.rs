@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use api::DATA_DIRS_LABEL;
 use api::cluster::{Mode, Mount, MountKind, ServiceSpec, TaskSpec};
+use api::{ADDED_CONSTRAINTS_LABEL, DATA_DIRS_LABEL};
 
 use super::Lowering;
 use super::binds::is_for_data;
@@ -23,7 +23,7 @@ impl Lowering<'_> {
         &mut self,
         item: &Node,
         mount: &mut Mount,
-        (mode, task): (Mode, &mut TaskSpec),
+        (service, mode, task): (&str, Mode, &mut TaskSpec),
     ) -> Result<bool> {
         let is_single = matches!(
             mode,
@@ -92,7 +92,9 @@ impl Lowering<'_> {
                     !related.is_empty() && !item["bind"]["create_host_path"].is_false();
                 mount.propagation = item["bind"]["propagation"].stated();
                 mount.bind_recursive = item["bind"]["recursive"].as_str().parse().ok();
-                self.pin(item, task)?;
+                if !is_bound || is_pinned(task) || !self.keeps_nodes(service, mount) {
+                    self.pin(item, task)?;
+                }
                 self.has_input |= !is_for_data(source, &mount.target, true);
                 if (related.is_empty() || self.is_settings_file(item))
                     && matches!(mode, Mode::Replicated { .. } | Mode::Global)
@@ -233,6 +235,16 @@ impl Lowering<'_> {
         });
         let mut constraints = tied.flat_map(|(it, _)| &it.task.placement.constraints);
         constraints.find(|it| PINS.iter().any(|pin| it.replace(' ', "").starts_with(pin)))
+    }
+
+    /// Whether a service has this bind without a tie: on all its nodes, or on those that a takeover has fixed.
+    fn keeps_nodes(&self, service: &str, mount: &Mount) -> bool {
+        self.site.services.get(service).is_some_and(|it| {
+            !it.labels.contains_key(DATA_DIRS_LABEL)
+                && (it.mode == Mode::Global && !is_pinned(&it.task)
+                    || it.labels.contains_key(ADDED_CONSTRAINTS_LABEL))
+                && mounts(it).any(|it| it.source == mount.source)
+        })
     }
 
     fn pin(&mut self, item: &Node, task: &mut TaskSpec) -> Result<()> {

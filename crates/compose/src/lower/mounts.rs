@@ -76,7 +76,7 @@ impl Lowering<'_> {
         let (source, options) = (&item["source"], &item[kind.as_str()]);
         match mount.kind {
             MountKind::Bind if matches!(source.value, Value::Local(_)) => {
-                if !self.keep_data(item, &mut mount, (mode, task))? {
+                if !self.keep_data(item, &mut mount, (service, mode, task))? {
                     return self.send(item, targets, task);
                 }
                 self.check_place(item, service, &mount)?;

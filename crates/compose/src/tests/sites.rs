@@ -300,3 +300,22 @@ fn a_job_runs_always_for_a_directory_that_no_other_service_writes() {
         assert_eq!(deployment.unwrap().services[0].runs_always, runs_always);
     }
 }
+
+#[test]
+fn a_global_service_keeps_its_nodes_though_another_binds_its_directory_on_one() {
+    let text = service("volumes: ['./data:/data']");
+    let mut tied = lower(&text, &site(true, None)).unwrap();
+    tied.labels.remove(api::DATA_DIRS_LABEL);
+    let mut global = ServiceSpec {
+        mode: api::cluster::Mode::Global,
+        ..tied.clone()
+    };
+    global.task.placement.constraints.clear();
+    let mut later = site(false, None);
+    later.services = [
+        (global.name.clone(), global.clone()),
+        ("other".to_owned(), tied),
+    ]
+    .into();
+    assert_eq!(place(&lower(&text, &later).unwrap()), place(&global));
+}

@@ -62,6 +62,29 @@ pub struct Process {
 }
 
 impl Process {
+    /// Removes the differences between the clients' spellings of a container that has started.
+    pub fn normalise(&mut self) {
+        let Some(container) = &mut self.container else {
+            return;
+        };
+        container.hosts.sort_by(|one, other| one.0.cmp(&other.0));
+        container
+            .mounts
+            .sort_by(|one, other| one.target.cmp(&other.target));
+        for mount in &mut container.mounts {
+            mount.creates_source = false;
+        }
+        for (files, directory) in [
+            (&mut self.secrets, "/run/secrets/"),
+            (&mut self.configs, "/"),
+        ] {
+            for file in files.iter_mut().filter(|it| !it.target.starts_with('/')) {
+                file.target.insert_str(0, directory);
+            }
+            files.sort_by(|one, other| one.target.cmp(&other.target));
+        }
+    }
+
     /// Whether both run the same command in some version of the same image, as after a rename.
     #[must_use]
     pub fn is_twin_of(&self, other: &Self) -> bool {
