@@ -20,8 +20,7 @@ use model::NodeName;
 use topology::{Changes, Topology};
 
 use entries::Part;
-use forwarding::Forwarding;
-pub(crate) use forwarding::ForwardingInput;
+use forwarding::{Forwarding, ForwardingInput};
 pub(crate) use new_backends::NewBackends;
 use policy::PolicyIndex;
 pub(crate) use policy::{PolicyInput, ResolvedNames};

@@ -176,6 +176,7 @@ impl Assignment {
         let blocks = all.blocks.iter();
         edge::Edge {
             routed: all.routed,
+            places: all.places.clone(),
             addresses: addresses.collect(),
             blocks: blocks.map(|(it, end)| (*it, end.map(|it| it.0))).collect(),
         }

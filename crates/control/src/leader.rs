@@ -10,6 +10,7 @@ use crate::allocator::Allocator;
 use crate::ca_rotation;
 use crate::draft::Draft;
 use crate::enforcer::Enforcer;
+use crate::host_services::HostServices;
 use crate::nodes::{Faults, GossipState, Nodes};
 use crate::object::{Description, Kind, Object, Origin, TaskStatus};
 use crate::orchestrator;
@@ -42,6 +43,7 @@ pub struct Leader {
     updater: Updater,
     scheduler: Scheduler,
     reaper: Reaper,
+    host_services: HostServices,
     rebalancer: Rebalancer,
     /// The next runs of jobs.
     runs: Timers,
@@ -66,6 +68,7 @@ impl Leader {
             updater: Updater::default(),
             scheduler: Scheduler::default(),
             reaper: Reaper::default(),
+            host_services: HostServices::default(),
             rebalancer: Rebalancer::default(),
             runs: Timers::default(),
             backups: Timers::default(),
@@ -168,6 +171,7 @@ impl Leader {
         crate::endings::decide(&mut draft);
         self.reaper.decide(&mut draft);
         ownership::grant(&mut draft);
+        self.host_services.decide(&mut draft);
         self.rest = parts::of(draft.finish()?, state.format());
         self.rest.pop_front()
     }

@@ -23,6 +23,7 @@ mod encoded;
 mod encryption;
 mod endings;
 mod enforcer;
+mod host_services;
 mod hosts;
 mod keys;
 mod leader;

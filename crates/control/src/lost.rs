@@ -8,7 +8,7 @@ use model::policy::TaskPolicy;
 use model::spec::{Availability, NetworkSpec, PublishSpec, ServiceSpec};
 use model::{Id, PublishMode, Sources};
 
-use crate::object::{Kind, Network, Node, NodeState, Object, Service, Slot, Task, TaskState};
+use crate::object::{Edge, Kind, Network, Node, NodeState, Object, Service, Slot, Task, TaskState};
 use crate::state::State;
 use crate::time::Time;
 
@@ -78,7 +78,7 @@ pub(crate) fn note_restrictions(base: &State, changes: &mut Changes) {
             Some(_) => continue,
         };
         // Ports follow the spec in a later transaction, which counts again.
-        if new != old && loses_ports(old, &new.spec)
+        if new != old && loses_ports(base, old, &new.spec)
             || loses_clients(base, changes, &old.spec, &new.spec)
         {
             let noted = Service {
@@ -99,11 +99,11 @@ fn network<'a>(base: &'a State, changes: &'a Changes, id: Id) -> Option<&'a Netw
 
 /// Whether another spec takes access away.
 pub(crate) fn restricts(state: &State, old: &Service, new: &ServiceSpec) -> bool {
-    loses_ports(old, new) || loses_clients(state, &Changes::new(), &old.spec, new)
+    loses_ports(state, old, new) || loses_clients(state, &Changes::new(), &old.spec, new)
 }
 
-/// Whether a spec lacks an allocated port of the mesh, or some of its clients.
-fn loses_ports(old: &Service, new: &ServiceSpec) -> bool {
+/// Whether a spec lacks an allocated port that other nodes forward, or some of its clients.
+fn loses_ports(state: &State, old: &Service, new: &ServiceSpec) -> bool {
     let key = |number, it: &PublishSpec| (number, it.protocol, it.target, it.mode);
     let ports = BTreeMap::from_iter(
         new.endpoint
@@ -111,11 +111,11 @@ fn loses_ports(old: &Service, new: &ServiceSpec) -> bool {
             .iter()
             .map(|it| (key(it.published, it), new.clients(it))),
     );
-    let mut meshed = old
-        .endpoint
-        .ports
-        .iter()
-        .filter(|it| it.spec.mode == PublishMode::Ingress);
+    let mut meshed = old.endpoint.ports.iter().filter(|port| {
+        let mut addresses = state.all::<Edge>().flat_map(|it| it.addresses.values());
+        port.spec.mode == PublishMode::Ingress
+            || addresses.any(|it| it.ports.contains((port.port, port.spec.protocol)))
+    });
     meshed.any(|it| {
         let kept = [Some(it.port), it.spec.published]
             .into_iter()

@@ -3,7 +3,6 @@
 //! Equal tasks of one service are placed as a group: [`fit`] excludes nodes, and [`ranking`] picks the best one for
 //! each task. Tasks of global services have a node already, which only has to fit.
 
-mod addresses;
 mod balance;
 mod constraint;
 mod failures;
@@ -170,11 +169,7 @@ fn place(draft: &mut Draft, hosts: &mut NodeSet, group: &[Arc<Task>]) {
     let Some(task) = group.first() else {
         return;
     };
-    let preferred = group.iter().find_map(|it| addresses::preferred(draft, it));
-    let near = preferred.and_then(|it| Ranking::new(hosts.all_mut(), task, it).next());
-    let places = near
-        .into_iter()
-        .chain(Ranking::new(hosts.all_mut(), task, &[]));
+    let places = Ranking::new(hosts.all_mut(), task);
     let nodes: Vec<Id> = places.take(group.len()).collect();
     for (task, node) in group.iter().zip(&nodes) {
         assign(draft, task, *node, "scheduler assigned task to node");

@@ -1,6 +1,6 @@
 //! The cluster's edge, as one node needs it: floating addresses and blocked clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
@@ -19,6 +19,9 @@ pub struct Edge {
     /// Whether the uplinks carry packets of tasks without encapsulation.
     #[serde(default)]
     pub routed: bool,
+    /// Those of the services with ports in host mode, by name.
+    #[serde(default)]
+    pub places: BTreeMap<String, Places>,
 }
 
 /// A node's part in a floating address.
@@ -46,8 +49,17 @@ impl Floating {
 /// A port that is published in host mode.
 pub type HostPort = (Port, Protocol);
 
-/// The nodes that meet the constraints of an address and have an interface for it, each with its `ingress_from`.
-pub type EligibleNodes = BTreeMap<NodeName, Sources>;
+/// The names of the nodes that meet the constraints of a service; `None` for all.
+pub type Places = Option<BTreeSet<String>>;
+
+/// The nodes as gossip has last shown them. Nodes store this as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Eligible {
+    /// For each address, those that meet its constraints and have an interface for it.
+    pub nodes: BTreeMap<IpAddr, BTreeSet<NodeName>>,
+    /// The `ingress_from` of all.
+    pub clients: BTreeMap<NodeName, Sources>,
+}
 
 /// The ports in host mode that the holder of an address forwards to the tasks of other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-# The holder of an address forwards ports in host mode to the tasks on eligible nodes.
+# The holder of an address forwards ports in host mode to other nodes.
 source "$(dirname "$0")/prelude.sh"
 make_cluster
 address=${NODE%.*}.50
@@ -52,6 +52,11 @@ netctl address move "$address" n1 >&2
 eventually page 80 "$address"
 refuses 'connect' page 80
 refuses 'connect' page 443 "$address"
+update admin --constraint-rm node.hostname==n3
+eventually page 443 "$address"
+prints n3 running admin '{{.Node}}'
+update admin --constraint-add node.hostname==n3
+eventually refuses 'connect' page 443 "$address"
 refuses 'loses front' docker node update --label-add edge=no n2
 refuses 'only one of twin and front' docker node update --label-rm edge n3
 netctl service rm twin >&2
@@ -76,8 +81,9 @@ wait $!
 trap - EXIT
 [[ $(<answers) != *failed* ]] || fail "$(uniq -c answers)"
 
+# A list holds though the node of the task does not hear of it.
+daemon kill n2
 update front --label-add netd.ports.from=192.0.2.0/24
 eventually refuses 'connect' page 80 "$address"
-daemon kill n2
 eventually prints '*n2*[Dd]own*' netctl node ls
 netctl service rm front 2>&1 | grep 'node n2 does not answer' >&2

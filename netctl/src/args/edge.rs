@@ -27,7 +27,7 @@ pub(crate) enum AddressVerb {
         /// Only nodes that meet this placement constraint, such as node.labels.edge==yes
         #[arg(long, value_name = "CONSTRAINT")]
         constraint: Vec<String>,
-        /// Ports in host mode that a holder without a task forwards to other eligible nodes: all, none, or a list such as 443,53/udp
+        /// Ports in host mode that a holder without a task forwards to other nodes: all, none, or a list such as 443,53/udp
         #[arg(
             long,
             value_name = "PORTS",

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use dataplane::floating::{FloatingError, Holders, Host};
 use gossip::floating::{Claim, Offer};
-use model::edge::{EligibleNodes, Floating};
+use model::edge::{Eligible, Floating};
 use model::{NodeName, Sources, chain};
 use swim::{Cluster, Snapshot};
 use tokio::sync::{Notify, watch};
@@ -51,9 +51,6 @@ pub(super) struct Wanted {
     /// The setting `ingress_from`.
     pub(super) clients: Sources,
 }
-
-/// The nodes to which each address forwards ports in host mode.
-pub(super) type Eligible = BTreeMap<IpAddr, EligibleNodes>;
 
 /// Runs until the agent ends. Addresses then stay until their leases end, so that a restart keeps them.
 pub(super) async fn run(
@@ -185,7 +182,10 @@ impl Holder {
             macs: None,
         };
         let (mut all, mut eligible) = (BTreeMap::new(), self.eligible.borrow().clone());
-        eligible.retain(|it, _| wanted.addresses.contains_key(it));
+        nodes.note_clients(&mut eligible.clients);
+        eligible
+            .nodes
+            .retain(|it, _| wanted.addresses.contains_key(it));
         for (address, spec) in &wanted.addresses {
             let new = || Address::new(*address, leased.contains(address), self.hook.clone());
             let state = self.addresses.entry(*address).or_insert_with(new);
@@ -197,7 +197,11 @@ impl Holder {
                 .map(|it| it.offer.and(nodes.underlay(it.name)))
                 .collect::<Option<_>>();
             state.step(spec, &mut round, peers.clone()).await;
-            nodes.note_eligible(state.claim(), &peers, eligible.entry(*address).or_default());
+            nodes.note_eligible(
+                state.claim(),
+                &peers,
+                eligible.nodes.entry(*address).or_default(),
+            );
             let here = round.host.leased_to(*address);
             all.extend(others.map(|others| (*address, Holders { here, others })));
         }

@@ -1,19 +1,19 @@
 //! Ports in host mode at floating addresses. A node without a ready task forwards them over the mesh.
 //!
-//! Only tasks on the eligible nodes of an address count: a port on a private node stays private.
+//! A service whose constraints exclude all eligible nodes of an address stays private.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::sync::Arc;
 
 use dataplane::{Published, Service};
-use model::edge::{EligibleNodes, ForwardedPorts};
+use model::edge::{Edge, Eligible};
 use model::persistent::OrdMap;
-use model::{BackendId, BackendState, Family, PublishMode, ServiceName, Sources};
+use model::{BackendId, BackendState, Family, NodeName, PublishMode, ServiceName, Sources};
 use topology::{Frontend, FrontendKind};
 
 use super::entries::Part;
 
-pub(crate) type ForwardingInput = BTreeMap<IpAddr, (ForwardedPorts, EligibleNodes)>;
+pub(crate) type ForwardingInput = (Arc<Edge>, Arc<Eligible>);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Forwarding {
@@ -76,10 +76,26 @@ impl Forwarding {
     /// Of equal services with one port, the first by name.
     fn best(&self, part: &Part<'_>) -> BTreeMap<Published, (Tier, Service)> {
         let mut best = BTreeMap::<_, (Tier, _)>::new();
-        for (address, (ports, nodes)) in &self.input {
+        let (edge, eligible) = &self.input;
+        let addresses = edge
+            .addresses
+            .iter()
+            .filter_map(|(address, it)| Some((address, &it.ports, eligible.nodes.get(address)?)));
+        for (address, ports, nodes) in addresses {
             let kind = FrontendKind::Published(Family::of(*address));
             for name in &self.services {
                 let service = &part.topology.services[name];
+                let is_public = edge.places.get(name.as_str()).is_some_and(|places| {
+                    nodes
+                        .iter()
+                        .any(|node| places.iter().all(|it| it.contains(node.as_str())))
+                });
+                let admitted = |node: &NodeName| {
+                    eligible
+                        .clients
+                        .get(node)
+                        .filter(|_| is_public || nodes.contains(node))
+                };
                 for frontend in service
                     .frontends
                     .iter()
@@ -94,7 +110,7 @@ impl Forwarding {
                         port: port.get(),
                         protocol: protocol.number(),
                     };
-                    if let Some((tier, clients, backends)) = select(part, frontend, nodes)
+                    if let Some((tier, clients, backends)) = select(part, frontend, admitted)
                         && best.get(&key).is_none_or(|it| tier < it.0)
                     {
                         let from = clients.iter().collect();
@@ -123,10 +139,10 @@ fn is_forwarded(frontend: &Frontend) -> bool {
 }
 
 /// The best tier of a frontend, with the clients that its node admits, and the backends of all nodes that admit the same.
-fn select(
+fn select<'a>(
     part: &Part<'_>,
     frontend: &Frontend,
-    nodes: &EligibleNodes,
+    admitted: impl Fn(&NodeName) -> Option<&'a Sources>,
 ) -> Option<(Tier, Sources, Vec<BackendId>)> {
     let eligible = Vec::from_iter(frontend.backends.iter().filter_map(|id| {
         let backend = &part.topology.backends[id];
@@ -138,7 +154,7 @@ fn select(
         };
         Some((
             tier,
-            nodes.get(node)?.intersection(&frontend.scope.from)?,
+            admitted(node)?.intersection(&frontend.scope.from)?,
             *id,
         ))
     }));

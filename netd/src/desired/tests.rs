@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use dataplane::*;
-use model::edge::ForwardedPorts;
+use model::edge::{Edge, Eligible, ForwardedPorts};
 
 use super::entries::algorithm;
 use super::*;
@@ -155,7 +155,7 @@ pub(super) fn desired(topology: &Arc<Topology>, node: &NodeName) -> Option<Desir
 }
 
 #[test]
-fn a_node_without_a_task_forwards_a_host_port_to_eligible_nodes_only() {
+fn a_node_without_a_task_forwards_a_host_port_unless_the_service_excludes_all_eligible_nodes() {
     let text = include_str!("../topology_file/tests/cluster.toml")
         .replace("algorithm = \"rr\"", "mode = \"host\"");
     let [both, remote] =
@@ -166,16 +166,24 @@ fn a_node_without_a_task_forwards_a_host_port_to_eligible_nodes_only() {
         protocol: 6,
     };
     let mut translator = Translator::new("n1".parse().unwrap(), &both);
-    for (topology, ports, other, is_forwarded) in [
-        (&remote, ForwardedPorts::All, "n2", true),
-        (&both, ForwardedPorts::All, "n2", false),
-        (&remote, ForwardedPorts::All, "n2", true),
-        (&remote, ForwardedPorts::All, "n3", false),
-        (&remote, ForwardedPorts::Unset, "n2", false),
+    let clients =
+        [("n1", ""), ("n2", "10.0.0.0/8")].map(|it| (it.0.parse().unwrap(), it.1.parse().unwrap()));
+    let eligible = Arc::new(Eligible {
+        nodes: [(key.address, ["n1".parse().unwrap()].into())].into(),
+        clients: clients.into(),
+    });
+    for (topology, ports, place, is_forwarded) in [
+        (&remote, ForwardedPorts::All, None, true),
+        (&both, ForwardedPorts::All, None, false),
+        (&remote, ForwardedPorts::All, Some("n1"), true),
+        (&remote, ForwardedPorts::All, Some("n2"), false),
+        (&remote, ForwardedPorts::Unset, None, false),
     ] {
-        let nodes = [("n1", ""), (other, "10.0.0.0/8")]
-            .map(|it| (it.0.parse().unwrap(), it.1.parse().unwrap()));
-        translator.set_forwarding([(key.address, (ports, nodes.into()))].into());
+        let mut edge = Edge::default();
+        edge.addresses.entry(key.address).or_default().ports = ports;
+        edge.places
+            .insert("web".to_owned(), place.map(|it| [it.to_owned()].into()));
+        translator.set_forwarding((edge.into(), eligible.clone()));
         let desired = translator
             .update(topology, &PolicyInput::default())
             .unwrap();

@@ -186,6 +186,7 @@ fn change<T>(
     let mut edge = match draft.get::<Edge>(Edge::ID) {
         Some(edge) => Edge::clone(edge),
         None => Edge {
+            places: BTreeMap::new(),
             id: Edge::ID,
             meta: Meta::default(),
             addresses: BTreeMap::new(),

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
 use model::Id;
-use model::edge::ForwardedPorts;
+use model::edge::{ForwardedPorts, Places};
 use model::spec::{Constraint, ServiceSpec};
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +23,9 @@ pub struct Edge {
     /// A copy of the cluster's setting: that object has keys, and no worker gets it.
     #[serde(default)]
     pub routed: bool,
+    /// Those of the services with ports in host mode, by name.
+    #[serde(default)]
+    pub places: BTreeMap<String, Places>,
 }
 
 impl Edge {

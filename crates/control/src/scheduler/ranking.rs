@@ -4,9 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use model::Id;
-use model::spec::Constraint;
 
-use super::constraint::{label, meets};
+use super::constraint::label;
 use super::fit::misfit;
 use super::node_info::{NodeInfo, Rank};
 use crate::object::Task;
@@ -31,19 +30,14 @@ struct Bucket {
 }
 
 impl<'a> Ranking<'a> {
-    /// Of the nodes that also meet `constraints`.
-    pub(super) fn new(
-        hosts: &'a mut [NodeInfo],
-        task: &'a Task,
-        constraints: &[Constraint],
-    ) -> Self {
+    pub(super) fn new(hosts: &'a mut [NodeInfo], task: &'a Task) -> Self {
         let mut buckets: BTreeMap<Vec<&str>, (u64, Vec<_>)> = BTreeMap::new();
         for (index, host) in hosts.iter().enumerate() {
             let keys = task.spec.placement.spread.iter();
             let values = keys.filter_map(|key| label(&host.node, key)).collect();
             let (tasks, nodes) = buckets.entry(values).or_default();
             *tasks += host.lasting();
-            if misfit(task, host).is_none() && meets(&host.node, constraints) {
+            if misfit(task, host).is_none() {
                 nodes.push(Reverse((host.rank(), index)));
             }
         }

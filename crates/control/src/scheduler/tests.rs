@@ -43,50 +43,6 @@ fn a_task_that_is_to_end_gets_no_node() {
 }
 
 #[test]
-fn the_only_task_behind_an_address_is_placed_within_its_reach() {
-    for (far, near, is_first) in [(2, 3, true), (3, 2, true), (2, 3, false), (3, 2, false)] {
-        let (mut world, mut address) = (World::with_nodes(3), crate::FloatingAddress::default());
-        let (spec, port) = (
-            PublishSpec {
-                mode: PublishMode::Host,
-                ..crate::testing::port(443)
-            },
-            Port::try_from(443_i64).unwrap(),
-        );
-        address
-            .constraints
-            .push(format!("node.id!={}", Id::new(far)).parse().unwrap());
-        address.ports = model::edge::ForwardedPorts::All;
-        world.decide(|it| it.raise(crate::command::ADDRESS_PORTS_SINCE));
-        world
-            .ask(|it| crate::command::create_address(it, [198, 51, 100, 50].into(), address))
-            .unwrap();
-        world.decide(|it| {
-            it.change(Id::new(1), |it: &mut Node| {
-                it.spec.availability = Availability::Drain
-            })
-        });
-        let mut web = service(10, "web", 1);
-        web.spec.endpoint.ports.push(spec.clone());
-        web.endpoint.ports.push(Published { spec, port });
-        world.put(web.clone());
-        if !is_first {
-            world.put(Task {
-                node: Some(Id::new(1)),
-                desired: TaskState::Shutdown,
-                ..task(100, &web, 1)
-            });
-        }
-        world.put(Task {
-            endpoint: web.endpoint.clone().into(),
-            ..task(101, &web, 1)
-        });
-        schedule(&mut world);
-        assert_eq!(world.wanted(web.id)[0].node, Some(Id::new(near)));
-    }
-}
-
-#[test]
 fn a_task_of_a_job_gets_a_node() {
     let mut world = World::with_nodes(1);
     let job = service(10, "job", 1);

@@ -259,7 +259,7 @@ async fn hand_over(
     let former = before.holder_names().into_iter().filter(|it| *it != target);
     let containers = former.filter_map(|it| {
         let [former, heir] = [it, node].map(|it| state.find::<Node>(it).ok());
-        command::left_servers(&state, address, &*former?, &[&*heir?])
+        command::left_servers(&state, (address, &stored), &*former?, &[&*heir?])
     });
     let now = FloatingAddress {
         warnings: Vec::from_iter(

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use dataplane::floating::FloatingError;
 use gossip::floating::{Claim, Offer, Peer, Side, Stance};
-use model::edge::{EligibleNodes, Floating};
-use model::{NodeName, PublishMode};
+use model::edge::Floating;
+use model::{NodeName, PublishMode, Sources};
 use swim::{Presence, Snapshot};
 use topology::{Service, Topology};
 
@@ -82,11 +82,9 @@ impl<'a> Nodes<'a> {
         &self,
         own: &Claim,
         peers: &[Peer<'_>],
-        eligible: &mut EligibleNodes,
+        eligible: &mut BTreeSet<NodeName>,
     ) {
-        eligible.retain(|it, _| {
-            self.topology.is_none() || it == self.name || self.others.contains_key(it)
-        });
+        eligible.retain(|it| self.may_exist(it));
         let others = peers
             .iter()
             .filter(|it| it.is_alive)
@@ -96,20 +94,35 @@ impl<'a> Nodes<'a> {
                 Stance::Unfit(reason)
                     if reason == Floating::DRAINED || FloatingError::is_about_carrier(reason) =>
                 {
-                    eligible.contains_key(name)
+                    eligible.contains(name)
                 }
                 Stance::Unfit(reason) => {
                     reason != Floating::UNMATCHED && !FloatingError::is_about_interface(reason)
                 }
                 Stance::Holder(_) | Stance::Standby => true,
-                Stance::Conflict(_) => eligible.contains_key(name),
+                Stance::Conflict(_) => eligible.contains(name),
             };
             if !is_eligible {
                 eligible.remove(name);
-            } else if let Some(offer) = offer {
-                eligible.insert(name.clone(), offer.clients.clone());
+            } else if offer.is_some() {
+                eligible.insert(name.clone());
             }
         }
+    }
+
+    /// Updates the nodes' `ingress_from` from their offers.
+    pub(super) fn note_clients(&self, clients: &mut BTreeMap<NodeName, Sources>) {
+        clients.retain(|it, _| self.may_exist(it));
+        let offers = self
+            .others
+            .iter()
+            .map(|(name, it)| (*name, it.1.as_ref()))
+            .chain([(self.name, self.offer)]);
+        clients.extend(offers.filter_map(|(name, it)| Some((name.clone(), it?.clients.clone()))));
+    }
+
+    fn may_exist(&self, node: &NodeName) -> bool {
+        self.topology.is_none() || node == self.name || self.others.contains_key(node)
     }
 
     /// Whether this node admits other clients than a holder, and a standby does not.

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use super::NodeAgent;
 use crate::agent::floating::{self, Wanted};
 use crate::agent::saved::now_ms;
-use crate::desired::ForwardingInput;
 
 impl NodeAgent {
     /// Starts the task that holds floating addresses. It ends with the agent.
@@ -38,18 +37,6 @@ impl NodeAgent {
             // The topology may stay as it is.
             self.apply_due = Some(Instant::now());
         }
-    }
-
-    pub(super) fn forwarding(&self) -> ForwardingInput {
-        let addresses = self.edge.get().addresses.iter();
-        addresses
-            .filter_map(|(address, it)| {
-                Some((
-                    *address,
-                    (it.ports.clone(), self.eligible.get().get(address)?.clone()),
-                ))
-            })
-            .collect()
     }
 
     /// The blocks that are in force.

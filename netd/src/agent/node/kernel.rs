@@ -214,12 +214,12 @@ impl NodeAgent {
     }
 
     async fn apply(&mut self, topology: &Arc<Topology>) -> Result<(), ApplyError> {
-        let (node, forwarding) = (&self.config.node, self.forwarding());
+        let node = &self.config.node;
         self.translator.take_if(|it| it.node != *node);
         let translator = self
             .translator
             .get_or_insert_with(|| Translator::new(node.clone(), topology));
-        translator.set_forwarding(forwarding);
+        translator.set_forwarding((self.edge.snapshot(), self.eligible.snapshot()));
         let desired = translator.update(topology, &self.policies.input());
         let blocked = self.blocked();
         let (Some(dataplane), Some(desired)) = (&mut self.dataplane, desired) else {

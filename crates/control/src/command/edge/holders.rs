@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use model::spec::Availability;
+use model::spec::{Availability, ServiceSpec};
 
 use super::{BadEdge, ports};
 use crate::command::CommandError;
@@ -54,90 +54,137 @@ pub fn address_losses(
     reports: &BTreeMap<IpAddr, AddressReport>,
 ) -> Vec<AddressLoss> {
     let all = state.all::<Edge>().flat_map(|it| &it.addresses);
-    all.filter_map(|(address, floating)| {
-        loss(state, before, (*address, floating), reports.get(address)?)
-    })
-    .collect()
+    let Some(node) = state.get::<Node>(before.id) else {
+        return Vec::new();
+    };
+    let changes = all.filter_map(|(address, floating)| {
+        Some(NodeChange {
+            state,
+            before,
+            node,
+            address: *address,
+            floating,
+            report: reports.get(address)?,
+        })
+    });
+    changes
+        .flat_map(|change| {
+            Vec::from_iter(
+                change.of_holder().into_iter().chain(
+                    state
+                        .all::<Service>()
+                        .filter_map(|it| change.of_service(&it.spec)),
+                ),
+            )
+        })
+        .collect()
 }
 
-fn loss(
-    state: &State,
-    before: &Node,
-    (address, floating): (IpAddr, &FloatingAddress),
-    report: &AddressReport,
-) -> Option<AddressLoss> {
-    let node = state.get::<Node>(before.id)?;
-    let admits = |it: &Node| report.admits(floating, it);
-    let is_eligible = |it: &Node| admits(it) && it.is_present() && !is_drained(it);
-    let is_holder = report.holders.contains(&node.description.hostname);
-    let is_excluded = admits(before) && !admits(node);
-    let leaves = is_eligible(before) && !is_eligible(node) || is_excluded && is_holder;
-    let heirs = Vec::from_iter(
+/// A change of a node, for one address.
+struct NodeChange<'a> {
+    state: &'a State,
+    before: &'a Node,
+    node: &'a Node,
+    address: IpAddr,
+    floating: &'a FloatingAddress,
+    report: &'a AddressReport,
+}
+
+impl NodeChange<'_> {
+    /// The address has no node left, or leaves servers that it does not forward to.
+    fn of_holder(&self) -> Option<AddressLoss> {
+        let Self {
+            state,
+            before,
+            node,
+            address,
+            floating,
+            report,
+        } = *self;
+        let is_eligible =
+            |it: &Node| report.admits(floating, it) && it.is_present() && !is_drained(it);
+        let is_holder = report.holders.contains(&node.description.hostname);
+        let is_excluded = report.admits(floating, before) && !report.admits(floating, node);
+        let leaves = is_eligible(before) && !is_eligible(node) || is_excluded && is_holder;
+        let heirs = Vec::from_iter(
+            state
+                .all::<Node>()
+                .map(AsRef::as_ref)
+                .filter(|it| is_eligible(it)),
+        );
+        let text = if heirs.is_empty() {
+            format!("no other node can hold address {address}")
+        } else {
+            left_servers(state, (address, floating), node, &heirs).filter(|_| is_holder)?
+        };
+        leaves.then_some(AddressLoss {
+            text,
+            is_refused: is_excluded,
+        })
+    }
+
+    /// The node was, or has become, the only one of the address on which a service may run.
+    fn of_service(&self, spec: &ServiceSpec) -> Option<AddressLoss> {
+        let Self {
+            state,
+            before,
+            node,
+            address,
+            floating,
+            report,
+        } = *self;
+        let may_run = |it: &Node| meets(it, &spec.task.placement.constraints);
+        let links = |it: &Node| report.admits(floating, it) && may_run(it);
+        if !floating.forwards(spec)
+            || links(before) == links(node)
+            || state.all::<Node>().any(|it| it.id != node.id && links(it))
+        {
+            return None;
+        }
+        if links(node) {
+            let rivalry = ports::rivalry(state, (address, floating), spec);
+            let is_refused = rivalry.is_some() && !report.holders.is_empty();
+            return Some(AddressLoss {
+                text: rivalry.unwrap_or_else(|| ports::exposure(address, spec)),
+                is_refused,
+            });
+        }
+        let text = format!(
+            "address {address} loses {}, whose constraints would exclude all its nodes",
+            spec.name
+        );
         state
             .all::<Node>()
-            .map(AsRef::as_ref)
-            .filter(|it| is_eligible(it)),
-    );
-    let lost = services_on(state, node).find(|it| {
-        is_eligible(before)
-            && !it.spec.mode.is_job()
-            && floating.forwards(&it.spec)
-            && misses(state, it, node, &heirs)
-    });
-    let (text, is_refused) = if leaves && heirs.is_empty() {
-        (
-            format!("no other node can hold address {address}"),
-            is_excluded,
-        )
-    } else if let Some(name) = lost.map(|it| &it.spec.name) {
-        let text =
-            format!("address {address} loses {name}, which would run on no node that can hold it");
-        (text, !is_drained(node))
-    } else if !admits(before) && is_eligible(node) && !report.holders.is_empty() {
-        let others = || {
-            heirs
-                .iter()
-                .filter(|it| it.id != node.id)
-                .flat_map(|it| services_on(state, it))
-        };
-        let mut arrivals =
-            services_on(state, node).filter(|own| others().all(|it| it.id != own.id));
-        (
-            arrivals.find_map(|it| ports::rivalry(state, (address, floating), &it.spec))?,
-            true,
-        )
-    } else {
-        (
-            left_servers(state, address, node, &heirs).filter(|_| leaves && is_holder)?,
-            is_excluded,
-        )
-    };
-    Some(AddressLoss { text, is_refused })
+            .any(|it| may_run(it))
+            .then_some(AddressLoss {
+                text,
+                is_refused: !spec.mode.is_job(),
+            })
+    }
 }
 
-/// A note on the services with ports in host mode that have tasks, but none that an address reaches.
+/// A note on the services with ports in host mode that an address does not reach.
 #[must_use]
 pub fn unreached_services(
     state: &State,
     floating: &FloatingAddress,
     report: &AddressReport,
 ) -> Option<String> {
-    let is_unreached = |service: &Service| {
-        let tasks = state.tasks_of(service.id).filter(|it| it.is_wanted());
-        let nodes = tasks.filter_map(|it| state.get::<Node>(it.node?));
-        let is_forwarded = floating.forwards(&service.spec);
-        let reached = nodes.map(|it| {
-            report.holders.contains(&it.description.hostname)
-                || is_forwarded && report.admits(floating, it)
-        });
-        service.spec.public_host_ports().next().is_some() && reached.max() == Some(false)
+    let is_reached = |service: &Service| {
+        state.all::<Node>().any(|node| {
+            if floating.forwards(&service.spec) {
+                report.admits(floating, node)
+                    && meets(node, &service.spec.task.placement.constraints)
+            } else {
+                report.holders.contains(&node.description.hostname)
+                    && services_on(state, node).any(|it| it.id == service.id)
+            }
+        })
     };
-    let names = Vec::from_iter(
-        state
-            .all::<Service>()
-            .filter(|it| is_unreached(it))
-            .map(|it| it.spec.name.as_str()),
-    );
+    let all = state
+        .all::<Service>()
+        .filter(|it| it.spec.public_host_ports().next().is_some() && !is_reached(it));
+    let names = Vec::from_iter(all.map(|it| it.spec.name.as_str()));
     (!names.is_empty()).then(|| {
         format!(
             "the address does not reach the ports of {} in host mode",
@@ -146,11 +193,11 @@ pub fn unreached_services(
     })
 }
 
-/// A warning of the standalone containers and the services on the network `host` that a node has, and one of its `heirs` lacks.
+/// A warning of the servers without forwarding that a node has, and one of its `heirs` lacks.
 #[must_use]
 pub fn left_servers(
     state: &State,
-    address: IpAddr,
+    (address, floating): (IpAddr, &FloatingAddress),
     node: &Node,
     heirs: &[&Node],
 ) -> Option<String> {
@@ -167,7 +214,11 @@ pub fn left_servers(
     let containers =
         ports(node).filter(|own| heirs.iter().any(|heir| ports(heir).all(|it| it.1 != own.1)));
     let services = services_on(state, node).filter(|own| {
-        ports::is_on_host(&own.spec)
+        (ports::is_on_host(&own.spec)
+            || own
+                .spec
+                .public_host_ports()
+                .any(|it| !floating.ports.contains(it)))
             && heirs
                 .iter()
                 .any(|heir| services_on(state, heir).all(|it| it.id != own.id))
@@ -184,18 +235,6 @@ pub fn left_servers(
             Vec::from_iter(names).join(", ")
         )
     })
-}
-
-/// Whether a service with a task on the changed `node` goes on, but on none of the `heirs`.
-fn misses(state: &State, service: &Service, node: &Node, heirs: &[&Node]) -> bool {
-    let may_run =
-        |it: &Node| !is_drained(it) && meets(it, &service.spec.task.placement.constraints);
-    if may_run(node) {
-        let mut tasks = state.tasks_of(service.id).filter(|it| it.is_wanted());
-        !tasks.any(|task| heirs.iter().any(|it| task.node == Some(it.id)))
-    } else {
-        state.all::<Node>().any(|it| may_run(it)) && !heirs.iter().any(|it| may_run(it))
-    }
 }
 
 fn services_on<'a>(state: &'a State, node: &Node) -> impl Iterator<Item = &'a Service> {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use formats::Format;
 use model::edge::{ForwardedPorts, HostPort, port_names};
-use model::spec::{Mode, ServiceSpec};
+use model::spec::ServiceSpec;
 
 use super::{BadEdge, change};
 use crate::command::CommandError;
@@ -96,8 +96,15 @@ pub fn address_warnings(state: &State, address: IpAddr, floating: &FloatingAddre
         address,
         floating,
     };
+    let exposed = specs(state).filter(|it| {
+        floating.ports == ForwardedPorts::All
+            && floating.forwards(it)
+            && placed.reaches(it)
+            && placed.runs_beyond(it)
+    });
     specs(state)
         .flat_map(|it| placed.warnings(it, &[]))
+        .chain(exposed.map(|it| exposure(address, it)))
         .chain(
             vacant
                 .iter()
@@ -118,6 +125,13 @@ pub(super) fn rivalry(
         floating,
     }
     .rival(spec, specs(state))
+}
+
+pub(super) fn exposure(address: IpAddr, spec: &ServiceSpec) -> String {
+    format!(
+        "the ports of {} in host mode now answer on address {address}",
+        spec.name
+    )
 }
 
 pub(super) fn is_public(port: &StandalonePort) -> bool {
@@ -142,7 +156,7 @@ impl<'a> Placed<'a> {
             return Vec::from_iter(self.unlisted(spec));
         }
         let rival = self.rival(spec, specs(self.state).chain(coming));
-        self.beyond(spec).into_iter().chain(rival).collect()
+        self.reach(spec).into_iter().chain(rival).collect()
     }
 
     /// A list leaves other services out on purpose, but not one that has just changed its ports.
@@ -155,25 +169,20 @@ impl<'a> Placed<'a> {
         may_be_meant.then(|| format!("address {address} does not forward the ports of {name} in host mode: see `netctl address update {address} --forward`"))
     }
 
-    /// A service may run where the address does not reach it. One that has been out of reach is meant to be.
-    fn beyond(&self, spec: &ServiceSpec) -> Option<String> {
-        let before = self.state.named::<Service>(spec.name.as_str());
-        let is_meant = if self.reaches(spec) {
-            spec.mode == Mode::Global
-        } else {
-            before.is_some_and(|it| !self.reaches(&it.spec))
-        };
-        let is_beyond = |it: &Node| {
-            meets(it, &spec.task.placement.constraints) && !meets(it, &self.floating.constraints)
-        };
-        let node = self
-            .state
-            .all::<Node>()
-            .find(|it| !is_meant && is_beyond(it))?;
-        Some(format!(
-            "address {} does not reach {} on a node such as {}: if it should, give the service the constraints of the address",
-            self.address, spec.name, node.description.hostname
-        ))
+    /// A new service is out of reach, or an update changes that.
+    fn reach(&self, spec: &ServiceSpec) -> Option<String> {
+        let (address, name) = (self.address, &spec.name);
+        let before = self.state.named::<Service>(name.as_str());
+        match (
+            before.is_none_or(|it| self.reaches(&it.spec)),
+            self.reaches(spec),
+        ) {
+            (true, false) => Some(format!(
+                "address {address} does not reach {name}, whose constraints exclude all its nodes"
+            )),
+            (false, true) => Some(exposure(address, spec)),
+            (true, true) | (false, false) => None,
+        }
     }
 
     /// Another server on the nodes of the address has one of the service's ports.
@@ -205,6 +214,18 @@ impl<'a> Placed<'a> {
     fn reaches(&self, spec: &ServiceSpec) -> bool {
         self.nodes()
             .any(|it| meets(it, &spec.task.placement.constraints))
+    }
+
+    /// Whether a service has a task outside its constraints.
+    fn runs_beyond(&self, spec: &ServiceSpec) -> bool {
+        let service = self.state.named::<Service>(spec.name.as_str());
+        let tasks = service
+            .into_iter()
+            .flat_map(|it| self.state.tasks_of(it.id))
+            .filter(|it| it.is_wanted());
+        tasks
+            .filter_map(|it| self.state.get::<Node>(it.node?))
+            .any(|it| !meets(it, &self.floating.constraints))
     }
 
     fn nodes(&self) -> impl Iterator<Item = &'a Node> {
