@@ -68,8 +68,10 @@ impl Translator {
 
     /// Takes the floating addresses for the next update.
     pub(crate) fn set_forwarding(&mut self, input: ForwardingInput) {
-        self.forwarding.is_stale |=
-            replace(&mut self.forwarding.input, input) != self.forwarding.input;
+        let (edge, eligible) = &self.forwarding.input;
+        self.forwarding.is_stale |= *eligible != input.1
+            || !Arc::ptr_eq(edge, &input.0) && edge.addresses != input.0.addresses;
+        self.forwarding.input = input;
     }
 
     /// The desired state for the next topology; `None` when that lacks the node.

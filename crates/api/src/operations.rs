@@ -189,7 +189,7 @@ macro_rules! operations {
         /// A step of `netctl migrate` on a node. Its form is private to each release.
         fn migration_step(path name: &'a str, large_json step: &'a Value) -> json Value = POST "/nodes/{name}/migration" Never;
         /// Removes a node, though it may come back.
-        fn force_remove_node(path name: &'a str) -> json Reference = POST "/nodes/{name}/remove/force" Usual;
+        fn force_remove_node(path name: &'a str) -> json Accepted = POST "/nodes/{name}/remove/force" Usual;
         /// All services.
         fn services() -> json Vec<Service> = GET "/services" Usual;
         /// One service.

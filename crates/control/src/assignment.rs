@@ -170,13 +170,13 @@ impl Assignment {
                 exclusion: exclusion.map(str::to_owned),
                 move_term: moved.map_or(0, |(_, term)| term),
                 ports: it.ports.clone(),
+                places: it.places.clone(),
             };
             (*address, floating)
         });
         let blocks = all.blocks.iter();
         edge::Edge {
             routed: all.routed,
-            places: all.places.clone(),
             addresses: addresses.collect(),
             blocks: blocks.map(|(it, end)| (*it, end.map(|it| it.0))).collect(),
         }

@@ -35,9 +35,10 @@ pub use data::{
 };
 pub use disruptions::{disruption_warnings, unready_warnings};
 pub use edge::holders::{
-    AddressLoss, AddressReport, address_losses, left_servers, unreached_services,
+    AddressLoss, AddressReport, address_losses, left_servers, unreached_services, withheld_ports,
 };
 pub use edge::ports::{ADDRESS_PORTS_SINCE, address_warnings, set_address_ports};
+pub use edge::reach::reach_warnings;
 pub use edge::{BadEdge, block, create_address, move_address, remove_address, unblock};
 pub use error::{CommandError, CommandErrorKind};
 pub(crate) use keys::revoke_keys;
@@ -89,6 +90,7 @@ pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec
         policy_paths::of_service(state, spec),
         steering::warnings(state, spec),
         edge::ports::warnings(state, spec, coming),
+        edge::reach::warnings(state, spec),
         labels::warnings(spec),
         upkeep::warnings(spec),
         service::log::of(spec)

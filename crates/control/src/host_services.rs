@@ -1,12 +1,12 @@
 //! Tells all nodes where the services with ports in host mode may run: floating addresses forward to those that may run on one of their nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use model::Id;
-use model::edge::{ForwardedPorts, Places};
+use model::edge::Places;
 
 use crate::draft::Draft;
-use crate::object::{Edge, Kind, Node, Service};
+use crate::object::{Edge, FloatingAddress, Kind, Node, Service};
 use crate::scheduler::meets;
 use crate::state::State;
 
@@ -30,27 +30,27 @@ impl HostServices {
         let Some(edge) = draft.get::<Edge>(Edge::ID).filter(|_| is_due) else {
             return;
         };
-        let is_needed = edge
-            .addresses
-            .values()
-            .any(|it| it.ports != ForwardedPorts::Unset);
-        let services = self
-            .0
-            .iter()
-            .filter(|_| is_needed)
-            .filter_map(|it| draft.get::<Service>(*it));
-        let all =
-            BTreeMap::from_iter(services.map(|it| (it.spec.name.to_string(), places(draft, it))));
-        if all != edge.places {
-            draft.change(Edge::ID, |it: &mut Edge| it.places = all);
+        let mut addresses = edge.addresses.clone();
+        for address in addresses.values_mut() {
+            let services = self
+                .0
+                .iter()
+                .filter_map(|it| draft.get::<Service>(*it))
+                .filter(|it| address.forwards(&it.spec));
+            address.places = services
+                .map(|it| (it.spec.name.to_string(), places(draft, address, it)))
+                .collect();
+        }
+        if addresses != edge.addresses {
+            draft.change(Edge::ID, |it: &mut Edge| it.addresses = addresses);
         }
     }
 }
 
-fn places(state: &State, service: &Service) -> Places {
-    let (allowed, others): (Vec<_>, Vec<_>) = state
-        .all::<Node>()
-        .partition(|it| meets(it, &service.spec.task.placement.constraints));
+fn places(state: &State, address: &FloatingAddress, service: &Service) -> Places {
+    let (allowed, others): (Vec<_>, Vec<_>) = state.all::<Node>().partition(|it| {
+        meets(it, &address.constraints) && meets(it, &service.spec.task.placement.constraints)
+    });
     (!others.is_empty()).then(|| {
         allowed
             .iter()

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use abi::Mac;
 
 use crate::kernel::netlink::{Kind, Link, LinkAddress, Netlink, NetlinkError};
-use crate::kernel::{neighbours, ping};
+use crate::kernel::{neighbours, ping, sockets};
 use crate::names::{self, Names};
 use crate::watch::link_index;
 
@@ -73,6 +73,19 @@ impl FloatingError {
         ];
         all.iter().any(|it| text.contains(&it.to_string()))
     }
+}
+
+/// The ports and protocols on which processes of this node serve these addresses.
+///
+/// # Errors
+/// When the kernel's list of sockets cannot be read.
+pub fn server_ports(addresses: &[IpAddr]) -> io::Result<Vec<(u16, u8)>> {
+    let bound = sockets::bound_sockets()?
+        .into_iter()
+        .filter(|it| it.address.is_unspecified() || addresses.contains(&it.address));
+    let servers = bound
+        .filter(|it| it.protocol == abi::protocol::TCP || it.port < abi::ReplyKey::FIRST_EPHEMERAL);
+    Ok(servers.map(|it| (it.port, it.protocol)).collect())
 }
 
 fn refused(error: NetlinkError) -> FloatingError {

@@ -222,7 +222,7 @@ impl Migration {
             .iter()
             .filter(|it| !spec::is_job(&it.spec))
         {
-            if group.services[service.name()].is_loose {
+            if group.services[service.name()].volumes.is_empty() {
                 self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
                     .await?;
             }
@@ -269,7 +269,7 @@ impl Migration {
                     })
                     .unwrap_or_default();
                 (self.report)(format!(
-                    "{} has volume {} on {}: its next {occasion} needs a constraint for that node{mount}, or it may start with an empty one",
+                    "{} stays with volume {} on {}: its next {occasion} needs a constraint for that node{mount}, or it may start with an empty one",
                     service.name(),
                     volume.name,
                     volume.node

@@ -5,6 +5,8 @@
 //! | `Starting` | netd's tasks start, with their ports on standby | netd gets the services, without tasks |
 //! | `Switching` | the ports switch, and the swarm's tasks stop | the swarm's tasks stop, the volumes move, netd's tasks start |
 
+use std::collections::BTreeSet;
+
 use futures_util::future::try_join_all;
 use model::spec::unnamed_volume;
 use model::steering::Handover;
@@ -106,7 +108,9 @@ impl Migration {
                     self.await_health(&survey, group).await?;
                 }
                 let now = self.survey().await?;
-                if !is_current(group, &now) {
+                if !is_current(group, &now)
+                    || !neighbours(group, &now).is_subset(&neighbours(group, &survey))
+                {
                     return Err(Error::blocked(format!(
                         "{} has changed in the swarm meanwhile: try again",
                         group.name()
@@ -314,9 +318,9 @@ impl Migration {
     }
 }
 
-/// Whether the swarm's services have the specs, and running ones the volumes, that the journal says.
+/// Whether the swarm's services have the specs, and running ones the image, nodes and volumes, that the journal says.
 fn is_current(group: &Group, survey: &Survey) -> bool {
-    let places = |all: &std::collections::BTreeSet<VolumeCopy>| {
+    let places = |all: &BTreeSet<VolumeCopy>| {
         Vec::from_iter(all.iter().map(|it| (it.node.clone(), it.source.clone())))
     };
     group.services.values().all(|member| {
@@ -330,7 +334,18 @@ fn is_current(group: &Group, survey: &Survey) -> bool {
                 .map(|it| locate(it, survey).member)
                 .is_none_or(|now| {
                     now.replicas == member.replicas
+                        && (now.image_id.is_none()
+                            || member.image_id.is_none()
+                            || now.image_id == member.image_id
+                                && now.nodes.is_subset(&member.nodes))
                         && places(&now.volumes) == places(&member.volumes)
                 })
     })
+}
+
+/// The services that would move with a group.
+fn neighbours(group: &Group, survey: &Survey) -> BTreeSet<String> {
+    let all = groups(survey, &Journal::default()).into_iter();
+    let linked = all.filter(|it| it.services.values().any(|it| group.has(&it.id)));
+    linked.flat_map(|it| it.services.into_keys()).collect()
 }

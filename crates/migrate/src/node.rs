@@ -137,8 +137,8 @@ impl Daemons<'_> {
         let original = Call::get(format!("/images/{}/json", own.id))
             .to::<Value>(&self.dockerd)
             .await;
-        if found(original)?.is_some() {
-            self.netd.remove_image(name, true).await?;
+        if found(original)?.is_some_and(|it| items(&it["RepoDigests"]).is_empty()) {
+            self.netd.remove_image(name, false).await?;
         }
         Ok(())
     }

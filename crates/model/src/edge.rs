@@ -19,9 +19,6 @@ pub struct Edge {
     /// Whether the uplinks carry packets of tasks without encapsulation.
     #[serde(default)]
     pub routed: bool,
-    /// Those of the services with ports in host mode, by name.
-    #[serde(default)]
-    pub places: BTreeMap<String, Places>,
 }
 
 /// A node's part in a floating address.
@@ -37,6 +34,9 @@ pub struct Floating {
     pub move_term: u64,
     #[serde(default)]
     pub ports: ForwardedPorts,
+    /// Those of the services with such ports, by name.
+    #[serde(default)]
+    pub places: BTreeMap<String, Places>,
 }
 
 impl Floating {
@@ -49,16 +49,22 @@ impl Floating {
 /// A port that is published in host mode.
 pub type HostPort = (Port, Protocol);
 
-/// The names of the nodes that meet the constraints of a service; `None` for all.
+/// The names of the nodes that meet the constraints of both a service and an address; `None` for all.
 pub type Places = Option<BTreeSet<String>>;
 
-/// The nodes as gossip has last shown them. Nodes store this as JSON.
+/// The nodes as gossip has last shown them, and the ports of this one. Nodes store this as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Eligible {
     /// For each address, those that meet its constraints and have an interface for it.
     pub nodes: BTreeMap<IpAddr, BTreeSet<NodeName>>,
     /// The `ingress_from` of all.
     pub clients: BTreeMap<NodeName, Sources>,
+    /// The ports that processes or standalone containers have had before a service; `None` before the first look.
+    pub earlier_ports: Option<BTreeSet<HostPort>>,
+    /// Those that they have now. They are not forwarded.
+    pub kept_ports: BTreeSet<HostPort>,
+    /// Their other ports.
+    pub later_ports: BTreeSet<HostPort>,
 }
 
 /// The ports in host mode that the holder of an address forwards to the tasks of other nodes.

@@ -93,7 +93,7 @@ fn floating_addresses(agent: &Handle) -> impl Iterator<Item = Finding> {
     crate::managed::address::faults(agent)
         .into_iter()
         .map(|(address, fault)| {
-            let advice = if fault.ends_with("in host mode") { format!("place the tasks on one node, or choose with `netctl address update {address} --port`") } else { "see `netctl address ls --no-trunc` and `netctl member ls`".to_owned() };
+            let advice = "see `netctl address ls --no-trunc` and `netctl member ls`".to_owned();
             failed("floating-address", &address.to_string(), fault, advice)
         })
 }

@@ -88,6 +88,11 @@ pub(crate) async fn remove(
     }
     let manager = agent.manager()?;
     let before = manager.state();
+    let losses = if resource == Resource::Node {
+        node::removal_warnings(agent, &before, name)
+    } else {
+        Vec::new()
+    };
     let removing = manager.command(|draft| match resource {
         Resource::Node => take::<control::Node>(draft, name, |draft, id| {
             command::remove_node(draft, id, Removal::Down)
@@ -118,7 +123,7 @@ pub(crate) async fn remove(
         .flat_map(|it| command::orphaned_rules(&manager.state(), &it.spec, &[]));
     Ok(Accepted {
         id: id.to_string(),
-        warnings: warnings.chain(rules).collect(),
+        warnings: warnings.chain(rules).chain(losses).collect(),
     })
 }
 

@@ -231,12 +231,20 @@ impl Topology {
 
     fn port_conflict(&self, node: &NodeName, port: &LocalPort) -> Option<LocalConflict> {
         let scope = scope(node, port);
+        let is_here = |service: &Service| {
+            let mut endpoints = service
+                .endpoints
+                .iter()
+                .filter_map(|it| self.endpoints.get(&it.endpoint));
+            endpoints.any(|it| it.task.node == *node)
+        };
         let has = |service: &Service| {
             let mut published = service.published.iter();
             published.any(|it| {
                 let same = (it.mapping.port, it.mapping.protocol)
                     == (port.mapping.port, port.mapping.protocol);
                 same && it.scope.meets(&scope)
+                    && (it.scope.mode == PublishMode::Ingress || is_here(service))
             })
         };
         let mut services = self.services.iter();

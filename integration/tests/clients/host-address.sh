@@ -29,6 +29,13 @@ netctl address move "$address" n1 >&2
 refuses 'does not reach bare, solo' docker node update --label-add edge=no n1
 prints n1 docker node update --availability drain n1
 netctl node update --availability active n1 >&2
+# The container keeps its port against a later service.
+create late --constraint node.hostname==n2 --publish published=8300,target=81,mode=host web:1
+runs late 1
+eventually netctl address move "$address" n1
+eventually prints '*n1: it has another server on 8300/tcp than late*' netctl address ls --no-trunc
+eventually page 8300 "$address"
+netctl service rm late >&2
 docker rm -f solo >&2
 netctl service rm bare >&2
 netctl address rm "$address" >&2
@@ -55,6 +62,10 @@ refuses 'connect' page 443 "$address"
 update admin --constraint-rm node.hostname==n3
 eventually page 443 "$address"
 prints n3 running admin '{{.Node}}'
+update admin --constraint-add node.role==worker
+# The leader has to list its nodes first.
+eventually grep -qs '"admin":\["n2"\]' n2/notes/edge.json
+refuses 'loses admin' on n2 swarm leave
 update admin --constraint-add node.hostname==n3
 eventually refuses 'connect' page 443 "$address"
 refuses 'loses front' docker node update --label-add edge=no n2

@@ -207,6 +207,16 @@ refuses 'loose has changed in netd' migrate back loose --force
 migrate back loose --ignore loose >&2
 prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose
 
+# A client that joins its network meanwhile undoes the move.
+"$PROGRAMS/netctl" --socket n1.sock migrate --drain 1s move loose 2>progress &
+eventually grep -q 'copying networks' progress
+kill -STOP $!
+start joined --replicas 0 --network near --endpoint-mode dnsrr web:1
+kill -CONT $!
+wait $! && fail 'the move has left a client behind'
+prints '*has changed in the swarm meanwhile*' cat progress
+swarm service rm joined >/dev/null
+
 # A task that ends during the drain undoes the move.
 netctl migrate --drain "$((PATIENCE / 10))s" move loose 2>progress &
 eventually prints active service loose '{{index .Spec.Labels "netd.handover"}}'
@@ -254,6 +264,7 @@ task=$(running same_app '{{.ID}}')
 netctl stack deploy -c same.yml same >&2
 prints "$task" running same_app '{{.ID}}'
 migrate back same >&2
+prints 1 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' same_app
 
 # A move that fails is undone.
 netctl node update --label-add disk=slow n2 >/dev/null

@@ -39,7 +39,11 @@ pub(super) async fn execute(
             remove_each(client, Resource::Node, &of.names, out).await
         }
         NodeVerb::Rm { of, force: true } => {
-            change_each(&of.names, |name| client.force_remove_node(name), out).await
+            let remove = async |name: &str| {
+                print::warn(&client.force_remove_node(name).await?.warnings);
+                Ok(name.to_owned())
+            };
+            each(&of.names, remove).await?.report(out)
         }
     }
 }

@@ -5,6 +5,7 @@
 
 mod address;
 mod hook;
+mod listeners;
 mod nodes;
 mod paths;
 mod probe;
@@ -28,6 +29,7 @@ use topology::Topology;
 use tracing::{error, warn};
 
 use self::address::Address;
+use self::listeners::Listeners;
 use self::nodes::Nodes;
 use self::paths::Paths;
 use self::round::Round;
@@ -70,6 +72,7 @@ pub(super) async fn run(
             eligible,
             probed: Arc::default(),
             paths: Paths::default(),
+            listeners: Listeners::default(),
             holders: watch::Sender::default(),
         },
         Err(error) => return error!(error = chain(&error), "cannot hold floating addresses"),
@@ -125,6 +128,7 @@ struct Holder {
     /// Notified at the end of a probe.
     probed: Arc<Notify>,
     paths: Paths,
+    listeners: Listeners,
     holders: watch::Sender<BTreeMap<IpAddr, Holders>>,
 }
 
@@ -145,6 +149,14 @@ impl Holder {
                     .tasks_on(&wanted.node)
                     .any(|(_, it)| !it.ingress.is_empty()),
                 clients: wanted.clients.clone(),
+                kept_ports: self
+                    .eligible
+                    .borrow()
+                    .kept_ports
+                    .iter()
+                    .copied()
+                    .take(Offer::MAX_PORTS)
+                    .collect(),
             });
         }
         let leased = self.host.leased();
@@ -204,6 +216,11 @@ impl Holder {
             );
             let here = round.host.leased_to(*address);
             all.extend(others.map(|others| (*address, Holders { here, others })));
+        }
+        if wanted.addresses.is_empty() {
+            (eligible, self.listeners) = Default::default();
+        } else if let Some(topology) = topology {
+            self.listeners.note(topology, &mut eligible);
         }
         self.eligible
             .send_if_modified(|now| std::mem::replace(now, eligible) != *now);

@@ -80,12 +80,14 @@ impl Forwarding {
         let addresses = edge
             .addresses
             .iter()
-            .filter_map(|(address, it)| Some((address, &it.ports, eligible.nodes.get(address)?)));
-        for (address, ports, nodes) in addresses {
+            .filter_map(|(address, it)| Some((address, it, eligible.nodes.get(address)?)));
+        for (address, floating, nodes) in addresses {
             let kind = FrontendKind::Published(Family::of(*address));
             for name in &self.services {
                 let service = &part.topology.services[name];
-                let is_public = edge.places.get(name.as_str()).is_some_and(|places| {
+                // A contested port is published under the name of its task.
+                let owner = name.as_str().split('.').next().unwrap_or_default();
+                let is_public = floating.places.get(owner).is_some_and(|places| {
                     nodes
                         .iter()
                         .any(|node| places.iter().all(|it| it.contains(node.as_str())))
@@ -101,8 +103,9 @@ impl Forwarding {
                     .iter()
                     .filter(|it| it.kind == kind && is_forwarded(it))
                 {
-                    let Some((port, protocol)) = frontend.port.filter(|it| ports.contains(*it))
-                    else {
+                    let Some((port, protocol)) = frontend.port.filter(|it| {
+                        floating.ports.contains(*it) && !eligible.kept_ports.contains(it)
+                    }) else {
                         continue;
                     };
                     let key = Published {

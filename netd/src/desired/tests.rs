@@ -171,6 +171,7 @@ fn a_node_without_a_task_forwards_a_host_port_unless_the_service_excludes_all_el
     let eligible = Arc::new(Eligible {
         nodes: [(key.address, ["n1".parse().unwrap()].into())].into(),
         clients: clients.into(),
+        ..Eligible::default()
     });
     for (topology, ports, place, is_forwarded) in [
         (&remote, ForwardedPorts::All, None, true),
@@ -180,8 +181,10 @@ fn a_node_without_a_task_forwards_a_host_port_unless_the_service_excludes_all_el
         (&remote, ForwardedPorts::Unset, None, false),
     ] {
         let mut edge = Edge::default();
-        edge.addresses.entry(key.address).or_default().ports = ports;
-        edge.places
+        let floating = edge.addresses.entry(key.address).or_default();
+        floating.ports = ports;
+        floating
+            .places
             .insert("web".to_owned(), place.map(|it| [it.to_owned()].into()));
         translator.set_forwarding((edge.into(), eligible.clone()));
         let desired = translator

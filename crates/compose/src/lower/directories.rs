@@ -47,10 +47,12 @@ impl Lowering<'_> {
             .iter()
             .filter(|it| source.starts_with(it))
             .min_by_key(|it| it.as_os_str().len());
-        let is_bound = self.deployed_binds().any(|(_, it)| {
-            let path = Path::new(it.source.as_deref().unwrap_or_default());
-            path == source || !it.read_only && related.iter().any(|it| it == path)
-        });
+        let keeps_nodes = !is_pinned(task) && self.keeps_nodes(service, mode, source);
+        let is_bound = keeps_nodes && !mount.read_only
+            || self.deployed_binds().any(|(_, it)| {
+                let path = Path::new(it.source.as_deref().unwrap_or_default());
+                path == source || !it.read_only && related.iter().any(|it| it == path)
+            });
         let with_volume = related.iter().find(|it| self.has_volume(it));
         let kept = is_bound
             .then_some(DataDirectories::Node)
@@ -92,7 +94,7 @@ impl Lowering<'_> {
                     !related.is_empty() && !item["bind"]["create_host_path"].is_false();
                 mount.propagation = item["bind"]["propagation"].stated();
                 mount.bind_recursive = item["bind"]["recursive"].as_str().parse().ok();
-                if !is_bound || is_pinned(task) || !self.keeps_nodes(service, mount) {
+                if !is_bound || !keeps_nodes {
                     self.pin(item, task)?;
                 }
                 self.has_input |= !is_for_data(source, &mount.target, true);
@@ -237,13 +239,18 @@ impl Lowering<'_> {
         constraints.find(|it| PINS.iter().any(|pin| it.replace(' ', "").starts_with(pin)))
     }
 
-    /// Whether a service has this bind without a tie: on all its nodes, or on those that a takeover has fixed.
-    fn keeps_nodes(&self, service: &str, mount: &Mount) -> bool {
+    /// Whether a service has this bind without a tie: on the nodes of its replicas, or on those that a takeover has fixed.
+    fn keeps_nodes(&self, service: &str, mode: Mode, source: &Path) -> bool {
+        let is_spread = |it| matches!(it, Mode::Global | Mode::Replicated { replicas: 2.. });
         self.site.services.get(service).is_some_and(|it| {
             !it.labels.contains_key(DATA_DIRS_LABEL)
-                && (it.mode == Mode::Global && !is_pinned(&it.task)
-                    || it.labels.contains_key(ADDED_CONSTRAINTS_LABEL))
-                && mounts(it).any(|it| it.source == mount.source)
+                && (is_spread(it.mode) && is_spread(mode) && !is_pinned(&it.task)
+                    || it.labels.get(ADDED_CONSTRAINTS_LABEL).is_some_and(|added| {
+                        added
+                            .split(',')
+                            .all(|pin| it.task.placement.constraints.iter().any(|it| it == pin))
+                    }))
+                && mounts(it).any(|it| it.source.as_deref() == source.to_str())
         })
     }
 

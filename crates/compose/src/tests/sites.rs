@@ -317,5 +317,9 @@ fn a_global_service_keeps_its_nodes_though_another_binds_its_directory_on_one() 
         ("other".to_owned(), tied),
     ]
     .into();
+    assert_eq!(place(&lower(&text, &later).unwrap()).2.len(), 1);
+    let text = service("volumes: ['./data:/data'], deploy: {mode: global}");
+    assert_eq!(place(&lower(&text, &later).unwrap()), place(&global));
+    later.services.remove("other");
     assert_eq!(place(&lower(&text, &later).unwrap()), place(&global));
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod holders;
 pub(super) mod ports;
+pub(super) mod reach;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -186,7 +187,6 @@ fn change<T>(
     let mut edge = match draft.get::<Edge>(Edge::ID) {
         Some(edge) => Edge::clone(edge),
         None => Edge {
-            places: BTreeMap::new(),
             id: Edge::ID,
             meta: Meta::default(),
             addresses: BTreeMap::new(),

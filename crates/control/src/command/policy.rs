@@ -138,12 +138,10 @@ pub fn change_network_clients(
     Ok(warnings)
 }
 
-/// Warnings for the parts of a service's policy that do not restrict what they seem to. The services that are `coming` count as present.
-pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
+/// Warnings of the networks whose lists undo that of a service.
+pub(super) fn wider_networks(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let (name, policy) = (&spec.name, Policy::of_service(spec).unwrap_or_default());
-    let is_open = !policy.is_some()
-        && networks(state, spec).all(|it| !matches!(Policy::of_network(&it.spec), Ok(Some(_))));
-    let mut warnings = unmatched(state, name.as_str(), policy.from.clone(), coming);
+    let mut warnings = Vec::new();
     for (own, network) in policy
         .from
         .iter()
@@ -161,6 +159,16 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]
             ));
         }
     }
+    warnings
+}
+
+/// Warnings for the parts of a service's policy that do not restrict what they seem to. The services that are `coming` count as present.
+pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
+    let (name, policy) = (&spec.name, Policy::of_service(spec).unwrap_or_default());
+    let is_open = !policy.is_some()
+        && networks(state, spec).all(|it| !matches!(Policy::of_network(&it.spec), Ok(Some(_))));
+    let mut warnings = unmatched(state, name.as_str(), policy.from.clone(), coming);
+    warnings.extend(wider_networks(state, spec));
     if is_open && spec.labels.contains_key(MODE) {
         warnings.push(format!(
             "{name} has no list to enforce, and is open: add {FROM} or {TO}"

@@ -23,9 +23,6 @@ pub struct Edge {
     /// A copy of the cluster's setting: that object has keys, and no worker gets it.
     #[serde(default)]
     pub routed: bool,
-    /// Those of the services with ports in host mode, by name.
-    #[serde(default)]
-    pub places: BTreeMap<String, Places>,
 }
 
 impl Edge {
@@ -45,6 +42,9 @@ pub struct FloatingAddress {
     pub moved: Option<(Id, u64)>,
     #[serde(default)]
     pub ports: ForwardedPorts,
+    /// Those of the services with such ports, by name.
+    #[serde(default)]
+    pub places: BTreeMap<String, Places>,
 }
 
 impl FloatingAddress {

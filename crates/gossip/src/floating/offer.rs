@@ -1,6 +1,7 @@
 //! The use of a node to the clients of floating addresses, and that of its side of a partition.
 
 use model::Sources;
+use model::edge::HostPort;
 use serde::{Deserialize, Serialize};
 
 use crate::{Body, Table};
@@ -13,10 +14,13 @@ pub struct Offer {
     pub has_tasks: bool,
     /// Its setting `ingress_from`.
     pub clients: Sources,
+    /// The first [`Self::MAX_PORTS`] that it keeps for its processes and standalone containers.
+    pub kept_ports: Vec<HostPort>,
 }
 
 impl Offer {
     pub const KEY: &str = "offer";
+    pub const MAX_PORTS: usize = 256;
 
     /// The offer in a node's table.
     #[must_use]

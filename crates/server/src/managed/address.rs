@@ -11,8 +11,9 @@ use control::{Edge, Node, Service, State, command};
 use dataplane::floating::reaches_any;
 use gossip::floating::{MOVE_LEAD, Stance};
 use model::edge::{ForwardedPorts, port_names};
+use model::spec::ServiceSpec;
 use model::steering::Prefer;
-use model::{Algorithm, PublishMode};
+use model::{Algorithm, PublishMode, ServiceName};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -29,8 +30,7 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refus
         .map(|(address, it)| {
             let claims = Claims::of(agent, *address);
             let mut wire = wire(*address, it, &claims);
-            wire.notes
-                .extend(command::unreached_services(&state, it, &claims.report()));
+            wire.notes.extend(port_notes(&state, it, &claims));
             wire
         })
         .collect())
@@ -66,28 +66,64 @@ pub(super) fn reports(agent: &Handle, state: &State) -> BTreeMap<IpAddr, command
         .collect()
 }
 
+/// Warnings of the addresses at which these services may not answer.
+pub(super) fn reach_warnings(agent: &Handle, state: &State, specs: &[ServiceSpec]) -> Vec<String> {
+    let reports = reports(agent, state);
+    specs
+        .iter()
+        .flat_map(|it| command::reach_warnings(state, it, &reports))
+        .collect()
+}
+
 /// Refuses the leave of a node that the rest of its cluster needs for an address.
 pub(super) fn check_leave(agent: &Handle) -> Result<(), Refusal> {
     let own = agent.state.borrow().node.to_string();
-    let mut addresses = agent
-        .containers
-        .assigned()
-        .get()
-        .edge()
-        .addresses
-        .into_iter();
-    let needed = addresses.find(|(address, spec)| {
-        let claims = Claims::of(agent, *address);
-        !spec.is_on_all
-            && claims.holder_names() == [&own]
-            && claims.alive.len() > 1
-            && claims.alive.iter().all(|it| it.1.stance != Stance::Standby)
-    });
-    needed.map_or(Ok(()), |(address, _)| {
+    let loss = losses_without(agent, &own).pop();
+    loss.map_or(Ok(()), |it| {
         Err(Refusal::Busy(format!(
-            "no other node can hold address {address}: make one eligible, or use --force"
+            "{it}: make another node eligible, or use --force"
         )))
     })
+}
+
+/// The addresses and forwarded services that depend on one node. Needs no manager.
+pub(super) fn losses_without(agent: &Handle, node: &str) -> Vec<String> {
+    let topology = agent.state.borrow().topology.clone();
+    let runs_elsewhere = |name: &str| {
+        let topology = topology.as_ref()?;
+        let service = topology.services.get(&name.parse::<ServiceName>().ok()?)?;
+        let mut endpoints = service
+            .endpoints
+            .iter()
+            .filter_map(|it| topology.endpoints.get(&it.endpoint));
+        Some(endpoints.any(|it| it.task.node.as_str() != node))
+    };
+    let mut losses = Vec::new();
+    for (address, spec) in agent.containers.assigned().get().edge().addresses {
+        let claims = Claims::of(agent, address);
+        let unconnected = claims.report().unconnected;
+        for (name, places) in &spec.places {
+            if places
+                .iter()
+                .flatten()
+                .filter(|it| !unconnected.contains(*it))
+                .eq([node])
+                && runs_elsewhere(name) == Some(true)
+            {
+                losses.push(format!(
+                    "address {address} loses {name}, whose constraints exclude all its other nodes"
+                ));
+            }
+        }
+        if !spec.is_on_all
+            && claims.holder_names() == [node]
+            && claims.alive.len() > 1
+            && claims.alive.iter().all(|it| it.1.stance != Stance::Standby)
+        {
+            losses.push(format!("no other node can hold address {address}"));
+        }
+    }
+    losses
 }
 
 pub(crate) async fn create(
@@ -125,14 +161,27 @@ pub(crate) async fn update(
     })
 }
 
+fn port_notes(state: &State, stored: &control::FloatingAddress, claims: &Claims) -> Vec<String> {
+    let report = claims.report();
+    command::unreached_services(state, stored, &report)
+        .into_iter()
+        .chain(command::withheld_ports(state, &report))
+        .collect()
+}
+
 fn port_warnings(
     state: &State,
     address: IpAddr,
     stored: &control::FloatingAddress,
     claims: &Claims,
 ) -> Vec<String> {
+    if stored.ports == ForwardedPorts::Unset {
+        return vec![format!(
+            "address {address} forwards no ports in host mode: after the upgrade, see `netctl address update --forward`"
+        )];
+    }
     let mut warnings = command::address_warnings(state, address, stored);
-    warnings.extend(command::unreached_services(state, stored, &claims.report()));
+    warnings.extend(port_notes(state, stored, claims));
     warnings
 }
 
@@ -263,7 +312,7 @@ async fn hand_over(
     });
     let now = FloatingAddress {
         warnings: Vec::from_iter(
-            command::unreached_services(&state, &stored, &claims.report())
+            port_notes(&state, &stored, &claims)
                 .into_iter()
                 .chain(
                     claims

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::cluster::{Change, Node, NodeSpec, Reference};
+use api::cluster::{Change, Node, NodeSpec};
 use control::command::{self, Removal};
 use control::{NodeState, Reachability};
 use model::Id;
@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::spec::{self, Same as _};
 use super::volume::upgrade::Unprotected;
-use super::{reference, take, timestamp};
+use super::{take, timestamp};
 use crate::ThisNode;
 use crate::refusal::Refusal;
 
@@ -135,11 +135,23 @@ async fn wait_for_role(manager: &Manager, id: Id) {
     }
 }
 
-pub(crate) async fn force_remove(agent: &ThisNode, name: &str) -> Result<Reference, Refusal> {
+pub(crate) async fn force_remove(agent: &ThisNode, name: &str) -> Result<api::Accepted, Refusal> {
     let manager = agent.manager()?;
+    let warnings = removal_warnings(agent, &manager.state(), name);
     let remove = |draft: &mut _, id| command::remove_node(draft, id, Removal::Forced);
     let removing = manager.command(|draft| take::<control::Node>(draft, name, remove));
-    Ok(reference(removing.await?))
+    let id = removing.await?.to_string();
+    Ok(api::Accepted { id, warnings })
+}
+
+pub(super) fn removal_warnings(
+    agent: &ThisNode,
+    state: &control::State,
+    name: &str,
+) -> Vec<String> {
+    let node = state.find::<control::Node>(name);
+    node.map(|it| super::address::losses_without(agent, &it.description.hostname))
+        .unwrap_or_default()
 }
 
 /// Members of the Raft log.

@@ -9,6 +9,7 @@ use images::Name;
 use model::Id;
 use model::spec::{Capabilities, Container, Mode};
 
+use super::address::reach_warnings;
 use super::spec::{self, Same as _};
 use super::volume::existing;
 use super::{BadSpec, migration, own_ports, timestamp};
@@ -165,7 +166,8 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     let mut wanted = accept(agent, &state, stated)?;
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
     migration::check_claims(agent, &state, slice::from_ref(&wanted)).await?;
-    let inherited = command::inherit_ports(&state, &mut wanted);
+    let mut inherited = command::inherit_ports(&state, &mut wanted);
+    inherited.extend(reach_warnings(agent, &state, slice::from_ref(&wanted)));
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
     let existing = existing::find(agent, &manager.state(), &[&wanted]).await;
@@ -245,7 +247,8 @@ pub(crate) async fn update(
     keep_login(&mut wanted, &found.spec);
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
     migration::check_claims(agent, &state, slice::from_ref(&wanted)).await?;
-    let inherited = command::inherit_ports(&state, &mut wanted);
+    let mut inherited = command::inherit_ports(&state, &mut wanted);
+    inherited.extend(reach_warnings(agent, &state, slice::from_ref(&wanted)));
     let kept = command::keep_completed(&state, &found, &mut wanted);
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
     let existing = existing::find(agent, &state, &[&wanted]).await;
@@ -381,6 +384,9 @@ pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Accepted, 
         accepted
             .warnings
             .extend(command::service_warnings(&state, previous, &[]));
+        accepted
+            .warnings
+            .extend(reach_warnings(agent, &state, slice::from_ref(previous)));
         accepted
             .warnings
             .extend(command::update_losses(&state, &found.spec, previous, true));

@@ -218,13 +218,14 @@ pub(crate) async fn history(
     let state = manager.latest().await?;
     let history = state.named::<StackHistory>(name);
     let hold = history.and_then(|it| it.held_at(manager.now()));
-    let ties = history.iter().flat_map(|it| &it.removed_ties);
+    let ties = history.iter().flat_map(|it| it.ties());
     let ties = ties.filter(|(_, tie)| {
         state
             .all::<Node>()
             .any(|it| control::meets(it, std::slice::from_ref(tie)))
     });
-    let directories = BTreeMap::from_iter(ties.map(|(path, tie)| (path.clone(), tie.to_string())));
+    let directories =
+        BTreeMap::from_iter(ties.map(|(path, tie)| (path.to_owned(), tie.to_string())));
     if hold.is_none() && directories.is_empty() && stack_members::<Service>(&state, name).is_empty()
     {
         return Err(not_found(name));

@@ -206,6 +206,10 @@ impl Address {
             .as_ref()
             .filter(|it| !is_last || *it != Floating::DRAINED)
         {
+            if reason == Floating::DRAINED {
+                // Other nodes take that reason for a sign that it has an interface.
+                self.interface(spec, round).await.map_err(Stance::Unfit)?;
+            }
             return Err(Stance::Unfit(reason.clone()));
         }
         if let Some(hook) = self
@@ -258,7 +262,7 @@ impl Address {
         }
         self.broken_path = round
             .paths
-            .check(round.nodes, peers)
+            .check(spec, round.nodes, peers)
             .map_err(|it| self.fail(it))?;
         let term = self.elect(spec, &interface, round, peers).await?;
         Ok((interface, term))

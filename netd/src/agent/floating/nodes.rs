@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use dataplane::floating::FloatingError;
 use gossip::floating::{Claim, Offer, Peer, Side, Stance};
 use model::edge::Floating;
-use model::{NodeName, PublishMode, Sources};
+use model::{NodeName, PublishMode, ServiceName, Sources};
 use swim::{Presence, Snapshot};
 use topology::{Service, Topology};
 
@@ -77,7 +77,7 @@ impl<'a> Nodes<'a> {
         peers.collect()
     }
 
-    /// Updates the eligible nodes of an address from the claims. One that restarts, is drained or has no carrier stays as it was.
+    /// Updates the eligible nodes of an address from the claims. One that restarts or has no carrier stays as it was.
     pub(super) fn note_eligible(
         &self,
         own: &Claim,
@@ -85,15 +85,10 @@ impl<'a> Nodes<'a> {
         eligible: &mut BTreeSet<NodeName>,
     ) {
         eligible.retain(|it| self.may_exist(it));
-        let others = peers
-            .iter()
-            .filter(|it| it.is_alive)
-            .map(|it| (it.name, &it.claim, it.offer));
+        let others = peers.iter().map(|it| (it.name, &it.claim, it.offer));
         for (name, claim, offer) in others.chain([(self.name, own, self.offer)]) {
             let is_eligible = match &claim.stance {
-                Stance::Unfit(reason)
-                    if reason == Floating::DRAINED || FloatingError::is_about_carrier(reason) =>
-                {
+                Stance::Unfit(reason) if FloatingError::is_about_carrier(reason) => {
                     eligible.contains(name)
                 }
                 Stance::Unfit(reason) => {
@@ -173,31 +168,32 @@ impl<'a> Nodes<'a> {
             .collect()
     }
 
-    /// The number of backends of published ports on the nodes with some names or underlay addresses. It visits all services.
-    pub(super) fn backends(&self, is_on: impl Fn(&NodeName, IpAddr) -> bool) -> usize {
+    /// The number of backends on one node that clients lose at a holder without a path to it. It visits all services.
+    pub(super) fn backends(
+        &self,
+        node: IpAddr,
+        holder: IpAddr,
+        is_served: impl Fn(&ServiceName) -> bool,
+    ) -> usize {
         let Some(topology) = self.topology else {
             return 0;
         };
-        let is_here = |service: &Service| {
-            let mut endpoints = service
+        let count = |service: &Service, node| {
+            let endpoints = service
                 .endpoints
                 .iter()
                 .filter_map(|it| topology.endpoints.get(&it.endpoint));
-            endpoints.any(|it| it.task.node == *self.name)
+            endpoints
+                .filter(|it| self.underlay(&it.task.node) == Some(node))
+                .count()
         };
-        let meshed = topology.services.values().filter(|service| {
-            service
-                .published
-                .iter()
-                .any(|it| it.scope.mode == PublishMode::Ingress || !is_here(service))
+        let needed = topology.services.iter().filter(|(name, service)| {
+            service.published.iter().any(|it| {
+                it.scope.mode == PublishMode::Ingress
+                    || is_served(name) && count(service, holder) == 0
+            })
         });
-        let endpoints = meshed
-            .flat_map(|it| &it.endpoints)
-            .filter_map(|it| topology.endpoints.get(&it.endpoint));
-        let nodes = endpoints.map(|it| &it.task.node);
-        nodes
-            .filter(|name| self.underlay(name).is_some_and(|it| is_on(name, it)))
-            .count()
+        needed.map(|(_, it)| count(it, node)).sum()
     }
 
     /// The underlay addresses of the other nodes that may have tasks.

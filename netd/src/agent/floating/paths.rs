@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::floating::{Peer, Stance};
+use model::ServiceName;
+use model::edge::Floating;
 use tokio::time::Instant;
 
 use super::nodes::Nodes;
@@ -83,6 +85,7 @@ impl Paths {
     /// Returns the fault if there is no such node.
     pub(super) fn check(
         &self,
+        spec: &Floating,
         nodes: &Nodes<'_>,
         peers: &[Peer<'_>],
     ) -> Result<Option<String>, Stance> {
@@ -94,20 +97,28 @@ impl Paths {
                 Ok(Some(fault))
             };
         }
+        let Some(own) = nodes.underlay(nodes.name) else {
+            return Ok(None);
+        };
+        let is_forwarded = |name: &ServiceName| {
+            spec.places
+                .get(name.as_str())
+                .is_some_and(|it| it.as_ref().is_none_or(|it| !it.is_empty()))
+        };
         let cut = self
             .losses
             .iter()
             .filter(|(_, count)| self.has_answers && **count >= LOSSES);
         let cut = cut
             .filter(|it| nodes.alive().contains(it.0))
-            .map(|it| (*it.0, nodes.backends(|_, address| address == *it.0)))
+            .map(|it| (*it.0, nodes.backends(*it.0, own, is_forwarded)))
             .filter(|it| it.1 > 0)
             .max_by_key(|it| it.1);
         let Some((node, backends)) = cut else {
             return Ok(None);
         };
         // The path is broken for that node, too.
-        let has_more = backends > nodes.backends(|name, _| name == nodes.name);
+        let has_more = backends > nodes.backends(own, node, |_| true);
         let is_heir = |it: &Peer<'_>| {
             it.is_alive
                 && (it.claim.is_holder() || it.claim.stance == Stance::Standby)
@@ -147,10 +158,7 @@ mod tests {
             (Stance::Standby, true),
             (Stance::Unfit(UNHEARD.to_owned()), true),
             (Stance::Conflict("the holder".to_owned()), true),
-            (
-                Stance::Unfit(model::edge::Floating::DRAINED.to_owned()),
-                false,
-            ),
+            (Stance::Unfit(Floating::DRAINED.to_owned()), false),
         ] {
             let (name, claim) = (&"n2".parse().unwrap(), Claim { term: 1, stance });
             let peer = Peer {

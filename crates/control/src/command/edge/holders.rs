@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use model::edge::HostPort;
 use model::spec::{Availability, ServiceSpec};
 
 use super::{BadEdge, ports};
@@ -17,10 +18,12 @@ pub struct AddressReport {
     pub holders: BTreeSet<String>,
     /// The nodes without an interface for it.
     pub unconnected: BTreeSet<String>,
+    /// The ports that a holder or standby keeps for its own servers, each with such a node.
+    pub kept_ports: BTreeMap<HostPort, String>,
 }
 
 impl AddressReport {
-    fn admits(&self, floating: &FloatingAddress, node: &Node) -> bool {
+    pub(super) fn admits(&self, floating: &FloatingAddress, node: &Node) -> bool {
         meets(node, &floating.constraints) && !self.unconnected.contains(&node.description.hostname)
     }
 }
@@ -190,6 +193,20 @@ pub fn unreached_services(
             "the address does not reach the ports of {} in host mode",
             names.join(", ")
         )
+    })
+}
+
+/// A note for each service with a port that a node of an address keeps for another server.
+pub fn withheld_ports(state: &State, report: &AddressReport) -> impl Iterator<Item = String> {
+    state.all::<Service>().filter_map(|service| {
+        let ((port, protocol), node) = service
+            .spec
+            .public_host_ports()
+            .find_map(|it| report.kept_ports.get_key_value(&it))?;
+        Some(format!(
+            "{node}: it has another server on {port}/{protocol} than {}",
+            service.spec.name
+        ))
     })
 }
 

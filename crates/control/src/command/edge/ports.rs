@@ -1,4 +1,4 @@
-//! The ports in host mode that addresses forward, and warnings of services that an address may not reach.
+//! The ports in host mode that addresses forward, and warnings of servers that compete for one.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -48,14 +48,14 @@ pub fn set_address_ports(
     })
 }
 
-/// Warnings of the addresses at which a service may not answer, or at which it takes a port from another server.
+/// Warnings of the addresses at which a service shares a port with another server.
 pub(in crate::command) fn warnings(
     state: &State,
     spec: &ServiceSpec,
     coming: &[ServiceSpec],
 ) -> Vec<String> {
     addresses(state)
-        .flat_map(|it| it.warnings(spec, coming))
+        .filter_map(|it| it.rival(spec, specs(state).chain(coming)))
         .collect()
 }
 
@@ -103,7 +103,7 @@ pub fn address_warnings(state: &State, address: IpAddr, floating: &FloatingAddre
             && placed.runs_beyond(it)
     });
     specs(state)
-        .flat_map(|it| placed.warnings(it, &[]))
+        .filter_map(|it| placed.rival(it, specs(state)))
         .chain(exposed.map(|it| exposure(address, it)))
         .chain(
             vacant
@@ -151,40 +151,6 @@ struct Placed<'a> {
 }
 
 impl<'a> Placed<'a> {
-    fn warnings(&self, spec: &ServiceSpec, coming: &'a [ServiceSpec]) -> Vec<String> {
-        if !self.floating.forwards(spec) {
-            return Vec::from_iter(self.unlisted(spec));
-        }
-        let rival = self.rival(spec, specs(self.state).chain(coming));
-        self.reach(spec).into_iter().chain(rival).collect()
-    }
-
-    /// A list leaves other services out on purpose, but not one that has just changed its ports.
-    fn unlisted(&self, spec: &ServiceSpec) -> Option<String> {
-        spec.public_host_ports().next()?;
-        let (address, name) = (self.address, &spec.name);
-        let before = self.state.named::<Service>(name.as_str());
-        let may_be_meant = self.floating.ports == ForwardedPorts::Unset
-            || before.is_some_and(|it| self.floating.forwards(&it.spec));
-        may_be_meant.then(|| format!("address {address} does not forward the ports of {name} in host mode: see `netctl address update {address} --forward`"))
-    }
-
-    /// A new service is out of reach, or an update changes that.
-    fn reach(&self, spec: &ServiceSpec) -> Option<String> {
-        let (address, name) = (self.address, &spec.name);
-        let before = self.state.named::<Service>(name.as_str());
-        match (
-            before.is_none_or(|it| self.reaches(&it.spec)),
-            self.reaches(spec),
-        ) {
-            (true, false) => Some(format!(
-                "address {address} does not reach {name}, whose constraints exclude all its nodes"
-            )),
-            (false, true) => Some(exposure(address, spec)),
-            (true, true) | (false, false) => None,
-        }
-    }
-
     /// Another server on the nodes of the address has one of the service's ports.
     fn rival(
         &self,
@@ -271,7 +237,9 @@ mod tests {
     use model::spec::PublishSpec;
 
     use super::*;
-    use crate::command::{create_address, create_service};
+    use crate::command::{
+        AddressReport, create_address, create_service, reach_warnings, service_warnings,
+    };
     use crate::testing::{World, port};
 
     const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 51, 100, 50));
@@ -290,15 +258,47 @@ mod tests {
     fn a_list_warns_only_of_a_service_that_leaves_it() {
         let listed = server("mail", 25).public_host_ports().collect();
         let world = world(ForwardedPorts::Listed(listed), &[]);
-        assert!(warnings(&world.state, &server("other", 587), &[]).is_empty());
-        assert!(warnings(&world.state, &server("mail", 587), &[])[0].contains("does not forward"));
+        assert!(reach_warnings(&world.state, &server("other", 587), &[].into()).is_empty());
+        assert!(
+            service_warnings(&world.state, &server("mail", 587), &[])[0]
+                .contains("does not forward 587")
+        );
     }
 
     #[test]
-    fn a_service_out_of_reach_gets_one_warning() {
-        let world = world(ForwardedPorts::All, &["node.labels.edge==yes"]);
-        assert!(warnings(&world.state, &server("web", 443), &[])[0].contains("does not reach web"));
-        assert!(warnings(&world.state, &server("mail", 25), &[]).is_empty());
+    fn a_port_out_of_reach_gets_one_warning() {
+        let mut world = world(ForwardedPorts::All, &["node.labels.edge==yes"]);
+        assert!(service_warnings(&world.state, &server("mail", 25), &[]).is_empty());
+        let id = world.state.named::<Service>("mail").unwrap().id;
+        world.decide(|it| {
+            it.change(id, |it: &mut Service| {
+                it.spec.endpoint.ports[0].mode = PublishMode::Ingress
+            })
+        });
+        assert!(
+            service_warnings(&world.state, &server("mail", 25), &[])[0]
+                .contains("does not reach mail")
+        );
+    }
+
+    #[test]
+    fn a_node_without_an_interface_is_out_of_reach() {
+        let state = world(ForwardedPorts::All, &[]).state;
+        let unconnected = state
+            .all::<Node>()
+            .map(|it| it.description.hostname.clone())
+            .collect();
+        let reports = [(
+            ADDRESS,
+            AddressReport {
+                unconnected,
+                ..AddressReport::default()
+            },
+        )]
+        .into();
+        assert!(
+            reach_warnings(&state, &server("web", 443), &reports)[0].contains("does not reach web")
+        );
     }
 
     fn server(name: &str, number: i64) -> ServiceSpec {

@@ -1,7 +1,7 @@
 //! The settings that files cannot state, and that pass from one release to the next: the restrictions of a port, which
 //! follow it to another service, and the node of a directory.
 
-use model::spec::{PublishSpec, ServiceSpec, Source};
+use model::spec::{Mode, PublishSpec, ServiceSpec, Source};
 
 use super::records::{history_of, note_removal, removed_namesake};
 use super::{HOLDS_SINCE, stack_members};
@@ -47,8 +47,8 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
     if let Some(now) = state.named::<Service>(spec.name.as_str()) {
         pin_ports(spec, now);
         kept = keep_added_constraints(spec, &now.spec);
-    } else if let Some(old) = removed_namesake(state, spec).filter(|_| !is_step(spec)) {
-        kept = keep_added_constraints(spec, &old.spec);
+    } else if let Some(old) = moved_predecessor(state, spec).filter(|_| !is_step(spec)) {
+        kept = keep_added_constraints(spec, old);
     }
     let stated = spec.endpoint.ports.clone();
     if let Some(history) = stack_of(&spec.labels).and_then(|it| state.named::<StackHistory>(it)) {
@@ -309,6 +309,28 @@ fn publishes(spec: &ServiceSpec, port: &PublishSpec) -> bool {
         .ports
         .iter()
         .any(|it| has_same_number(it, port))
+}
+
+/// The removed namesake of a new service, or one of its stack that a takeover has kept with a directory that both write.
+fn moved_predecessor<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a ServiceSpec> {
+    if let Some(old) = removed_namesake(state, spec) {
+        return Some(&old.spec);
+    }
+    let stack = stack_of(&spec.labels)
+        .filter(|_| spec.mode != Mode::Global && written_paths(&spec.task).next().is_some())?;
+    let removed = state
+        .named::<StackHistory>(stack)
+        .into_iter()
+        .flat_map(|it| &it.removed_services)
+        .map(|it| &it.spec);
+    let present = state
+        .all::<Service>()
+        .map(|it| &it.spec)
+        .filter(|it| stack_of(&it.labels) == Some(stack));
+    present.chain(removed).find(|old| {
+        old.labels.contains_key(ServiceSpec::ADDED_CONSTRAINTS)
+            && written_paths(&old.task).any(|path| written_paths(&spec.task).any(|it| it == path))
+    })
 }
 
 /// Keeps the constraints of a takeover through deploys, until a file names the node itself. Returns a warning.

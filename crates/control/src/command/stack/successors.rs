@@ -51,6 +51,7 @@ pub fn refuse_once(
         .chain(original.take(1))
         .chain(overridden_label(spec))
         .chain(labels::idle_restrictions(spec))
+        .chain(crate::command::policy::wider_networks(draft, spec))
         .chain(super::inheritance::foreign_restrictions(draft, spec))
         .chain(displacements(draft, spec, is_earlier));
     let reasons = Some(Vec::from_iter(reasons).join("; ")).filter(|it| !it.is_empty())?;

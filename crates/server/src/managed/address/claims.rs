@@ -8,7 +8,6 @@ use api::FloatingAddress;
 use control::command::AddressReport;
 use dataplane::floating::FloatingError;
 use gossip::floating::{Claim, Offer, Stance};
-use model::Sources;
 use swim::Presence;
 use tokio::time::{Instant, sleep};
 
@@ -28,8 +27,8 @@ pub(super) struct Claims {
     pub(super) alive: Vec<(String, Claim)>,
     /// The nodes whose last word is that they hold it, alive or not.
     pub(super) last_holders: Vec<String>,
-    /// The `ingress_from` of the live nodes that have the address or could take it.
-    clients: BTreeMap<String, Sources>,
+    /// The offers of the live nodes that have the address or could take it.
+    offers: BTreeMap<String, Offer>,
     /// Whether every live node has a claim.
     pub(super) is_complete: bool,
     pub(super) highest_term: u64,
@@ -80,8 +79,8 @@ impl Claims {
                     .is_some_and(|it| it.is_holder() || it.stance == Stance::Standby)
                 {
                     claims
-                        .clients
-                        .extend(Offer::read(table).map(|it| (name.to_string(), it.clients)));
+                        .offers
+                        .extend(Offer::read(table).map(|it| (name.to_string(), it)));
                 }
                 claims.alive.extend(claim.map(|it| (name.to_string(), it)));
             }
@@ -123,7 +122,12 @@ impl Claims {
 
     pub(super) fn report(&self) -> AddressReport {
         let unconnected = self.alive.iter().filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if FloatingError::is_about_interface(reason)));
+        let kept = self
+            .offers
+            .iter()
+            .flat_map(|(node, it)| it.kept_ports.iter().map(|it| (*it, node.clone())));
         AddressReport {
+            kept_ports: kept.collect(),
             holders: self.holder_names().into_iter().map(str::to_owned).collect(),
             unconnected: unconnected.map(|it| it.0.clone()).collect(),
         }
@@ -131,8 +135,11 @@ impl Claims {
 
     /// A note if a takeover could change the clients that are admitted.
     pub(super) fn unequal_clients(&self) -> Option<String> {
-        let (first, list) = self.clients.first_key_value()?;
-        let (other, _) = self.clients.iter().find(|it| it.1 != list)?;
+        let (first, offer) = self.offers.first_key_value()?;
+        let (other, _) = self
+            .offers
+            .iter()
+            .find(|it| it.1.clients != offer.clients)?;
         Some(format!(
             "{first} and {other} admit different clients by ingress_from: give them one list, or the address a --constraint"
         ))

@@ -11,7 +11,7 @@ use model::spec::Labels;
 
 use crate::ThisNode;
 use crate::managed::data::{config_spec, secret_spec};
-use crate::managed::{service, spec};
+use crate::managed::{address, service, spec};
 use crate::refusal::Refusal;
 
 /// The whole stack of a step, and warnings. Its images are not looked up yet.
@@ -70,7 +70,8 @@ pub(super) async fn revision(
         }
         revision.services.push(spec);
     }
-    let warnings = command::inherit(state, name, &mut revision.services);
+    let mut warnings = command::inherit(state, name, &mut revision.services);
+    warnings.extend(address::reach_warnings(agent, state, &revision.services));
     Ok((revision, warnings))
 }
 

@@ -178,3 +178,30 @@ fn confined(list: &str) -> World {
     deploy(&mut world, &with_list(list));
     world
 }
+
+#[test]
+fn the_constraint_of_a_takeover_follows_its_directory_through_a_rename() {
+    let (mut world, pin) = (newest(), "node.hostname==n9");
+    let [mut moved, mut renamed] = ["db", "pg"].map(|name| {
+        let source = Source::Bind {
+            path: "/srv/db".to_owned(),
+            propagation: None,
+        };
+        let mut it = spec(name);
+        it.task = crate::testing::with_volumes(name, 1, &["data"]).task;
+        it.task.process.container.as_mut().unwrap().mounts[0].source = source;
+        it
+    });
+    moved
+        .labels
+        .insert(ServiceSpec::ADDED_CONSTRAINTS.to_owned(), pin.to_owned());
+    moved.task.placement.constraints.push(pin.parse().unwrap());
+    world
+        .ask(|it| crate::command::create_service(it, moved.clone()))
+        .unwrap();
+    inherit_ports(&world.state, &mut renamed);
+    assert_eq!(renamed.pin(), moved.pin());
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
+    let history = world.state.named::<StackHistory>(SHOP).unwrap();
+    assert_eq!(history.ties().next(), moved.pin().map(|it| ("/srv/db", it)));
+}

@@ -1,0 +1,72 @@
+//! The ports of this node's processes and standalone containers. One that was there before a service is not forwarded to that.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use model::edge::{Eligible, HostPort};
+use model::{Protocol, PublishMode};
+use tokio::time::Instant;
+use topology::Topology;
+use tracing::warn;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Listeners {
+    due: Option<Instant>,
+    /// The source of the next two fields: an idle node does not visit its services again.
+    topology: Weak<Topology>,
+    of_services: BTreeSet<HostPort>,
+    of_containers: BTreeSet<HostPort>,
+}
+
+impl Listeners {
+    /// Updates the node's own ports.
+    pub(super) fn note(&mut self, topology: &Arc<Topology>, eligible: &mut Eligible) {
+        if self.due.is_some_and(|it| Instant::now() < it) {
+            return;
+        }
+        self.due = Some(Instant::now() + INTERVAL);
+        self.read(topology);
+        let bound = match dataplane::floating::server_ports(&Vec::from_iter(
+            eligible.nodes.keys().copied(),
+        )) {
+            Ok(bound) => bound,
+            Err(error) => return warn!(%error, "cannot read the ports of this node's processes"),
+        };
+        let bound = bound.into_iter().filter_map(|(port, number)| {
+            let protocol = [Protocol::Tcp, Protocol::Udp]
+                .into_iter()
+                .find(|it| it.number() == number)?;
+            Some((i64::from(port).try_into().ok()?, protocol))
+        });
+        let own = BTreeSet::from_iter(bound.chain(self.of_containers.iter().copied()));
+        // A server keeps its rank through a restart.
+        let earlier = eligible.earlier_ports.get_or_insert_with(|| own.clone());
+        *earlier = &(&*earlier & &self.of_services)
+            | &(&(&own - &self.of_services) - &eligible.later_ports);
+        (eligible.kept_ports, eligible.later_ports) =
+            own.into_iter().partition(|it| earlier.contains(it));
+    }
+
+    fn read(&mut self, topology: &Arc<Topology>) {
+        if self.topology.ptr_eq(&Arc::downgrade(topology)) {
+            return;
+        }
+        self.topology = Arc::downgrade(topology);
+        let all = topology.services.values().flat_map(|it| &it.published);
+        let (services, containers): (Vec<_>, Vec<_>) = all
+            .filter(|it| {
+                it.scope.mode == PublishMode::Host
+                    && (it.scope.addresses.is_empty()
+                        || it.scope.addresses.iter().any(|it| it.is_unspecified()))
+            })
+            .partition(|it| it.scope.nodes.is_empty());
+        [self.of_services, self.of_containers] = [services, containers].map(|all| {
+            all.iter()
+                .map(|it| (it.mapping.port, it.mapping.protocol))
+                .collect()
+        });
+    }
+}
