@@ -35,14 +35,7 @@ impl Lowering<'_> {
         );
         let is_spread = !is_single && !is_pinned(task);
         let source = Path::new(item["source"].as_str());
-        let mut related = self.data_around(source);
-        // Also if the files have lost its writer.
-        related.extend(
-            source
-                .ancestors()
-                .filter(|it| self.has_volume(it))
-                .map(Path::to_owned),
-        );
+        let related = self.related_data(source);
         let top = related
             .iter()
             .filter(|it| source.starts_with(it))
@@ -237,6 +230,19 @@ impl Lowering<'_> {
         });
         let mut constraints = tied.flat_map(|(it, _)| &it.task.placement.constraints);
         constraints.find(|it| PINS.iter().any(|pin| it.replace(' ', "").starts_with(pin)))
+    }
+
+    /// The data directories around a path, and those above it that have a volume.
+    fn related_data(&self, source: &Path) -> Vec<PathBuf> {
+        let mut related = self.data_around(source);
+        // Also if the files have lost its writer.
+        related.extend(
+            source
+                .ancestors()
+                .filter(|it| self.has_volume(it))
+                .map(Path::to_owned),
+        );
+        related
     }
 
     /// Whether a service has this bind without a tie: on the nodes of its replicas, or on those that a takeover has fixed.

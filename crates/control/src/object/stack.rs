@@ -83,24 +83,6 @@ pub struct PrunedService {
 }
 
 impl StackHistory {
-    /// The constraints for the directories of removed services, those from a takeover first.
-    pub fn ties(&self) -> impl Iterator<Item = (&str, &model::spec::Constraint)> {
-        let moved = self
-            .removed_services
-            .iter()
-            .map(|it| &it.spec)
-            .filter(|it| it.labels.contains_key(ServiceSpec::ADDED_CONSTRAINTS));
-        let moved = moved.flat_map(|spec| {
-            crate::volumes::claim::written_paths(&spec.task)
-                .filter_map(|it| Some((it, spec.pin()?)))
-        });
-        moved.chain(
-            self.removed_ties
-                .iter()
-                .map(|(path, it)| (path.as_str(), it)),
-        )
-    }
-
     /// Whether it remembers any of removed or refused services.
     pub(crate) fn has_restrictions(&self) -> bool {
         self.removed_ports.len()

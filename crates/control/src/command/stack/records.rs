@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use model::spec::ServiceSpec;
+use model::spec::{Constraint, ServiceSpec};
 
 use super::stack_members;
 use crate::command::access::Access;
 use crate::draft::Draft;
 use crate::object::{Network, PrunedService, Service, StackHistory, stack_of};
 use crate::state::State;
+use crate::volumes::claim::written_paths;
 
 /// Maximum records of a stack; the oldest go first.
 const MAX_RECORDS: usize = 256;
@@ -85,4 +86,22 @@ pub(super) fn history_of(draft: &mut Draft, stack: &str) -> StackHistory {
     );
     history.expire(draft.time());
     history
+}
+
+impl StackHistory {
+    /// The constraints for the directories of removed services, those from a takeover first.
+    pub fn ties(&self) -> impl Iterator<Item = (&str, &Constraint)> {
+        let moved = self
+            .removed_services
+            .iter()
+            .map(|it| &it.spec)
+            .filter(|it| it.labels.contains_key(ServiceSpec::ADDED_CONSTRAINTS));
+        let moved = moved
+            .flat_map(|spec| written_paths(&spec.task).filter_map(|it| Some((it, spec.pin()?))));
+        moved.chain(
+            self.removed_ties
+                .iter()
+                .map(|(path, it)| (path.as_str(), it)),
+        )
+    }
 }
