@@ -14,7 +14,7 @@ use crate::object::Network;
 use crate::state::State;
 
 /// The labels that restrict a service.
-const LABELS: [&str; 4] = [FROM, ServiceSpec::PORTS_FROM, TO, ServiceSpec::RATE];
+pub(super) const LABELS: [&str; 4] = [FROM, ServiceSpec::PORTS_FROM, TO, ServiceSpec::RATE];
 
 /// A service with its networks.
 pub(super) struct Access<'a> {

@@ -377,12 +377,14 @@ impl<'a> Transition<'a> {
         self.check_writers(step)?;
         self.warn_of_shared_volumes();
         self.warn_of_labels();
+        let before = State::clone(&self.draft);
         for spec in self.hand_over_ports(self.listed(step)) {
             if let Some(now) = self.draft.named::<Service>(spec.name.as_str()) {
                 places::check_absolute(&self.draft, self.name, (&now.spec, spec))?;
             }
             self.provide_service(spec, step)?;
         }
+        self.provide_member_lists(&before)?;
         if step.finish {
             self.provide_unused_networks()?;
             self.provide_unused_data::<Secret>()?;

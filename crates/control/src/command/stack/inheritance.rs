@@ -161,7 +161,14 @@ pub(in crate::command) fn note_ports(
     history
         .removed_labelled_ports
         .retain(|it| !publishes(spec, it));
-    let labelled = numbered().filter(|it| it.from.is_empty() && spec.has_default_clients());
+    // A server that has only changed its number takes its list along.
+    let is_renumbered = |port| {
+        next.iter()
+            .flat_map(|it| &it.endpoint.ports)
+            .any(|it| has_same_target(it, port))
+    };
+    let labelled = numbered()
+        .filter(|it| it.from.is_empty() && spec.has_default_clients() && !is_renumbered(*it));
     history
         .removed_labelled_ports
         .extend(labelled.map(|it| PublishSpec {

@@ -46,6 +46,39 @@ impl Transition<'_> {
         Ok(())
     }
 
+    /// Gives the members of a network whose list has changed their own lists now: either half alone admits other clients than the files do.
+    pub(super) fn provide_member_lists(&mut self, before: &State) -> Result<(), CommandError> {
+        let list =
+            |state: &State, id| policy::Policy::of_network(&state.get::<Network>(id)?.spec).ok()?;
+        for now in stack_members::<Service>(&self.draft, self.name) {
+            let Some(wanted) = self
+                .wanted
+                .services
+                .iter()
+                .find(|it| it.name == now.spec.name)
+            else {
+                continue;
+            };
+            let (rules, mut networks) = (
+                wanted.any_label(policy::FROM),
+                now.spec.task.networks.iter(),
+            );
+            if rules == now.spec.any_label(policy::FROM)
+                || now.spec.mode.is_job()
+                || networks.all(|it| list(before, it.network) == list(&self.draft, it.network))
+            {
+                continue;
+            }
+            let mut spec = now.spec.clone();
+            spec.labels.remove(policy::FROM);
+            spec.labels
+                .extend(rules.map(|it| (policy::FROM.to_owned(), it.to_owned())));
+            self.warn_of_restrictions(&[&spec]);
+            self.put(Some(&now), spec)?;
+        }
+        Ok(())
+    }
+
     /// Needs the networks and all services as the deploy leaves them.
     pub(super) fn warn_of_paths(&mut self) {
         for network in stack_members::<Network>(&self.draft, self.name) {

@@ -261,7 +261,11 @@ impl<'a> Transition<'a> {
     }
 
     /// Creates or updates a service.
-    fn put(&mut self, now: Option<&Service>, mut spec: ServiceSpec) -> Result<(), CommandError> {
+    pub(super) fn put(
+        &mut self,
+        now: Option<&Service>,
+        mut spec: ServiceSpec,
+    ) -> Result<(), CommandError> {
         self.is_revised = true;
         let Some(now) = now else {
             let earlier = self.wanted.unnamed_volumes.get(spec.name.as_str());

@@ -8,7 +8,7 @@ use model::spec::{Process, ServiceSpec};
 use super::records::{history_of, removed_namesake};
 use super::writers::prune_window;
 use super::{HOLDS_SINCE, StackRefusal, stack_members};
-use crate::command::access::{Access, Loss, copy_labels, has_same_number};
+use crate::command::access::{Access, LABELS, Loss, copy_labels, has_same_number};
 use crate::command::edge::ports::displacements;
 use crate::command::takeover::is_step;
 use crate::command::{CommandError, labels};
@@ -83,12 +83,20 @@ pub fn restricted_successor(
     let stated = Access::of(draft, spec);
     let mut spec = spec.clone();
     copy_labels(&mut spec, &old.spec);
-    let new = Access::of(draft, &spec);
-    let earlier = removed_namesake(draft, &spec)
+    // A list that the file states is meant, whatever it adds.
+    let mut like_old = spec.clone();
+    like_old.labels.extend(
+        LABELS
+            .into_iter()
+            .filter_map(|it| Some((it.to_owned(), old.spec.any_label(it)?.to_owned()))),
+    );
+    let [new, like_old] = [&spec, &like_old].map(|it| Access::of(draft, it));
+    let mut earlier = removed_namesake(draft, &spec)
         .into_iter()
         .chain([old])
         .map(access);
-    let is_safe = earlier.chain([stated]).all(|it| it.losses(&new).is_empty())
+    let is_safe = earlier.all(|it| it.losses(&like_old).is_empty())
+        && stated.losses(&new).is_empty()
         && old.spec.any_label(MODE) != Some("audit")
         && super::inheritance::foreign_restrictions(draft, &spec).is_empty()
         && labels::idle_restrictions(&spec).next().is_none()

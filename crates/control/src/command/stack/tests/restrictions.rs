@@ -1,6 +1,6 @@
 //! Restrictions that commands have added to the services of a stack.
 
-use model::spec::policy::TO;
+use model::spec::policy::{FROM, TO};
 
 use super::others::{newest, revision};
 use super::*;
@@ -41,7 +41,7 @@ fn a_rename_in_two_steps_names_the_list_that_it_loses() {
 #[test]
 fn a_rule_of_another_service_that_loses_its_client_is_named() {
     let (mut world, mut db) = (newest(), spec("db"));
-    db.labels = [(model::spec::policy::FROM.to_owned(), "web".to_owned())].into();
+    db.labels = [(FROM.to_owned(), "web".to_owned())].into();
     world
         .ask(|it| crate::command::create_service(it, db))
         .unwrap();
@@ -103,15 +103,52 @@ fn a_service_runs_with_the_list_of_the_one_that_its_deploy_has_pruned() {
 
 #[test]
 fn a_successor_keeps_the_lists_of_its_file() {
-    let (mut world, mut front) = (confined("203.0.113.7"), spec("front"));
-    front.labels.insert(TO.to_owned(), "none".to_owned());
-    world.decide(|it| drop(remove_stack_services(it, SHOP)));
-    world.decide(|it| {
-        assert_eq!(
-            restricted_successor(it, &front, None).as_ref(),
-            Some(&front)
-        )
+    for list in ["none", "203.0.113.0/24"] {
+        let (mut world, mut front) = (confined("203.0.113.7"), spec("front"));
+        front.labels.insert(TO.to_owned(), list.to_owned());
+        world.decide(|it| drop(remove_stack_services(it, SHOP)));
+        world.decide(|it| {
+            assert_eq!(
+                restricted_successor(it, &front, None).as_ref(),
+                Some(&front)
+            )
+        });
+    }
+}
+
+#[test]
+fn the_lists_of_a_network_and_of_its_members_change_together() {
+    let (mut world, mut wanted) = (newest(), shop("a"));
+    wanted.services.push(ServiceSpec {
+        name: "api".parse().unwrap(),
+        ..wanted.services[0].clone()
     });
+    deploy(&mut world, &wanted);
+    wanted.networks[0]
+        .spec
+        .driver_options
+        .insert(FROM.to_owned(), "none".to_owned());
+    wanted.services[0]
+        .labels
+        .insert(FROM.to_owned(), "api".to_owned());
+    step(&mut world, &wanted, &only("api"));
+    assert_eq!(web(&world).spec.any_label(FROM), Some("api"));
+}
+
+#[test]
+fn a_server_that_changes_its_number_leaves_no_list_behind() {
+    let (mut world, mut admin, mut site) = (newest(), spec("admin"), spec("site"));
+    admin.labels.insert(
+        ServiceSpec::PORTS_FROM.to_owned(),
+        "192.0.2.0/24".to_owned(),
+    );
+    admin.endpoint.ports.push(port(8000));
+    site.endpoint.ports.push(port(8000));
+    let mut next = admin.clone();
+    next.endpoint.ports[0].published = port(8001).published;
+    world.decide(|it| note_ports(it, &admin, Some(&next)));
+    inherit_ports(&world.state, &mut site);
+    assert!(site.endpoint.ports[0].from.is_empty());
 }
 
 #[test]
