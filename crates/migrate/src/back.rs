@@ -32,6 +32,7 @@ impl Migration {
             let mut selected = select(groups(&survey, &journal), stacks)?;
             for group in &selected {
                 self.check_return(&survey, group, &selected).await?;
+                self.check_half_moved(&survey, group).await?;
             }
             for group in &mut selected {
                 if journal.awaited.keys().any(|it| group.has(it)) {

@@ -10,6 +10,7 @@ use crate::objects::{Object, Volume, items, list, text};
 use crate::spec;
 use crate::survey::{Machine, Survey};
 
+const HOSTNAME: &str = "{{.Node.Hostname}}";
 const SLOT: &str = "{{.Task.Slot}}";
 /// Sources of binds that every node has, and that hold no data.
 const OF_SYSTEM: [&str; 7] = [
@@ -59,11 +60,15 @@ pub(crate) fn has_volumes_by_slot(spec: &Value) -> bool {
     spec::named_volumes(spec).any(|it| text(&it["Source"]).contains(".Task.Slot"))
 }
 
+fn template(service: &Object, mount: &Value) -> String {
+    text(&mount["Source"])
+        .replace(' ', "")
+        .replace("{{.Service.Name}}", service.name())
+}
+
 /// Whether a mount of a service means the volume with this name, in any slot.
 pub(crate) fn names(service: &Object, mount: &Value, name: &str) -> bool {
-    let template = text(&mount["Source"])
-        .replace(' ', "")
-        .replace("{{.Service.Name}}", service.name());
+    let template = template(service, mount);
     let slot = |(before, after)| {
         name.strip_prefix(before)?
             .strip_suffix(after)?
@@ -132,6 +137,7 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
         }
     }
     found.add_idle_volumes(service, survey);
+    found.add_host_volumes(service, survey);
     for mount in spec::returned_mounts(spec).filter(|_| tasks.is_empty()) {
         let (name, path) = (text(&mount["Source"]), text(&mount["Target"]));
         for node in survey
@@ -199,6 +205,22 @@ impl Located {
             unnamed_at,
             had_files: survey.has_files(node, name),
         });
+    }
+
+    /// Adds the volumes that a global service names after its nodes, also where it has no task now.
+    fn add_host_volumes(&mut self, service: &Object, survey: &Survey) {
+        let mounts = spec::named_volumes(&service.spec).filter(|_| spec::is_global(&service.spec));
+        for template in mounts
+            .map(|it| template(service, it))
+            .filter(|it| it.contains(HOSTNAME))
+        {
+            for (theirs, machine) in survey.members() {
+                let name = template.replace(HOSTNAME, text(&theirs.description["Hostname"]));
+                if survey.has_files(&machine.node.name, &name) {
+                    self.add(survey, &machine.node.name, &name, None);
+                }
+            }
+        }
     }
 
     /// Adds the named volumes that no task of the service has now.

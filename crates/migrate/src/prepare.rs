@@ -313,8 +313,14 @@ impl Migration {
         };
         let replaces = self.may_replace(survey, tag, id).await?;
         // A deploy would resolve the tag to the older image of another node.
+        let users = survey.services.iter().filter(|it| has_tag(it, tag));
+        let busy = Vec::from_iter(
+            users
+                .flat_map(|it| survey.tasks(&it.id))
+                .map(|it| &it.0.node),
+        );
         let nodes = survey.members().map(|it| &it.1.node);
-        for node in nodes.filter(|it| replaces && !holders.contains(it)) {
+        for node in nodes.filter(|it| replaces && !holders.contains(it) && !busy.contains(it)) {
             self.on::<()>(node, Step::Untag(tag.to_owned())).await?;
         }
         let load = |it| {
@@ -335,9 +341,7 @@ impl Migration {
 
     /// Whether no service of netd has this tag. Otherwise it has to stand for the image `id` there, too.
     async fn may_replace(&self, survey: &Survey, tag: &str, id: &str) -> Result<bool> {
-        let has_tag =
-            |it: &&Object| text(&spec::container(&it.spec)["Image"]).split('@').next() == Some(tag);
-        let Some(user) = survey.own.iter().find(has_tag) else {
+        let Some(user) = survey.own.iter().find(|it| has_tag(it, tag)) else {
             return Ok(true);
         };
         let mut remarks = Remarks::default();
@@ -376,4 +380,11 @@ fn pull_request(name: &str, login: Option<&String>) -> ImagePull {
         password: password.to_owned(),
         ..ImagePull::default()
     }
+}
+
+fn has_tag(service: &Object, tag: &str) -> bool {
+    text(&spec::container(&service.spec)["Image"])
+        .split('@')
+        .next()
+        == Some(tag)
 }

@@ -47,6 +47,18 @@ impl Migration {
         refuse(remarks.blockers.into_iter().collect())
     }
 
+    /// After an interrupted move, netd may run the only tasks.
+    pub(super) async fn check_half_moved(&self, survey: &Survey, group: &Group) -> Result<()> {
+        let mut remarks = Remarks::default();
+        if group.phase == Phase::Switching && group.has_taken {
+            self.check_clients(survey, group, &mut remarks).await?;
+            for member in group.services.values() {
+                self.check_start(survey, member, &mut remarks).await?;
+            }
+        }
+        refuse(remarks.blockers.into_iter().collect())
+    }
+
     /// A deploy may reach netd while the swarm's tasks start.
     pub(super) async fn check_unchanged(&self, group: &Group) -> Result<()> {
         let mut remarks = Remarks::default();

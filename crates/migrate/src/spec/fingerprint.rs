@@ -77,6 +77,8 @@ fn normalise_container(container: &mut Value) {
         mounts.retain(|it| it["Type"] != "volume" || !text(&it["Source"]).is_empty());
         for mount in mounts {
             mount["BindOptions"]["CreateMountpoint"] = Value::Null;
+            // netd has only the driver `local`.
+            mount["VolumeOptions"]["DriverConfig"]["Name"] = Value::Null;
         }
     }
     for (kind, directory) in [("Secrets", "/run/secrets"), ("Configs", "/")] {
