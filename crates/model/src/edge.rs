@@ -59,12 +59,33 @@ pub struct Eligible {
     pub nodes: BTreeMap<IpAddr, BTreeSet<NodeName>>,
     /// The `ingress_from` of all.
     pub clients: BTreeMap<NodeName, Sources>,
-    /// The ports that processes or standalone containers have had before a service; `None` before the first look.
-    pub earlier_ports: Option<BTreeSet<HostPort>>,
-    /// Those that they have now. They are not forwarded.
-    pub kept_ports: BTreeSet<HostPort>,
+    #[serde(default)]
+    pub own_ports: OwnPorts,
+}
+
+/// The ports of a node's processes and standalone containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnPorts {
+    /// Those that they have had before a service; `None` before the first look.
+    earlier: Option<BTreeSet<HostPort>>,
+    /// The earlier ones that they have now. They are not forwarded.
+    pub kept: BTreeSet<HostPort>,
     /// Their other ports.
-    pub later_ports: BTreeSet<HostPort>,
+    later: BTreeSet<HostPort>,
+}
+
+impl OwnPorts {
+    /// Takes in the ports that are `bound` now. A server keeps its rank through a restart.
+    pub fn update(&mut self, bound: BTreeSet<HostPort>, of_services: &BTreeSet<HostPort>) {
+        let earlier = self.earlier.get_or_insert_with(|| bound.clone());
+        earlier.retain(|it| of_services.contains(it));
+        earlier.extend(
+            bound
+                .difference(of_services)
+                .filter(|it| !self.later.contains(it)),
+        );
+        (self.kept, self.later) = bound.into_iter().partition(|it| earlier.contains(it));
+    }
 }
 
 /// The ports in host mode that the holder of an address forwards to the tasks of other nodes.

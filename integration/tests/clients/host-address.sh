@@ -73,7 +73,8 @@ refuses 'only one of twin and front' docker node update --label-rm edge n3
 netctl service rm twin >&2
 netctl node update --label-rm edge n3 >&2
 eventually page 443 "$address"
-netctl address update "$address" --forward 80,8443 >&2
+netctl address update "$address" --forward 80,8443 &>said
+prints '*no longer forwards 443/tcp*' cat said
 eventually refuses 'connect' page 443 "$address"
 refuses 'not a port' netctl address update "$address" --forward http
 

@@ -32,7 +32,7 @@ eventually fetch_without_netd
 
 # A rename keeps the service up, and restricted.
 eventually update shop_web --label-add netd.allow.to=none
-refuses 'runs with the restrictions' deploy site
+refuses 'runs, with any restrictions' deploy site
 eventually fetch site
 prints none service shop_site '{{index .Spec.Labels "netd.allow.to"}}'
 deploy site 2>&1 | grep 'loses the restriction' >&2

@@ -132,6 +132,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         netctl service update -d --publish-add target=81,from=192.0.2.7 auto; soon shows 30001 netctl service ls
         netctl service update -d --publish-add published=30001,target=81 auto
         test "$(docker service inspect -f '{{len .Spec.EndpointSpec.Ports}}' auto)" = 2
+        shows 'only its last list' netctl service update -d --publish-add target=81,from=192.0.2.8 --publish-add target=81,from=192.0.2.7 auto
         shows 'another that is open to all' netctl service update -d --publish-add 8098:80 auto
         shows 'container label netd.policy of idle has no effect' netctl service update -d --container-label-add netd.policy=enforce idle
         deploy() {

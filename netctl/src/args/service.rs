@@ -282,6 +282,9 @@ impl Update {
             self.publish_rm,
             |it, removed| removed.include(it),
         );
+        warnings
+            .0
+            .extend(StatedPorts::replaced_lists(&self.publish_add));
         for ports in self.publish_add {
             for (option, label) in [("from=any", "netd.ports.from"), ("rate=none", "netd.rate")] {
                 let is_labelled =

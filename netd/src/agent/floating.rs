@@ -152,7 +152,8 @@ impl Holder {
                 kept_ports: self
                     .eligible
                     .borrow()
-                    .kept_ports
+                    .own_ports
+                    .kept
                     .iter()
                     .copied()
                     .take(Offer::MAX_PORTS)

@@ -104,7 +104,7 @@ impl Forwarding {
                     .filter(|it| it.kind == kind && is_forwarded(it))
                 {
                     let Some((port, protocol)) = frontend.port.filter(|it| {
-                        floating.ports.contains(*it) && !eligible.kept_ports.contains(it)
+                        floating.ports.contains(*it) && !eligible.own_ports.kept.contains(it)
                     }) else {
                         continue;
                     };

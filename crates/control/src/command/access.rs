@@ -91,7 +91,7 @@ impl<'a> Access<'a> {
         );
         warnings.extend(self.replaced_clients(next));
         let removed = now.endpoint.ports.iter().filter(|old| {
-            (old.rate.is_some() || !old.from.is_empty())
+            (now.rate(old).is_some() || !now.clients(old).is_empty())
                 && !spec
                     .endpoint
                     .ports

@@ -107,7 +107,7 @@ fn idle_removals(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> Vec<Str
         .chain(still_allowed(before.to, now.to, &[]));
     all.map(|[gone, other]| {
         format!(
-            "service {} loses the rule `{gone}`, but `{other}` still allows that: see `netctl policy ls`",
+            "service {} loses the rule `{gone}`, but `{other}` still allows such traffic: see `netctl policy ls`",
             new.name
         )
     })
@@ -130,7 +130,7 @@ pub(super) fn still_allowed<P: Peer>(
             .iter()
             .copied()
             .chain(defaults)
-            .find(|it| it.covers(gone))?;
+            .find(|it| it.covers(gone) || gone.covers(it) && it.peer.covers(&gone.peer))?;
         Some([gone.text.clone(), other.text.clone()])
     };
     gone.into_iter().filter_map(cover).collect()

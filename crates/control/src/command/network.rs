@@ -190,10 +190,6 @@ pub fn remove_network(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
         });
     }
     draft.remove::<Network>(id);
-    // Only this tells `docker stack rm` from a prune.
-    if let Some(stack) = crate::stack_of(&network.spec.labels) {
-        super::stack::forget_ports(draft, stack);
-    }
     Ok(())
 }
 

@@ -280,6 +280,31 @@ pub fn orphaned_rules(state: &State, gone: &ServiceSpec, coming: &[ServiceSpec])
     warnings.collect()
 }
 
+/// The lists of clients that `docker stack deploy` of a stack cannot change, by the names of their owners.
+pub(super) fn foreign_lists<'a>(
+    state: &'a State,
+    stack: &str,
+) -> Vec<(&'a str, Vec<Rule<Clients>>)> {
+    let services = state
+        .all::<Service>()
+        .map(|it| &it.spec)
+        .filter(|it| crate::stack_of(&it.labels) != Some(stack));
+    let services =
+        services.filter_map(|it| Some((it.name.as_str(), Policy::of_service(it).ok()?.from?)));
+    let networks = state
+        .all::<Network>()
+        .filter_map(|it| Some((it.spec.name.as_str(), Policy::of_network(&it.spec).ok()??)));
+    services.chain(networks).collect()
+}
+
+/// Whether a rule other than `*` names this service.
+pub(super) fn names_client(rules: &[Rule<Clients>], client: &ServiceSpec) -> bool {
+    let name = client.name.as_str().to_ascii_lowercase();
+    rules
+        .iter()
+        .any(|it| !it.peer.is_any() && it.peer.matches(&name))
+}
+
 /// A warning for each rule that names no service.
 fn unmatched(
     state: &State,

@@ -38,7 +38,7 @@ use revision::Progress;
 
 pub use data::VERSION_LABEL;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
-pub(super) use inheritance::{forget_ports, note_ports};
+pub(super) use inheritance::note_ports;
 pub use inheritance::{inherit, inherit_ports};
 pub use losses::is_changing_access;
 pub use places::check_docker_deploy;
@@ -289,7 +289,6 @@ pub fn remove_stack_services(draft: &mut Draft, name: &str) -> Vec<String> {
         note_ports(draft, &service.spec, None);
         draft.remove::<Service>(service.id);
     }
-    forget_ports(draft, name);
     if let Some(history) = draft.named::<StackHistory>(name).cloned() {
         directories::clear_history(draft, &history);
     }

@@ -51,9 +51,6 @@ pub struct StackHistory {
     /// The ports of removed services that have had a list of clients or a rate limit.
     #[serde(default)]
     pub removed_ports: Vec<PublishSpec>,
-    /// Those whose list has come from the label. A later label replaces it.
-    #[serde(default)]
-    pub removed_labelled_ports: Vec<PublishSpec>,
     /// The removed ports of services that have had restrictions, by service: they may return with other numbers, or have none.
     #[serde(default)]
     pub removed_endpoints: BTreeMap<String, Vec<PublishSpec>>,
@@ -86,7 +83,6 @@ impl StackHistory {
     /// Whether it remembers any of removed or refused services.
     pub(crate) fn has_restrictions(&self) -> bool {
         self.removed_ports.len()
-            + self.removed_labelled_ports.len()
             + self.removed_endpoints.len()
             + self.removed_services.len()
             + self.refusals.len()
@@ -107,7 +103,6 @@ impl StackHistory {
             is_stalled: false,
             removed_ties: BTreeMap::new(),
             removed_ports: Vec::new(),
-            removed_labelled_ports: Vec::new(),
             removed_endpoints: BTreeMap::new(),
             removed_services: Vec::new(),
             applied_since: None,
@@ -131,7 +126,6 @@ impl StackHistory {
             meta: self.meta,
             removed_ties: self.removed_ties.clone(),
             removed_ports: self.removed_ports.clone(),
-            removed_labelled_ports: self.removed_labelled_ports.clone(),
             removed_endpoints: self.removed_endpoints.clone(),
             removed_services: self.removed_services.clone(),
             refusals: self.refusals.clone(),

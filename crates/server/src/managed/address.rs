@@ -2,7 +2,7 @@
 
 mod claims;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -150,15 +150,32 @@ pub(crate) async fn update(
 ) -> Result<FloatingAddress, Refusal> {
     let (manager, address) = (agent.manager()?, read(name)?);
     let ports = read_ports(update.ports.as_deref())?;
+    let dropped = dropped_ports(&manager.latest().await?, address, &ports);
     let stored = manager
         .command(|draft| command::set_address_ports(draft, address, ports.clone()))
         .await?;
     let claims = Claims::of(agent, address);
-    let warnings = port_warnings(&manager.state(), address, &stored, &claims);
+    let mut warnings = port_warnings(&manager.state(), address, &stored, &claims);
+    warnings.extend(dropped);
     claims.confirm(FloatingAddress {
         warnings,
         ..wire(address, &stored, &claims)
     })
+}
+
+/// A warning of the published ports that a new list lacks: it replaces the old one.
+fn dropped_ports(state: &State, address: IpAddr, next: &ForwardedPorts) -> Option<String> {
+    let now = &state
+        .all::<Edge>()
+        .find_map(|it| it.addresses.get(&address))?
+        .ports;
+    let published = state
+        .all::<Service>()
+        .flat_map(|it| it.spec.public_host_ports());
+    let dropped =
+        BTreeSet::from_iter(published.filter(|it| now.contains(*it) && !next.contains(*it)));
+    let names = port_names(dropped.iter().take(ForwardedPorts::MAX)).join(", ");
+    (!names.is_empty()).then(|| format!("address {address} no longer forwards {names}"))
 }
 
 fn port_notes(state: &State, stored: &control::FloatingAddress, claims: &Claims) -> Vec<String> {

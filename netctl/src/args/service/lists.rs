@@ -65,6 +65,24 @@ impl StatedPorts {
         }
     }
 
+    /// A warning for each list of clients that a later option for the same port replaces.
+    pub(super) fn replaced_lists(all: &[Self]) -> Vec<String> {
+        let mut seen = std::collections::HashSet::new();
+        let ports = all
+            .iter()
+            .flat_map(|it| &it.ports.0)
+            .filter(|it| !it.from.is_empty());
+        let repeated = ports.filter(|it| !seen.insert((it.port, it.target, it.protocol)));
+        repeated
+            .map(|it| {
+                format!(
+                    "the port to {} gets only its last list: repeat from= within one --publish-add",
+                    it.target
+                )
+            })
+            .collect()
+    }
+
     pub(super) fn has(&self, option: &str) -> bool {
         self.text.split(',').any(|it| it == option)
     }

@@ -42,12 +42,7 @@ impl Listeners {
             Some((i64::from(port).try_into().ok()?, protocol))
         });
         let own = BTreeSet::from_iter(bound.chain(self.of_containers.iter().copied()));
-        // A server keeps its rank through a restart.
-        let earlier = eligible.earlier_ports.get_or_insert_with(|| own.clone());
-        *earlier = &(&*earlier & &self.of_services)
-            | &(&(&own - &self.of_services) - &eligible.later_ports);
-        (eligible.kept_ports, eligible.later_ports) =
-            own.into_iter().partition(|it| earlier.contains(it));
+        eligible.own_ports.update(own, &self.of_services);
     }
 
     fn read(&mut self, topology: &Arc<Topology>) {

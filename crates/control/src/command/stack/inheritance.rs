@@ -54,17 +54,9 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
     if let Some(history) = stack_of(&spec.labels).and_then(|it| state.named::<StackHistory>(it)) {
         // The note of a port that is in use again is outdated.
         let members = stack_members::<Service>(state, &history.name);
-        let unused = |all: &[PublishSpec]| {
-            Vec::from_iter(
-                all.iter()
-                    .filter(|port| !members.iter().any(|it| publishes(&it.spec, port)))
-                    .cloned(),
-            )
-        };
-        restrict_new_ports(state, spec, &unused(&history.removed_ports));
-        if !spec.has_default_clients() {
-            restrict_new_ports(state, spec, &unused(&history.removed_labelled_ports));
-        }
+        let mut unused = history.removed_ports.clone();
+        unused.retain(|port| !members.iter().any(|it| publishes(&it.spec, port)));
+        restrict_new_ports(state, spec, &unused);
         if let Some(known) = history.removed_endpoints.get(spec.name.as_str()) {
             let (before, now) = (
                 spec.endpoint.ports.clone(),
@@ -146,35 +138,13 @@ pub(in crate::command) fn note_ports(
         return;
     }
     let mut history = history_of(draft, stack);
-    let numbered = || {
-        spec.endpoint
-            .ports
-            .iter()
-            .filter(|it| it.published.is_some())
-    };
     history.removed_ports.retain(|it| !publishes(spec, it));
-    history.removed_ports.extend(
-        numbered()
-            .filter(|it| it.rate.is_some() || !it.from.is_empty())
-            .cloned(),
-    );
-    history
-        .removed_labelled_ports
-        .retain(|it| !publishes(spec, it));
-    // A server that has only changed its number takes its list along.
-    let is_renumbered = |port| {
-        next.iter()
-            .flat_map(|it| &it.endpoint.ports)
-            .any(|it| has_same_target(it, port))
-    };
-    let labelled = numbered()
-        .filter(|it| it.from.is_empty() && spec.has_default_clients() && !is_renumbered(*it));
-    history
-        .removed_labelled_ports
-        .extend(labelled.map(|it| PublishSpec {
-            from: spec.clients(it),
-            ..it.clone()
-        }));
+    let restricted = spec
+        .endpoint
+        .ports
+        .iter()
+        .filter(|it| it.published.is_some() && (it.rate.is_some() || !it.from.is_empty()));
+    history.removed_ports.extend(restricted.cloned());
     draft.put(history);
 }
 
@@ -206,17 +176,20 @@ fn note_endpoint(draft: &mut Draft, stack: &str, spec: &ServiceSpec, next: Optio
     draft.put(history);
 }
 
-/// A warning for each new open port whose number has had restrictions in another stack, as before a rename of that.
+/// A warning for each new open port whose number has had a list in a removed service, of any stack.
 pub(super) fn foreign_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String> {
-    let now = state.named::<Service>(spec.name.as_str());
+    let now = state
+        .named::<Service>(spec.name.as_str())
+        .map(|it| &it.spec);
+    let before = now.or_else(|| Some(&removed_namesake(state, spec)?.spec));
     let open = spec.endpoint.ports.iter().filter(|port| {
-        spec.clients(port).is_empty() && !now.is_some_and(|it| publishes(&it.spec, port))
+        spec.clients(port).is_empty() && !before.is_some_and(|it| publishes(it, port))
     });
     let warning = |port: &PublishSpec| {
         let former = state.all::<StackHistory>().find(|it| {
-            it.removed_ports
-                .iter()
-                .any(|it| has_same_number(it, port) && has_clients(it))
+            let (mut ports, mut services) = (it.removed_ports.iter(), it.removed_services.iter());
+            ports.any(|it| has_same_number(it, port) && has_clients(it))
+                || services.any(|it| it.spec.has_default_clients() && publishes(&it.spec, port))
         })?;
         Some(format!(
             "port {} is open to all, and has had a list of clients in stack {}",
@@ -224,20 +197,6 @@ pub(super) fn foreign_restrictions(state: &State, spec: &ServiceSpec) -> Vec<Str
         ))
     };
     open.filter_map(warning).collect()
-}
-
-/// Forgets what the files of a removed stack have stated. The options of its ports stay for the next deploy: no file has them.
-pub(in crate::command) fn forget_ports(draft: &mut Draft, stack: &str) {
-    let history = draft
-        .named::<StackHistory>(stack)
-        .filter(|it| it.has_restrictions());
-    if let Some(id) = history.map(|it| it.id)
-        && stack_members::<Service>(draft, stack).is_empty()
-    {
-        draft.change(id, |it: &mut StackHistory| {
-            it.removed_labelled_ports.clear();
-        });
-    }
 }
 
 fn restrict_new_ports(state: &State, spec: &mut ServiceSpec, known: &[PublishSpec]) {

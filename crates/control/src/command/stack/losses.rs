@@ -70,6 +70,21 @@ impl Transition<'_> {
         warnings.into_iter().for_each(|it| self.warn(it));
     }
 
+    /// The lists of a pruned service that no other one has: its successor may be another program.
+    pub(super) fn warn_of_policy(&mut self, pruned: &ServiceSpec) {
+        for label in [policy::FROM, policy::TO] {
+            if let Some(list) = pruned.any_label(label)
+                && self
+                    .wanted
+                    .services
+                    .iter()
+                    .all(|it| it.any_label(label) != Some(list))
+            {
+                self.warn(format!("the removed service {} has had {label}={list}, which no service of the files has", pruned.name));
+            }
+        }
+    }
+
     /// A node that managers do not reach may still serve clients.
     pub(super) fn warn_of_silent_nodes(&mut self) {
         let history = self.draft.named::<StackHistory>(self.name);

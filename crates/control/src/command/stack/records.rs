@@ -6,6 +6,7 @@ use model::spec::{Constraint, ServiceSpec};
 
 use super::stack_members;
 use crate::command::access::Access;
+use crate::command::policy::{foreign_lists, names_client};
 use crate::draft::Draft;
 use crate::object::{Network, PrunedService, Service, StackHistory, stack_of};
 use crate::state::State;
@@ -14,17 +15,23 @@ use crate::volumes::claim::written_paths;
 /// Maximum records of a stack; the oldest go first.
 const MAX_RECORDS: usize = 256;
 
-/// Records a service that is removed from a stack with restrictions, or that a takeover has tied to a node. An open one must not pass for the successor of another.
+/// Records a service that is removed from a stack that has restrictions or is named in some, or that a takeover has tied to a node. An open one must not pass for the successor of another.
 pub(super) fn note_removal(draft: &mut Draft, stack: &str, spec: &ServiceSpec) {
     let has_records = draft
         .named::<StackHistory>(stack)
         .is_some_and(|it| !it.removed_services.is_empty());
     let members = stack_members::<Service>(draft, stack);
+    let is_named = || {
+        foreign_lists(draft, stack)
+            .iter()
+            .any(|(_, rules)| members.iter().any(|it| names_client(rules, &it.spec)))
+    };
     if !has_records
         && !spec.labels.contains_key(ServiceSpec::ADDED_CONSTRAINTS)
         && !members
             .iter()
             .any(|it| Access::of(draft, &it.spec).is_restricted())
+        && !is_named()
     {
         return;
     }

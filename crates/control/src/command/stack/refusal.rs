@@ -113,7 +113,7 @@ pub enum StackRefusal {
     Unconfirmed(String),
     /// The same, but the service has been created: its predecessor is gone.
     #[error(
-        "it runs with the restrictions of the pruned service where its file has none, and the deploy stops here. As its file states it: {0}"
+        "it runs, with any restrictions of the pruned service that its file lacks, and the deploy stops here. As its file states it: {0}"
     )]
     Restricted(String),
 }

@@ -30,6 +30,7 @@ impl<'a> Transition<'a> {
             crate::command::service::remove(&mut self.draft, &service);
             self.is_revised = true;
             self.warn_of_volumes(&service);
+            self.warn_of_policy(&service.spec);
             for warning in crate::command::policy::orphaned_rules(
                 &self.draft,
                 &service.spec,

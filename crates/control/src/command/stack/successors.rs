@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::spec::policy::MODE;
+use model::spec::policy::{FROM, MODE};
 use model::spec::{Process, ServiceSpec};
 
 use super::records::{history_of, removed_namesake};
@@ -10,6 +10,7 @@ use super::writers::prune_window;
 use super::{HOLDS_SINCE, StackRefusal, stack_members};
 use crate::command::access::{Access, LABELS, Loss, copy_labels, has_same_number};
 use crate::command::edge::ports::displacements;
+use crate::command::policy::{foreign_lists, names_client, wider_networks};
 use crate::command::takeover::is_step;
 use crate::command::{CommandError, labels};
 use crate::draft::Draft;
@@ -49,9 +50,10 @@ pub fn refuse_once(
     let reasons = warning(draft, &new, spec)
         .into_iter()
         .chain(original.take(1))
-        .chain(overridden_label(spec))
+        .chain(inherited_list(spec).filter(|_| !returns || spec.has_default_clients()))
         .chain(labels::idle_restrictions(spec))
-        .chain(crate::command::policy::wider_networks(draft, spec))
+        .chain(wider_networks(draft, spec))
+        .chain(lost_server(draft, stack, spec))
         .chain(super::inheritance::foreign_restrictions(draft, spec))
         .chain(displacements(draft, spec, is_earlier));
     let reasons = Some(Vec::from_iter(reasons).join("; ")).filter(|it| !it.is_empty())?;
@@ -71,15 +73,7 @@ pub fn restricted_successor(
     spec: &ServiceSpec,
     client_age: Option<Duration>,
 ) -> Option<ServiceSpec> {
-    let history = draft.named::<StackHistory>(stack_of(&spec.labels)?)?;
-    let pruned = history.removed_services.iter().filter(|it| {
-        it.spec.name != spec.name
-            && has_same_program(&it.spec, spec)
-            && draft.time().since(it.time) <= prune_window(client_age)
-    });
-    let [old] = Vec::from_iter(pruned)[..] else {
-        return None;
-    };
+    let old = pruned_predecessor(draft, spec, client_age)?;
     let stated = Access::of(draft, spec);
     let mut spec = spec.clone();
     copy_labels(&mut spec, &old.spec);
@@ -100,22 +94,54 @@ pub fn restricted_successor(
         && old.spec.any_label(MODE) != Some("audit")
         && super::inheritance::foreign_restrictions(draft, &spec).is_empty()
         && labels::idle_restrictions(&spec).next().is_none()
-        && access(old).is_restricted()
         && displacements(draft, &spec, |_| true).is_empty();
     is_safe.then_some(spec)
 }
 
+/// The service that this deploy has pruned, and that is most like the new one, unless several are.
+fn pruned_predecessor<'a>(
+    draft: &'a Draft,
+    spec: &ServiceSpec,
+    client_age: Option<Duration>,
+) -> Option<&'a PrunedService> {
+    let history = draft.named::<StackHistory>(stack_of(&spec.labels)?)?;
+    let likeness = |it: &PrunedService| {
+        (
+            shares_port(&it.spec, spec),
+            it.spec.task.process.program() == spec.task.process.program(),
+        )
+    };
+    let mut pruned = Vec::from_iter(history.removed_services.iter().filter(|it| {
+        it.spec.name != spec.name
+            && has_same_program(&it.spec, spec)
+            && draft.time().since(it.time) <= prune_window(client_age)
+    }));
+    let best = pruned.iter().map(|it| likeness(it)).max()?;
+    pruned.retain(|it| likeness(it) == best);
+    pruned.pop().filter(|_| pruned.is_empty())
+}
+
+/// A warning of a list that has only the former name of a client.
+fn lost_server(state: &State, stack: &str, spec: &ServiceSpec) -> Option<String> {
+    let history = state
+        .named::<StackHistory>(stack)
+        .filter(|_| removed_namesake(state, spec).is_none())?;
+    let removed = history.removed_services.iter().map(|it| &it.spec);
+    removed
+        .filter(|it| has_same_program(it, spec))
+        .find_map(|old| {
+            let mut lists = foreign_lists(state, stack).into_iter();
+            let (owner, _) =
+                lists.find(|(_, rules)| names_client(rules, old) && !names_client(rules, spec))?;
+            Some(format!(
+                "{FROM} of {owner} admits the earlier {}, and not {}",
+                old.name, spec.name
+            ))
+        })
+}
+
 /// The restrictions that a new service lacks, against the removed one with its name, or else any that it may be a rename of.
 pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Option<String> {
-    let shares_port = |old: &ServiceSpec| {
-        let mut ports = old.endpoint.ports.iter();
-        ports.any(|old| {
-            spec.endpoint
-                .ports
-                .iter()
-                .any(|it| has_same_number(it, old))
-        })
-    };
     let is_own = |old: &ServiceSpec| stack_of(&old.labels) == stack_of(&spec.labels);
     let all = || {
         state
@@ -127,13 +153,25 @@ pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Op
             .or_else(|| access(old).dropped_rules(new));
     }
     let mut candidates = all().filter(|PrunedService { spec: old, .. }| {
-        has_same_program(old, spec) && (is_own(old) || key(old) == key(spec) || shares_port(old))
+        has_same_program(old, spec)
+            && (is_own(old) || key(old) == key(spec) || shares_port(old, spec))
     });
     candidates.find_map(|old| {
         let mut losses = access(old).losses(new);
         // The rules of another stack name other services.
         losses.retain(|it| !it.is_partial || is_own(&old.spec));
         describe(&old.spec, losses)
+    })
+}
+
+fn shares_port(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let mut ports = one.endpoint.ports.iter();
+    ports.any(|port| {
+        other
+            .endpoint
+            .ports
+            .iter()
+            .any(|it| has_same_number(it, port))
     })
 }
 
@@ -160,17 +198,10 @@ fn key(spec: &ServiceSpec) -> Option<&str> {
 }
 
 /// Docker's client states no list of a port, so that is inherited.
-fn overridden_label(spec: &ServiceSpec) -> Option<String> {
-    let mut ports = spec
-        .endpoint
-        .ports
-        .iter()
-        .filter(|_| spec.has_default_clients());
-    let port = ports.find(|it| !it.from.is_empty())?;
+fn inherited_list(spec: &ServiceSpec) -> Option<String> {
+    let port = spec.endpoint.ports.iter().find(|it| !it.from.is_empty())?;
     Some(format!(
-        "the port to {} keeps its earlier clients, {}, in place of {}, until `netctl service update --publish-add` sets from=any",
-        port.target,
-        port.from,
-        ServiceSpec::PORTS_FROM
+        "the port to {} keeps its earlier clients, {}, whatever its file states, until `netctl service update --publish-add` sets from=any",
+        port.target, port.from,
     ))
 }

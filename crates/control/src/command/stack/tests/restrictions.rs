@@ -136,19 +136,46 @@ fn the_lists_of_a_network_and_of_its_members_change_together() {
 }
 
 #[test]
-fn a_server_that_changes_its_number_leaves_no_list_behind() {
+fn another_program_on_a_guarded_port_is_refused_once_and_inherits_no_label() {
     let (mut world, mut admin, mut site) = (newest(), spec("admin"), spec("site"));
     admin.labels.insert(
         ServiceSpec::PORTS_FROM.to_owned(),
         "192.0.2.0/24".to_owned(),
     );
-    admin.endpoint.ports.push(port(8000));
-    site.endpoint.ports.push(port(8000));
-    let mut next = admin.clone();
-    next.endpoint.ports[0].published = port(8001).published;
-    world.decide(|it| note_ports(it, &admin, Some(&next)));
+    admin.endpoint.ports.push(model::spec::PublishSpec {
+        mode: model::PublishMode::Host,
+        ..port(8000)
+    });
+    site.endpoint = admin.endpoint.clone();
+    site.task = crate::testing::with_volumes("site", 1, &[]).task;
+    site.docker = "{}".into();
+    deploy(&mut world, &revision(vec![admin]));
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
     inherit_ports(&world.state, &mut site);
     assert!(site.endpoint.ports[0].from.is_empty());
+    for is_refused in [true, false] {
+        world.decide(|it| assert_eq!(refuse_once(it, &site, None).is_some(), is_refused));
+    }
+}
+
+#[test]
+fn a_renamed_client_runs_and_is_told_of_the_lists_that_lack_it() {
+    let (mut world, mut db, mut front) = (newest(), spec("db"), spec("front"));
+    db.labels = [(FROM.to_owned(), "web".to_owned())].into();
+    front.docker = "{}".into();
+    world
+        .ask(|it| crate::command::create_service(it, db))
+        .unwrap();
+    deploy(&mut world, &revision(vec![spec("web")]));
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
+    world.decide(|it| {
+        let refusal = refuse_once(it, &front, None).unwrap().to_string();
+        assert!(refusal.contains("of db admits the earlier web, and not front"));
+        assert_eq!(
+            restricted_successor(it, &front, None).as_ref(),
+            Some(&front)
+        );
+    });
 }
 
 #[test]
