@@ -342,6 +342,8 @@ macro_rules! operations {
             fn check_volume(path name: &'a str) -> json Accepted = GET "/volumes/{name}/check" Usual;
             /// The owner of each name, and the services that name it. Nodes ask managers for this.
             fn volume_claims(json names: &'a VolumeNames) -> json Vec<VolumeOwner> = POST "/cluster/volume-claims" Usual;
+            /// Those of these volumes whose files a takeover has left in dockerd. Nodes ask managers for this.
+            fn unmoved_volumes(json names: &'a VolumeNames) -> json Vec<String> = POST "/cluster/unmoved-volumes" Usual;
             /// The volumes of all nodes that answer, and all that have an owner. From here to the containers, only on managers.
             fn cluster_volumes() -> json Vec<Volume> = GET "/cluster/volumes" Slow;
             /// The owner of a volume; 404 without one.

@@ -45,6 +45,7 @@ mod runs;
 mod schedule;
 mod scheduler;
 mod state;
+mod takeover;
 mod template;
 #[cfg(test)]
 mod testing;

@@ -33,6 +33,7 @@ impl Migration {
             for group in &selected {
                 self.check_return(&survey, group, &selected).await?;
                 self.check_half_moved(&survey, group).await?;
+                self.check_orphans(&journal, group).await?;
             }
             for group in &mut selected {
                 if journal.awaited.keys().any(|it| group.has(it)) {

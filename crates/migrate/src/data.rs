@@ -80,7 +80,6 @@ pub(crate) fn names(service: &Object, mount: &Value, name: &str) -> bool {
 
 /// The named volumes that may have files, and that no service has. No move takes them.
 pub(crate) fn stray_volumes(survey: &Survey) -> impl Iterator<Item = (&Machine, &Volume)> {
-    let is_unnamed = |name: &str| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
     let is_used = |name: &str| {
         survey.services.iter().any(|service| {
             spec::named_volumes(&service.spec).any(|it| names(service, it, name))
@@ -95,10 +94,10 @@ pub(crate) fn stray_volumes(survey: &Survey) -> impl Iterator<Item = (&Machine, 
             .facts
             .volumes
             .iter()
-            .filter(|it| it.has_files || it.is_device() || it.driver != "local")
+            .filter(|it| it.holds_data())
             .map(move |it| (machine, it))
     });
-    filled.filter(move |(_, it)| !is_unnamed(&it.name) && !is_used(&it.name))
+    filled.filter(move |(_, it)| !is_used(&it.name))
 }
 
 pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {

@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
+use model::spec::SwarmClaim;
 use serde_json::{Value, json};
 
 use crate::data::stray_volumes;
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
-use crate::journal::{Journal, Phase};
-use crate::objects::{list, text};
+use crate::journal::{Group, Journal, Phase};
+use crate::objects::{Container, list, text};
 use crate::plan::{Remarks, changed, groups, lost_change, revived};
 use crate::session::Migration;
 use crate::step::Step;
@@ -57,6 +58,7 @@ impl Migration {
                     .map(|it| format!("the swarm runs {}: remove its service", it.name()))
                     .collect(),
             )?;
+            self.note_remains(&mut journal, &machines).await?;
             let mut rest = Remarks::default();
             // Managers come last.
             for machine in machines
@@ -74,6 +76,32 @@ impl Migration {
             refuse(rest.blockers.into_iter().collect())
         })
         .await
+    }
+
+    /// Records the volumes that stay in dockerd, and the daemons that go on running containers.
+    async fn note_remains(&self, journal: &mut Journal, machines: &[Machine]) -> Result<()> {
+        let moved = Vec::from_iter(
+            journal
+                .groups
+                .iter()
+                .flat_map(Group::volumes)
+                .map(|it| &it.name),
+        );
+        let volumes = machines.iter().flat_map(|it| &it.facts.volumes);
+        let left =
+            volumes.filter(|it| it.holds_data() && !it.is_device() && !moved.contains(&&it.name));
+        journal
+            .claims
+            .entry(String::new())
+            .or_default()
+            .extend(left.map(|it| SwarmClaim::Volume(it.name.clone())));
+        let busy = machines
+            .iter()
+            .filter(|it| it.fault.is_some() || it.facts.containers.iter().any(Container::runs));
+        journal.sockets = busy
+            .map(|it| (it.node.id.clone(), self.socket(&it.node)))
+            .collect();
+        journal.write(&self.netd).await
     }
 
     /// Gives netd the volumes on devices that no service has now. A later one would get an empty directory under that name.

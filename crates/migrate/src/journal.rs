@@ -47,12 +47,12 @@ pub enum Phase {
 pub(crate) struct Journal {
     #[serde(skip)]
     number: u64,
-    /// The parts of [`IN_SWARM_LABEL`] as this command has found them, by service; those of none under an empty name.
+    /// The parts of [`IN_SWARM_LABEL`] as this command has found them, by the IDs of services; those of none under an empty one.
     #[serde(skip)]
     pub(crate) claims: BTreeMap<String, Vec<SwarmClaim>>,
-    /// The sockets of the swarm's managers, by the IDs of their nodes in netd.
+    /// The sockets of the swarm's daemons, by the IDs of their nodes in netd.
     #[serde(default)]
-    pub(crate) managers: BTreeMap<String, PathBuf>,
+    pub(crate) sockets: BTreeMap<String, PathBuf>,
     /// The groups that the swarm does not simply run.
     pub(crate) groups: Vec<Group>,
     /// The numbers of tasks that the swarm has failed to start after a return, by the IDs of their services.
@@ -146,10 +146,16 @@ impl Journal {
         let content = STANDARD
             .decode(text(&config.spec["Data"]))
             .unwrap_or_default();
+        let claims = SwarmClaim::read_all(text(&config.spec["Labels"][IN_SWARM_LABEL]));
         Ok(Self {
             number,
+            claims: [(String::new(), claims.collect())].into(),
             ..serde_json::from_slice(&content)?
         })
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.number > 0
     }
 
     /// Whether a node has been in the ended swarm, and is in no other.
@@ -159,10 +165,10 @@ impl Journal {
             .is_some_and(|it| swarm_id.is_empty() || it == swarm_id)
     }
 
-    pub(crate) fn has_moved(&self, service: &str) -> bool {
+    pub(crate) fn has_moved(&self, service_id: &str) -> bool {
         self.groups
             .iter()
-            .any(|it| it.phase == Phase::Moved && it.services.contains_key(service))
+            .any(|it| it.phase == Phase::Moved && it.has(service_id))
     }
 
     /// Records a group in a phase.
@@ -205,7 +211,7 @@ impl Journal {
             .cloned()
             .chain(renamed)
             .map(|it| it.to_string());
-        let labels = json!({JOURNAL_LABEL: is_open.to_string(), IN_SWARM_LABEL: Vec::from_iter(in_swarm).join(",")});
+        let labels = json!({JOURNAL_LABEL: is_open.to_string(), IN_SWARM_LABEL: Vec::from_iter(BTreeSet::from_iter(in_swarm)).join(",")});
         let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
         Call::post("/configs/create", spec)
             .to::<Value>(netd)

@@ -33,7 +33,7 @@ mod step;
 mod survey;
 mod switch;
 
-pub use claims::live_claims;
+pub use claims::{LiveClaims, live_claims};
 pub use error::Error;
 pub use journal::Phase;
 #[cfg(target_os = "linux")]

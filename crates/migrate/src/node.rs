@@ -32,6 +32,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
     };
     Ok(match step {
         Step::Facts => json!(facts::read(&node).await?),
+        Step::Holdings => json!(facts::holdings(&node).await?),
         Step::Dockerd(call) => json!(call.exchange(&node.dockerd).await?),
         Step::Doctor => json!(netd.doctor().await?),
         Step::Ports => json!(netd.ports().await?),

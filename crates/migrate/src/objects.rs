@@ -9,7 +9,7 @@ use serde_json::Value;
 pub(crate) type Labels = BTreeMap<String, String>;
 
 /// A service, node, secret or config.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Object {
     #[serde(rename = "ID")]
@@ -129,6 +129,13 @@ impl Volume {
     /// Whether its options alone lead to its files.
     pub(crate) fn is_device(&self) -> bool {
         self.driver == "local" && self.options.contains_key("device") && !self.is_guard()
+    }
+
+    /// Whether it has a name, and may have files.
+    pub(crate) fn holds_data(&self) -> bool {
+        let is_unnamed =
+            self.name.len() == 64 && self.name.bytes().all(|it| it.is_ascii_hexdigit());
+        !is_unnamed && (self.has_files || self.is_device() || self.driver != "local")
     }
 
     /// The directory of one with `o=bind`.

@@ -331,6 +331,9 @@ impl Migration {
         }
         let survey = self.survey().await?;
         let mut plan = self.examine(&survey, &groups(&survey, &journal)).await?;
+        if !journal.exists() {
+            plan.remarks.notes.insert("deploy nothing to netd before `netctl migrate prepare`: only then it keeps off the swarm's ports and volumes".to_owned());
+        }
         for (machine, volume) in stray_volumes(&survey) {
             let fate = if volume.is_device() {
                 "is on a device and has no service: netd gets it at `finish`"

@@ -55,10 +55,11 @@ impl Migration {
         }
         let survey = self.survey().await?;
         journal.claims = crate::claims::of_swarm(&survey);
-        let managers = survey.reachable().filter(|it| it.manages_swarm());
-        journal.managers = managers
-            .map(|it| (it.node.id.clone(), self.socket(&it.node)))
-            .collect();
+        journal.sockets.extend(
+            survey
+                .members()
+                .map(|(_, it)| (it.node.id.clone(), self.socket(&it.node))),
+        );
         journal.write(&self.netd).await?;
         Ok((journal, survey))
     }

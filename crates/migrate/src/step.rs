@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::engine::Call;
-use crate::objects::{Container, Volume};
+use crate::objects::{Container, Object, Volume};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
@@ -21,6 +21,8 @@ pub(crate) struct Request {
 pub(crate) enum Step {
     /// Returns [`Facts`], if dockerd listens.
     Facts,
+    /// Returns its [`Holdings`], if it listens and is not locked.
+    Holdings,
     /// Passes a request on to dockerd.
     Dockerd(Call),
     /// Returns the findings of netd's `doctor`.
@@ -79,6 +81,15 @@ pub(crate) struct Facts {
     pub(crate) restrictions: Vec<String>,
     /// Of netd's state directory.
     pub(crate) free_bytes: u64,
+}
+
+/// The objects of a dockerd that must get no twin in netd.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Holdings {
+    /// Empty on a worker.
+    pub(crate) services: Vec<Object>,
+    pub(crate) containers: Vec<Container>,
+    pub(crate) volumes: Vec<Volume>,
 }
 
 /// The values that Swarm's API leaves out.

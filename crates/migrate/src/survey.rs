@@ -90,10 +90,10 @@ impl Survey {
         theirs: &Object,
         machine: &Machine,
     ) -> BTreeMap<String, String> {
-        let has_moved = self
-            .own
-            .iter()
-            .any(|own| self.services.iter().any(|it| it.name() == own.name()));
+        let has_moved = self.own.iter().any(|own| {
+            own.spec["Labels"][model::spec::MOVED_LABEL] == "true"
+                || self.services.iter().any(|it| it.name() == own.name())
+        });
         let mut labels = machine.node.spec.labels.clone();
         for (label, value) in theirs.spec["Labels"].as_object().into_iter().flatten() {
             if !labels.contains_key(label) && !has_moved {

@@ -8,7 +8,7 @@ use control::{Node, Service, State, stack_of};
 use crate::ThisNode;
 
 /// Operations with the method POST that change nothing that lasts.
-const ROUTINE: [&str; 14] = [
+const ROUTINE: [&str; 15] = [
     "attach",
     "attach_container",
     "check_login",
@@ -21,6 +21,7 @@ const ROUTINE: [&str; 14] = [
     "plan_service",
     "plan_stack",
     "send",
+    "unmoved_volumes",
     "volume_claims",
     "watch",
 ];

@@ -21,6 +21,7 @@ pub(crate) mod service;
 pub(crate) mod stack;
 mod state_file;
 pub(crate) mod suggestion;
+pub(crate) mod swarm_claims;
 pub(crate) mod task;
 pub(crate) mod token;
 pub(crate) mod traffic;

@@ -72,6 +72,7 @@ use crate::managed::stack::{
     plan as plan_stack, remove as remove_stack, roll_back as roll_back_stack,
 };
 use crate::managed::suggestion::suggest as suggest_policy;
+use crate::managed::swarm_claims::unmoved_volumes;
 use crate::managed::task::{list as list_tasks, show as task};
 use crate::managed::token::{
     check as check_token, create as create_token, list as tokens, remove as remove_token,

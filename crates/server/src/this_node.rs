@@ -62,7 +62,7 @@ impl ThisNode {
         }
     }
 
-    /// A manager's API: this node's own if it is one, else the leader's, which answers only `catalog`, `check_token` and `volume_claims`.
+    /// A manager's API: this node's own if it is one, else the leader's, which answers only the catalog, `check_token` and the claims of volumes.
     /// Roles change, so callers do not keep the result.
     #[must_use]
     pub fn managers(&self) -> SharedApi {

@@ -123,6 +123,9 @@ pub(crate) async fn check_copies(
     by: Use,
 ) -> Result<Vec<String>, Refusal> {
     let claims = claims(agent, names.clone()).await;
+    if by == Use::Container && matches!(claims, Claims::Known(_)) {
+        check_unmoved(agent, names.clone()).await?;
+    }
     let assignment = agent.containers.assigned().get();
     let node = assignment.all::<control::Node>().next().map(|it| it.id);
     let is_owned = |name: &String| {
@@ -188,6 +191,38 @@ pub(crate) async fn check_copies(
         }
     }
     Ok(warnings)
+}
+
+/// Refuses an empty twin of a volume that a takeover has left in dockerd. Managers of earlier releases know of none.
+async fn check_unmoved(agent: &ThisNode, mut names: Vec<String>) -> Result<(), Refusal> {
+    let is_blank = |it: Volume| {
+        it.settings.options.is_empty()
+            && ScopeLabel::of(&it.settings.labels) != Some(ScopeLabel::Node)
+            && it
+                .directory
+                .read_dir()
+                .is_ok_and(|mut it| it.next().is_none())
+    };
+    names.retain(|it| {
+        agent
+            .containers
+            .volume_store()
+            .find(it)
+            .ok()
+            .is_none_or(is_blank)
+    });
+    if !names.is_empty()
+        && let Ok(unmoved) = agent
+            .managers()
+            .unmoved_volumes(&VolumeNames { names })
+            .await
+        && let Some(name) = unmoved.first()
+    {
+        return Err(Refusal::Busy(format!(
+            "volume {name} has not moved from dockerd: bring its files with `netctl volume import --node`, or create an empty one with the label netd.scope=node"
+        )));
+    }
+    Ok(())
 }
 
 /// A warning for each unnamed volume of a container that is inside a named one, and that its image has declared.

@@ -118,12 +118,16 @@ start newer --replicas 0 --mount src=fresh,dst=/data web:1
 refuses 'service newer has not moved' create newer web:1
 refuses 'volume fresh has not moved' create other --mount src=fresh,dst=/data web:1
 swarm service rm newer >/dev/null
+on swarm/n2 run --rm --network none -v late:/data web:1 touch /data/file
+refuses 'volume late has not moved' create other --mount src=late,dst=/data web:1
+refuses 'volume twice has not moved' on n2 run --rm -v twice:/data web:1 true
 touch stop
 wait $client
 trap - EXIT
 prints 'from an image' sort -u answers
 
-migrate move db >&2
+refuses 'unnamed volume /data/unnamed moves' migrate move db
+migrate move db --ignore unnamed >&2
 prints '1 1' sorted inside db cat /data/file /data/unnamed/file
 inside db sh -c 'echo 2 | tee /data/file /data/unnamed/file' >/dev/null
 refuses 'cannot leave (db)' docker node update --availability drain n2
@@ -206,6 +210,8 @@ prints '*loose has changed in netd*' cat returning
 refuses 'loose has changed in netd' migrate back loose --force
 migrate back loose --ignore loose >&2
 prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose
+
+refuses 'network near has not moved' create other --network near web:1
 
 # A client that joins its network meanwhile undoes the move.
 "$PROGRAMS/netctl" --socket n1.sock migrate --drain 1s move loose 2>progress &

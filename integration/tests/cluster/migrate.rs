@@ -49,6 +49,8 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
     let stock = shop::apples(&lab)?;
     let spare = "volume create -o type=none -o o=bind -o device=/srv/spare spare";
     lab.dockerd("n1", &Vec::from_iter(spare.split(' ')))?;
+    lab.dockerd("n1", &["volume", "create", "left"])?;
+    std::fs::write(lab.file("swarm/n1/volumes/left/_data/file"), "1")?;
     interrupt(&lab, "finish --yes", "has left")?;
     ensure!(lab.migrate("finish --yes --force").is_err());
     let rest = lab.migrate("finish --yes --ignore socket")?;
@@ -56,6 +58,8 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
     ensure!(lab.migrate("status")?.contains("has ended") && lab.migrate("back shop").is_err());
     ensure!(lab.dockerd("n1", &["node", "ls"]).is_err() && shop::apples(&lab)? == stock);
     super::run_in(&lab, "$netctl volume inspect spare | grep /srv/spare")?;
+    let twin = "($netctl service create -d --name twin --mount src=left,dst=/data --image 127.0.0.1:1/web 2>&1 || true) | grep 'left has not moved'";
+    super::run_in(&lab, twin)?;
     let saved = command::run("tar", &["-tf", &lab.file("n1/swarm.tar").to_string_lossy()])?;
     ensure!(saved.contains("swarm/raft/wal-v3-encrypted/"), "{saved}");
     lab.down()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::spec::PublishSpec;
+use model::spec::{PublishSpec, SwarmClaim};
 use model::{EndpointMode, Id, Port, PublishMode};
 
 use super::ledger::{Holder, Space};
@@ -63,7 +63,7 @@ impl Allocator {
         let mut own = endpoint.ports.iter_mut().filter(|it| it.is_per_task());
         if own
             .try_for_each(|it| {
-                self.any_port(holder, &it.spec)
+                self.any_port(draft, holder, &it.spec)
                     .map(|port| (it.spec.published, it.port) = (Some(it.port), port))
             })
             .is_some()
@@ -125,7 +125,7 @@ impl Allocator {
         for spec in &service.spec.endpoint.ports {
             let port = match spec.published {
                 Some(port) => self.certain_port(service.id, spec, port),
-                None => self.automatic_port(service, spec, &ports),
+                None => self.automatic_port(state, service, spec, &ports),
             };
             if let Some(port) = port {
                 let spec = spec.clone();
@@ -150,6 +150,7 @@ impl Allocator {
     /// The port that it had, or any other: none that the service states, or has `chosen` already.
     fn automatic_port(
         &mut self,
+        state: &State,
         service: &Service,
         spec: &PublishSpec,
         chosen: &[Published],
@@ -170,14 +171,23 @@ impl Allocator {
         let before = before
             .filter(|it| is_same(&it.spec, spec))
             .map(|it| it.port);
-        let others = std::iter::from_fn(|| self.any_port((Kind::Service, service.id), spec));
+        let others = std::iter::from_fn(|| self.any_port(state, (Kind::Service, service.id), spec));
         before.chain(others).find(is_free)
     }
 
-    fn any_port(&mut self, holder: Holder, spec: &PublishSpec) -> Option<Port> {
-        let space = Space::Ports(spec.protocol);
-        let (port, _) = self.ledger.take(holder, space, &[PORTS], 1)?;
-        Port::try_from(i64::try_from(port).ok()?).ok()
+    /// During a takeover, the swarm assigns the same range.
+    fn any_port(&mut self, state: &State, holder: Holder, spec: &PublishSpec) -> Option<Port> {
+        let (space, taken) = (Space::Ports(spec.protocol), state.swarm_claims());
+        loop {
+            let (port, _) = self.ledger.take(holder, space, &[PORTS], 1)?;
+            let port = Port::try_from(i64::try_from(port).ok()?).ok()?;
+            if !taken.contains(&SwarmClaim::Port(
+                port.get().into(),
+                spec.protocol.to_string(),
+            )) {
+                return Some(port);
+            }
+        }
     }
 }
 

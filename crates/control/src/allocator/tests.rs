@@ -479,3 +479,29 @@ fn an_address_that_a_silent_node_knows_is_reused_last() {
     (340..360).for_each(|id| world.task(id, 200));
     assert!((340..360).any(|id| world.task_addresses(id) == known));
 }
+
+#[test]
+fn an_automatic_port_avoids_those_of_a_swarm() {
+    use model::spec::{ConfigSpec, IN_SWARM_LABEL, JOURNAL_LABEL};
+    let labels = [
+        (JOURNAL_LABEL, "false"),
+        (IN_SWARM_LABEL, "port 30000/tcp,port 30001/udp"),
+    ];
+    let journal = ConfigSpec {
+        name: "netd-migrate.1".to_owned(),
+        labels: labels
+            .map(|(name, it)| (name.to_owned(), it.to_owned()))
+            .into(),
+        data: b"{}".to_vec(),
+        is_template: false,
+    };
+    let mut world = World::new();
+    world.decide(|draft| {
+        crate::command::create_config(draft, journal).unwrap();
+        draft.put(publishing(200, None));
+    });
+    assert_eq!(
+        world.get::<Service>(200).endpoint.ports[0].port.get(),
+        30001
+    );
+}

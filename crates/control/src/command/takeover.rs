@@ -1,10 +1,10 @@
 //! Guards of a takeover, by the labels of its journal. That is the newest config with [`JOURNAL_LABEL`].
 
 use model::Id;
-use model::spec::{IN_SWARM_LABEL, JOURNAL_LABEL, MOVED_LABEL, ServiceSpec, SwarmClaim};
+use model::spec::{JOURNAL_LABEL, MOVED_LABEL, ServiceSpec, SwarmClaim};
 
 use super::CommandError;
-use crate::object::{Config, Service};
+use crate::object::{Network, Service};
 use crate::state::State;
 use crate::volumes::claim::{mounts, named_mounts};
 use crate::volumes::usage::may_name;
@@ -14,21 +14,13 @@ pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), Comm
     if !may_add_claims(state, spec) {
         return Ok(());
     }
-    let mut taken = recorded_claims(state);
+    let mut taken = state.swarm_claims();
     taken
         .retain(|it| !matches!(it, SwarmClaim::Volume(name) if state.volume_owner(name).is_some()));
     check_swarm_claims(state, spec, &taken)
 }
 
-pub(super) fn recorded_claims(state: &State) -> Vec<SwarmClaim> {
-    let label = takeover_journal(state).and_then(|it| it.spec.labels.get(IN_SWARM_LABEL));
-    label
-        .into_iter()
-        .flat_map(|it| SwarmClaim::read_all(it))
-        .collect()
-}
-
-/// Whether a spec has a new name, or other ports, mounts or constraints. The steps of a move do not count.
+/// Whether a spec has a new name, or other ports, networks, mounts or constraints. The steps of a move do not count.
 #[must_use]
 pub fn may_add_claims(state: &State, spec: &ServiceSpec) -> bool {
     let now = state
@@ -37,6 +29,7 @@ pub fn may_add_claims(state: &State, spec: &ServiceSpec) -> bool {
     spec.labels.get(MOVED_LABEL).is_none_or(|it| it == "true")
         && now.is_none_or(|it| {
             it.endpoint != spec.endpoint
+                || it.task.networks != spec.task.networks
                 || it.task.placement != spec.task.placement
                 || mounts(&it.task).ne(mounts(&spec.task))
         })
@@ -57,7 +50,7 @@ pub fn check_swarm_claims(
     );
     let clash = taken
         .iter()
-        .find(|claim| has(&next, claim) && !now.is_some_and(|it| has(it, claim)));
+        .find(|claim| has(state, &next, claim) && !now.is_some_and(|it| has(state, it, claim)));
     match clash {
         None => Ok(()),
         Some(SwarmClaim::Node(id)) => Err(CommandError::SwarmNode(id.clone())),
@@ -72,7 +65,8 @@ pub(super) fn is_step(spec: &ServiceSpec) -> bool {
 
 /// Refuses the removal of a journal that a stack needs for its return.
 pub(super) fn check_removal(state: &State, config: Id) -> Result<(), CommandError> {
-    if takeover_journal(state)
+    if state
+        .takeover_journal()
         .is_some_and(|it| it.id == config && it.spec.labels[JOURNAL_LABEL] == "true")
     {
         return Err(CommandError::Journal);
@@ -80,7 +74,7 @@ pub(super) fn check_removal(state: &State, config: Id) -> Result<(), CommandErro
     Ok(())
 }
 
-fn has(service: &Service, claim: &SwarmClaim) -> bool {
+fn has(state: &State, service: &Service, claim: &SwarmClaim) -> bool {
     let spec = &service.spec;
     match claim {
         SwarmClaim::Service(name) => spec.name.as_str() == name,
@@ -89,6 +83,9 @@ fn has(service: &Service, claim: &SwarmClaim) -> bool {
                 && it.protocol.to_string() == *protocol
         }),
         SwarmClaim::Volume(name) => named_mounts(&spec.task).any(|it| may_name(&it, service, name)),
+        SwarmClaim::Network(name) => state
+            .named::<Network>(name)
+            .is_some_and(|network| spec.task.networks.iter().any(|it| it.network == network.id)),
         SwarmClaim::Node(id) => spec
             .task
             .placement
@@ -96,13 +93,4 @@ fn has(service: &Service, claim: &SwarmClaim) -> bool {
             .iter()
             .any(|it| it.key.eq_ignore_ascii_case("node.id") && it.value == *id),
     }
-}
-
-/// The newest record of a takeover.
-#[must_use]
-pub fn takeover_journal(state: &State) -> Option<&Config> {
-    let all = state
-        .all::<Config>()
-        .filter(|it| it.spec.labels.contains_key(JOURNAL_LABEL));
-    all.max_by_key(|it| it.meta.version).map(AsRef::as_ref)
 }

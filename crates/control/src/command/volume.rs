@@ -228,16 +228,14 @@ pub fn forget_contender(draft: &mut Draft, node: Id, name: Option<&str>) {
     }
 }
 
-/// Makes the node that has imported a volume its owner, if a service claims it and no task writes it yet.
-pub fn own_imported(draft: &mut Draft, name: &str, node: Id) {
+/// Makes the node that has imported a volume its owner, if a service claims it or a takeover has left it in dockerd, and no task writes it yet.
+pub fn own_imported(draft: &mut Draft, name: &str, node: Id, is_in_dockerd: bool) {
     let is_awaited = |it: &Arc<Service>| unknown_volumes(draft, it).iter().any(|it| it == name);
     let tasks = volumes::claimants(draft).remove(name).unwrap_or_default();
     let is_written = tasks
         .iter()
         .any(|(task, claim)| claim.writes && is_placed(task));
-    let is_from_swarm = draft.named::<Volume>(name).is_none()
-        && super::takeover::recorded_claims(draft)
-            .contains(&model::spec::SwarmClaim::Volume(name.to_owned()));
+    let is_from_swarm = is_in_dockerd && draft.named::<Volume>(name).is_none();
     if !is_written && (is_from_swarm || draft.all::<Service>().any(is_awaited)) {
         volumes::create(draft, name, Some(node), VolumeFiles::Adopted);
     }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::data::names;
 use crate::engine::Call;
 use crate::error::{Result, found, refuse};
-use crate::journal::{Group, Member, Phase};
+use crate::journal::{Group, Journal, Member, Phase};
 use crate::objects::{Object, items, list, service_of_task, text};
 use crate::plan::{NO_JOURNAL, Remarks};
 use crate::session::Migration;
@@ -59,6 +59,20 @@ impl Migration {
         refuse(remarks.blockers.into_iter().collect())
     }
 
+    /// The volumes of a service that has been removed from both clusters do not return.
+    pub(super) async fn check_orphans(&self, journal: &Journal, group: &Group) -> Result<()> {
+        let (own, mut remarks) = (self.netd.cluster_volumes().await?, Remarks::default());
+        let recorded = journal.groups.iter().filter(|it| it.stacks == group.stacks);
+        for name in recorded.flat_map(Group::volumes).map(|it| &it.name) {
+            if group.volumes().iter().all(|it| it.name != *name)
+                && own.iter().any(|it| it.name == *name)
+            {
+                remarks.object(&self.options, name, format!("volume {name} has no service any more, and would stay in netd: see `netctl volume export`"));
+            }
+        }
+        refuse(remarks.blockers.into_iter().collect())
+    }
+
     /// A deploy may reach netd while the swarm's tasks start.
     pub(super) async fn check_unchanged(&self, group: &Group) -> Result<()> {
         let mut remarks = Remarks::default();
@@ -85,7 +99,7 @@ impl Migration {
             let Some(theirs) = survey.service(&member.id) else {
                 remarks.blockers.extend(
                     survey.own(name).map(|_| {
-                        format!("{name} has been removed from the swarm, and cannot return")
+                        format!("{name} has been removed from the swarm, and cannot return: keep its stack in netd, or remove it there, too")
                     }),
                 );
                 continue;

@@ -10,12 +10,12 @@ use super::{Daemons, blocking, files};
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Volume, items, text};
-use crate::step::Facts;
+use crate::step::{Facts, Holdings};
 
 const SETTINGS: &str = "/etc/docker/daemon.json";
 
 /// `None` if nothing listens at the socket, or netd does.
-pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
+async fn info(node: &Daemons<'_>) -> Result<Option<Value>> {
     let info: Value = match Call::get("/info").to(&node.dockerd).await {
         Err(Error::Unreachable { cause, .. })
             if [ErrorKind::NotFound, ErrorKind::ConnectionRefused].contains(&cause.kind()) =>
@@ -24,11 +24,14 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
         }
         other => other?,
     };
-    if info["Swarm"]["NodeID"] == node.netd.membership().await?.node_id {
+    Ok((info["Swarm"]["NodeID"] != node.netd.membership().await?.node_id).then_some(info))
+}
+
+pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
+    let Some(info) = info(node).await? else {
         return Ok(None);
-    }
-    let volumes: Value = Call::get("/volumes").to(&node.dockerd).await?;
-    let mut volumes: Vec<Volume> = serde_json::from_value(items(&volumes["Volumes"]).into())?;
+    };
+    let mut volumes = volumes(node).await?;
     let (volumes, free_bytes) = blocking(node.netd.host().await?.state_dir, move |state| {
         let own = Some(state.join("volumes"))
             .filter(|it| it.exists())
@@ -82,6 +85,40 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
         volumes,
         free_bytes,
     }))
+}
+
+pub(super) async fn holdings(node: &Daemons<'_>) -> Result<Option<Holdings>> {
+    let Some(info) = info(node)
+        .await?
+        .filter(|it| it["Swarm"]["LocalNodeState"] != "locked")
+    else {
+        return Ok(None);
+    };
+    let services = if info["Swarm"]["ControlAvailable"] == true {
+        Call::get("/services").to(&node.dockerd).await?
+    } else {
+        Vec::new()
+    };
+    let mut volumes = volumes(node).await?;
+    let volumes = blocking(text(&info["DockerRootDir"]).into(), move |_| {
+        for it in volumes
+            .iter_mut()
+            .filter(|it| it.driver == "local" && it.options.is_empty())
+        {
+            it.has_files = files::has_files(&it.mountpoint)?;
+        }
+        Ok(volumes)
+    });
+    Ok(Some(Holdings {
+        services,
+        volumes: volumes.await?,
+        containers: Call::get("/containers/json").to(&node.dockerd).await?,
+    }))
+}
+
+async fn volumes(node: &Daemons<'_>) -> Result<Vec<Volume>> {
+    let answer: Value = Call::get("/volumes").to(&node.dockerd).await?;
+    Ok(serde_json::from_value(items(&answer["Volumes"]).into())?)
 }
 
 async fn restrictions(info: &Value, settings: &Value) -> Vec<String> {

@@ -18,6 +18,8 @@ pub enum SwarmClaim {
     Port(u64, String),
     /// The name of a volume.
     Volume(String),
+    /// The name of a network with members in the swarm.
+    Network(String),
     /// The ID of a node.
     Node(String),
 }
@@ -29,6 +31,7 @@ impl SwarmClaim {
             Some(match it.split_once(' ')? {
                 ("service", name) => Self::Service(name.to_owned()),
                 ("volume", name) => Self::Volume(name.to_owned()),
+                ("network", name) => Self::Network(name.to_owned()),
                 ("node", id) => Self::Node(id.to_owned()),
                 (_, port) => {
                     let (number, protocol) = port.split_once('/')?;
@@ -45,6 +48,7 @@ impl fmt::Display for SwarmClaim {
             Self::Service(name) => write!(f, "service {name}"),
             Self::Port(number, protocol) => write!(f, "port {number}/{protocol}"),
             Self::Volume(name) => write!(f, "volume {name}"),
+            Self::Network(name) => write!(f, "network {name}"),
             Self::Node(id) => write!(f, "node {id}"),
         }
     }

@@ -28,7 +28,7 @@ pub(super) const RULES: Rules = rules! {
         doctor flows drops node_audits node_denials denials policy_rules suggest_policy dns dns_counts trace members convergence
         node_traffic traffic addresses blocks cluster_trace
         history node_history node_metrics task_usage service_usage overview node_work task_container node_usage backup_status list_backups
-        service_logs task_logs list_data data volume_size cluster_volumes volume_owner volume_claims check_volume stack_history
+        service_logs task_logs list_data data volume_size cluster_volumes volume_owner volume_claims unmoved_volumes check_volume stack_history
         container_logs container_size wait_for_container processes usage;
     // `updates` limits the last two.
     Operate:
@@ -53,5 +53,10 @@ pub(super) const RULES: Rules = rules! {
 };
 
 /// The operations that every node of the cluster may ask of a manager.
-pub(super) const OF_NODES: [&str; 4] =
-    ["catalog", "catalog_changes", "check_token", "volume_claims"];
+pub(super) const OF_NODES: [&str; 5] = [
+    "catalog",
+    "catalog_changes",
+    "check_token",
+    "volume_claims",
+    "unmoved_volumes",
+];

@@ -107,15 +107,19 @@ async fn each_role_has_its_operations_and_no_others() {
         cluster_trace history node_history node_metrics task_usage service_usage overview node_work task_container \
         volume_size cluster_volumes volume_owner check_volume stack_history container_logs container_size wait_for_container processes usage \
         node_usage backup_status list_backups";
-    let changes = "volume_claims run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
+    let changes = "volume_claims unmoved_volumes run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
     for (grant, refused, passed) in [
         (Grant::Role(Discover), &[secrets, details][..], ""),
         (
             Grant::NodeWithTask,
             &[secrets, details],
-            "check_token volume_claims",
+            "check_token volume_claims unmoved_volumes",
         ),
-        (Grant::Role(Read), &[secrets], "volume_claims"),
+        (
+            Grant::Role(Read),
+            &[secrets],
+            "volume_claims unmoved_volumes",
+        ),
         (Grant::Role(Operate), &[secrets], changes),
     ] {
         let expected = [names(refused), names(&[passed])];
@@ -139,6 +143,6 @@ async fn admin_has_all_operations_and_a_node_has_three() {
     );
     assert_eq!(
         passed(Grant::Node).await.0,
-        names(&["catalog catalog_changes check_token volume_claims"])
+        names(&["catalog catalog_changes check_token volume_claims unmoved_volumes"])
     );
 }

@@ -1,9 +1,6 @@
-//! Carries the steps of `netctl migrate` to the node whose dockerd and files they concern, and asks the swarm about new services.
+//! Carries the steps of `netctl migrate` to the node whose dockerd and files they concern.
 
 use api::NodeApi as _;
-use control::State;
-use control::command;
-use model::spec::ServiceSpec;
 use serde_json::Value;
 
 use super::volume::{client, refused};
@@ -27,23 +24,4 @@ pub(crate) async fn step(agent: &ThisNode, name: &str, step: &Value) -> Result<V
         .migration_step(&node.to_string(), step)
         .await;
     answer.map_err(refused(&state, node))
-}
-
-/// Refuses the names, ports and volumes that the swarm has got since the journal was written.
-pub(super) async fn check_claims(
-    agent: &ThisNode,
-    state: &State,
-    specs: &[ServiceSpec],
-) -> Result<(), Refusal> {
-    let specs = Vec::from_iter(specs.iter().filter(|it| command::may_add_claims(state, it)));
-    if !specs.is_empty()
-        && let Some(journal) = command::takeover_journal(state)
-    {
-        let taken = migrate::live_claims(agent, &journal.spec.data).await;
-        specs
-            .into_iter()
-            .try_for_each(|it| command::check_swarm_claims(state, it, &taken))
-            .map_err(raft::NotDone::from)?;
-    }
-    Ok(())
 }

@@ -12,7 +12,7 @@ use model::spec::{Capabilities, Container, Mode};
 use super::address::reach_warnings;
 use super::spec::{self, Same as _};
 use super::volume::existing;
-use super::{BadSpec, migration, own_ports, timestamp};
+use super::{BadSpec, own_ports, swarm_claims, timestamp};
 use crate::Handle;
 use crate::ThisNode;
 use crate::refusal::Refusal;
@@ -165,8 +165,9 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     let stated = wanted;
     let mut wanted = accept(agent, &state, stated)?;
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
-    migration::check_claims(agent, &state, slice::from_ref(&wanted)).await?;
+    let unchecked = swarm_claims::check(agent, &state, slice::from_ref(&wanted)).await?;
     let mut inherited = command::inherit_ports(&state, &mut wanted);
+    inherited.extend(unchecked);
     inherited.extend(reach_warnings(agent, &state, slice::from_ref(&wanted)));
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
@@ -246,8 +247,9 @@ pub(crate) async fn update(
     }
     keep_login(&mut wanted, &found.spec);
     command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
-    migration::check_claims(agent, &state, slice::from_ref(&wanted)).await?;
+    let unchecked = swarm_claims::check(agent, &state, slice::from_ref(&wanted)).await?;
     let mut inherited = command::inherit_ports(&state, &mut wanted);
+    inherited.extend(unchecked);
     inherited.extend(reach_warnings(agent, &state, slice::from_ref(&wanted)));
     let kept = command::keep_completed(&state, &found, &mut wanted);
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;

@@ -72,8 +72,8 @@ pub(crate) async fn plan(
 ) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let (mut wanted, inherited) = wanted::revision(agent, &state, name, step).await?;
-    super::migration::check_claims(agent, &state, &wanted.services).await?;
+    let (mut wanted, mut inherited) = wanted::revision(agent, &state, name, step).await?;
+    inherited.extend(super::swarm_claims::check(agent, &state, &wanted.services).await?);
     let lookups = if step.hold.is_some() {
         Lookups::All
     } else {
@@ -128,8 +128,8 @@ pub(crate) async fn apply(
 ) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let (mut wanted, inherited) = wanted::revision(agent, &state, name, step).await?;
-    super::migration::check_claims(agent, &state, &wanted.services).await?;
+    let (mut wanted, mut inherited) = wanted::revision(agent, &state, name, step).await?;
+    inherited.extend(super::swarm_claims::check(agent, &state, &wanted.services).await?);
     let mut pinned = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
     pinned.warnings.extend(inherited);
     let existing = existing(agent, &state, name, &wanted, step).await?;

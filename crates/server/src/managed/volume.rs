@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::reference;
+use super::swarm_claims;
 use crate::ThisNode;
 use crate::refusal::Refusal;
 
@@ -426,9 +427,10 @@ pub(crate) async fn import(
     if is_on_device(&state, name) {
         return Err(runtime::VolumeError::Mount(name.to_owned()).into());
     }
+    let is_in_dockerd = swarm_claims::volumes(agent, &state).await.contains(name);
     let own = async |node| {
         let owning = manager.command(|draft| {
-            command::own_imported(draft, name, node);
+            command::own_imported(draft, name, node, is_in_dockerd);
             Ok(())
         });
         owning.await

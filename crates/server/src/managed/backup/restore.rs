@@ -450,7 +450,12 @@ async fn take_over(session: &BackupSession, node: Id, picks: &[Pick]) -> Result<
                 });
             }
             match draft.named::<Volume>(name).and_then(|it| it.owner) {
-                None => command::own_imported(draft, name, node),
+                None => {
+                    let is_in_dockerd = draft
+                        .swarm_claims()
+                        .contains(&model::spec::SwarmClaim::Volume(name.clone()));
+                    command::own_imported(draft, name, node, is_in_dockerd);
+                }
                 Some(owner) if owner == node => {}
                 Some(owner) if draft.is_down(owner) => {
                     let id = command::recover_volume(draft, name, Some(node))?;

@@ -177,7 +177,7 @@ fn an_import_gives_the_volume_of_a_reader_its_owner() {
     let (mut lab, mut spec) = (lab(), database("site", &["data"]));
     spec.task.process.container.as_mut().unwrap().mounts[0].is_read_only = true;
     let site = lab.start(spec);
-    lab.command(|it| command::own_imported(it, "data", N2));
+    lab.command(|it| command::own_imported(it, "data", N2, false));
     lab.pass(2 * SECOND);
     assert_eq!(lab.nodes(site), [N2]);
 }

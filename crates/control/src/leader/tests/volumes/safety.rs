@@ -382,7 +382,7 @@ fn an_early_reader_follows_the_writer() {
 fn an_import_gives_the_volume_of_a_waiting_service_its_owner() {
     let mut lab = lab();
     let db = lab.start(with_volumes("db", 0, &["data"]));
-    lab.command(|it| command::own_imported(it, "data", N3));
+    lab.command(|it| command::own_imported(it, "data", N3, false));
     lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
     lab.pass(SECOND);
     assert_eq!(lab.nodes(db), [N3]);
