@@ -66,6 +66,7 @@ update admin --constraint-add node.role==worker
 # The leader has to list its nodes first.
 eventually grep -qs '"admin":\["n2"\]' n2/notes/edge.json
 refuses 'loses admin' on n2 swarm leave
+refuses 'loses admin' docker node promote n2
 update admin --constraint-add node.hostname==n3
 eventually refuses 'connect' page 443 "$address"
 refuses 'loses front' docker node update --label-add edge=no n2

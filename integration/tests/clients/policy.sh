@@ -54,3 +54,6 @@ runs admin 1
 update admin --label-rm netd.ports.from --publish-rm 8080 --publish-add 8001:7778 --reserve-memory 900T
 eventually prints '*7778*' netctl port ls
 refuses '' page 8001
+
+echo '{services: {idle: {image: "web:1", deploy: {replicas: 0}}}, networks: {default: {external: true, name: front, labels: [netd.allow.from=none]}}}' >external.yml
+netctl stack deploy -c external.yml guest 2>&1 | grep 'netd.allow.from.*the network is external' >&2

@@ -21,6 +21,9 @@ impl Lowering<'_> {
         let mut all = BTreeMap::new();
         for (key, node) in self.root["networks"].entries() {
             let name = network_name(node);
+            if node["external"].is_true() {
+                self.warn_of_external(node);
+            }
             let step = match (node["external"].is_true(), name.as_str()) {
                 (true, HOST | BRIDGE) => Ok(()),
                 (_, HOST | BRIDGE | "none" | "ingress") => {
@@ -44,6 +47,24 @@ impl Lowering<'_> {
         }
         self.deployment.spec.networks = all.into_values().collect();
         Ok(())
+    }
+
+    /// A deploy changes no external network, so it cannot restrict one.
+    fn warn_of_external(&mut self, network: &Node) {
+        let stated = network["driver_opts"]
+            .entries()
+            .chain(network["labels"].entries());
+        let restrictions = stated.filter(|(key, _)| {
+            key.contains("netd.") || ["encrypted", NetworkSpec::ICC].contains(key)
+        });
+        let internal = Some(("internal", &network["internal"])).filter(|it| it.1.is_true());
+        for (key, value) in restrictions.chain(internal) {
+            self.ignore(
+                value,
+                key,
+                "the network is external; see `netctl network update`",
+            );
+        }
     }
 
     /// Has managers assign addresses only from a part of each subnet in which the file fixes none.

@@ -2,7 +2,7 @@
 
 use model::spec::{ServiceSpec, policy};
 
-use crate::{API_LABEL, ScopeLabel, backups, rebalancer};
+use crate::{API_LABEL, Network, ScopeLabel, State, backups, rebalancer};
 
 /// The labels of services that netd reads. `netd.tags.PORT` is the only family.
 const KNOWN: [&str; 25] = [
@@ -40,11 +40,38 @@ pub(super) fn is_meant_for_netd(label: &str) -> bool {
         })
 }
 
-/// Warnings of the labels that would restrict a service without their prefix, as in `com.netd.allow.from`.
-pub(super) fn idle_restrictions(spec: &ServiceSpec) -> impl Iterator<Item = String> {
-    let labels = spec.labels.keys().chain(spec.task.process.labels.keys());
-    let idle = labels.filter(|it| is_meant_for_netd(it) && !it.starts_with("netd."));
-    idle.map(|it| format!("the label {it} restricts nothing: netd's labels begin with `netd.`"))
+/// Warnings of the restrictions of a service and its networks that another label hides, or that have a prefix, as `com.netd.allow.from`.
+pub(super) fn idle_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String> {
+    let networks = spec
+        .task
+        .networks
+        .iter()
+        .filter_map(|it| state.get::<Network>(it.network));
+    let of_networks =
+        networks.flat_map(|it| it.spec.driver_options.keys().chain(it.spec.labels.keys()));
+    let names = spec
+        .labels
+        .keys()
+        .chain(spec.task.process.labels.keys())
+        .chain(of_networks);
+    let idle = names.filter(|it| is_meant_for_netd(it) && !it.starts_with("netd."));
+    let lists = [policy::FROM, policy::TO, ServiceSpec::PORTS_FROM].into_iter();
+    idle.map(|it| format!("{it} restricts nothing: netd's labels and options begin with `netd.`"))
+        .chain(lists.filter_map(|it| hidden(spec, it)))
+        .collect()
+}
+
+fn hidden(spec: &ServiceSpec, label: &str) -> Option<String> {
+    let (own, of_containers) = spec
+        .labels
+        .get(label)
+        .zip(spec.task.process.labels.get(label))?;
+    (own != of_containers).then(|| {
+        format!(
+            "the container label {label} of {} has no effect: the service's own counts, `{own}`",
+            spec.name
+        )
+    })
 }
 
 pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
@@ -56,14 +83,10 @@ pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
         let (name, known) = (&spec.name, KNOWN.join(", "));
         format!("the label {label} of {name} has no effect: netd knows {known}")
     };
-    let hidden = KNOWN.iter().filter_map(|label| {
-        let (own, of_containers) = spec.labels.get(*label).zip(spec.task.process.labels.get(*label))?;
-        (own != of_containers).then(|| format!("the container label {label} of {} has no effect: the service's own counts, `{own}`", spec.name))
-    });
     labels
         .filter(is_unknown)
         .map(warning)
-        .chain(hidden)
+        .chain(KNOWN.iter().filter_map(|it| hidden(spec, it)))
         .collect()
 }
 

@@ -10,7 +10,7 @@ use model::spec::{NetworkSpec, ServiceSpec};
 
 use super::{CommandError, labels};
 use crate::draft::Draft;
-use crate::object::{Network, Service};
+use crate::object::{Network, Service, StackHistory};
 use crate::state::{Refusal, State};
 
 /// The first format whose nodes all enforce policies.
@@ -134,8 +134,25 @@ pub fn change_network_clients(
     warnings.extend(warning);
     let audited = members().filter(|it| it.any_label(MODE) == Some("audit"));
     warnings.extend(audited.map(|it| format!("{} is under audit, and refuses nothing", it.name)));
+    keep_in_rollback(draft, id, &spec);
     draft.change(id, |it: &mut Network| it.spec = spec);
     Ok(warnings)
+}
+
+/// Gives the `next` list of a network to the saved revision of its stack, unless the last deploy has changed that network.
+fn keep_in_rollback(draft: &mut Draft, id: Id, next: &NetworkSpec) {
+    let history = crate::stack_of(&next.labels).and_then(|it| draft.named::<StackHistory>(it));
+    if let Some((history, now)) = history
+        .map(|it| it.id)
+        .zip(draft.get::<Network>(id).cloned())
+    {
+        draft.change(history, |it: &mut StackHistory| {
+            let saved = it.previous.iter_mut().flat_map(|it| &mut it.networks);
+            saved
+                .filter(|it| it.spec == now.spec)
+                .for_each(|it| it.spec = next.clone());
+        });
+    }
 }
 
 /// Warnings of the networks whose lists undo that of a service.

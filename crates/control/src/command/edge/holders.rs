@@ -8,9 +8,11 @@ use model::spec::{Availability, ServiceSpec};
 
 use super::{BadEdge, ports};
 use crate::command::CommandError;
+use crate::draft::Draft;
 use crate::object::{Edge, FloatingAddress, Node, NodeContainers, Service};
 use crate::scheduler::meets;
 use crate::state::State;
+use crate::time::Time;
 
 /// An address as gossip shows it, by the names of nodes.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +58,13 @@ pub fn address_losses(
     before: &Node,
     reports: &BTreeMap<IpAddr, AddressReport>,
 ) -> Vec<AddressLoss> {
+    let (state, before) = (
+        &with_stated_roles(state),
+        &Node {
+            role: before.spec.role,
+            ..before.clone()
+        },
+    );
     let all = state.all::<Edge>().flat_map(|it| &it.addresses);
     let Some(node) = state.get::<Node>(before.id) else {
         return Vec::new();
@@ -81,6 +90,15 @@ pub fn address_losses(
             )
         })
         .collect()
+}
+
+/// Constraints read the role that a node has, and the leader changes that only after the command.
+fn with_stated_roles(state: &State) -> State {
+    let mut draft = Draft::new(state, Time::default(), 0);
+    for node in state.all::<Node>().filter(|it| it.role != it.spec.role) {
+        draft.change(node.id, |it: &mut Node| it.role = it.spec.role);
+    }
+    State::clone(&draft)
 }
 
 /// A change of a node, for one address.

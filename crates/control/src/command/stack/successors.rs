@@ -51,7 +51,7 @@ pub fn refuse_once(
         .into_iter()
         .chain(original.take(1))
         .chain(inherited_list(spec).filter(|_| !returns || spec.has_default_clients()))
-        .chain(labels::idle_restrictions(spec))
+        .chain(labels::idle_restrictions(draft, spec))
         .chain(wider_networks(draft, spec))
         .chain(lost_server(draft, stack, spec))
         .chain(super::inheritance::foreign_restrictions(draft, spec))
@@ -93,7 +93,7 @@ pub fn restricted_successor(
         && stated.losses(&new).is_empty()
         && old.spec.any_label(MODE) != Some("audit")
         && super::inheritance::foreign_restrictions(draft, &spec).is_empty()
-        && labels::idle_restrictions(&spec).next().is_none()
+        && labels::idle_restrictions(draft, &spec).is_empty()
         && displacements(draft, &spec, |_| true).is_empty();
     is_safe.then_some(spec)
 }

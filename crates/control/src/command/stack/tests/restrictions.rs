@@ -269,3 +269,53 @@ fn the_constraint_of_a_takeover_follows_its_directory_through_a_rename() {
     let history = world.state.named::<StackHistory>(SHOP).unwrap();
     assert_eq!(history.ties().next(), moved.pin().map(|it| ("/srv/db", it)));
 }
+
+#[test]
+fn a_rollback_keeps_the_list_that_a_command_has_given_a_network() {
+    let mut world = newest();
+    for release in ["a", "b"] {
+        deploy(&mut world, &shop(release));
+    }
+    let id = web(&world).spec.task.networks[0].network;
+    world
+        .ask(|it| crate::command::change_network_clients(it, id, |_| Some("none".to_owned())))
+        .unwrap();
+    let saved = &world.state.named::<StackHistory>(SHOP).unwrap().previous;
+    assert_eq!(
+        saved.as_ref().unwrap().networks[0].spec.driver_options[FROM],
+        "none"
+    );
+}
+
+#[test]
+fn a_list_that_another_label_hides_is_refused_once() {
+    let mut web = spec("web");
+    web.docker = "{}".into();
+    web.labels.insert(FROM.to_owned(), "*".to_owned());
+    web.task
+        .process
+        .labels
+        .insert(FROM.to_owned(), "none".to_owned());
+    newest().decide(|it| assert!(refuse_once(it, &web, None).is_some()));
+}
+
+#[test]
+fn a_list_that_its_network_undoes_is_refused_once() {
+    let (mut world, mut wanted) = (newest(), shop("a"));
+    wanted.networks[0]
+        .spec
+        .driver_options
+        .insert(FROM.to_owned(), "*".to_owned());
+    deploy(&mut world, &wanted);
+    let mut db = spec("db");
+    (db.docker, db.task.networks) = ("{}".into(), web(&world).spec.task.networks.clone());
+    db.labels.insert(FROM.to_owned(), "web".to_owned());
+    world.decide(|it| {
+        assert!(
+            refuse_once(it, &db, None)
+                .unwrap()
+                .to_string()
+                .contains("also admits *")
+        )
+    });
+}
